@@ -373,14 +373,12 @@ impl Columns {
         }
     }
 
-    /// The first event whose index another one had before, and that one.
-    pub(crate) fn repeated_index(&self) -> Option<(usize, usize)> {
-        let len = self.index.values.len();
-        if self.index.values.is_sorted_by(|one, next| one < next) {
-            return None;
-        }
-        let mut first: FxHashMap<u64, usize> = FxHashMap::default();
-        (0..len).find_map(|at| first.insert(self.index(at), at).map(|before| (at, before)))
+    /// The events whose index another one had before, each with the last such one.
+    pub(crate) fn repeated_indices(&self) -> impl Iterator<Item = (usize, usize)> {
+        let indices = &self.index.values;
+        let len = if indices.is_sorted_by(|one, next| one < next) { 0 } else { indices.len() };
+        let mut last = FxHashMap::default();
+        (0..len).filter_map(move |at| last.insert(indices[at], at).map(|before| (at, before)))
     }
 
     /// Numbers all events by their positions.

@@ -1,7 +1,5 @@
 //! Whether a history can be judged at all.
 
-use rustc_hash::FxHashMap;
-
 use crate::pairing::PerClient;
 use crate::{Flaw, Flaws, History, OpRef, OpType, Process, ValueRef};
 
@@ -186,15 +184,11 @@ impl Check<'_> {
         if self.rules == Rules::Foreign {
             return;
         }
-        let mut first: FxHashMap<u64, u32> = FxHashMap::default();
-        for position in 0..history.len() {
-            let index = columns.index(position);
-            if let Some(before) = first.insert(index, position as u32) {
-                let before = place(history.op(before));
-                let what = format!("index {index} was used before, on {before}");
-                let mend = "number the events, or leave indices out";
-                self.flaws.push(flaw(history.op(position as u32), what, mend));
-            }
+        for (at, before) in columns.repeated_indices() {
+            let (index, before) = (columns.index(at), place(history.op(before as u32)));
+            let what = format!("index {index} was used before, on {before}");
+            let mend = "number the events, or leave indices out";
+            self.flaws.push(flaw(history.op(at as u32), what, mend));
         }
     }
 
