@@ -242,7 +242,7 @@ impl Arena {
     }
 
     /// A list that probably was not seen lately.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn new_list(&mut self, items: &[Cell]) -> Cell {
         let (start, len) = self.store(items);
         if len as u64 <= LEN_MASK {
@@ -253,7 +253,7 @@ impl Arena {
     }
 
     /// The same of three elements, which is quicker.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn triple(&mut self, [one, two, three]: [Cell; 3]) -> Cell {
         let Self { cells, far, .. } = self;
         let start = cells.len();
@@ -271,11 +271,13 @@ impl Arena {
     }
 
     /// Puts elements side by side; says where they start, and how many they are.
-    #[inline]
+    #[inline(always)]
     fn store(&mut self, items: &[Cell]) -> (usize, usize) {
         let Self { cells, far, .. } = self;
         let start = cells.len();
-        cells.extend(items.iter().map(|&cell| far.narrow(cell)));
+        for &cell in items {
+            cells.push(far.narrow(cell));
+        }
         (start, items.len())
     }
 

@@ -54,7 +54,7 @@ impl<T: Copy + PartialEq> Sparse<T> {
         Self { otherwise, values: Vec::new() }
     }
 
-    #[inline]
+    #[inline(always)]
     fn set(&mut self, position: usize, value: T) {
         if value != self.otherwise {
             self.values.resize(position, self.otherwise);
@@ -86,15 +86,20 @@ struct Counting {
 }
 
 impl Counting {
-    #[inline]
+    #[inline(always)]
     fn push(&mut self, position: usize, value: u64) {
+        if !self.values.is_empty() || value != self.expected(position) {
+            self.push_unexpected(position, value);
+        }
+    }
+
+    #[inline(never)]
+    fn push_unexpected(&mut self, position: usize, value: u64) {
         if position == 0 {
             self.start = value;
+            return;
         }
         if self.values.is_empty() {
-            if value == self.expected(position) {
-                return;
-            }
             self.values = (0..position).map(|p| self.expected(p)).collect();
         }
         self.values.push(value);
@@ -187,7 +192,7 @@ impl Columns {
     ///
     /// # Panics
     /// If there are [`EVENTS_MAX`] already, or its client is above [`CLIENT_MAX`].
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push(&mut self, event: &Event) {
         let at = self.len();
         assert!(at < EVENTS_MAX, "fewer than 2^30 events");
@@ -236,7 +241,7 @@ impl Columns {
         is_unnamed
     }
 
-    #[inline]
+    #[inline(always)]
     fn set_time(&mut self, at: usize, time: u64) {
         if time != 0 || self.time.len() > 0 {
             while self.time.len() < at {

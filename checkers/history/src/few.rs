@@ -30,7 +30,7 @@ impl Few {
         if self.all.is_empty() { self.known[usize::from(self.codes[at])] } else { self.all[at] }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push(&mut self, number: u32) {
         match self.code(number) {
             Some(code) => self.codes.push(code),

@@ -59,7 +59,7 @@ impl<S: Step> Near<S> {
         self.steps.len()
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push(&mut self, number: u64) {
         let at = self.steps.len();
         if at.is_multiple_of(RUN) {

@@ -4,8 +4,8 @@ use std::fmt;
 
 use rustc_hash::FxHashMap;
 
+use crate::Process;
 use crate::columns::{Columns, EVENTS_MAX};
-use crate::{OpType, Process};
 
 /// How a call ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -104,6 +104,7 @@ impl PerClient {
     }
 
     /// Gives the client a number; says which it had.
+    #[inline(always)]
     pub(crate) fn insert(&mut self, client: u32, number: u32) -> Option<u32> {
         if client >= Self::NEAR {
             return self.far.insert(client, number);
@@ -132,23 +133,21 @@ pub(crate) struct Pairing {
 /// completion.
 const LOST: u32 = u32::MAX - 1;
 
+/// What each [`OpType`](crate::OpType) makes of a call. A table, for a processor cannot guess how a call ended.
+const OUTCOMES: [Option<Outcome>; 4] =
+    [None, Some(Outcome::Ok), Some(Outcome::Fail), Some(Outcome::Info)];
+
 impl Pairing {
     /// Goes on with the events that columns have more than they had. A completion that came without a function
     /// gets that of its invocation.
     pub(crate) fn go_on(&mut self, columns: &mut Columns) {
         for position in self.done..columns.len() {
             let Process::Client(client) = columns.process(position) else { continue };
-            let outcome = match columns.kind(position) {
-                OpType::Invoke => {
-                    let before = self.open.insert(client, self.calls.len() as u32);
-                    self.disorderly |= before.is_some();
-                    let invoke = position as u32;
-                    self.calls.push(Call::open(invoke));
-                    continue;
-                }
-                OpType::Ok => Outcome::Ok,
-                OpType::Fail => Outcome::Fail,
-                OpType::Info => Outcome::Info,
+            let Some(outcome) = OUTCOMES[columns.kind(position) as usize] else {
+                let before = self.open.insert(client, self.calls.len() as u32);
+                self.disorderly |= before.is_some();
+                self.calls.push(Call::open(position as u32));
+                continue;
             };
             match self.open.take(client).filter(|&call| call != LOST) {
                 Some(call) => {

@@ -36,7 +36,7 @@ impl Asked {
 
     /// The value at the byte `at` and its end, if the event completes an invocation whose value has the
     /// same text.
-    #[inline]
+    #[inline(always)]
     pub(super) fn repeated(&self, draft: &Draft, bytes: &[u8], at: usize) -> Option<(Cell, usize)> {
         let process = draft.process.filter(|_| draft.kind != Some(OpType::Invoke))?;
         let known = self.known[Self::slot(process)].filter(|known| known.process == process)?;
@@ -45,7 +45,7 @@ impl Asked {
     }
 
     /// Notes the value of an event, if it is an invocation.
-    #[inline]
+    #[inline(always)]
     pub(super) fn note(&mut self, draft: &Draft, bytes: &[u8], text: Range<usize>) {
         if let Some(process) = draft.process.filter(|_| draft.kind == Some(OpType::Invoke)) {
             let Range { start, end } = text;

@@ -158,8 +158,8 @@ impl Words {
 
     /// A process, and past it.
     #[inline(always)]
-    pub(super) fn process(&self, rest: &mut Rest<'_>, digits: &mut usize) -> Option<Process> {
-        if let Some(client) = rest.alike(digits) {
+    pub(super) fn process(&self, rest: &mut Rest<'_>) -> Option<Process> {
+        if let Some(client) = rest.varying() {
             let client = u32::try_from(client).ok().filter(|&id| id <= CLIENT_MAX);
             client.map(Process::Client)
         } else if rest.word(self.nemesis).is_some() {
@@ -225,7 +225,7 @@ impl Draft {
             }
             Field::Process => {
                 let mut rest = scan.rest();
-                self.process = words.process(&mut rest, &mut scan.digits[2]);
+                self.process = words.process(&mut rest);
                 scan.go_on(rest);
                 self.process.is_some()
             }
@@ -240,9 +240,9 @@ impl Draft {
     }
 
     /// Turns it into an event of the part, or into a flaw.
-    #[inline]
-    pub(super) fn finish(&mut self, arena: &mut Arena, part: &mut Part) {
-        if let Some(flaw) = self.flaw.take() {
+    #[inline(always)]
+    pub(super) fn finish(self, arena: &mut Arena, part: &mut Part) {
+        if let Some(flaw) = self.flaw {
             part.leave_gap(flaw);
             return;
         }

@@ -46,7 +46,7 @@ impl Echo {
 
     /// Compares the list whose first element is at the byte `at` with the last one in its place.
     /// Elements are separated by `separator`, and `close` is behind the last.
-    #[inline]
+    #[inline(always)]
     pub(super) fn compare(
         &self,
         place: usize,

@@ -24,19 +24,17 @@ pub(super) const fn leading_digits(eight: u64) -> (u64, usize) {
 /// are there.
 #[inline(always)]
 pub(super) fn number_of(text: &[u8], count: usize) -> Option<u64> {
-    let text: &[u8; 16] = text.first_chunk()?;
-    let digits = u128::from_le_bytes(*text) ^ u128::from_le_bytes([b'0'; 16]);
-    if text[count].is_ascii_digit() {
+    if text.len() < 16 || text.get(count)?.is_ascii_digit() {
         return None;
     }
+    let digits = |at| Some(u64::from_le_bytes(*text[at..].first_chunk()?) ^ (ONES * b'0' as u64));
     // With zeros before them there are always eight, or sixteen.
     if count <= 8 {
-        let digits = (digits as u64) << (64 - 8 * count);
-        return (others(digits) == 0).then(|| number(digits));
+        let digits = digits(0)? << (64 - 8 * count);
+        return (others(digits) == 0).then_some(number(digits));
     }
-    let digits = digits << (128 - 8 * count);
-    let (first, last) = (digits as u64, (digits >> 64) as u64);
-    (others(first) | others(last) == 0).then(|| number(first) * 100_000_000 + number(last))
+    let (first, last) = (digits(0)? << (128 - 8 * count), digits(count - 8)?);
+    (others(first) | others(last) == 0).then_some(number(first) * 100_000_000 + number(last))
 }
 
 /// Of bytes less `0`: the lowest bit that is set is the highest of the first byte that was no digit.
@@ -50,9 +48,9 @@ const fn others(digits: u64) -> u64 {
 /// The number of eight digits, each less `0`: ones to pairs, pairs to fours, fours to eight.
 #[inline(always)]
 const fn number(digits: u64) -> u64 {
-    let pairs = digits.wrapping_mul(10).wrapping_add(digits >> 8) & 0x00FF_00FF_00FF_00FF;
-    let fours = pairs.wrapping_mul(100).wrapping_add(pairs >> 16) & 0x0000_FFFF_0000_FFFF;
-    fours.wrapping_mul(10_000).wrapping_add(fours >> 32) & 0xFFFF_FFFF
+    let pairs = digits.wrapping_mul(10 << 8 | 1) >> 8 & 0x00FF_00FF_00FF_00FF;
+    let fours = pairs.wrapping_mul(100 << 16 | 1) >> 16 & 0x0000_FFFF_0000_FFFF;
+    fours.wrapping_mul(10_000 << 32 | 1) >> 32
 }
 
 #[cfg(test)]

@@ -45,6 +45,9 @@ impl Lists for Json<'_> {
 impl Json<'_> {
     fn events(&mut self, part: &mut Part, list: bool) {
         loop {
+            if self.scan.word("\n") {
+                self.scan.line += 1;
+            }
             self.space(true);
             self.scan.anchor();
             let start = self.scan.at;
@@ -126,7 +129,13 @@ impl Json<'_> {
         }
         (self.scan.at, self.scan.line) = (start, line);
         self.scan.stack.clear();
-        draft = self.scan.draft();
+        self.any_event(part)
+    }
+
+    /// An event with any fields, in any order.
+    #[inline(never)]
+    fn any_event(&mut self, part: &mut Part) -> Result<(), Halt> {
+        let mut draft = self.scan.draft();
         self.expect(b'{', "an event (\"{\")")?;
         self.space(false);
         if self.scan.need()? == b'}' {
@@ -152,7 +161,7 @@ impl Json<'_> {
 
     /// An event exactly as [`jsonl::write_op`](crate::jsonl::write_op) writes it, which is quicker
     /// than to look for its fields. `None` if it is not, however far that was found out.
-    #[inline]
+    #[inline(always)]
     fn own_event(&mut self, draft: &mut Draft) -> Option<()> {
         let mut rest = self.scan.rest();
         rest.word("{\"index\":")?;
@@ -160,14 +169,10 @@ impl Json<'_> {
         rest.word(",\"time\":")?;
         draft.time = Some(rest.alike(&mut self.scan.digits[1])?);
         if rest.word(",\"wall\":").is_some() {
-            self.scan.go_on(rest);
-            if !draft.plain(Field::Wall, &mut self.scan, &QUOTED) {
-                return None;
-            }
-            rest = self.scan.rest();
+            draft.wall = Some(i64::try_from(rest.natural()?).ok()?);
         }
         rest.word(",\"process\":")?;
-        draft.process = Some(QUOTED.process(&mut rest, &mut self.scan.digits[2])?);
+        draft.process = Some(QUOTED.process(&mut rest)?);
         rest.word(",\"type\":")?;
         draft.kind = Some(QUOTED.kind(&mut rest)?);
         rest.word(",\"f\":")?;
@@ -227,14 +232,17 @@ impl Json<'_> {
     }
 
     /// Reads the value of an event.
-    #[inline]
+    #[inline(always)]
     fn event_value(&mut self, draft: &mut Draft) -> Result<(), Halt> {
         if let Some(value) = self.scan.repeated(draft) {
             draft.value = value;
             return Ok(());
         }
         let start = self.scan.at;
-        draft.value = self.value(0)?;
+        draft.value = match self.scan.need()? {
+            b'[' => self.array(0)?,
+            _ => self.value(0)?,
+        };
         self.scan.note_asked(draft, start);
         Ok(())
     }

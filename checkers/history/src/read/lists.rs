@@ -2,7 +2,6 @@
 //! what it is about, as micro-operations are.
 
 use super::echo::{Echo, Echoed};
-use super::edn::is_delimiter;
 use super::memo;
 use super::rest::Rest;
 use super::scan::{NESTING_MAX, Scan};
@@ -117,13 +116,15 @@ impl<'t> Scan<'t> {
     #[inline(always)]
     fn named<L: Lists>(&mut self, rest: &mut Rest<'t>) -> Option<[Cell; 3]> {
         let name = if rest.byte(b'"').is_some() {
-            Cell::str(self.known_name(rest, b'"')?)
+            let name = self.known_name(rest, b'"')?;
+            rest.byte(L::SEPARATOR)?;
+            Cell::str(name)
         } else if L::KEYWORDS {
-            self.keyword(rest)?
+            rest.byte(b':')?;
+            self.keyword_cell(self.known_name(rest, L::SEPARATOR)?)
         } else {
             return None;
         };
-        rest.byte(L::SEPARATOR)?;
         let number = self.whole(rest, L::ENDS)?;
         rest.byte(L::SEPARATOR)?;
         let last = if rest.word(L::NOTHING).is_some() {
@@ -137,17 +138,6 @@ impl<'t> Scan<'t> {
         };
         rest.byte(CLOSE)?;
         Some([name, number, last])
-    }
-
-    /// A keyword, colon included.
-    #[inline]
-    fn keyword(&mut self, rest: &mut Rest<'t>) -> Option<Cell> {
-        rest.byte(b':')?;
-        let start = self.place(*rest);
-        let len = rest.0.iter().position(|&byte| is_delimiter(byte)).filter(|&len| len > 0)?;
-        rest.skip(len)?;
-        let name = self.symbol(start, start + len);
-        Some(self.keyword_cell(name))
     }
 
     /// The rest of a list of whole numbers of a few digits with nothing around them. `None`: those that are are

@@ -88,7 +88,7 @@ pub fn read(input: impl Read + Send, options: &ReadOptions) -> Result<Loaded, Re
 
 fn parse(layout: Layout, block: &Block) -> Part {
     let bytes = &block.bytes[..block.written()];
-    let text = match std::str::from_utf8(bytes) {
+    let text = match simdutf8::compat::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
         // A character cut short is a torn line like any other.
         Err(error) if error.error_len().is_none() && block.last => {

@@ -77,6 +77,15 @@ impl Rest<'_> {
         Some(n)
     }
 
+    /// A number that is probably short, and whose length cannot be guessed.
+    #[inline(always)]
+    pub(super) fn varying(&mut self) -> Option<u64> {
+        match self.eight().map(leading_digits) {
+            Some((n, count @ 1..8)) => self.skip(count).map(|()| n),
+            _ => self.natural(),
+        }
+    }
+
     /// Up to eight bytes before a certain one, as a number, and how many they are; then past that one.
     #[inline(always)]
     pub(super) fn until(&mut self, end: u8) -> Option<(u64, usize)> {

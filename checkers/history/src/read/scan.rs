@@ -86,8 +86,8 @@ pub(super) struct Scan<'t> {
     /// The last string that had escapes.
     pub(super) unescaped: String,
     short: [Short; 64],
-    /// How many digits the last index, time and process had.
-    pub(super) digits: [usize; 3],
+    /// How many digits the last index and time had.
+    pub(super) digits: [usize; 2],
     pub(super) echo: Echo,
     pub(super) memo: Memo,
     asked: Asked,
@@ -110,7 +110,7 @@ impl<'t> Scan<'t> {
             keywords_are_text: false,
             unescaped: String::new(),
             short: [Short { bits: 0, len: 0, symbol: Symbol(0) }; 64],
-            digits: [1; 3],
+            digits: [1; 2],
             echo: Echo::new(),
             memo: Memo::new(),
             asked: Asked::new(),
@@ -123,7 +123,7 @@ impl<'t> Scan<'t> {
     }
 
     /// The byte here, or the end of the text as a reason to stop.
-    #[inline]
+    #[inline(always)]
     pub(super) fn need(&mut self) -> Result<u8, Halt> {
         match self.peek() {
             Some(byte) => Ok(byte),
@@ -292,7 +292,7 @@ impl<'t> Scan<'t> {
     }
 
     /// The value at the cursor, if it repeats what the event's process asked for; then past it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn repeated(&mut self, draft: &Draft) -> Option<Cell> {
         let (value, end) = self.asked.repeated(draft, self.bytes, self.at)?;
         self.at = end;
@@ -301,7 +301,7 @@ impl<'t> Scan<'t> {
 
     /// Notes the value of an event, which began at the byte `start` and ends at the cursor; unless there is
     /// more than one line of it: they have to be counted.
-    #[inline]
+    #[inline(always)]
     pub(super) fn note_asked(&mut self, draft: &Draft, start: usize) {
         if self.line == draft.place.0 {
             self.asked.note(draft, self.bytes, start..self.at);

@@ -4,7 +4,7 @@ use std::io::{self, BufReader, Read};
 
 /// How much is parsed at a time. Small enough to stay in a core's own cache. In unit tests so
 /// small that cuts fall everywhere.
-const BLOCK: usize = if cfg!(test) { 64 } else { 1 << 20 };
+const BLOCK: usize = if cfg!(test) { 64 } else { 1 << 19 };
 
 /// How much is looked at to tell the format.
 const BEGINNING: u64 = 1 << 16;

@@ -112,7 +112,13 @@ impl<'t> Edn<'t> {
         (self.scan.at, self.scan.line) = (start, line);
         self.scan.stack.clear();
         self.scan.discard = false;
-        draft = self.scan.draft();
+        self.any_event(part)
+    }
+
+    /// An event with any fields, in any order.
+    #[inline(never)]
+    fn any_event(&mut self, part: &mut Part) -> Result<(), Halt> {
+        let mut draft = self.scan.draft();
         self.scan.at += 1;
         loop {
             self.space(0)?;
@@ -155,7 +161,7 @@ impl<'t> Edn<'t> {
     /// An event exactly as [`edn::write_op`](crate::edn::write_op) writes it, and Jepsen's history
     /// simulator, which is quicker than to look for its fields. `None` if it is not, however far that
     /// was found out.
-    #[inline]
+    #[inline(always)]
     fn usual_event(&mut self, draft: &mut Draft) -> Option<()> {
         let mut rest = self.scan.rest();
         rest.word("{:index ")?;
@@ -166,7 +172,7 @@ impl<'t> Edn<'t> {
         rest.word(", :type ")?;
         draft.kind = Some(KEYWORDS.kind(&mut rest)?);
         rest.word(", :process ")?;
-        draft.process = Some(KEYWORDS.process(&mut rest, &mut self.scan.digits[2])?);
+        draft.process = Some(KEYWORDS.process(&mut rest)?);
         rest.word(", :f ")?;
         self.scan.go_on(rest);
         rest.word(":")?;
@@ -183,7 +189,7 @@ impl<'t> Edn<'t> {
     }
 
     /// Reads the value of an event.
-    #[inline]
+    #[inline(always)]
     fn event_value(&mut self, draft: &mut Draft) -> Result<(), Halt> {
         if let Some(value) = self.scan.repeated(draft) {
             draft.value = value;

@@ -209,6 +209,7 @@ impl<'t> Edn<'t> {
     }
 
     /// A vector, opening bracket at the cursor.
+    #[inline(always)]
     pub(super) fn vector(&mut self, depth: usize) -> Result<Cell, Halt> {
         self.scan.check_depth(depth)?;
         self.scan.at += 1;
