@@ -3,8 +3,12 @@
 use std::io::{self, BufReader, Read};
 
 /// How much is parsed at a time. Small enough to stay in a core's own cache. In unit tests so
-/// small that cuts fall everywhere.
-const BLOCK: usize = if cfg!(test) { 64 } else { 1 << 19 };
+/// small that cuts fall everywhere; for a fuzzer, so that its longer inputs are cut.
+const BLOCK: usize = match (cfg!(test), cfg!(fuzzing)) {
+    (true, _) => 64,
+    (_, true) => 512,
+    _ => 1 << 19,
+};
 
 /// How much is looked at to tell the format.
 const BEGINNING: u64 = 1 << 16;
