@@ -26,7 +26,8 @@ pub(super) struct Assembly {
     pub(super) fatal: bool,
     process: Presence,
     key: Presence,
-    passed_over: u64,
+    messages: u64,
+    strays: Flaws,
     /// The line on which zeros begin that nothing has followed yet.
     zeros: Option<u64>,
     flaws: Flaws,
@@ -52,7 +53,8 @@ impl Assembly {
             fatal: false,
             process: Presence::default(),
             key: Presence::default(),
-            passed_over: 0,
+            messages: 0,
+            strays: Flaws::default(),
             zeros: None,
             flaws: Flaws::default(),
             gaps: Vec::new(),
@@ -99,7 +101,8 @@ impl Assembly {
         self.flaws.extend(std::mem::take(&mut part.flaws));
         self.process.merge(part.process);
         self.key.merge(part.key);
-        self.passed_over += part.passed_over;
+        self.messages += part.messages;
+        self.strays.extend(std::mem::take(&mut part.strays));
         let events = part.columns.len();
         if self.closed && events > 0 {
             let what = "there is more after the end of the list";
@@ -197,15 +200,19 @@ impl Assembly {
         flaws
     }
 
-    /// Warns of what was passed over, or may have been cut off.
-    fn warn_of_omissions(&mut self) {
+    /// Says what was passed over, or may have been cut off.
+    fn tell_omissions(&mut self) {
         if self.layout.close.is_some() && !self.closed {
             let what = "the list that the file is has no end";
             self.warnings.push(Flaw::of_line(0, what, "see that nothing was cut off"));
         }
-        if self.passed_over > 0 {
-            let what =
-                format!("{} lines that are no operations were passed over", self.passed_over);
+        let strays = std::mem::take(&mut self.strays);
+        if self.messages == 0 {
+            // There is no message that they could belong to.
+            self.flaws.extend(strays);
+        } else {
+            let lines = self.messages + strays.count();
+            let what = format!("lines that are no operations were passed over: {lines}");
             self.warnings.push(Flaw::of_line(0, what, ""));
         }
         if let Some(line) = self.zeros {
@@ -223,7 +230,7 @@ impl Assembly {
             self.flaws.extend(odd_ones);
             return Err(ReadError::Flawed(self.flaws));
         }
-        self.warn_of_omissions();
+        self.tell_omissions();
         self.builder.set_keyed(self.keyed || self.key.with);
         self.builder.columns.number_the_rest();
         if self.rules == Rules::Foreign {

@@ -16,6 +16,8 @@ const LOGGER: &[u8] = b"jepsen.util";
 /// What stands between the logger's name and what it says.
 const SAYS: &[u8] = b"jepsen.util - ";
 
+const LEVELS: [&[u8]; 5] = [b"TRACE", b"DEBUG", b"INFO", b"WARN", b"ERROR"];
+
 /// How the type of an operation is written.
 const KINDS: [&[u8]; 4] = [b":invoke", b":ok", b":fail", b":info"];
 
@@ -42,6 +44,12 @@ pub(super) fn parse(block: &Block, text: &str) -> Part {
 
 fn has(line: &[u8], part: &[u8]) -> bool {
     memchr::memmem::find(line, part).is_some()
+}
+
+/// Whether a logger says something in a line: it has a level, and text behind a dash or a colon.
+fn is_message(line: &[u8]) -> bool {
+    let line = line.trim_ascii();
+    LEVELS.iter().any(|level| has(line, level)) && (has(line, b" - ") || has(line, b": "))
 }
 
 struct Log<'t> {
@@ -88,8 +96,17 @@ impl<'t> Log<'t> {
         if is_operation || KINDS.iter().any(|kind| has(line, kind)) {
             let mend = "an operation is logged as: INFO  jepsen.util - PROCESS :TYPE :F VALUE";
             part.leave_gap(scan.flaw(start, "this names an operation, but not as one", mend));
+        } else if has(line, b"\0") {
+            part.leave_gap(scan.flaw(
+                start,
+                "there are zeros in this line",
+                "restore what was there",
+            ));
+        } else if is_message(line) {
+            part.messages += 1;
         } else if !is_blank {
-            part.passed_over += 1;
+            let mend = "restore what was there, or remove the line";
+            part.strays.push(scan.flaw(start, "this is no line of a log", mend));
         }
     }
 
@@ -110,6 +127,10 @@ impl<'t> Log<'t> {
         draft.f = self.word()?.symbol();
         if draft.f.is_none() {
             return Err("the function is not a name");
+        }
+        // Nil is spelt out: to take nothing for it would be to invent what was read or written.
+        if self.edn.scan.peek().is_none() {
+            return Err("the line ends where the value is due");
         }
         draft.value = self.word()?;
         let rest = &self.edn.scan.bytes[self.edn.scan.at..];

@@ -20,8 +20,10 @@ pub(super) struct Part {
     pub(super) fatal: bool,
     pub(super) process: Presence,
     pub(super) key: Presence,
-    /// Lines that are not about operations.
-    pub(super) passed_over: u64,
+    /// Lines of a log that say something else than an operation.
+    pub(super) messages: u64,
+    /// Lines of a log that are neither: the rest of a long message, or damage.
+    pub(super) strays: Flaws,
 }
 
 impl Part {

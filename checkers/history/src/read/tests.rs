@@ -310,6 +310,9 @@ fn a_damaged_log_line() {
     for (damaged, told) in [
         ("INFO  jepsen.util - 1\t:k\t:read\t2\n", "column 1: this names an operation"),
         ("INFO  jepsen.util - 1\t:o\n", "column 1: this names an operation"),
+        ("INFO  jepsen.util - 0\t:ok\t:read\n", "column 32: the line ends where the value is due"),
+        ("\0\0\0\nINFO  jepsen.core - done\n", "column 1: there are zeros"),
+        ("garbage\n", "column 1: this is no line of a log"),
         ("INFO  jepsen.util - 1\n", "column 1: this names an operation"),
         (
             "INFO  jepsen.util - 1\t:invoke\t:read\tnilINFO  jepsen.util - 1\t:ok\t:read\t2\n",
@@ -327,6 +330,21 @@ fn a_damaged_log_line() {
     let fine = "INFO  jepsen.util - 3 nodes are up\nINFO  jepsen.util - 0\t:invoke\t:read\tnil\n\
                 INFO  jepsen.util - 0\t:info\t:read\tnil\tat jepsen.util$timeout.invoke\n";
     assert_eq!(read_str(fine).unwrap().history.len(), 2);
+}
+
+/// Wherever a line in the middle of a log of operations is cut, the history is not the shorter for it.
+#[test]
+fn a_log_line_that_was_cut() {
+    let asks = |process| format!("INFO  jepsen.util - {process}\t:invoke\t:read\tnil\n");
+    let answer = "INFO  jepsen.util - 0\t:ok\t:read\t2";
+    for cut in 1..answer.len() {
+        let found = flaws(&format!("{}{}\n{}", asks(0), &answer[..cut], asks(1)));
+        assert!(found[0].starts_with("line 2, column "), "{cut}: {found:?}");
+    }
+    let long = format!("{}WARN  jepsen.core - crashed\n\tat Client.read\n{answer}\n", asks(0));
+    let loaded = read_str(&long).unwrap();
+    assert_eq!(loaded.history.len(), 2);
+    assert!(loaded.warnings.to_string().ends_with("passed over: 2"), "{}", loaded.warnings);
 }
 
 /// Beside a history Jepsen keeps other files, which say less.
@@ -850,7 +868,8 @@ fn processes_next_to_events_that_cannot_be_read() {
     let json =
         events.map(|(process, kind)| format!(r#"{{"process":{process},"type":"{kind}","f":"w"}}"#));
     let edn = events.map(|(process, kind)| format!("{{:process {process}, :type :{kind}, :f :w}}"));
-    let log = events.map(|(process, kind)| format!("INFO  jepsen.util - {process}\t:{kind}\t:w\n"));
+    let log =
+        events.map(|(process, kind)| format!("INFO  jepsen.util - {process}\t:{kind}\t:w\tnil\n"));
     for (text, places) in [
         (json.join("\n"), [(2, 1), (4, 12), (7, 1), (9, 1)]),
         (format!("[{}]", json.join(",")), [(1, 40), (1, 127), (1, 223), (1, 291)]),
