@@ -98,7 +98,7 @@ impl<'h> Interners<'h> {
         self.find_at(history, key, small(value), value)
     }
 
-    #[inline]
+    #[inline(always)]
     fn find_at(
         &self,
         history: &'h History,

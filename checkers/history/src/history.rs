@@ -167,6 +167,7 @@ impl History {
     ///
     /// # Panics
     /// If there is none.
+    #[inline]
     pub fn op(&self, position: u32) -> OpRef<'_> {
         assert!((position as usize) < self.len(), "position {position} is past the end");
         OpRef { history: self, position }
@@ -293,6 +294,7 @@ impl<'h> OpRef<'h> {
         self.value().as_pair()
     }
 
+    #[inline]
     pub(crate) fn cell(self) -> Cell {
         self.history.arena.far.widen(self.history.columns.value(self.at()))
     }

@@ -86,6 +86,7 @@ impl OpRef<'_> {
 
 impl History {
     /// What a word of this history stands for.
+    #[inline]
     pub fn view(&self, word: Word) -> ValueRef<'_> {
         self.arena().view(word.0)
     }

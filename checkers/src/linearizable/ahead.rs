@@ -90,6 +90,7 @@ impl<'a> Ahead<'a> {
         self.needs[if self.by_kind { self.entries[entry as usize].kind } else { entry } as usize]
     }
 
+    #[inline]
     fn count(&mut self, entry: u32, by: i32) {
         let needs = self.of(entry);
         let optional = self.entries[entry as usize].is_optional();
@@ -104,8 +105,7 @@ impl<'a> Ahead<'a> {
         }
         if needs.further {
             add(&mut self.further);
-        }
-        if needs.anywhere {
+        } else if needs.anywhere {
             add(&mut self.anywhere);
         }
     }

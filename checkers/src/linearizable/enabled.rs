@@ -22,7 +22,12 @@ pub(super) fn enabled<M: Model>(model: &M, case: &Case<M::Op>) -> Vec<(usize, us
     let all = 0..case.kept.len();
     // Where the state before them is not known, it matters who had returned before whom was invoked.
     let in_time = matches!(case.begin, Begin::Anyhow(_));
-    let can_happen = |at, without| can_happen(model, &case.kept, &start, in_time, (at, without));
+    let due_before = |call: &Kept<M::Op>| {
+        let returned = all.clone().filter(|&other| in_time && case.kept[other].ret < call.inv);
+        returned.fold(0, |due, other| due | 1 << other)
+    };
+    let due: Vec<u32> = case.kept.iter().map(due_before).collect();
+    let can_happen = |at, without| can_happen(model, &case.kept, &start, &due, (at, without));
     let possible = all.clone().filter(|&at| can_happen(at, at));
     let pairs = possible.flat_map(|at| all.clone().map(move |other| (other, at)));
     let pairs = pairs.filter(|&(other, at)| other != at && !can_happen(at, other));
@@ -36,28 +41,24 @@ pub(super) fn enabled<M: Model>(model: &M, case: &Case<M::Op>) -> Vec<(usize, us
 }
 
 /// Whether a call can happen in the beginning or after some others, but not after `without`. If it takes too long to
-/// find out, it can.
+/// find out, it can. `due` has for each call those that have to come before it, as bits.
 fn can_happen<M: Model>(
     model: &M,
     kept: &[Kept<M::Op>],
     start: &M::State,
-    in_time: bool,
+    due: &[u32],
     (at, without): (usize, usize),
 ) -> bool {
-    let others = || (0..kept.len()).filter(|&other| other != at && other != without);
-    // Nobody has to come before it who was not taken yet.
-    let is_next = |call: usize, taken: u32| {
-        let is_due = |other: usize| kept[other].ret < kept[call].inv && taken >> other & 1 == 0;
-        !in_time || !others().any(|other| other != call && is_due(other))
-    };
+    let is_next = |call: usize, taken: u32| due[call] & !taken == 0;
     let mut seen = FxHashSet::default();
-    let mut open = vec![(0u32, start.clone())];
+    // Those two count as taken: they do not happen before, and nobody waits for them.
+    let mut open = vec![(1 << at | 1 << without, start.clone())];
     while let Some((taken, state)) = open.pop() {
         let is_possible = || model.step(&state, &kept[at].op).is_some();
         if is_next(at, taken) && is_possible() || seen.len() > STATES_MAX {
             return true;
         }
-        for other in others().filter(|&call| taken >> call & 1 == 0 && is_next(call, taken)) {
+        for other in (0..kept.len()).filter(|&call| taken >> call & 1 == 0 && is_next(call, taken)) {
             let Some(state) = model.step(&state, &kept[other].op) else { continue };
             let next = (taken | 1 << other, state);
             if seen.insert(next.clone()) {

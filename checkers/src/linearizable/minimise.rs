@@ -96,7 +96,8 @@ impl Minimiser<'_> {
 
     /// Whether it is certain that a case has no legal order.
     fn is_illegal(&mut self, case: &Draft) -> bool {
-        if self.is_exhausted() {
+        // Where nothing has to have happened, nothing did.
+        if self.is_exhausted() || case.kept.iter().all(|kept| kept.entry.is_optional()) {
             return false;
         }
         match (case.begin, self.automaton.anything()) {
@@ -283,13 +284,17 @@ impl Minimiser<'_> {
             let mut at = 0;
             while at < case.kept.len() && !self.is_over() {
                 let end = (at + size).min(case.kept.len());
+                if !case.kept[at..end].iter().any(|kept| self.is_pure(kept)) {
+                    at = end;
+                    continue;
+                }
                 let mut smaller = case.clone();
                 let mut index = 0;
                 smaller.kept.retain(|kept| {
                     index += 1;
                     !(at < index && index <= end && self.is_pure(kept))
                 });
-                if smaller.kept.len() < case.kept.len() && self.is_illegal(&smaller) {
+                if self.is_illegal(&smaller) {
                     let dropped = case.kept.len() - smaller.kept.len();
                     *case = smaller;
                     changed = true;

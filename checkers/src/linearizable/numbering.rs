@@ -24,7 +24,7 @@ impl<T> Default for Numbering<T> {
 
 impl<T: Clone + Eq + Hash> Numbering<T> {
     pub(crate) fn new() -> Self {
-        Self { by_number: Vec::new(), numbers: HashTable::with_capacity(USUALLY) }
+        Self { by_number: Vec::with_capacity(USUALLY), numbers: HashTable::with_capacity(USUALLY) }
     }
 
     /// The number of a thing, which it gets if it has none.

@@ -89,7 +89,7 @@ impl Timeline {
             .collect();
         let mut timeline = Self {
             events: Vec::with_capacity(events),
-            slot: vec![0; entries.len()],
+            slot: Vec::with_capacity(entries.len()),
             slots: optional.len(),
             optional,
             invoked: Vec::with_capacity(counted),
@@ -108,42 +108,52 @@ impl Timeline {
         budget: &Budget,
     ) -> Result<(), Exhausted> {
         let mut free: Vec<u32> = Vec::with_capacity(OPEN_USUALLY);
-        let mut open: Vec<u32> = Vec::with_capacity(OPEN_USUALLY);
-        let (mut begun, mut ended, mut optional) = (0, 0, 0);
+        // Those that were open at the last return, and the one of them that returned.
+        let (mut before, mut returned) = (0..0, NEVER);
+        let (mut begun, mut optional) = (0, 0);
         let mut steps = budget.steps();
-        while begun < entries.len() || ended < returns.len() {
+        // Optional calls may be invoked after the last return.
+        for &(time, returning) in returns.iter().chain([&(NEVER, NEVER)]) {
             steps.step()?;
-            let at = self.open.len() as u32;
-            if !self.optional.is_empty() {
-                self.invoked.push(optional);
+            let at = self.open.len();
+            for place in before {
+                let entry = self.open[place];
+                if entry != returned {
+                    self.open.push(entry);
+                }
             }
-            let next = returns.get(ended);
-            let begins = entries
-                .get(begun)
-                .is_some_and(|entry| next.is_none_or(|(time, _)| entry.inv < *time));
-            if begins {
-                let entry = begun as u32;
-                if entries[begun].is_optional() {
-                    self.slot[begun] = optional;
+            while let Some(entry) = entries.get(begun as usize).filter(|entry| entry.inv < time) {
+                steps.step()?;
+                self.push(Event { head: begun << 1, open: at as u32 }, optional);
+                let slot = if entry.is_optional() {
                     optional += 1;
+                    optional - 1
                 } else {
-                    self.slot[begun] = free.pop().unwrap_or_else(|| {
+                    self.open.push(begun);
+                    free.pop().unwrap_or_else(|| {
                         self.slots += 1;
                         self.slots as u32 - 1
-                    });
-                    open.push(entry);
-                }
-                self.events.push(Event { head: entry << 1, open: at });
+                    })
+                };
+                self.slot.push(slot);
                 begun += 1;
-            } else if let Some(&(_, entry)) = next {
-                self.open.extend_from_slice(&open);
-                self.events.push(Event { head: entry << 1 | 1, open: at });
-                open.retain(|&other| other != entry);
-                free.push(self.slot[entry as usize]);
-                ended += 1;
             }
+            if returning != NEVER {
+                self.push(Event { head: returning << 1 | 1, open: at as u32 }, optional);
+                free.push(self.slot[returning as usize]);
+            }
+            (before, returned) = (at..self.open.len(), returning);
         }
         Ok(())
+    }
+
+    /// Adds an event before which so many optional calls were invoked.
+    #[inline(always)]
+    fn push(&mut self, event: Event, optional: u32) {
+        self.events.push(event);
+        if !self.optional.is_empty() {
+            self.invoked.push(optional);
+        }
     }
 
     /// The calls that are not optional and open when the event, a return, takes place.

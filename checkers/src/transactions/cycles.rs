@@ -27,6 +27,9 @@ const SHOWN_MAX: usize = 8;
 /// Places in a component from which a short cycle is looked for.
 const STARTS_MAX: usize = 16;
 
+/// Steps of a cycle than which no shorter one is looked for.
+const STEPS_MIN: usize = 2;
+
 /// A cycle of transactions: each step's relation leads to the transaction of the next step, and
 /// that of the last one to the first.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -238,6 +241,9 @@ impl Part<'_> {
                 if layered { simple(cycle) } else { cycle }
             });
             best = shorter(best, cycle);
+            if best.as_ref().is_some_and(|best| best.len() <= STEPS_MIN) {
+                break;
+            }
         }
         Ok(best)
     }

@@ -204,7 +204,7 @@ impl Loader<'_> {
 /// Calls on one register, with its key if there are several.
 type Keyed = (Option<Word>, Vec<RegisterCall>);
 
-#[inline]
+#[inline(always)]
 fn register_call<'h>(
     history: &'h History,
     raw: &RawValues<'h>,
@@ -245,7 +245,7 @@ impl Functions {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn classify(
         &self,
         history: &History,
@@ -336,7 +336,7 @@ impl<'h> RawValues<'h> {
         Self { initial, others: Mutex::default() }
     }
 
-    #[inline]
+    #[inline(always)]
     fn number(&self, history: &'h History, value: Word) -> u32 {
         let number = match value.small_int() {
             Some(n) if (0..i64::from(TEXTS) - 1).contains(&n) => n as u32 + 1,
@@ -350,6 +350,7 @@ impl<'h> RawValues<'h> {
         }
     }
 
+    #[inline(never)]
     fn other(&self, history: &'h History, value: Word) -> u32 {
         if let Some(symbol) = value.symbol()
             && symbol.index() < 1 << 29

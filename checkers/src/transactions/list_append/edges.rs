@@ -104,7 +104,7 @@ impl Data {
 
     /// The first version whose writer is known after the first `length` elements of a key's order: its
     /// writer, and its value.
-    #[inline]
+    #[inline(always)]
     fn next(
         &self,
         txns: &Txns<'_>,
@@ -155,7 +155,7 @@ impl Data {
 
     /// What was written next after the version that a read saw: `Some(None)` if nothing that is
     /// known, `None` if the read is a stray whose version has no place, or saw what came next too.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next_after_read(
         &self,
         txns: &Txns<'_>,
@@ -240,7 +240,7 @@ impl Data {
 
 /// Who wrote the version of the first `length` elements of a key's order, if that is known. A value that occurs
 /// twice there was written for its first place.
-#[inline]
+#[inline(always)]
 fn written_first(txns: &Txns<'_>, versions: &Versions, key: u32, length: u32) -> Option<u32> {
     let &value = versions.order(key).get((length as usize).checked_sub(1)?)?;
     txns.writer(value).filter(|_| versions.place(value) == length)

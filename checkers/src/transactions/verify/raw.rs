@@ -1,6 +1,6 @@
 //! What transactions did, read from the history itself.
 
-use deposed_history::{Call, History, ListRef, Outcome, ValueRef};
+use deposed_history::{Call, History, ListRef, Outcome, ValueRef, Word};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::parallel::in_parallel;
@@ -96,10 +96,16 @@ impl<'h> Raw<'h> {
         self.each_mop(call).collect()
     }
 
-    pub(super) fn each_mop(&self, call: &Call) -> impl Iterator<Item = RawMop<'h>> + use<'h> {
+    /// What a transaction says it did: when it succeeded, or else when it was invoked.
+    #[inline]
+    fn said(&self, call: &Call) -> Word {
         let completed = call.complete().filter(|_| call.outcome() == Outcome::Ok);
-        let value = completed.map_or(ValueRef::Nil, |at| self.history.op(at).value());
-        let value = if value.is_nil() { self.history.op(call.invoke).value() } else { value };
+        let said = self.history.op(completed.unwrap_or(call.invoke)).word();
+        if said.is_nil() { self.history.op(call.invoke).word() } else { said }
+    }
+
+    pub(super) fn each_mop(&self, call: &Call) -> impl Iterator<Item = RawMop<'h>> + use<'h> {
+        let value = self.history.view(self.said(call));
         let mop = |mop: ValueRef<'h>| {
             let parts = mop.as_list()?;
             Some((parts.get(0)?.as_str()?, parts.get(1)?, parts.get(2).unwrap_or(ValueRef::Nil)))
@@ -116,6 +122,12 @@ impl<'h> Raw<'h> {
     ) -> Result<(), Exhausted> {
         let keys: FxHashSet<ValueRef<'h>> = pairs.iter().map(|&(key, _)| key).collect();
         let doubted: FxHashSet<ValueRef<'h>> = unseen.iter().map(|&(key, _)| key).collect();
+        // Most keys are numbers, which are quicker to look up as such.
+        let numbers: FxHashSet<i64> = keys.iter().filter_map(|key| key.as_int()).collect();
+        let is_wanted = |key: Word| match key.small_int() {
+            Some(number) => numbers.contains(&number),
+            None => keys.contains(&self.history.view(key)),
+        };
         let write = self.workload.write();
         let calls = self.history.calls();
         let share = calls.len().div_ceil(budget.threads).max(CALLS_PER_THREAD_MIN);
@@ -123,7 +135,7 @@ impl<'h> Raw<'h> {
             let (mut writers, mut shown) = (Vec::new(), Vec::<Pair<'h>>::new());
             for call in budget.pace(calls) {
                 let call = call?;
-                if !self.touches(&keys, call) {
+                if !self.touches(call, is_wanted) {
                     continue;
                 }
                 for (f, key, value) in self.each_mop(call).filter(|(_, key, _)| keys.contains(key))
@@ -149,17 +161,11 @@ impl<'h> Raw<'h> {
         Ok(())
     }
 
-    /// Whether a transaction touches one of these keys: few do, and that is quickly seen.
-    fn touches(&self, keys: &FxHashSet<ValueRef<'h>>, call: &Call) -> bool {
-        let history = self.history;
-        let asked = history.word_list(history.op(call.invoke).word());
-        let completed = call.complete().map(|at| history.op(at).word());
-        let answered = completed.and_then(|word| history.word_list(word));
-        let mut mops = asked.into_iter().chain(answered).flat_map(|mops| mops.iter());
-        mops.any(|mop| {
-            let key = history.word_list(mop).and_then(|parts| parts.get(1));
-            key.is_some_and(|key| keys.contains(&history.view(key)))
-        })
+    /// Whether a transaction touches a key that is wanted: few do, and that is quickly seen.
+    fn touches(&self, call: &Call, is_wanted: impl Fn(Word) -> bool) -> bool {
+        let key = |mop| self.history.word_list(mop)?.get(1);
+        let mops = self.history.word_list(self.said(call));
+        mops.is_some_and(|mops| mops.iter().filter_map(key).any(is_wanted))
     }
 
     /// What an acknowledged transaction read of a key.
