@@ -48,20 +48,22 @@ impl Judged {
         judged: Result<Analysis, Exhausted>,
     ) -> Self {
         let mut analysis = judged.unwrap_or_else(|why| Analysis::exhausted(checker, history, why));
-        if analysis.verdict != Verdict::Invalid {
+        if analysis.verdict == Verdict::Unknown {
             return analysis.into();
         }
         let known: Vec<_> = functions.iter().filter_map(|name| history.symbol(name)).collect();
         let mut happened = history.calls().iter().filter(|call| call.outcome() != Outcome::Fail);
         let unknown = happened.find(|call| !known.contains(&history.op(call.invoke).f_symbol()));
-        let unknown = unknown.map(|call| call.invoke);
-        analysis.undecided.extend(unknown.map(|invoke| {
-            let (op, has) = (history.op(invoke), functions.join(", "));
-            let reason =
-                format!("op {}: {checker} has no operation {} (it has {has})", op.index(), op.f());
-            Undecided::since(history, invoke, reason)
-        }));
-        Self { analysis, unknown }
+        let Some(op) = unknown.map(|call| history.op(call.invoke)) else { return analysis.into() };
+        let (f, index) = (op.f(), op.index());
+        if analysis.verdict == Verdict::Valid {
+            analysis.summary += &format!("; not judged: calls such as {f} (op {index})");
+            return analysis.into();
+        }
+        let has = functions.join(", ");
+        let reason = format!("op {index}: {checker} has no operation {f} (it has {has})");
+        analysis.undecided.push(Undecided::since(history, op.position(), reason));
+        Self { analysis, unknown: Some(op.position()) }
     }
 }
 

@@ -3,7 +3,7 @@
 //! Adding one is a line here.
 
 use crate::by_key::ByKey;
-use crate::linearizable::models::Register;
+use crate::linearizable::models::{MultiRegister, Register};
 use crate::{
     Availability, Bank, Checker, Consistency, CounterBounds, Fencing, LeaseExpiry, Linearizable,
     ListAppend, LongFork, ModelKind, RwRegister, SetFull, Staleness, TotalQueue, UniqueIds,
@@ -30,8 +30,8 @@ pub struct NamedModel {
     make: Make,
 }
 
-/// The checker of a model by its name: one of [`MODELS`], `semaphore:3` for one of three permits, or `register:0` and
-/// `cas-register:0` for one that begins with 0. `None` if no model has the name.
+/// The checker of a model by its name: one of [`MODELS`], `semaphore:3` for one of three permits, or `register:0`,
+/// `cas-register:0` and `multi-register:0` for registers that begin with 0. `None` if no model has the name.
 ///
 /// # Errors
 /// If the options make no sense for this model: says what would.
@@ -46,6 +46,10 @@ pub fn checker(name: &str, options: &ModelOptions) -> Option<Result<Box<dyn Chec
             }
             "register" => return Some(linearizable(options, register(false))),
             "cas-register" => return Some(linearizable(options, register(true))),
+            "multi-register" => {
+                let registers = MultiRegister { initial: Some(number) };
+                return Some(linearizable(options, Linearizable::multi_register(registers)));
+            }
             _ => {}
         }
     }
@@ -118,7 +122,7 @@ pub static MODELS: &[NamedModel] = &[
     },
     NamedModel {
         name: "multi-register",
-        about: "registers read and written together by txn; linearizable",
+        about: "registers read and written together by txn; initially nil, or 0 with multi-register:0; linearizable",
         make: |options| linearizable(options, ModelKind::MultiRegister),
     },
     NamedModel {

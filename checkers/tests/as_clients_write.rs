@@ -567,6 +567,27 @@ fn a_register_that_begins_with_a_number() {
     assert_eq!(verdict("cas-register:0", &forgotten), Verdict::Invalid);
 }
 
+/// Knossos's tests of several registers begin with 0 in each.
+#[test]
+fn several_registers_that_begin_with_a_number() {
+    let read = (0, "txn", "[[:read :y nil]]", "[[:read :y 0]]");
+    assert_eq!(verdict("multi-register", &calls(&[read])), Verdict::Invalid);
+    assert_eq!(verdict("multi-register:0", &calls(&[read])), Verdict::Valid);
+    let write = (1, "txn", "[[:write :y 2]]", "[[:write :y 2]]");
+    assert_eq!(verdict("multi-register:0", &calls(&[write, read])), Verdict::Invalid);
+}
+
+/// A verdict that leaves calls out says so.
+#[test]
+fn what_a_set_does_not_know_is_named() {
+    let events =
+        calls(&[(0, "add", "1", "1"), (0, "read", "nil", "[1]"), (0, "final-read", "nil", "[]")]);
+    let history = read_with(&events, &ReadOptions::default()).expect("a history");
+    let set = checker("set-full", &ModelOptions::default()).expect("a model");
+    let summary = set.expect("no options").check(&history, &Budget::unlimited()).summary;
+    assert!(summary.ends_with("; not judged: calls such as final-read (op 4)"), "{summary}");
+}
+
 /// Hazelcast's locks in Jepsen: each call has a name of its own, and its answer says who the client is.
 #[test]
 fn clients_of_a_lock_who_say_who_they_are_in_answers() {

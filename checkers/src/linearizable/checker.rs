@@ -84,7 +84,7 @@ impl Linearizable {
             ModelKind::Register => Box::new(ByZones(Register::new(false))),
             ModelKind::CasRegister => Box::new(ByZones(Register::new(true))),
             ModelKind::Kv => Box::new(BySearch::new(Kv).at_first(strings)),
-            ModelKind::MultiRegister => Box::new(BySearch::new(MultiRegister).at_first(unwritten)),
+            ModelKind::MultiRegister => return Self::multi_register(MultiRegister::default()),
             ModelKind::Mutex => Box::new(BySearch::new(Mutex)),
             ModelKind::Lock => Box::new(ByOwner { reentrant: false }),
             ModelKind::ReentrantLock => Box::new(ByOwner { reentrant: true }),
@@ -102,6 +102,13 @@ impl Linearizable {
     /// Against a register that may begin with something else than nil.
     pub fn register(register: Register) -> Self {
         Self { judge: Box::new(ByZones(register)), keyed: false }
+    }
+
+    /// Against several registers that may begin with something else than nil.
+    pub fn multi_register(model: MultiRegister) -> Self {
+        let judge =
+            BySearch::new(model).at_first(move |kept, budget| unwritten(model, kept, budget));
+        Self { judge: Box::new(judge), keyed: false }
     }
 
     /// Against a model of your own.

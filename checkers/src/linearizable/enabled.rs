@@ -58,7 +58,8 @@ fn can_happen<M: Model>(
         if is_next(at, taken) && is_possible() || seen.len() > STATES_MAX {
             return true;
         }
-        for other in (0..kept.len()).filter(|&call| taken >> call & 1 == 0 && is_next(call, taken)) {
+        for other in (0..kept.len()).filter(|&call| taken >> call & 1 == 0 && is_next(call, taken))
+        {
             let Some(state) = model.step(&state, &kept[other].op) else { continue };
             let next = (taken | 1 << other, state);
             if seen.insert(next.clone()) {

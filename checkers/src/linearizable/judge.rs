@@ -116,14 +116,20 @@ impl<M: Model> BySearch<M> {
     }
 
     /// Takes a shortcut before it searches.
-    pub(crate) fn at_first(self, shortcut: TakeShortcut<M::Op>) -> Self {
-        Self { at_first: Some(shortcut), ..self }
+    pub(crate) fn at_first(
+        self,
+        shortcut: impl Fn(&[Kept<M::Op>], &Budget) -> Shortcut + Send + Sync + 'static,
+    ) -> Self {
+        Self { at_first: Some(Box::new(shortcut)), ..self }
     }
 
     /// Takes a shortcut where a quick search does not decide: what proves a violation is larger there than
     /// what a search leaves of it.
-    pub(crate) fn if_hard(self, shortcut: TakeShortcut<M::Op>) -> Self {
-        Self { if_hard: Some(shortcut), ..self }
+    pub(crate) fn if_hard(
+        self,
+        shortcut: impl Fn(&[Kept<M::Op>], &Budget) -> Shortcut + Send + Sync + 'static,
+    ) -> Self {
+        Self { if_hard: Some(Box::new(shortcut)), ..self }
     }
 
     /// What is left of calls if only some parts are looked at.
@@ -157,8 +163,8 @@ impl<M: Model> BySearch<M> {
             // What does not hold is left to the search.
             Some(judged).filter(|judged| matches!(judged, Judged::Violation(_)))
         };
-        let shortcut = if effort == Effort::Quick { self.at_first } else { self.if_hard };
-        match shortcut?(kept, scope.budget) {
+        let shortcut = if effort == Effort::Quick { &self.at_first } else { &self.if_hard };
+        match shortcut.as_ref()?(kept, scope.budget) {
             Shortcut::Legal => Some(Judged::Linearizable(Method::Direct)),
             Shortcut::Undecided => None,
             Shortcut::IllegalAbout(mut parts) => {

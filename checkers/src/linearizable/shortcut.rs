@@ -33,7 +33,7 @@ pub(crate) enum Shortcut {
 }
 
 /// Looks at an object's calls, in the order of their invocations.
-pub(crate) type TakeShortcut<Op> = fn(&[Kept<Op>], &Budget) -> Shortcut;
+pub(crate) type TakeShortcut<Op> = Box<dyn Fn(&[Kept<Op>], &Budget) -> Shortcut + Send + Sync>;
 
 /// A search may still come along with what is left of the budget, and will say if it does not.
 impl From<Exhausted> for Shortcut {

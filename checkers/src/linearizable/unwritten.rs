@@ -5,19 +5,27 @@ use deposed_history::Value;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::case::Kept;
-use super::models::{Access, MultiRegisterOp};
+use super::models::{Access, MultiRegister, MultiRegisterOp};
 use super::shortcut::Shortcut;
 use crate::{Budget, Exhausted};
 
 /// Looks for a transaction that reads what nobody wrote, or not what it has read or written there itself.
-pub(crate) fn unwritten(kept: &[Kept<MultiRegisterOp>], budget: &Budget) -> Shortcut {
-    find(kept, budget).map_or_else(Shortcut::from, |found| match found {
+pub(crate) fn unwritten(
+    model: MultiRegister,
+    kept: &[Kept<MultiRegisterOp>],
+    budget: &Budget,
+) -> Shortcut {
+    find(&model.unwritten(), kept, budget).map_or_else(Shortcut::from, |found| match found {
         Some(at) => Shortcut::IllegalAmong { name: "read-of-unwritten-value", calls: vec![at] },
         None => Shortcut::Undecided,
     })
 }
 
-fn find(kept: &[Kept<MultiRegisterOp>], budget: &Budget) -> Result<Option<usize>, Exhausted> {
+fn find(
+    initial: &Value,
+    kept: &[Kept<MultiRegisterOp>],
+    budget: &Budget,
+) -> Result<Option<usize>, Exhausted> {
     let accesses = || kept.iter().flat_map(|kept| &*kept.op.0);
     let _memory = budget.hold((accesses().count() * size_of::<[&Value; 4]>()) as u64)?;
     let mut written: FxHashSet<(&Value, &Value)> = FxHashSet::default();
@@ -34,7 +42,7 @@ fn find(kept: &[Kept<MultiRegisterOp>], budget: &Budget) -> Result<Option<usize>
             let (Access::Read(register, value) | Access::Write(register, value)) = access;
             let fits = match own.insert(register, value) {
                 Some(known) => known == value,
-                None => value.is_nil() || written.contains(&(register, value)),
+                None => value == initial || written.contains(&(register, value)),
             };
             if matches!(access, Access::Read(..)) && !fits {
                 return Ok(Some(at));

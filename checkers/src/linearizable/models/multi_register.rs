@@ -10,9 +10,18 @@ use super::sharing::{hash, tree_bytes};
 use crate::linearizable::model::{CallView, Leads, Malformed, Model};
 
 /// Registers by name: `txn [[f register value] ...]` with `f` one of `r`, `read`, `w`, `write`.
-/// Each is initially nil.
-#[derive(Debug, Clone, Copy)]
-pub struct MultiRegister;
+#[derive(Debug, Clone, Copy, Default)]
+pub struct MultiRegister {
+    /// What each begins with instead of nil.
+    pub initial: Option<u32>,
+}
+
+impl MultiRegister {
+    /// The value of a register that nobody has written.
+    pub(crate) fn unwritten(self) -> Value {
+        self.initial.map(i64::from).into()
+    }
+}
 
 /// What one call says, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -38,13 +47,13 @@ impl Access {
     }
 }
 
-/// The registers that are not nil, or what is known of them.
+/// The registers that are not as in the beginning, or what is known of them.
 #[derive(Debug, Clone)]
 pub struct MultiRegisterState {
     known: RedBlackTreeMapSync<Value, Value>,
     /// The sum of those of all that is known.
     hash: u64,
-    /// Whether registers that are not in `known` are nil.
+    /// Whether registers that are not in `known` are as in the beginning.
     whole: bool,
 }
 
@@ -97,17 +106,17 @@ impl Model for MultiRegister {
     }
 
     fn step(&self, state: &MultiRegisterState, op: &MultiRegisterOp) -> Option<MultiRegisterState> {
-        let mut state = state.clone();
+        let (mut state, initial) = (state.clone(), self.unwritten());
         for access in &*op.0 {
             match access {
                 Access::Write(register, value) => {
-                    state.set(register, value);
+                    state.set(register, value, &initial);
                 }
                 Access::Read(register, value) => match state.known.get(register) {
                     Some(known) if known == value => {}
                     Some(_) => return None,
-                    None if !state.whole => state.set(register, value),
-                    None if value.is_nil() => {}
+                    None if !state.whole => state.set(register, value, &initial),
+                    None if *value == initial => {}
                     None => return None,
                 },
             }
@@ -138,7 +147,7 @@ impl Model for MultiRegister {
         let known: Vec<String> =
             state.known.iter().map(|(register, value)| format!("{register} = {value}")).collect();
         match (known.is_empty(), state.whole) {
-            (true, true) => "all registers are nil".into(),
+            (true, true) => format!("all registers are {}", self.unwritten()),
             (true, false) => "the registers could be anything".into(),
             (false, _) => format!("the registers are {}", known.join(", ")),
         }
@@ -193,12 +202,12 @@ impl MultiRegisterState {
         Self { known: RedBlackTreeMapSync::new_sync(), hash: 0, whole }
     }
 
-    /// Nil registers are left out of whole states, so that equal states look equal.
-    fn set(&mut self, register: &Value, value: &Value) {
+    /// Registers that have the `initial` value are left out of whole states, so that equal states look equal.
+    fn set(&mut self, register: &Value, value: &Value, initial: &Value) {
         if let Some(old) = self.known.get(register) {
             self.hash = self.hash.wrapping_sub(hash(&(register, old)));
         }
-        if self.whole && value.is_nil() {
+        if self.whole && value == initial {
             self.known.remove_mut(register);
         } else {
             self.known.insert_mut(register.clone(), value.clone());

@@ -164,7 +164,7 @@ fn kv() {
 #[test]
 fn multi_registers() {
     let txn = |accesses: &[(bool, usize, Option<i64>)]| Txn(accesses.to_vec());
-    exhaust(&MultiSpec, by_product(ModelKind::MultiRegister), |_| {
+    exhaust(&MultiSpec { initial: None }, by_product(ModelKind::MultiRegister), |_| {
         vec![
             (txn(&[(false, 0, None), (false, 1, None)]), End::Ok),
             (txn(&[(false, 0, Some(1)), (false, 1, None)]), End::Ok),

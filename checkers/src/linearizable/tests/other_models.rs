@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::oracle::{End, Spec, fuzz, history, is_linearizable, random_calls, rounds, show};
+use crate::linearizable::models::MultiRegister;
 use crate::random::Random;
 use crate::{Budget, Checker, Linearizable, ModelKind, Verdict};
 use deposed_history::Value;
@@ -99,7 +100,9 @@ impl Spec for KvSpec {
 }
 
 /// Registers that are read and written together.
-pub(super) struct MultiSpec;
+pub(super) struct MultiSpec {
+    pub(super) initial: Option<i64>,
+}
 
 #[derive(Debug, Clone)]
 pub(super) struct Txn(pub(super) Vec<(bool, usize, Option<i64>)>);
@@ -109,7 +112,7 @@ impl Spec for MultiSpec {
     type State = [Option<i64>; 2];
 
     fn init(&self) -> Self::State {
-        [None; 2]
+        [self.initial; 2]
     }
 
     fn random(&self, random: &mut Random, _serial: i64, _process: u32) -> Txn {
@@ -165,7 +168,14 @@ impl Spec for MultiSpec {
 /// Registers that are read and written together.
 #[test]
 fn multi_registers_agree_with_brute_force() {
-    fuzz("multi-register", &MultiSpec, &product(ModelKind::MultiRegister), 7);
+    fuzz("multi-register", &MultiSpec { initial: None }, &product(ModelKind::MultiRegister), 7);
+}
+
+/// The same where they begin with a number, which is also written, as nil is.
+#[test]
+fn multi_registers_that_begin_with_a_number_agree_with_brute_force() {
+    let checker = Linearizable::multi_register(MultiRegister { initial: Some(1) });
+    fuzz("multi-register:1", &MultiSpec { initial: Some(1) }, &[("product", Box::new(checker))], 7);
 }
 
 /// Everything that is acquired and released.
