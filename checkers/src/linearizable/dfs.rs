@@ -393,6 +393,7 @@ impl<'a, A: Automaton, const N: usize> Search<'a, A, N> {
     }
 
     /// Whether a call can take effect in `state` and never changes any.
+    #[inline(always)]
     fn only_looks(&mut self, entry: u32, state: u32) -> bool {
         let Needs { pure, requires, .. } = self.ahead.of(entry);
         if pure && requires != REFUSED {

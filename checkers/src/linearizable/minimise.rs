@@ -148,28 +148,24 @@ impl Minimiser<'_> {
     }
 
     fn until(&self, case: &Draft, until: u32) -> Draft {
-        let kept = case.kept.iter().filter(|kept| kept.entry.inv <= until).filter_map(|kept| {
-            let mut kept = *kept;
-            if kept.entry.ret > until {
+        let invoked = case.kept.partition_point(|kept| kept.entry.inv <= until);
+        let mut kept = case.kept[..invoked].to_vec();
+        kept.retain_mut(|kept| {
+            let has_returned = kept.entry.ret <= until;
+            if !has_returned {
                 kept.entry.ret = NEVER;
-                if self.is_pure(&kept) {
-                    return None;
-                }
             }
-            Some(kept)
+            has_returned || !self.is_pure(kept)
         });
-        Draft { begin: case.begin, until, kept: kept.collect() }
+        Draft { begin: case.begin, until, kept }
     }
 
     /// The latest beginning, in a state that stands for any, without a legal order, if there is one.
     fn cut_begin(&mut self, case: &Draft) -> Option<Draft> {
         self.automaton.anything()?;
-        let mut times: Vec<u32> = case
-            .kept
-            .iter()
-            .flat_map(|kept| [kept.entry.inv, kept.entry.ret])
-            .filter(|time| *time != NEVER)
-            .collect();
+        let mut times: Vec<u32> =
+            case.kept.iter().flat_map(|kept| [kept.entry.inv, kept.entry.ret]).collect();
+        times.retain(|time| *time != NEVER);
         times.sort_unstable();
         let mut size = WINDOW_MIN;
         let mut best = None;

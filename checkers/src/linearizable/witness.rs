@@ -1,5 +1,7 @@
 //! A verified case as an [`Anomaly`]: the calls, what is known of their order, and the contradiction.
 
+use std::fmt;
+
 use deposed_history::History;
 
 use super::NEVER;
@@ -24,6 +26,15 @@ const ORDERED_MAX: usize = 12;
 /// Bytes of what a call did that fit into a headline.
 const HEADLINE_MAX: usize = 60;
 
+/// The name of a call in an argument, by its place in the case: `T1`.
+struct Label(usize);
+
+impl fmt::Display for Label {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "T{}", self.0 + 1)
+    }
+}
+
 /// How calls are spoken of.
 struct Speaker<'a, M: Model> {
     model: &'a M,
@@ -33,10 +44,6 @@ struct Speaker<'a, M: Model> {
 }
 
 impl<M: Model> Speaker<'_, M> {
-    fn label(&self, at: usize) -> String {
-        format!("T{}", at + 1)
-    }
-
     fn view(&self, at: usize) -> CallView<'_> {
         let call = self.history.calls()[self.case.kept[at].call as usize];
         CallView::new(self.history, call, self.keyed)
@@ -68,7 +75,7 @@ impl<M: Model> Speaker<'_, M> {
     fn introduction(&self, at: usize) -> String {
         let call = self.history.calls()[self.case.kept[at].call as usize];
         let begin = self.history.op(call.invoke).index();
-        let (label, deed) = (self.label(at), self.deed(at));
+        let (label, deed) = (Label(at), self.deed(at));
         let kept = &self.case.kept[at];
         let returned = super::case::interval(call).1 != NEVER;
         let is_relaxed = self.original(at).is_some_and(|op| op != kept.op);
@@ -101,8 +108,8 @@ impl<M: Model> Speaker<'_, M> {
         let index = |at| self.history.op(self.position(at)).index();
         let between = format!(
             "Let {} to {} be the {} calls of the witness between them (ops {} to {}).",
-            self.label(from),
-            self.label(to - 1),
+            Label(from),
+            Label(to - 1),
             to - from,
             index(from),
             index(to - 1)
@@ -163,19 +170,18 @@ pub(crate) fn from_refutation<M: Model>(
         if let (Some(from), Some(to)) = (at(edge.from), at(edge.to)) {
             sentences.push(format!(
                 "Then {} comes before {}, because {}.",
-                speaker.label(from),
-                speaker.label(to),
+                Label(from),
+                Label(to),
                 edge.because
             ));
         }
     }
     for DeadEnd { order, state, stuck, whatever_else, nor_after } in &refutation.dead_ends {
-        let why =
-            format!("{}, so {} cannot happen", model.describe_state(state), speaker.label(*stuck));
+        let why = format!("{}, so {} cannot happen", model.describe_state(state), Label(*stuck));
         if let Some(last) = order.last() {
             edges.push(speaker.edge(*last, *stuck, EdgeKind::DeadEnd, why.clone()));
         }
-        let order: Vec<String> = order.iter().map(|at| speaker.label(*at)).collect();
+        let order: Vec<String> = order.iter().map(|at| Label(*at).to_string()).collect();
         let after = match &order[..] {
             [] => "Before anything else".to_owned(),
             [first, .., last] if order.len() > ORDERED_MAX => {
@@ -191,7 +197,7 @@ pub(crate) fn from_refutation<M: Model>(
             _ if *whatever_else => ", whatever else happens".to_owned(),
             [] => String::new(),
             others => {
-                let others: Vec<String> = others.iter().map(|&at| speaker.label(at)).collect();
+                let others: Vec<String> = others.iter().map(|&at| Label(at).to_string()).collect();
                 format!(", nor right after {}", others.join(" or "))
             }
         };
@@ -225,15 +231,11 @@ fn known<M: Model>(speaker: &Speaker<'_, M>) -> Vec<Edge> {
         for from in 0..kept.len() {
             let implied = || (0..kept.len()).any(|mid| before(from, mid) && before(mid, to));
             if enabled.contains(&(from, to)) {
-                let because =
-                    format!("{} is possible only after {}", speaker.label(to), speaker.label(from));
+                let because = format!("{} is possible only after {}", Label(to), Label(from));
                 edges.push(speaker.edge(from, to, EdgeKind::WriteRead, because));
             } else if before(from, to) && !implied() {
-                let because = format!(
-                    "{} had returned before {} was invoked",
-                    speaker.label(from),
-                    speaker.label(to)
-                );
+                let because =
+                    format!("{} had returned before {} was invoked", Label(from), Label(to));
                 edges.push(speaker.edge(from, to, EdgeKind::RealTime, because));
             }
         }
@@ -255,7 +257,7 @@ pub(crate) fn from_proof(
         let call = register.calls[index as usize].index(history);
         case.kept.iter().position(|kept| kept.call == call).unwrap_or(0)
     };
-    let label = |index: u32| speaker.label(at(index));
+    let label = |index: u32| Label(at(index)).to_string();
     let value = |id: u32| value_text(model, register, case, id);
     let mut sentences = Vec::new();
     let mut edges = Vec::new();
@@ -267,8 +269,8 @@ pub(crate) fn from_proof(
         if let (true, Some((other, _))) = (kept.is_optional(), seen) {
             sentences.push(format!(
                 "{} must have happened, because {} saw what only it wrote.",
-                speaker.label(at),
-                speaker.label(other)
+                Label(at),
+                Label(other)
             ));
         }
     }

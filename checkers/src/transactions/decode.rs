@@ -33,6 +33,7 @@ impl Status {
 
 /// The micro-operations of a transaction, as it says itself: when it is done, or else when it is
 /// invoked.
+#[inline]
 pub(crate) fn said(history: &History, call: Call) -> Word {
     let completed = call.complete().filter(|_| Status::of(call) == Status::Committed);
     let word = completed.map_or(Word::NIL, |at| history.op(at).word());
@@ -138,7 +139,7 @@ impl Names {
     }
 
     /// Whether a call is a transaction.
-    #[inline]
+    #[inline(always)]
     fn are_of(self, history: &History, call: Call) -> bool {
         let op = history.op(call.invoke);
         !self.only_txns || Some(op.f_symbol()) == self.txn || self.are_in(history, op.word())
@@ -271,7 +272,7 @@ impl<'h, R: Reads<'h>> Part<'h, R> {
         Ok(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn key(&mut self, key: Word) -> u32 {
         if let Some(number) = self.key_numbers.find(self.history, key) {
             return number;

@@ -67,6 +67,7 @@ impl Automaton for RegisterKinds {
         }
     }
 
+    #[inline]
     fn traits(&self, kind: u32) -> Traits {
         self.deed(kind).traits()
     }
