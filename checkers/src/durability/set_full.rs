@@ -8,6 +8,9 @@
 //! - *stable*, if no such read misses it;
 //! - *never read*, if no read saw it or was invoked after it was known (nothing can be said).
 //!
+//! Where the last read misses an element, and only one that began earlier and was slow shows it, nobody can tell stale from
+//! lost: it is counted as stale, and the history is not decided.
+//!
 //! Besides, an element may be *duplicated* within one read, or *unexpected*: seen by a read that was over
 //! before any add of it was invoked.
 
@@ -106,6 +109,8 @@ impl SetFull {
         let mut anomalies: Vec<Anomaly> = Vec::new();
         let mut found = 0u64;
         let mut worst_stale_ns = 0u64;
+        // The first stale element that the last read misses.
+        let mut doubtful = None;
         for element in budget.pace(elements.iter()) {
             let (value, element) = element?;
             let mut report = |anomaly: &dyn Fn() -> Anomaly| {
@@ -141,6 +146,9 @@ impl SetFull {
                 Fate::Stable => count("stable"),
                 Fate::Stale(read) => {
                     count("stale");
+                    if ends && read as usize + 1 == reads.len() {
+                        doubtful.get_or_insert((value, reads[read as usize].invoke));
+                    }
                     let late = history.op(reads[read as usize].invoke).time();
                     let known = element.known.map_or(late, |known| history.op(known).time());
                     worst_stale_ns = worst_stale_ns.max(late.saturating_sub(known));
@@ -159,6 +167,13 @@ impl SetFull {
         if let Some((invoke, _)) = odd {
             let op = history.op(invoke);
             let reason = format!("the read of op {} tells no list of elements", op.index());
+            undecided.push(Undecided::since(history, invoke, reason));
+        } else if let Some((value, invoke)) = doubtful.filter(|_| anomalies.is_empty()) {
+            let index = history.op(invoke).index();
+            let reason = format!(
+                "{value} may be lost: the last read (op {index}) misses it, and only reads that began \
+                 earlier show it; end a test with a read when all others are over"
+            );
             undecided.push(Undecided::since(history, invoke, reason));
         } else if decided == 0 && anomalies.is_empty() {
             let none = "no element was both acknowledged and read afterwards";

@@ -11,7 +11,7 @@ use super::planted::{Bug, planted};
 use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::{counted, introduction};
 use crate::beginning::{Early, Judged, with_beginning};
-use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
+use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Undecided};
 
 /// Judges `enqueue v`, `dequeue` (completes with `v`) and `drain` (completes with a list).
 ///
@@ -117,9 +117,10 @@ impl TotalQueue {
             anomalies.extend(listed.map(|(v, f)| lost_one(history, *v, f, certainly_lost, lost)));
         } else if lost > 0 {
             let reason = format!(
-                "{lost} acknowledged elements never came out, but {} dequeues and {} drains \
-                 crashed or told nothing, and may have taken them",
-                unseen.dequeues, unseen.drains
+                "{} never came out, but {} and {} crashed or told nothing, and may have taken them",
+                counted(lost as usize, "acknowledged element"),
+                counted(unseen.dequeues as usize, "dequeue"),
+                counted(unseen.drains as usize, "drain")
             );
             let others = acknowledged - lost - inside;
             let mut known = format!("the other {others} acknowledged elements came out");
@@ -273,16 +274,21 @@ fn lost_one(
     certainly: u64,
     lost: u64,
 ) -> Anomaly {
-    let enqueued = |at| introduction(history, 1, at, &format!("enqueued {value}"));
-    let mut sentences: Vec<String> = fate.due_enqueue.into_iter().map(enqueued).collect();
-    sentences.push(match fate.dequeued {
-        0 => format!("It was acknowledged, and no dequeue or drain ever returned {value}."),
-        came => format!(
-            "It was put in {} times, each acknowledged, and came out {came} times.",
-            fate.due
-        ),
-    });
-    sentences.push("Later the queue was found empty.".into());
+    let because = "T1 had returned before T2 was invoked";
+    let (from, to) = fate.due_enqueue.zip(last_emptied(history)).unwrap_or_default();
+    let mut sentences = vec![
+        introduction(history, 1, from, &format!("enqueued {value}")),
+        introduction(history, 2, to, "left the queue empty"),
+        format!("Then T1 comes before T2, because {because}."),
+        match fate.dequeued {
+            0 => format!("But no dequeue or drain ever returned {value}: a contradiction."),
+            came => format!(
+                "But {value} was put in {} before T2, each acknowledged, and came out {}: a contradiction.",
+                counted(fate.due as usize, "time"),
+                counted(came as usize, "time")
+            ),
+        },
+    ];
     if certainly < lost {
         sentences.push(format!(
             "Crashed dequeues may have taken {} of the {lost} missing elements, not all of them.",
@@ -297,8 +303,8 @@ fn lost_one(
             _ => format!("the element {value} came out less often than it had been put in"),
         },
         sentences,
-        witness: fate.due_enqueue.into_iter().collect(),
-        edges: Vec::new(),
+        witness: vec![from, to],
+        edges: vec![Edge { from, to, kind: EdgeKind::RealTime, because: because.into() }],
     }
 }
 

@@ -115,7 +115,6 @@ pub(super) fn set(history: &History, anomaly: &Anomaly) -> bool {
 
 /// Something came out that was not put in, or stays in that nobody can have taken.
 pub(super) fn queue(history: &History, anomaly: &Anomaly) -> bool {
-    let [at] = anomaly.witness[..] else { return false };
     let dequeued = calls(history, "dequeue").filter(|call| call.outcome() == Outcome::Ok);
     let dequeued = dequeued.filter_map(|call| Some((call.invoke, told(history, call)?)));
     let dequeued = dequeued.filter(|(_, element)| !element.is_nil());
@@ -123,21 +122,21 @@ pub(super) fn queue(history: &History, anomaly: &Anomaly) -> bool {
         calls(history, "drain").filter_map(|call| Some((call.invoke, told(history, call)?)));
     let drained = drained.flat_map(|(at, list)| elements(list).map(move |element| (at, element)));
     let mut out = dequeued.chain(drained);
-    match anomaly.name.as_str() {
-        "unexpected-element" => {
+    match (anomaly.name.as_str(), &anomaly.witness[..]) {
+        ("unexpected-element", &[at]) => {
             let over = history.call_at(at).and_then(Call::complete);
             let begun = calls(history, "enqueue").filter(|call| Some(call.invoke) < over);
             let put = begun.map(|call| asked(history, call));
             let put: FxHashSet<_> = put.collect();
             out.any(|(of, element)| of == at && !put.contains(&element))
         }
-        "lost-element" => {
+        ("lost-element", &[at, empty]) => {
             let mut inside: FxHashMap<ValueRef<'_>, u64> = FxHashMap::default();
             let found_empty = |call: &&Call| {
                 history.op(call.invoke).f() == "dequeue" && got_nothing(history, call)
             };
             let emptied = history.calls().iter().filter(found_empty).chain(calls(history, "drain"));
-            let emptied = emptied.map(|call| call.invoke).max();
+            let emptied = emptied.map(|call| call.invoke).find(|&invoke| invoke == empty);
             let due = |call: &&Call| call.outcome() == Outcome::Ok && call.complete() < emptied;
             for call in calls(history, "enqueue").filter(due) {
                 *inside.entry(asked(history, call)).or_default() += 1;
@@ -145,8 +144,8 @@ pub(super) fn queue(history: &History, anomaly: &Anomaly) -> bool {
             for (_, element) in out {
                 inside.entry(element).and_modify(|left| *left = left.saturating_sub(1));
             }
-            let of_it = history.call_at(at).filter(|_| history.op(at).f() == "enqueue");
-            let left = of_it.and_then(|call| inside.get(&asked(history, &call)));
+            let of_it = calls(history, "enqueue").filter(due).find(|call| call.invoke == at);
+            let left = of_it.and_then(|call| inside.get(&asked(history, call)));
             let is_untold = |drain: &Call| {
                 drain.outcome() == Outcome::Info || !told(history, drain).is_some_and(is_list)
             };

@@ -77,6 +77,30 @@ fn an_acknowledged_element_that_no_later_read_sees_is_lost() {
 }
 
 #[test]
+fn a_slow_read_does_not_vouch_for_what_the_last_one_misses() {
+    let [asked, answered] = call(1, "read", OK, Value::Nil, ints(&[1]));
+    let mut events = call(0, "add", OK, 1.into(), 1.into()).to_vec();
+    events.push(asked);
+    events.extend(call(2, "read", OK, Value::Nil, ints(&[])));
+    events.push(answered);
+    let analysis = check(&SetFull::default(), &events);
+    assert_eq!(analysis.verdict, Verdict::Unknown);
+    assert!(analysis.undecided[0].reason.starts_with("1 may be lost"), "{analysis:#?}");
+    events.extend(call(2, "read", OK, Value::Nil, ints(&[1])));
+    assert_eq!(check(&SetFull::default(), &events).verdict, Verdict::Valid);
+}
+
+#[test]
+fn the_witness_of_a_loss_has_the_call_that_found_the_queue_empty() {
+    let events =
+        [call(0, "enqueue", OK, 1.into(), 1.into()), call(1, "drain", OK, Value::Nil, ints(&[]))];
+    let analysis = check(&TotalQueue, &events.concat());
+    let lost = &analysis.anomalies[0];
+    assert_eq!(lost.witness, [0, 2]);
+    assert_eq!(lost.sentences[1], "Let T2 = process 1 left the queue empty (ops 2 to 3).");
+}
+
+#[test]
 fn an_element_missed_once_and_seen_again_is_stale_and_only_a_linearizable_set_minds() {
     let events = [
         call(0, "add", OK, 1.into(), 1.into()),
