@@ -41,6 +41,10 @@ pub(crate) const fn decided(
     Decided { level, isolation, order, anomaly }
 }
 
+/// Cursor stability, which asks for an order of its own (PROOFS.md, S17).
+pub(crate) const CURSOR: Decided =
+    decided("PL-CS", Some(Isolation::Cursor), OrderKind::Data, "G-cursor");
+
 /// Weaker ones first.
 const DECIDED: &[Decided] = &[
     decided("PL-1", None, OrderKind::Data, "PL-1-cycle-exists"),

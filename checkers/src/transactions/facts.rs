@@ -187,18 +187,22 @@ impl Facts {
     /// The same, where a read that its transaction did not write over says only whose version it saw: as if
     /// nobody else had written that key.
     pub(crate) fn of_updates(&self, budget: &Budget) -> Result<Self, Exhausted> {
-        let is_update = |read: &Read| {
-            let Writers { chain, loose } = self.writers_of(read.key);
-            chain.contains(&read.reader)
-                || loose.binary_search(&read.reader).is_ok()
-                || planted(Bug::CursorsEverywhere)
-        };
         let mut all = self.without_keys(budget)?;
-        for (_, Writers { chain, loose }, reads) in self.by_key() {
+        // By transaction: the last key so far that it writes.
+        let mut writes = ReservedVec::filled(NONE, self.txns.len(), budget)?;
+        let mut others = ReservedVec::new(budget);
+        for (key, Writers { chain, loose }, reads) in self.by_key() {
             all.add_key(chain.iter().copied(), loose.iter().copied())?;
-            all.reads.extend(reads.iter().copied().filter(is_update))?;
+            chain.iter().chain(loose).for_each(|&writer| writes[writer as usize] = key);
+            for &read in reads {
+                if writes[read.reader as usize] == key || planted(Bug::CursorsEverywhere) {
+                    all.reads.push(read)?;
+                } else if read.writer != NONE {
+                    others.push(read)?;
+                }
+            }
         }
-        for read in self.reads.iter().filter(|read| read.writer != NONE && !is_update(read)) {
+        for read in others.iter() {
             let key = all.keys.len() as u32;
             all.reads.push(Read { key, ..*read })?;
             all.add_key([read.writer].into_iter(), [].into_iter())?;

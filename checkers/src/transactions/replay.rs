@@ -36,6 +36,21 @@ pub(crate) struct RawTxn<'h> {
     pub(crate) process: Process,
 }
 
+impl RawTxn<'_> {
+    /// Whether it returned with a read that shows a write of another one.
+    fn saw(&self, other: &Self, workload: Workload) -> bool {
+        let shows = |key, value| {
+            self.mops
+                .iter()
+                .any(|&(f, k, read)| f == "r" && k == key && workload.shows(read, value))
+        };
+        let mut writes = other.mops.iter().filter(|(f, ..)| *f == workload.write());
+        self.complete.is_some()
+            && self.invoke != other.invoke
+            && writes.any(|&(_, key, value)| shows(key, value))
+    }
+}
+
 /// What keys hold: numbers of values, oldest first; of a register only the last.
 type State = Vec<Vec<u32>>;
 
@@ -187,7 +202,9 @@ fn reduce(
                 OrderKind::Process => before.process == txn.process,
                 OrderKind::RealTime => true,
             };
-            if ended && ordered {
+            // Also a read that need not be of the last version shows only what was written before.
+            let saw = isolation == Isolation::Cursor && txn.saw(before, workload);
+            if ended && ordered || saw {
                 small.after |= 1 << other;
             }
         }

@@ -19,7 +19,7 @@ use std::cell::LazyCell;
 use deposed_history::History;
 
 use super::certificate::Found;
-use super::completeness::{Decided, Reason, Subject, deny_serial};
+use super::completeness::{CURSOR, Decided, Reason, Subject, deny_serial};
 use super::cycles;
 use super::decode::Reads;
 use super::events::Layers;
@@ -158,7 +158,15 @@ impl ListAppend {
             find_single: &|_, _| Ok(None),
             reason: &reason,
         };
-        if let Some(open) = subject.complete(self.consistency, budget, found)? {
+        // What a transaction reads that contradicts itself need not be a version.
+        let has_versions =
+            !["internal", "future-read"].iter().any(|name| found.counts.contains_key(name));
+        let open = if self.consistency.is(CURSOR.level) && has_versions {
+            subject.decide(CURSOR, budget, found)?
+        } else {
+            subject.complete(self.consistency, budget, found)?
+        };
+        if let Some(open) = open {
             let causes = Guarantee::pipelined(self.consistency);
             if !causes.map_or(Ok(false), |causes| known.find_unseen(causes, found))? {
                 report.undecided(open);
@@ -267,6 +275,10 @@ impl Known<'_, '_> {
     /// does not know which comes first: then it proves it only if the likely order is one (Lemma S3,
     /// and S4).
     fn decides(&self, level: &Decided, order: OrderKind) -> Result<bool, Stop> {
+        // It allows some cycles, so that those which were found say nothing.
+        if level.isolation == Some(Isolation::Cursor) {
+            return Ok(false);
+        }
         let trusted = !self.data.has_guesses() || planted(Bug::GuessTrusted);
         if level.isolation == Some(Isolation::Serial) || trusted {
             return Ok(true);

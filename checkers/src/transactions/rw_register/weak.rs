@@ -6,7 +6,7 @@
 
 use super::super::cases::Searched;
 use super::super::certificate::{Found, Sight};
-use super::super::completeness::{Decided, Subject, decided};
+use super::super::completeness::{CURSOR, Decided, Subject, decided};
 use super::super::graph::Stop;
 use super::super::isolation::Isolation;
 use super::super::level::{Consistency, OrderKind};
@@ -44,8 +44,6 @@ const fn weak(level: &'static str, sight: Sight, anomaly: &'static str, asks: As
 
 const PREFIX: Decided =
     decided("prefix", Some(Isolation::Prefix), OrderKind::Data, "prefix-cycle-exists");
-const CURSOR: Decided = decided("PL-CS", Some(Isolation::Cursor), OrderKind::Data, "G-cursor");
-
 const UPDATES: Decided = decided("PL-3U", Some(Isolation::Updates), OrderKind::Data, "G-update");
 
 const WEAK: &[Weak] = {

@@ -86,7 +86,6 @@ const EVERY: &[Level] = {
     const PRAM: &[Guarantee] = &[MonotonicReads, MonotonicWrites, ReadYourWrites];
     const CAUSAL: &[Guarantee] =
         &[MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads];
-    const RC_UPDATE: &[&str] = &["read-committed", LOST_UPDATE];
     &[
         of("read-uncommitted", Uncommitted(Data), UnlessForked, Decided),
         of("strong-session-read-uncommitted", Uncommitted(Process), UnlessForked, Decided),
@@ -95,7 +94,7 @@ const EVERY: &[Level] = {
         of("strong-session-read-committed", Avoids(Nothing, Process), Decided, Decided),
         of("strong-read-committed", Avoids(Nothing, RealTime), Decided, Decided),
         of("monotonic-atomic-view", Avoids(Vanishing, Data), Decided, Decided),
-        of("cursor-stability", Avoids(Cursor, Data), Between(VIEW, RC_UPDATE), Decided),
+        of("cursor-stability", Avoids(Cursor, Data), Decided, Decided),
         of("monotonic-view", Avoids(Monotonic, Data), Between(VIEW, RC), Between(VIEW, MAV)),
         of(
             "monotonic-snapshot-read",

@@ -190,7 +190,7 @@ fn bugs_planted_in_single_levels_are_found() {
     let bugs: &[(Bug, bool, &str)] = &[
         (IntermediateIgnored, true, "read-committed"),
         (IntermediateIgnored, false, "read-committed"),
-        (LostUpdateIgnored, true, "cursor-stability"),
+        (CursorsEverywhere, true, "cursor-stability"),
         (LostUpdateIgnored, false, "update-atomic"),
         (LostUpdateIgnored, true, "update-atomic"),
         (FracturedIgnored, true, "read-atomic"),

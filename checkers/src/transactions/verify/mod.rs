@@ -84,7 +84,9 @@ fn pairs_of<'h>(because: &Because<'h>) -> Vec<Pair<'h>> {
 impl<'h> Raw<'h> {
     /// Pairs that a certificate claims nobody saw.
     fn claimed_unseen(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
-        let Proof::Cycle(steps) = &certificate.proof else { return Vec::new() };
+        let (Proof::Cycle(steps) | Proof::NoOrder { known: steps, .. }) = &certificate.proof else {
+            return Vec::new();
+        };
         steps
             .iter()
             .filter_map(|step| match step.because {

@@ -24,7 +24,7 @@ impl Workload {
     }
 
     /// Whether a read shows a value.
-    pub(super) fn shows(self, read: ValueRef<'_>, value: ValueRef<'_>) -> bool {
+    pub(crate) fn shows(self, read: ValueRef<'_>, value: ValueRef<'_>) -> bool {
         match self {
             Self::Append => items(read).iter().flat_map(|l| l.iter()).any(|v| v == value),
             Self::Register => read == value,
