@@ -1,7 +1,7 @@
 //! Builds the agent for nodes: a static program, for the machine the controller is built for, which
 //! is carried inside this crate.
 //!
-//! It has a target folder of its own below `OUT_DIR`, so that neither cargo waits for the other, and it
+//! It has a target folder of its own, so that neither cargo waits for the other, and it
 //! needs no network: what it depends on, this crate depends on too.
 
 use std::env;
@@ -15,7 +15,9 @@ fn main() {
         println!("cargo:rerun-if-changed={}", workspace.join(watched).display());
     }
     let (out, target) = (PathBuf::from(variable("OUT_DIR")), variable("TARGET"));
-    let folder = out.join("target");
+    // OUT_DIR is `<profile>/build/<package>/out`, and differs between `cargo build` and
+    // `cargo clippy`. One directory per profile lets them share the compiled agent.
+    let folder = out.ancestors().nth(3).unwrap_or(&out).join("agent-target");
     let built = Command::new(variable("CARGO"))
         .args(["build", "--offline", "--locked", "--quiet", "--profile", "agent"])
         .args(["--package", "deposed-agent", "--bin", "deposed-agent", "--target", &target])
