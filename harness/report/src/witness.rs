@@ -97,8 +97,8 @@ pub(crate) struct WitnessFault {
 impl Witness {
     /// Lays out an anomaly; `None` if it names no event of this history.
     pub(crate) fn of(history: &History, anomaly: &Anomaly, episodes: &[Episode]) -> Option<Self> {
-        let positions = anomaly.most_telling(history, OPS_MAX);
-        let ops_omitted = anomaly.most_telling(history, usize::MAX).len() - positions.len();
+        let positions = anomaly.most_relevant_ops(history, OPS_MAX);
+        let ops_omitted = anomaly.most_relevant_ops(history, usize::MAX).len() - positions.len();
         let found: BTreeMap<u32, Found> = positions
             .into_iter()
             .map(|position| (position, Found::at(history, position)))
@@ -132,7 +132,7 @@ impl Witness {
             let start = found.get(&position)?.start;
             starts.binary_search(&start).ok()
         };
-        let impossible = anomaly.impossible(history);
+        let impossible = anomaly.contradictory_edges(history);
         let ends = |edge: &Edge| Some((op_at(edge.from)?, op_at(edge.to)?));
         let mut edges: Vec<(&Edge, bool)> = anomaly.edges.iter().zip(impossible).collect();
         edges.retain(|(edge, _)| ends(edge).is_some());
@@ -143,10 +143,10 @@ impl Witness {
             let Some((from, to)) = ends(edge) else { continue };
             let because = edge.because.clone();
             let kind = edge.kind;
-            let against_time = edge.is_against_time(history);
+            let against_time = edge.contradicts_real_time(history);
             witness.edges.push(WitnessEdge { from, to, kind, because, impossible, against_time });
         }
-        for at in anomaly.accused(history).into_iter().filter_map(op_at) {
+        for at in anomaly.offending_ops(history).into_iter().filter_map(op_at) {
             witness.ops[at].accused = true;
         }
         witness.add_faults(episodes);

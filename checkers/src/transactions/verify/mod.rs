@@ -12,6 +12,7 @@ use super::certificate::{Because, Certificate, Proof, Step};
 use super::isolation::Isolation;
 use super::level::OrderKind;
 use super::replay::{self, RawTxn};
+use crate::graph::has_cycle;
 use crate::{Budget, Exhausted};
 use raw::{Pair, Raw, ensure, items};
 
@@ -258,12 +259,14 @@ impl<'h> Raw<'h> {
         holds: impl Fn(&Step<'h>) -> Result<(), Refused>,
     ) -> Result<(), Refused> {
         ensure(steps.len() > 1, || "a cycle has two steps at the least".into())?;
-        for (at, step) in steps.iter().enumerate() {
-            let next = &steps[(at + 1) % steps.len()];
-            ensure(step.to == next.from, || format!("step {at} does not lead on to the next"))?;
-            holds(step)?;
-        }
-        Ok(())
+        let is_path = steps.windows(2).all(|pair| pair[0].to == pair[1].from);
+        let is_closed = steps[steps.len() - 1].to == steps[0].from;
+        ensure(has_cycle(steps.iter().map(|step| (step.from, step.to))), || {
+            "the steps contain no cycle".into()
+        })?;
+        // The anomaly's name depends on which steps are adjacent.
+        ensure(is_path && is_closed, || "the steps are not in cycle order".into())?;
+        steps.iter().try_for_each(holds)
     }
 
     /// Whether a cycle is what it is called.
