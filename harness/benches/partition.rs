@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use deposed::inventory::NodeSpec;
+use deposed::cluster::inventory::NodeSpec;
 use deposed::rig;
 use deposed_core::{Effect, FaultContext};
 use deposed_lab::packages::{self, Install, lab_requirements};
@@ -101,7 +101,7 @@ fn socket(pid: i32) -> UdpSocket {
 }
 
 fn main() {
-    deposed_lab::play_role();
+    deposed_lab::run_helper_if_requested();
     let args: Vec<String> = std::env::args().collect();
     let cuts = args
         .iter()

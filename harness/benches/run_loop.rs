@@ -54,7 +54,7 @@ fn register() -> impl Generator + 'static {
 }
 
 fn spec(generator: Box<dyn Generator>, time_limit: Duration) -> RunSpec {
-    let node = |n: u8| Node { name: format!("n{n}").into(), addr: [127, 0, 0, n].into() };
+    let node = |n: u8| Node::new(format!("n{n}"), [127, 0, 0, n].into());
     RunSpec {
         generator,
         recovery: None,

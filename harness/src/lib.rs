@@ -3,16 +3,14 @@
 //! `ARCHITECTURE.md` beside this crate shows the life of a run on one screen.
 
 pub mod cli;
-pub mod doctor;
+pub mod cluster;
 pub mod exit;
-pub mod inventory;
 pub mod judge;
 pub mod life;
 pub mod logs;
 pub mod progress;
 pub mod protections;
 mod records;
-pub mod remote;
 pub mod rig;
 pub mod run;
 pub mod run_folder;

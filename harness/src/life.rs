@@ -18,7 +18,7 @@ use deposed_nemeses::{
 use deposed_report::{Ending, Environment, Host, Line, Plan};
 use deposed_workloads::Workload;
 
-use crate::inventory::{ClockOwner, NodeSpec};
+use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::logs::{self, Logs};
 use crate::progress::{Progress, Step, Told};
 use crate::records;

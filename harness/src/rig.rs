@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use deposed_core::{
-    Cluster, Command, Remote, RemoteError, System, SystemError, Warden, WardenError,
+    Cluster, Command, MachineControl, MachineError, Remote, RemoteError, System, SystemError,
 };
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use crate::inventory::{HostKeyPolicy, NodeSpec};
-use crate::remote::{LabWarden, SshRemote};
+use crate::cluster::inventory::{HostKeyPolicy, NodeSpec};
+use crate::cluster::ssh::{LabControl, SshRemote};
 
 /// How long a node may take to tell of itself.
 const DESCRIBE_LIMIT: Duration = Duration::from_secs(10);
@@ -84,9 +84,9 @@ pub async fn connect(nodes: &[NodeSpec]) -> Result<(Cluster, Vec<String>), Failu
 ///
 /// # Errors
 /// With the failures of all machines that could not be released.
-pub async fn release_machines(nodes: &[NodeSpec]) -> Result<(), Failures<WardenError>> {
-    let wardens: Vec<LabWarden> = nodes.iter().filter_map(LabWarden::of).collect();
-    sort(join_all(wardens.iter().map(Warden::release)).await).map(drop)
+pub async fn release_machines(nodes: &[NodeSpec]) -> Result<(), Failures<MachineError>> {
+    let wardens: Vec<LabControl> = nodes.iter().filter_map(LabControl::of).collect();
+    sort(join_all(wardens.iter().map(MachineControl::release)).await).map(drop)
 }
 
 /// Where a node notes which run is using it, and until when by its own uptime: 0 once it is given back.

@@ -4,8 +4,8 @@
 
 mod sshd;
 
-use deposed::doctor::{self, State};
-use deposed::inventory::Inventory;
+use deposed::cluster::doctor::{self, State};
+use deposed::cluster::inventory::Inventory;
 use sshd::Sshd;
 
 /// The doctor makes a firewall chain: the test runs itself again in a network of its own.

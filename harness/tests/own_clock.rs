@@ -14,7 +14,7 @@ use std::process::{Child, Command as Program, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use deposed::inventory::{HostKeyPolicy, NodeSpec};
+use deposed::cluster::inventory::{HostKeyPolicy, NodeSpec};
 use deposed::rig;
 use deposed_core::{Choice, Cluster, Command, Effect, FaultContext};
 use deposed_lab::packages::{self, Install, Requirement};

@@ -7,8 +7,8 @@ mod sshd;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use deposed::inventory::{HostKeyPolicy, NodeSpec, Secret, Sudo};
-use deposed::remote::SshRemote;
+use deposed::cluster::inventory::{HostKeyPolicy, NodeSpec, Secret, Sudo};
+use deposed::cluster::ssh::SshRemote;
 use deposed_core::{Command, Remote, RemoteError};
 use sshd::Sshd;
 

@@ -57,7 +57,7 @@ async fn record(folder: &Path, seen: &Path, lanes: Vec<Box<dyn Lane>>) -> Outcom
         recovery: None,
         final_generator: Some(once(Invocation::new("read", Value::Nil)).boxed()),
         clients: Arc::new(Witnesses(Arc::new(Mutex::new(seen)))),
-        nodes: vec![Node { name: "n1".into(), addr: [127, 0, 0, 1].into() }],
+        nodes: vec![Node::new("n1", [127, 0, 0, 1].into())],
         concurrency: 20,
         rate: None,
         op_deadline: RunSpec::OP_DEADLINE,

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use deposed_agent::{Reply, Request, Sight, Spec};
-use deposed_core::{Cluster, Command, Conversation, FaultError, Remote, RemoteError};
+use deposed_agent::{Observation, Reply, Request, Spec};
+use deposed_core::{Cluster, Command, FaultError, LineChannel, Remote, RemoteError};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::task::JoinSet;
 
@@ -136,8 +136,8 @@ impl Agents {
         let mut objections = Vec::new();
         for (node, sight) in self.sights(name, nodes).await {
             match sight {
-                Ok(Sight { holds: true, .. }) => {}
-                Ok(Sight { summary, .. }) => objections.push(format!("{node}: {summary}")),
+                Ok(Observation { holds: true, .. }) => {}
+                Ok(Observation { summary, .. }) => objections.push(format!("{node}: {summary}")),
                 Err(FaultError::Unsupported(refusal)) => objections.push(refusal),
                 Err(error) => return Err(error),
             }
@@ -150,7 +150,7 @@ impl Agents {
         &self,
         name: &str,
         nodes: &[String],
-    ) -> BTreeMap<String, Result<Sight, FaultError>> {
+    ) -> BTreeMap<String, Result<Observation, FaultError>> {
         self.seen(Request::Prove { name: name.to_owned() }, nodes).await
     }
 
@@ -160,7 +160,7 @@ impl Agents {
         &self,
         name: &str,
         nodes: &[String],
-    ) -> BTreeMap<String, Result<Sight, FaultError>> {
+    ) -> BTreeMap<String, Result<Observation, FaultError>> {
         self.seen(Request::Undo { name: name.to_owned() }, nodes).await
     }
 
@@ -169,7 +169,7 @@ impl Agents {
         &self,
         request: Request,
         nodes: &[String],
-    ) -> BTreeMap<String, Result<Sight, FaultError>> {
+    ) -> BTreeMap<String, Result<Observation, FaultError>> {
         let asked = nodes.iter().map(|node| (node.clone(), request.clone())).collect();
         let asked = self.ask(asked).await;
         let sights = asked.into_iter().map(|(node, reply)| {
@@ -231,7 +231,7 @@ fn refused(node: &str, reply: &Reply) -> FaultError {
 /// The agent of one node.
 struct Link {
     remote: Arc<dyn Remote>,
-    talk: Mutex<Option<Box<dyn Conversation>>>,
+    talk: Mutex<Option<Box<dyn LineChannel>>>,
 }
 
 impl Link {
@@ -278,7 +278,7 @@ impl Link {
         for _ in 0..2 {
             let conversation = match talk.take() {
                 Some(conversation) => conversation,
-                None => self.remote.converse(&format!("exec {} serve", program::PATH)).await?,
+                None => self.remote.open_channel(&format!("exec {} serve", program::PATH)).await?,
             };
             match conversation.ask(&line, SCRIPT_MAX).await {
                 Ok(answer) => {

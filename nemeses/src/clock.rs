@@ -10,8 +10,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_agent::clock::{Clock as Moving, Motion};
-use deposed_agent::{Spec, Wall};
+use deposed_agent::clock::{Clock as Moving, ClockChange};
+use deposed_agent::{Spec, SystemClock};
 use deposed_core::{Choice, Effect, Evidence, FaultContext, FaultError, Nemesis, WrongTime};
 use deposed_history::{Episode, Value};
 use rand::{RngExt, SeedableRng};
@@ -98,20 +98,20 @@ impl Wanted {
         Some(Ok(Self { kind: Some(kind), amount }))
     }
 
-    fn draw(self, rng: &mut ChaCha8Rng) -> Motion {
+    fn draw(self, rng: &mut ChaCha8Rng) -> ClockChange {
         let kind = self.kind.unwrap_or_else(|| KINDS[rng.random_range(0..KINDS.len())]);
         let mut signed = |range: std::ops::Range<f64>| {
             let sign = if rng.random_bool(0.5) { 1.0 } else { -1.0 };
             self.amount.unwrap_or(sign * logarithmic(range, rng))
         };
         match kind {
-            Kind::Jump => Motion::Jump { offset_ms: whole(signed(OFFSET_MS)) },
-            Kind::Drift => Motion::Drift { rate_ppm: signed(RATE_PPM).round() },
-            Kind::Strobe => Motion::Strobe {
+            Kind::Jump => ClockChange::Jump { offset_ms: whole(signed(OFFSET_MS)) },
+            Kind::Drift => ClockChange::Drift { rate_ppm: signed(RATE_PPM).round() },
+            Kind::Strobe => ClockChange::Strobe {
                 offset_ms: whole(signed(OFFSET_MS)),
                 period_ms: logarithmic(STROBE_PERIOD_MS, rng) as u64,
             },
-            Kind::Scramble => Motion::Scramble {
+            Kind::Scramble => ClockChange::Scramble {
                 max_ms: whole(signed(OFFSET_MS)).unsigned_abs(),
                 period_ms: logarithmic(SCRAMBLE_PERIOD_MS, rng) as u64,
                 seed: rng.random(),
@@ -158,7 +158,7 @@ pub(crate) struct Clock {
 /// What is done to the nodes of one injection, beside what [`Prey`] says.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Motions {
-    motions: BTreeMap<String, Motion>,
+    motions: BTreeMap<String, ClockChange>,
 }
 
 impl Motions {
@@ -194,9 +194,9 @@ impl Clock {
     }
 
     /// What a node's agent is to do: one that owns its clock moves that.
-    fn wall(&self, node: &str, motion: Motion) -> Option<Spec> {
+    fn wall(&self, node: &str, motion: ClockChange) -> Option<Spec> {
         let others = self.others.get(node)?.clone();
-        Some(Spec::Wall(Wall { others, motion }))
+        Some(Spec::SystemClock(SystemClock { others, motion }))
     }
 
     /// What `date` says, past the agents, against clocks of machines having been moved, or not any more.
@@ -204,7 +204,7 @@ impl Clock {
         &self,
         cx: &FaultContext,
         nodes: &[String],
-        motions: &BTreeMap<String, Motion>,
+        motions: &BTreeMap<String, ClockChange>,
     ) -> Result<Vec<String>, FaultError> {
         let own = nodes.iter().filter(|node| self.before.contains_key(*node));
         let now = wall::ask(&cx.cluster, own).await?;
@@ -247,7 +247,7 @@ impl Nemesis for Clock {
         rng: &mut ChaCha8Rng,
     ) -> Result<Choice, FaultError> {
         let mut choice = processes::choose(cx, self.target.as_ref(), &self.claims, rng).await?;
-        let motions: BTreeMap<&String, Motion> =
+        let motions: BTreeMap<&String, ClockChange> =
             choice.nodes.iter().map(|node| (node, self.wanted.draw(rng))).collect();
         choice.what["motions"] = serde_json::json!(motions);
         Ok(choice)
@@ -454,10 +454,10 @@ mod tests {
     fn what_is_not_said_is_drawn() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let said = Wanted { kind: Some(Kind::Jump), amount: Some(-600_000.0) };
-        assert_eq!(said.draw(&mut rng), Motion::Jump { offset_ms: -600_000 });
-        let drawn: Vec<Motion> = (0..200).map(|_| Wanted::default().draw(&mut rng)).collect();
+        assert_eq!(said.draw(&mut rng), ClockChange::Jump { offset_ms: -600_000 });
+        let drawn: Vec<ClockChange> = (0..200).map(|_| Wanted::default().draw(&mut rng)).collect();
         let jumps = drawn.iter().filter_map(|motion| match motion {
-            Motion::Jump { offset_ms } => Some(*offset_ms),
+            ClockChange::Jump { offset_ms } => Some(*offset_ms),
             _ => None,
         });
         assert!(jumps.clone().all(|ms| (9..=600_001).contains(&ms.abs())));
@@ -475,7 +475,7 @@ mod tests {
         let moment = |time| Moment { position: 0, time };
         let sighting =
             |effect| Some(Sighting { effect, summary: String::new(), figures: Value::Nil });
-        let episode = |motion: Motion, healing| Episode {
+        let episode = |motion: ClockChange, healing| Episode {
             fault: FAULT.into(),
             id: 1,
             lane: FAULT.into(),
@@ -493,13 +493,13 @@ mod tests {
             let WrongTime { from_ns, to_ns, ahead_min_ns, ahead_max_ns } = wrong["n4"][0];
             (from_ns, to_ns, ahead_min_ns, ahead_max_ns)
         };
-        let jump = Motion::Jump { offset_ms: -5 };
+        let jump = ClockChange::Jump { offset_ms: -5 };
         let ahead = -5_000_000;
         assert_eq!(told(episode(jump.clone(), Effect::Proven)), (1_000, 2_000, ahead, ahead));
         assert_eq!(told(episode(jump.clone(), Effect::Indeterminate)).1, 9_000);
-        let drift = Motion::Drift { rate_ppm: 500_000.0 };
+        let drift = ClockChange::Drift { rate_ppm: 500_000.0 };
         assert_eq!(told(episode(drift, Effect::Proven)), (1_000, 2_000, 0, 500));
-        let scramble = Motion::Scramble { max_ms: 3, period_ms: 1, seed: 1 };
+        let scramble = ClockChange::Scramble { max_ms: 3, period_ms: 1, seed: 1 };
         assert_eq!(told(episode(scramble, Effect::Proven)), (1_000, 2_000, -3_000_000, 3_000_000));
         let skipped = Episode { bite: sighting(Effect::Skipped), ..episode(jump, Effect::Skipped) };
         assert!(wrong_times(&[skipped], 9_000).is_empty());

@@ -10,8 +10,8 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use deposed_agent::disk::{Damage as Damaging, Harm};
-use deposed_agent::{Sight, Spec};
+use deposed_agent::disk::{Corruption, Damage as Damaging};
+use deposed_agent::{Observation, Spec};
 use deposed_core::{Choice, Evidence, FaultContext, FaultError, Nemesis, Node};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -41,7 +41,7 @@ const MANNERS: [Word; 2] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Wanted {
     /// Data is corrupted: like that, or as is drawn.
-    Corrupt(Option<Harm>),
+    Corrupt(Option<Corruption>),
     /// Data is gone.
     Wipe,
 }
@@ -57,7 +57,7 @@ pub(crate) struct Damage {
 /// What is done to the nodes of one injection.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Chosen {
-    harm: Harm,
+    harm: Corruption,
     seed: u64,
 }
 
@@ -69,13 +69,13 @@ impl Chosen {
 }
 
 /// Reads `flip` or `flip=*.wal`; `None` if it is none.
-fn parse_harm(text: &str) -> Option<Harm> {
+fn parse_harm(text: &str) -> Option<Corruption> {
     let (word, files) = text.split_once('=').unwrap_or((text, "*"));
     let files = files.to_owned();
     match word {
         _ if files.is_empty() => None,
-        "flip" => Some(Harm::Flip { files }),
-        "truncate" => Some(Harm::Truncate { files }),
+        "flip" => Some(Corruption::Flip { files }),
+        "truncate" => Some(Corruption::Truncate { files }),
         _ => None,
     }
 }
@@ -132,10 +132,10 @@ impl Damage {
     fn draw(&self, rng: &mut ChaCha8Rng) -> Chosen {
         let files = || "*".to_owned();
         let harm = match &self.wanted {
-            Wanted::Wipe => Harm::Wipe,
+            Wanted::Wipe => Corruption::Wipe,
             Wanted::Corrupt(Some(harm)) => harm.clone(),
-            Wanted::Corrupt(None) if rng.random_bool(0.5) => Harm::Flip { files: files() },
-            Wanted::Corrupt(None) => Harm::Truncate { files: files() },
+            Wanted::Corrupt(None) if rng.random_bool(0.5) => Corruption::Flip { files: files() },
+            Wanted::Corrupt(None) => Corruption::Truncate { files: files() },
         };
         Chosen { harm, seed: rng.random_range(0..=u64::from(u32::MAX)) }
     }
@@ -209,7 +209,7 @@ enum Change {
 }
 
 impl Change {
-    fn read(sight: &Sight) -> Option<Self> {
+    fn read(sight: &Observation) -> Option<Self> {
         serde_json::from_value(sight.figures["change"].clone()).ok()
     }
 
@@ -324,7 +324,7 @@ impl Nemesis for Damage {
             stops.filter_map(|node| Some((node.name.to_string(), control.stop_script(node)?)));
         all(on_each(&cx.cluster, stops.collect::<Vec<_>>()).await)?;
         let undone = self.agents.undo(name, &choice.nodes).await;
-        let told = |(node, sight): (&String, &Result<Sight, FaultError>)| {
+        let told = |(node, sight): (&String, &Result<Observation, FaultError>)| {
             sight.as_ref().ok().map(|sight| format!("{node}: {}", sight.summary))
         };
         let told: Vec<String> = undone.iter().filter_map(told).collect();
@@ -358,7 +358,7 @@ mod tests {
     fn manners_and_targets() {
         let corrupt = |text| parse(Wanted::Corrupt(None), Some(text), 3);
         let read = corrupt("flip=*.wal:n2").unwrap();
-        assert_eq!(read.wanted, Wanted::Corrupt(Some(Harm::Flip { files: "*.wal".into() })));
+        assert_eq!(read.wanted, Wanted::Corrupt(Some(Corruption::Flip { files: "*.wal".into() })));
         assert_eq!(read.target, Some(Target::Nodes(vec!["n2".into()])));
         assert_eq!(corrupt("all").unwrap().target, Some(Target::All));
         let said = |text| corrupt(text).err().unwrap();

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use deposed_agent::Spec;
-use deposed_agent::disk::{Layer, Trouble, Use};
+use deposed_agent::disk::{IoFault, IoKind, Layer};
 use deposed_core::{Choice, Evidence, FaultContext, FaultError, Nemesis, Node};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -35,7 +35,7 @@ const USES: [Word; 3] = [
     ("write", "what is written fails"),
     ("fsync", "syncs fail, and leave unsynced what they should have synced"),
 ];
-const USE: [Use; 3] = [Use::Read, Use::Write, Use::Fsync];
+const USE: [IoKind; 3] = [IoKind::Read, IoKind::Write, IoKind::Fsync];
 
 /// How long a sync may be made to take, in milliseconds; where nobody says, evenly on a logarithmic scale.
 const FSYNC_MS: std::ops::RangeInclusive<u64> = 1..=60_000;
@@ -45,7 +45,7 @@ const FSYNC_DRAWN_MS: std::ops::Range<f64> = 50.0..2000.0;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Wanted {
     /// Errors of these; without any, of what is drawn.
-    Errors(Vec<Use>),
+    Errors(Vec<IoKind>),
     /// Slow syncs, as slow as said.
     Slow(Option<u64>),
 }
@@ -61,7 +61,7 @@ pub(crate) struct DiskTrouble {
 /// What is done to the nodes of one injection.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Chosen {
-    fail: Vec<Use>,
+    fail: Vec<IoKind>,
     fsync_ms: u64,
 }
 
@@ -72,7 +72,7 @@ impl Chosen {
     }
 }
 
-fn parse_uses(text: &str) -> Option<Vec<Use>> {
+fn parse_uses(text: &str) -> Option<Vec<IoKind>> {
     let named = |word| USES.iter().position(|(name, _)| *name == word).map(|at| USE[at]);
     text.split('+').map(named).collect()
 }
@@ -122,11 +122,11 @@ impl DiskTrouble {
     fn draw(&self, rng: &mut ChaCha8Rng) -> Chosen {
         match &self.wanted {
             Wanted::Errors(uses) if uses.is_empty() => {
-                let mixes: [&[Use]; 4] = [
-                    &[Use::Read],
-                    &[Use::Write],
-                    &[Use::Fsync],
-                    &[Use::Read, Use::Write, Use::Fsync],
+                let mixes: [&[IoKind]; 4] = [
+                    &[IoKind::Read],
+                    &[IoKind::Write],
+                    &[IoKind::Fsync],
+                    &[IoKind::Read, IoKind::Write, IoKind::Fsync],
                 ];
                 let fail = mixes.choose(rng).expect("there are some").to_vec();
                 Chosen { fail, fsync_ms: 0 }
@@ -295,7 +295,7 @@ impl Nemesis for DiskTrouble {
         });
         let layers = layers.collect();
         self.agents.apply(&layer_of(name), layers).await?;
-        // Trouble finds a store that serves; one that other faults keep from that has it all the same.
+        // IoFault finds a store that serves; one that other faults keep from that has it all the same.
         for late in start_all(cx, choice.nodes.clone()).await {
             tracing::debug!("not ready on its layer: {late}");
         }
@@ -303,7 +303,7 @@ impl Nemesis for DiskTrouble {
             let data = control.data(node)?.into();
             Some((
                 node.name.to_string(),
-                Spec::DiskTrouble(Trouble { data, fail: fail.clone(), fsync_ms }),
+                Spec::DiskTrouble(IoFault { data, fail: fail.clone(), fsync_ms }),
             ))
         });
         let troubles = troubles.collect();
@@ -367,7 +367,7 @@ mod tests {
     fn troubles_and_targets() {
         let errors = |text| parse(Wanted::Errors(Vec::new()), text);
         let slow = |text| parse(Wanted::Slow(None), text);
-        let (read, fsync) = (Use::Read, Use::Fsync);
+        let (read, fsync) = (IoKind::Read, IoKind::Fsync);
         assert_eq!(errors("read"), Ok((Wanted::Errors(vec![read]), None)));
         let both = Wanted::Errors(vec![read, fsync]);
         assert_eq!(errors("read+fsync:one"), Ok((both, Some(Target::One))));
@@ -414,8 +414,9 @@ mod tests {
     fn what_works_is_doubted() {
         let found = Found::parse("layer\nfailed read\nsync 320\n");
         assert_eq!(found, Found { layer: true, failed: vec!["read".into()], sync_ms: 320 });
-        assert!(found.doubts(&Chosen { fail: vec![Use::Read], fsync_ms: 300 }).is_empty());
-        let doubts = found.doubts(&Chosen { fail: vec![Use::Read, Use::Write], fsync_ms: 400 });
+        assert!(found.doubts(&Chosen { fail: vec![IoKind::Read], fsync_ms: 300 }).is_empty());
+        let doubts =
+            found.doubts(&Chosen { fail: vec![IoKind::Read, IoKind::Write], fsync_ms: 400 });
         assert_eq!(doubts, ["write works for the node's own tools", "a sync takes 320 ms only"]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_agent::Sight;
+use deposed_agent::Observation;
 use deposed_core::{Effect, Evidence, FaultError};
 
 use crate::agents::Agents;
@@ -12,7 +12,7 @@ use crate::claims::Claims;
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     /// By node: an agent that sees it.
-    pub(crate) seen: BTreeMap<String, Sight>,
+    pub(crate) seen: BTreeMap<String, Observation>,
     /// What speaks against it.
     pub(crate) doubts: Vec<String>,
 }
@@ -49,7 +49,7 @@ impl Findings {
     }
 
     /// Adds what an agent sees.
-    pub(crate) fn add(&mut self, node: String, sight: Sight) {
+    pub(crate) fn add(&mut self, node: String, sight: Observation) {
         if sight.holds {
             self.seen.insert(node, sight);
         } else {

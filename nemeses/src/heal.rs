@@ -82,7 +82,7 @@ async fn release_machines(cluster: &Cluster) -> BTreeMap<String, RemoteError> {
     let mut asked = JoinSet::new();
     for remote in cluster.remotes().iter().map(Arc::clone) {
         asked.spawn(async move {
-            let released = remote.warden()?.release().await;
+            let released = remote.machine_control()?.release().await;
             let (node, addr) = (remote.node().name.to_string(), remote.node().addr.to_string());
             let reason = released.err()?.to_string();
             Some((node.clone(), RemoteError::Connect { node, addr, reason }))

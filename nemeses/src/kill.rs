@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_agent::{Sight, Spec};
+use deposed_agent::{Observation, Spec};
 use deposed_core::{Choice, Effect, Evidence, FaultContext, FaultError, Nemesis};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
@@ -169,7 +169,7 @@ pub(crate) async fn start_and_release(
 /// what does not work yet, node by node.
 pub(crate) async fn start_undone(
     cx: &FaultContext,
-    undone: BTreeMap<String, Result<Sight, FaultError>>,
+    undone: BTreeMap<String, Result<Observation, FaultError>>,
 ) -> Vec<String> {
     let (mut late, mut nodes) = (Vec::new(), Vec::new());
     // A node that does not answer must not keep the others down.

@@ -2,7 +2,7 @@
 //! agent and all; later they go on, or boot, and the store is started again.
 //!
 //! A node can undo neither by itself, so both take somebody outside of it who holds its machine
-//! ([`deposed_core::Warden`]), and who lets it go when nobody says any more that it is wanted.
+//! ([`deposed_core::MachineControl`]), and who lets it go when nobody says any more that it is wanted.
 //!
 //! They bit if the warden saw every process stand still, or none left and unsynced data gone, and the node
 //! answers nothing over SSH. They healed if every process has run again, or the store was started and is ready.
@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Choice, Command, Evidence, FaultContext, FaultError, Hold, Machine, Nemesis, Remote, Warden,
+    Choice, Command, Evidence, FaultContext, FaultError, Hold, Machine, MachineControl, Nemesis,
+    Remote,
 };
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -100,8 +101,8 @@ fn powered(machines: &BTreeMap<String, Machine>) -> Vec<String> {
 }
 
 /// Who holds the machine of a node, or a refusal.
-fn warden(remote: &dyn Remote) -> Result<&dyn Warden, FaultError> {
-    remote.warden().ok_or_else(|| {
+fn warden(remote: &dyn Remote) -> Result<&dyn MachineControl, FaultError> {
+    remote.machine_control().ok_or_else(|| {
         FaultError::Unsupported(format!(
             "{} could not undo this by itself, and nobody is known who holds its machine from outside: \
              that takes a node of a lab (a run without a cluster makes one, or `deposed lab up`)",

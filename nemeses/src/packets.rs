@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use async_trait::async_trait;
 use deposed_agent::netem::{Netem, Outgoing, PeerLink, Shape, Ssh};
 use deposed_agent::nfqueue::Nfqueue;
-use deposed_agent::{Sight, Spare, Spec};
+use deposed_agent::{Observation, Spare, Spec};
 use deposed_core::{Choice, Effect, Evidence, FaultContext, FaultError, Nemesis};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -509,7 +509,7 @@ impl Nemesis for Packets {
 }
 
 /// What was done on all links together, in words.
-fn total(means: Means, seen: &BTreeMap<String, Sight>) -> String {
+fn total(means: Means, seen: &BTreeMap<String, Observation>) -> String {
     let side = match means {
         Means::Emulator => "to",
         Means::Queue => "from",

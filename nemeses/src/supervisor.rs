@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use deposed_agent::{Blow, Spec, Supervisor as Hit};
+use deposed_agent::{Spec, Supervisor as Hit, SupervisorAction};
 use deposed_core::{Choice, Evidence, FaultContext, FaultError, Nemesis, Process};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -27,16 +27,16 @@ const BLOWS: [Word; 2] = [("kill", "it is killed"), ("stop", "it is stopped")];
 
 /// Hits the store's supervisor.
 pub(crate) struct Supervisor {
-    blow: Option<Blow>,
+    blow: Option<SupervisorAction>,
     target: Option<Target>,
     claims: Claims,
     agents: Agents,
 }
 
-fn parse_blow(word: &str) -> Option<Blow> {
+fn parse_blow(word: &str) -> Option<SupervisorAction> {
     match word {
-        "kill" => Some(Blow::Kill),
-        "stop" => Some(Blow::Stop),
+        "kill" => Some(SupervisorAction::Kill),
+        "stop" => Some(SupervisorAction::Stop),
         _ => None,
     }
 }
@@ -90,7 +90,8 @@ impl Nemesis for Supervisor {
         rng: &mut ChaCha8Rng,
     ) -> Result<Choice, FaultError> {
         let mut choice = processes::choose(cx, self.target.as_ref(), &self.claims, rng).await?;
-        let drawn = if rng.random_bool(0.5) { Blow::Kill } else { Blow::Stop };
+        let drawn =
+            if rng.random_bool(0.5) { SupervisorAction::Kill } else { SupervisorAction::Stop };
         choice.what["blow"] = json!(self.blow.unwrap_or(drawn));
         Ok(choice)
     }
@@ -110,7 +111,7 @@ impl Nemesis for Supervisor {
         choice: &Choice,
         name: &str,
     ) -> Result<(), FaultError> {
-        let blow: Blow = serde_json::from_value(choice.what["blow"].clone())
+        let blow: SupervisorAction = serde_json::from_value(choice.what["blow"].clone())
             .map_err(|error| FaultError::Unsupported(format!("not a choice of a blow: {error}")))?;
         let control = processes::control(cx)?;
         let mut split = split(choice)?;

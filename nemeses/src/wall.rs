@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use deposed_agent::clock::Motion;
+use deposed_agent::clock::ClockChange;
 use deposed_core::{Cluster, Command, FaultContext, FaultError, RemoteError};
 use tokio::task::JoinSet;
 
@@ -85,7 +85,7 @@ pub(crate) async fn ask(
 }
 
 /// What speaks against a clock having gone as a motion would have it, or as usual if there is none.
-pub(crate) fn doubt(before: Told, now: Told, motion: Option<&Motion>) -> Option<String> {
+pub(crate) fn doubt(before: Told, now: Told, motion: Option<&ClockChange>) -> Option<String> {
     let passed = now.at.saturating_duration_since(before.at);
     let moved = now.ns - before.ns - passed.as_nanos() as i64;
     let error = (before.error + now.error + passed.mul_f64(RATE_ERROR)).as_nanos() as i64;
@@ -104,7 +104,7 @@ mod tests {
 
     const MS: i64 = 1_000_000;
 
-    fn doubted(moved_ms: i64, motion: Option<&Motion>) -> bool {
+    fn doubted(moved_ms: i64, motion: Option<&ClockChange>) -> bool {
         let at = Instant::now();
         let error = Duration::from_millis(4);
         let before = Told { ns: 5_000 * MS, at, error };
@@ -115,22 +115,22 @@ mod tests {
     /// A clock is believed to have gone where a motion may have brought it, to within what asking took.
     #[test]
     fn clocks_are_where_motions_bring_them() {
-        let jump = Motion::Jump { offset_ms: -600 };
+        let jump = ClockChange::Jump { offset_ms: -600 };
         assert_eq!(
             [-620, -605, -600, 0].map(|ms| doubted(ms, Some(&jump))),
             [true, false, false, true]
         );
-        let strobe = Motion::Strobe { offset_ms: 300, period_ms: 5 };
+        let strobe = ClockChange::Strobe { offset_ms: 300, period_ms: 5 };
         assert_eq!(
             [-20, 0, 300, 320].map(|ms| doubted(ms, Some(&strobe))),
             [true, false, false, true]
         );
-        let drift = Motion::Drift { rate_ppm: -50_000.0 };
+        let drift = ClockChange::Drift { rate_ppm: -50_000.0 };
         assert_eq!(
             [-120, -100, 0, 20].map(|ms| doubted(ms, Some(&drift))),
             [true, false, false, true]
         );
-        let scramble = Motion::Scramble { max_ms: 100, period_ms: 5, seed: 1 };
+        let scramble = ClockChange::Scramble { max_ms: 100, period_ms: 5, seed: 1 };
         assert_eq!(
             [-120, -100, 100, 120].map(|ms| doubted(ms, Some(&scramble))),
             [true, false, false, true]

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Client, ClientError, ClientFactory, Cluster, Command, Conversation, Node, OpSet, SystemError,
+    Client, ClientError, ClientFactory, Cluster, Command, LineChannel, Node, OpSet, SystemError,
 };
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::task::JoinSet;
@@ -126,7 +126,7 @@ impl ClientFactory for OnNodes {
         let (Some(part), Some(remote)) = (part, self.cluster.remote(&node.name)) else {
             return Err(failed("it is no node of this cluster".into()));
         };
-        let talk = remote.converse(&part.script).await.map_err(|e| failed(e.to_string()))?;
+        let talk = remote.open_channel(&part.script).await.map_err(|e| failed(e.to_string()))?;
         let program = NodeProgram { talk: Some(talk) };
         let hello = Hello { process, ..part.hello.clone() };
         let op_limit = part.op_limit;
@@ -137,7 +137,7 @@ impl ClientFactory for OnNodes {
 
 /// A program on a node.
 struct NodeProgram {
-    talk: Option<Box<dyn Conversation>>,
+    talk: Option<Box<dyn LineChannel>>,
 }
 
 #[async_trait]

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     fn scope() -> Scope {
-        let node = |name: &str, addr: &str| Node { name: name.into(), addr: addr.parse().unwrap() };
+        let node = |name: &str, addr: &str| Node::new(name, addr.parse().unwrap());
         let nodes = [node("n1", "10.0.0.1"), node("n2", "fd00::2")];
         let options = BTreeMap::from([("read".to_owned(), "serializable".to_owned())]);
         let mut scope = Scope::new(&nodes, 1, &options);

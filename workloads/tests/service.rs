@@ -181,8 +181,7 @@ fn the_readme_is_true() {
 /// Every bundled system loads, on IPv6 too, and every workload can be found by its name.
 #[test]
 fn what_is_bundled_loads() {
-    let node =
-        |i: u16| Node { name: format!("n{i}").into(), addr: [0xfd00, 0, 0, 0, 0, 0, 0, i].into() };
+    let node = |i: u16| Node::new(format!("n{i}"), [0xfd00, 0, 0, 0, 0, 0, 0, i].into());
     for summary in systems() {
         load_system(&summary.name, &[node(1), node(2)], &SystemOptions::default()).unwrap();
         assert!(!summary.about.is_empty() && !summary.supports.is_empty());

@@ -59,7 +59,7 @@ impl Rig {
             dir = dir.path().display()
         );
         std::fs::write(dir.path().join("system.toml"), text).unwrap();
-        let node = |i: u8| Node { name: format!("n{i}").into(), addr: [127, 0, 0, i].into() };
+        let node = |i: u8| Node::new(format!("n{i}"), [127, 0, 0, i].into());
         let nodes = vec![node(1), node(2)];
         let path = dir.path().to_str().unwrap();
         let system = load_system(path, &nodes, &SystemOptions::default()).unwrap();

@@ -5,13 +5,28 @@ use std::sync::Arc;
 
 use crate::Remote;
 
-/// One machine of the cluster.
+/// A node's name and addresses. The SSH address is known only to the node's [`Remote`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Node {
-    /// Its name in plans, histories and reports: `n1`.
+    /// The name used in plans, histories and reports, such as `n1`.
     pub name: Arc<str>,
-    /// The address other nodes and clients reach it by. IPv4 or IPv6.
+    /// The peer address, at which the other nodes reach this one.
     pub addr: IpAddr,
+    /// The address for clients, if it differs from the peer address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_addr: Option<IpAddr>,
+}
+
+impl Node {
+    /// Creates a node that peers and clients reach at the same address.
+    pub fn new(name: impl Into<Arc<str>>, addr: IpAddr) -> Self {
+        Self { name: name.into(), addr, client_addr: None }
+    }
+
+    /// Returns the address that clients connect to.
+    pub fn client_addr(&self) -> IpAddr {
+        self.client_addr.unwrap_or(self.addr)
+    }
 }
 
 /// Every node with its remote, in the order of the inventory.

@@ -7,19 +7,19 @@ mod client;
 mod cluster;
 pub mod generator;
 mod lane;
+mod machine;
 mod nemesis;
 mod remote;
 mod system;
-mod warden;
 
 pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use cluster::{Cluster, Node};
 pub use generator::{Context, Generator, Next, Thread};
 pub use lane::{EventSender, Lane, NemesisEvent, NotRecorded, Stop, StopSender};
+pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};
 pub use nemesis::{Choice, Effect, Evidence, FaultContext, FaultError, Nemesis};
-pub use remote::{Command, Conversation, Output, Remote, RemoteError};
+pub use remote::{Command, LineChannel, Output, Remote, RemoteError};
 pub use system::{
     Db, LogFile, NodeClock, OpSet, Primaries, Process, ProcessControl, Records, System,
     SystemError, WrongTime,
 };
-pub use warden::{Hold, Loss, Machine, Warden, WardenError};

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 pub use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, RemoteError, System, SystemError, WardenError};
+use crate::{Cluster, MachineError, RemoteError, System, SystemError};
 
 /// What was seen of a fault or of its healing.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ pub enum FaultError {
     System(#[from] SystemError),
     /// A machine could not be held, or not be looked at.
     #[error(transparent)]
-    Warden(#[from] WardenError),
+    MachineControl(#[from] MachineError),
     /// There is nothing to hit just now; says what was looked for.
     #[error("nothing to hit: {0}")]
     Nothing(String),

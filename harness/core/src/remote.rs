@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::{Node, Warden};
+use crate::{MachineControl, Node};
 
 /// One shell command for a node, with everything that decides how it may be run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -159,7 +159,7 @@ pub enum RemoteError {
 /// A program on a node that is spoken to for as long as it is wanted: a line there, a line back.
 /// Dropping it closes the program's standard input.
 #[async_trait]
-pub trait Conversation: Send + Sync {
+pub trait LineChannel: Send + Sync {
     /// Says a line (without its end) and waits for the line that answers it. Lines are answered in
     /// order, one at a time. After an error the conversation is over: every further call errs with
     /// [`RemoteError::Lost`].
@@ -173,7 +173,7 @@ pub trait Remote: Send + Sync {
     fn node(&self) -> &Node;
 
     /// Who holds its machine from outside, where somebody does: enables faults of the whole machine.
-    fn warden(&self) -> Option<&dyn Warden> {
+    fn machine_control(&self) -> Option<&dyn MachineControl> {
         None
     }
 
@@ -189,7 +189,7 @@ pub trait Remote: Send + Sync {
     /// Starts a program, as root, on a connection of its own, and speaks to it. `script` is for
     /// `/bin/sh` and becomes the program: `exec /usr/bin/cat`. Whether it has started shows when it
     /// answers.
-    async fn converse(&self, script: &str) -> Result<Box<dyn Conversation>, RemoteError>;
+    async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError>;
 
     /// Runs a command that must exit with 0 and returns its trimmed standard output.
     async fn run(&self, command: Command) -> Result<String, RemoteError> {

@@ -127,7 +127,7 @@ pub enum LabError {
 
     /// A machine could not be held or released.
     #[error("{0}")]
-    Warden(String),
+    ControlServer(String),
 
     /// Packages could not be installed.
     #[error(transparent)]

@@ -21,7 +21,7 @@
 //! kernel does not take away by itself, control groups, is left to a process that outlives the lab. A
 //! [detached] lab is the same thing owned by a process in the background, plus a state file by which it is found.
 //!
-//! The program that uses this crate re-executes itself for its parts: call [`play_role`] first thing in `main`.
+//! The program that uses this crate re-executes itself for its parts: call [`run_helper_if_requested`] first thing in `main`.
 //!
 //! What it refuses to do: run without root, change the host's network, clock, services or files, or give a
 //! node the rights to do so ([`capabilities`]). It is a guard against accidents, not against hostile code:
@@ -32,39 +32,21 @@ compile_error!(
     "the lab is made of Linux namespaces; point deposed at a cluster over SSH from elsewhere"
 );
 
-mod address;
-mod cable;
-pub mod capabilities;
-mod control_group;
-pub mod detached;
-mod disks;
 mod error;
-mod hub;
-mod image;
-mod init;
-mod inventory;
-mod ip;
-mod keys;
-mod lab;
-mod loop_device;
-mod machine;
+mod lifecycle;
+mod network;
 mod node;
 pub mod packages;
-mod power_loss;
-mod process;
-mod process_space;
-mod role;
-mod root;
 mod spec;
-mod sshd;
-mod sweeper;
-pub mod warden;
+mod storage;
 
-pub use address::{CONTROLLER_V4, CONTROLLER_V6, MAX_NODES, node_v4, node_v6};
 pub use error::{LabError, chain};
-pub use hub::Hub;
-pub use lab::{Lab, LabNode};
-pub use machine::{Hold, View};
-pub use power_loss::Loss;
-pub use role::play_role;
+pub use lifecycle::lab::{Lab, LabNode};
+pub use lifecycle::machine::{Hold, View};
+pub use lifecycle::reexec::run_helper_if_requested;
+pub use lifecycle::{control, detached};
+pub use network::address::{CONTROLLER_V4, CONTROLLER_V6, MAX_NODES, node_v4, node_v6};
+pub use network::hub::Hub;
+pub use node::capabilities;
 pub use spec::{DATA_DEVICE, DATA_DIR, LabSpec, Login, Sudo};
+pub use storage::power_loss::Loss;

@@ -12,7 +12,7 @@ use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
 use crate::error::LabError;
-use crate::hub::Hub;
+use crate::network::hub::Hub;
 use crate::spec::{LabSpec, Sudo};
 
 /// Where programs are sought beside `PATH`, which often lacks them for users who are not root.

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::address::MAX_NODES;
 use crate::error::LabError;
+use crate::network::address::MAX_NODES;
 
 /// Where a node's second disk is mounted: for store data. It can be filled, cut off and wiped by itself.
 pub const DATA_DIR: &str = "/var/lib/deposed";
@@ -32,7 +32,7 @@ pub struct LabSpec {
     pub hidden: Vec<PathBuf>,
     /// Logins beside root's, for tests of how a controller becomes root.
     pub logins: Vec<Login>,
-    /// The program that plays the parts of the lab; it must call [`crate::play_role`].
+    /// The program that plays the parts of the lab; it must call [`crate::run_helper_if_requested`].
     pub program: PathBuf,
 }
 

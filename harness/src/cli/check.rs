@@ -368,9 +368,7 @@ fn crash_patterns(plan: &Plan) -> Vec<String> {
         .cluster
         .nodes
         .iter()
-        .filter_map(|node| {
-            Some(Node { name: node.name.as_str().into(), addr: node.addr.parse().ok()? })
-        })
+        .filter_map(|node| Some(Node::new(node.name.as_str(), node.addr.parse().ok()?)))
         .collect();
     let loaded = Settings::of(plan).map_err(|what| what.to_string()).and_then(|settings| {
         load_system(&settings.system, &nodes, &settings.system_options(false))

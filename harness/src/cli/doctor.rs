@@ -3,9 +3,9 @@
 use anyhow::anyhow;
 
 use super::{Failure, note, out};
-use crate::doctor::{State, examine, render};
+use crate::cluster::doctor::{State, examine, render};
+use crate::cluster::inventory::{ClusterArgs, Environment};
 use crate::exit;
-use crate::inventory::{ClusterArgs, Surroundings};
 
 /// Examine a cluster before it is trusted with a run.
 ///
@@ -29,7 +29,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
         let advice = "name the cluster to examine, with --cluster or --nodes";
         return Err(Failure::usage(anyhow!(advice)));
     }
-    let inventory = args.cluster.inventory(&Surroundings::here()).map_err(Failure::usage)?;
+    let inventory = args.cluster.inventory(&Environment::here()).map_err(Failure::usage)?;
     for line in &inventory.notes {
         note(line);
     }

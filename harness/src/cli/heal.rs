@@ -4,8 +4,8 @@ use anyhow::{Context, anyhow};
 use deposed_nemeses::{Journal, heal_all, heal_run};
 
 use super::{Failure, ResultsArgs, note, out};
+use crate::cluster::inventory::{ClusterArgs, Environment};
 use crate::exit;
-use crate::inventory::{ClusterArgs, Surroundings};
 use crate::rig;
 use crate::run_folder::RunFolder;
 
@@ -31,7 +31,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
         let advice = "name the cluster to heal, with --cluster or --nodes";
         return Err(Failure::usage(anyhow!(advice)));
     }
-    let inventory = args.cluster.inventory(&Surroundings::here()).map_err(Failure::usage)?;
+    let inventory = args.cluster.inventory(&Environment::here()).map_err(Failure::usage)?;
     let journal = match &args.run {
         None => None,
         Some(run) => {

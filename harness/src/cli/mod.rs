@@ -81,7 +81,7 @@ fn duration(text: &str) -> Result<Duration, String> {
 /// Runs the command that argv asks for.
 pub fn main() -> ExitCode {
     // Parts of a lab are this program too; they never come back from here.
-    deposed_lab::play_role();
+    deposed_lab::run_helper_if_requested();
     // Sent to a node under another name, it is the daemon of the bundled store.
     let mut args = std::env::args_os();
     if args.next().is_some_and(|name| Path::new(&name).ends_with("standbyd")) {

@@ -17,8 +17,8 @@ use deposed_workloads::{LoadError, Workload, load_system, workload, workloads};
 
 use super::screen::Output;
 use super::{Failure, ResultsArgs, duration, lab, note, run_log, signals};
+use crate::cluster::inventory::{ClusterArgs, Environment, Inventory, NodeSpec};
 use crate::exit;
-use crate::inventory::{ClusterArgs, Inventory, NodeSpec, Surroundings};
 use crate::life::{self, Conclusion, Keep, Resolved};
 use crate::run::Interrupt;
 use crate::run_folder::RunFolder;
@@ -266,7 +266,7 @@ pub(super) fn main(args: Args) -> Result<u8, Failure> {
     }
     let workload = find_workload(&settings.workload)?;
     if args.cluster.name_a_cluster() {
-        let inventory = args.cluster.inventory(&Surroundings::here()).map_err(Failure::usage)?;
+        let inventory = args.cluster.inventory(&Environment::here()).map_err(Failure::usage)?;
         for line in &inventory.notes {
             note(line);
         }
@@ -392,13 +392,13 @@ fn in_a_lab(
     let hub = Hub::enter().map_err(lab::failure)?;
     let lab = Lab::up(&hub, &spec).map_err(lab::failure)?;
     let way_in = ClusterArgs { cluster: Some(lab.nodes_file()), ..ClusterArgs::default() };
-    let around = Surroundings { ssh_config: None, agent: None, ..Surroundings::here() };
+    let around = Environment { ssh_config: None, agent: None, ..Environment::here() };
     let inventory = way_in.inventory(&around).map_err(Failure::bug)?;
     start(args, settings, workload, chosen, inventory.nodes, EMBEDDED.into())
 }
 
 fn lab_node(index: u8) -> Node {
-    Node { name: format!("n{index}").into(), addr: deposed_lab::node_v4(index).into() }
+    Node::new(format!("n{index}"), deposed_lab::node_v4(index).into())
 }
 
 /// What follows from the settings once the nodes are known.

@@ -131,7 +131,7 @@ fn ops(fs: &[&str]) -> Box<dyn Generator> {
 }
 
 fn spec(generator: Box<dyn Generator>, clients: Arc<dyn ClientFactory>) -> RunSpec {
-    let node = |n: u8| Node { name: format!("n{n}").into(), addr: [127, 0, 0, n].into() };
+    let node = |n: u8| Node::new(format!("n{n}"), [127, 0, 0, n].into());
     RunSpec {
         generator,
         recovery: None,

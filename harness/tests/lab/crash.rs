@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use deposed_lab::Hold;
-use deposed_lab::warden::Line;
+use deposed_lab::control::Line;
 use nix::sched::{CloneFlags, setns};
 
 use crate::support::{PROGRAM, eventually, kill_9, runs, succeeded};

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use deposed_lab::warden::Line;
+use deposed_lab::control::Line;
 use deposed_lab::{DATA_DIR, Hold, Hub, Lab, LabNode, LabSpec};
 
 use crate::support::{PROGRAM, eventually, kill_9, runs};

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Once;
 use std::time::{Duration, Instant};
 
-use deposed::inventory::{HostKeyPolicy, NodeSpec};
+use deposed::cluster::inventory::{HostKeyPolicy, NodeSpec};
 use deposed_lab::packages::{self, Install, Requirement};
 
 /// The password of [`Sshd::USER`].

@@ -7,8 +7,11 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use crate::keeper::ensure_kept;
-use crate::{Failure, Home, Journal, Lease, Process, Record, Reply, Request, Result, Sight, Spec};
+use crate::watchdog::ensure_kept;
+use crate::{
+    AgentError, Journal, Lease, Observation, Process, Record, Reply, Request, Result, Spec,
+    StateDir,
+};
 
 /// How long a holder may take to have its fault in force.
 const HOLDER_READY_WITHIN: Duration = Duration::from_secs(5);
@@ -22,12 +25,12 @@ const HOLDER_LOOK_EVERY: Duration = Duration::from_millis(1);
 /// What acts on a node. It keeps nothing in memory: another one can take over at any moment.
 #[derive(Debug, Clone, Default)]
 pub struct Agent {
-    home: Home,
+    home: StateDir,
 }
 
 impl Agent {
     /// An agent that keeps its records there.
-    pub const fn new(home: Home) -> Self {
+    pub const fn new(home: StateDir) -> Self {
         Self { home }
     }
 
@@ -59,7 +62,7 @@ impl Agent {
 
     fn apply(&self, name: &str, spec: &Spec) -> Result<()> {
         if !is_name(name) {
-            return Err(Failure::new(
+            return Err(AgentError::new(
                 format!("apply {name:?}"),
                 "letters, digits and - make a name",
             ));
@@ -70,7 +73,7 @@ impl Agent {
         }
         if Lease::new(&self.home).left()?.is_zero() {
             let reason = "the lease of this node has run out; renew it first";
-            return Err(Failure::new(format!("apply {name}"), reason));
+            return Err(AgentError::new(format!("apply {name}"), reason));
         }
         // What has nobody to undo it is not applied.
         ensure_kept(&journal)?;
@@ -89,10 +92,10 @@ impl Agent {
         Ok(())
     }
 
-    fn prove(&self, name: &str) -> Result<Sight> {
+    fn prove(&self, name: &str) -> Result<Observation> {
         let journal = Journal::lock(&self.home)?;
         let record = find(&journal, name)?.ok_or_else(|| {
-            Failure::new(
+            AgentError::new(
                 format!("look at {name}"),
                 "it is not in force here; did its lease run out?",
             )
@@ -105,14 +108,14 @@ impl Agent {
         Ok(sight)
     }
 
-    fn undo(&self, name: &str) -> Result<Sight> {
+    fn undo(&self, name: &str) -> Result<Observation> {
         let journal = Journal::lock(&self.home)?;
         match find(&journal, name)? {
             Some(record) => {
                 record.undo.accept()?;
                 undo(&journal, &record)
             }
-            None => Ok(Sight {
+            None => Ok(Observation {
                 holds: true,
                 summary: "it was not in force any more".into(),
                 figures: serde_json::json!({}),
@@ -137,9 +140,9 @@ impl Agent {
         let path = self.home.volatile().join("faults").join(format!("{name}.json"));
         let lasting = self.home.lasting().join("faults").join(format!("{name}.json"));
         let text = fs::read(&path).or_else(|_| fs::read(&lasting));
-        let text = text.map_err(|error| Failure::new(format!("hold {name}"), error))?;
+        let text = text.map_err(|error| AgentError::new(format!("hold {name}"), error))?;
         let record: Record = serde_json::from_slice(&text)
-            .map_err(|error| Failure::new(format!("hold {name}"), error))?;
+            .map_err(|error| AgentError::new(format!("hold {name}"), error))?;
         let held = record.spec.hold(&record.undo, &holder.ready());
         if let Err(failure) = &held {
             let _ = fs::write(holder.file.with_extension("failed"), failure.to_string());
@@ -153,15 +156,15 @@ impl Agent {
         holder.end()?;
         let mut child = this_program(&self.home)
             .and_then(|mut program| program.arg("hold").arg(name).spawn())
-            .map_err(|error| Failure::new(&attempted, error))?;
+            .map_err(|error| AgentError::new(&attempted, error))?;
         let end = Instant::now() + HOLDER_READY_WITHIN;
         while !holder.ready().exists() {
             if let Ok(Some(status)) = child.try_wait() {
-                return Err(Failure::new(attempted, holder.said(&status.to_string())));
+                return Err(AgentError::new(attempted, holder.said(&status.to_string())));
             }
             if Instant::now() > end {
                 let reason = format!("not in force within {HOLDER_READY_WITHIN:?}");
-                return Err(Failure::new(attempted, reason));
+                return Err(AgentError::new(attempted, reason));
             }
             std::thread::sleep(HOLDER_LOOK_EVERY);
         }
@@ -183,7 +186,7 @@ pub(crate) fn undo_all(journal: &Journal) -> Result<()> {
 }
 
 /// Undoes one fault; forgets it if it was seen to be gone.
-fn undo(journal: &Journal, record: &Record) -> Result<Sight> {
+fn undo(journal: &Journal, record: &Record) -> Result<Observation> {
     let holder = Holder::new(journal.home(), &record.name);
     // Whatever comes of it: undoing works without.
     let _ = record.undo.release();
@@ -191,7 +194,7 @@ fn undo(journal: &Journal, record: &Record) -> Result<Sight> {
     record.undo.undo()?;
     let sight = record.undo.prove_undone()?;
     if !sight.holds {
-        return Err(Failure::new(format!("undo {}", record.name), sight.summary));
+        return Err(AgentError::new(format!("undo {}", record.name), sight.summary));
     }
     journal.forget(record)?;
     holder.end()?;
@@ -207,7 +210,7 @@ fn is_name(name: &str) -> bool {
 }
 
 /// This very program once more, cut off from whatever this one is connected to.
-pub(crate) fn this_program(home: &Home) -> std::io::Result<Command> {
+pub(crate) fn this_program(home: &StateDir) -> std::io::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("--home").arg(home.volatile()).arg(home.lasting());
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).current_dir("/");
@@ -220,7 +223,7 @@ struct Holder {
 }
 
 impl Holder {
-    fn new(home: &Home, name: &str) -> Self {
+    fn new(home: &StateDir, name: &str) -> Self {
         Self { file: home.volatile().join("faults").join(format!("{name}.holder")) }
     }
 
@@ -244,7 +247,7 @@ impl Holder {
             .map_or(Ok(()), fs::create_dir_all)
             .and_then(|()| fs::write(&part, own.unwrap_or_default()))
             .and_then(|()| fs::rename(&part, &self.file))
-            .map_err(|error| Failure::new(format!("write {}", self.file.display()), error))
+            .map_err(|error| AgentError::new(format!("write {}", self.file.display()), error))
     }
 
     fn process(&self) -> Option<Process> {
@@ -260,7 +263,7 @@ impl Holder {
             while process.lives() {
                 if Instant::now() > end {
                     let reason = format!("it is still there after {HOLDER_GONE_WITHIN:?}");
-                    return Err(Failure::new(
+                    return Err(AgentError::new(
                         format!("kill the holder, pid {}", process.pid),
                         reason,
                     ));

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
-use crate::{Failure, Home, Result, Spec, Undo};
+use crate::{AgentError, Result, Spec, StateDir, Undo};
 
 /// One injection that may be in force.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct Record {
 /// The journal of a node, with the right to change it for as long as it lives: agents, the keeper and
 /// a heal never work at once.
 pub struct Journal {
-    home: Home,
+    home: StateDir,
     _lock: Flock<File>,
 }
 
@@ -33,7 +33,7 @@ impl Journal {
     ///
     /// # Errors
     /// If its folder cannot be made or locked.
-    pub fn lock(home: &Home) -> Result<Self> {
+    pub fn lock(home: &StateDir) -> Result<Self> {
         let path = home.volatile().join("lock");
         let open = || {
             fs::create_dir_all(home.volatile())?;
@@ -41,7 +41,7 @@ impl Journal {
             Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| io::Error::from(errno))
         };
         let lock =
-            open().map_err(|error| Failure::new(format!("lock {}", path.display()), error))?;
+            open().map_err(|error| AgentError::new(format!("lock {}", path.display()), error))?;
         Ok(Self { home: home.clone(), _lock: lock })
     }
 
@@ -53,7 +53,7 @@ impl Journal {
         let mut found = Vec::new();
         for folder in [self.home.volatile(), self.home.lasting()].map(faults) {
             let read = |error: &dyn std::fmt::Display| {
-                Failure::new(format!("read the journal {}", folder.display()), error)
+                AgentError::new(format!("read the journal {}", folder.display()), error)
             };
             let entries = match fs::read_dir(&folder) {
                 Ok(entries) => entries,
@@ -92,7 +92,7 @@ impl Journal {
             fs::rename(&part, &path)?;
             File::open(folder)?.sync_all()
         };
-        write().map_err(|error| Failure::new(format!("write {}", path.display()), error))
+        write().map_err(|error| AgentError::new(format!("write {}", path.display()), error))
     }
 
     /// Forgets what was seen to be gone.
@@ -103,14 +103,14 @@ impl Journal {
         let path = self.path(record);
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(Failure::new(format!("remove {}", path.display()), error))
+                Err(AgentError::new(format!("remove {}", path.display()), error))
             }
             _ => Ok(()),
         }
     }
 
     /// Where this journal lies.
-    pub fn home(&self) -> &Home {
+    pub fn home(&self) -> &StateDir {
         &self.home
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 
-use crate::{Failure, Home, Result};
+use crate::{AgentError, Result, StateDir};
 
 /// A moment by the boot-time clock, in a file. That clock is never set, and goes on while a laptop sleeps.
 #[derive(Debug, Clone)]
@@ -17,7 +17,7 @@ pub struct Lease {
 
 impl Lease {
     /// The lease of a node.
-    pub fn new(home: &Home) -> Self {
+    pub fn new(home: &StateDir) -> Self {
         Self { path: home.volatile().join("lease") }
     }
 
@@ -29,7 +29,7 @@ impl Lease {
         let until = (uptime()? + ttl).as_millis().to_string();
         let part = self.path.with_extension("part");
         let write = fs::write(&part, until).and_then(|()| fs::rename(&part, &self.path));
-        write.map_err(|error| Failure::new(format!("write {}", self.path.display()), error))
+        write.map_err(|error| AgentError::new(format!("write {}", self.path.display()), error))
     }
 
     /// Lets it run out now.
@@ -39,7 +39,7 @@ impl Lease {
     pub fn end(&self) -> Result<()> {
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(Failure::new(format!("remove {}", self.path.display()), error))
+                Err(AgentError::new(format!("remove {}", self.path.display()), error))
             }
             _ => Ok(()),
         }
@@ -51,7 +51,7 @@ impl Lease {
     /// If it cannot be read.
     pub fn left(&self) -> Result<Duration> {
         let failed = |reason: &dyn std::fmt::Display| {
-            Failure::new(format!("read {}", self.path.display()), reason)
+            AgentError::new(format!("read {}", self.path.display()), reason)
         };
         let text = match fs::read_to_string(&self.path) {
             Ok(text) => text,
@@ -66,6 +66,6 @@ impl Lease {
 /// The boot-time clock.
 pub(crate) fn uptime() -> Result<Duration> {
     let now = clock_gettime(ClockId::CLOCK_BOOTTIME)
-        .map_err(|errno| Failure::new("read the boot-time clock", errno))?;
+        .map_err(|errno| AgentError::new("read the boot-time clock", errno))?;
     Ok(Duration::from(now))
 }

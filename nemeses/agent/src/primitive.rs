@@ -5,11 +5,11 @@ use std::path::Path;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::{Home, Result};
+use crate::{Result, StateDir};
 
 /// What was seen on the node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Sight {
+pub struct Observation {
     /// Whether it is as it should be: in force after [`Primitive::apply`], gone after
     /// [`Primitive::undo`].
     pub holds: bool,
@@ -36,7 +36,7 @@ pub trait Primitive: Serialize + DeserializeOwned {
 
     /// Looks at the node and says what undoing will take; touches nothing. Refuses with a reason
     /// where the node cannot suffer this.
-    fn plan(&self, home: &Home) -> Result<Self::Undo>;
+    fn plan(&self, home: &StateDir) -> Result<Self::Undo>;
 
     /// Applies it. May fail half-way: it is undone then. Asked once for each record.
     fn apply(&self, undo: &Self::Undo) -> Result<()>;
@@ -57,7 +57,7 @@ pub trait Primitive: Serialize + DeserializeOwned {
     /// What can be seen of it now. Called any number of times while it is in force. Figures that
     /// count (packets, switches, offsets) count from the beginning, so that two looks can be
     /// compared.
-    fn prove(&self, undo: &Self::Undo) -> Result<Sight>;
+    fn prove(&self, undo: &Self::Undo) -> Result<Observation>;
 
     /// Called before [`Primitive::undo`] where a controller asks for that, and so has seen what came of the fault;
     /// not where the node undoes it by itself.
@@ -70,5 +70,5 @@ pub trait Primitive: Serialize + DeserializeOwned {
     fn undo(undo: &Self::Undo) -> Result<()>;
 
     /// Whether it is gone.
-    fn prove_undone(undo: &Self::Undo) -> Result<Sight>;
+    fn prove_undone(undo: &Self::Undo) -> Result<Observation>;
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Failure, Sight, Spec};
+use crate::{AgentError, Observation, Spec};
 
 /// What the controller asks for. Every request may be sent again when its reply was lost.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -48,9 +48,9 @@ pub enum Reply {
     /// It is done.
     Done,
     /// What was seen.
-    Seen(Sight),
+    Seen(Observation),
     /// The faults that are in force.
     Faults(Vec<String>),
     /// It was not done, or not all of it.
-    Failed(Failure),
+    Failed(AgentError),
 }

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::primitive::{Primitive, Sight};
-use crate::{Home, Result};
+use crate::primitive::{Observation, Primitive};
+use crate::{Result, StateDir};
 
 /// Makes [`Spec`] and [`Undo`] and what passes through them to the primitives. In JSON both are an
 /// object with one member, named after the fault: `{"stop":{…}}`.
@@ -23,7 +23,7 @@ macro_rules! primitives {
 
         impl Spec {
             /// See [`Primitive::plan`].
-            pub(crate) fn plan(&self, home: &Home) -> Result<Undo> {
+            pub(crate) fn plan(&self, home: &StateDir) -> Result<Undo> {
                 match self { $(Self::$name(it) => Ok(Undo::$name(it.plan(home)?)),)* }
             }
 
@@ -44,7 +44,7 @@ macro_rules! primitives {
             }
 
             /// See [`Primitive::prove`].
-            pub(crate) fn prove(&self, undo: &Undo) -> Result<Sight> {
+            pub(crate) fn prove(&self, undo: &Undo) -> Result<Observation> {
                 match (self, undo) {
                     $((Self::$name(it), Undo::$name(undo)) => it.prove(undo),)*
                     _ => Err(mismatch()),
@@ -79,7 +79,7 @@ macro_rules! primitives {
             }
 
             /// See [`Primitive::prove_undone`].
-            pub(crate) fn prove_undone(&self) -> Result<Sight> {
+            pub(crate) fn prove_undone(&self) -> Result<Observation> {
                 match self { $(Self::$name(undo) => <$primitive as Primitive>::prove_undone(undo),)* }
             }
         }
@@ -88,29 +88,29 @@ macro_rules! primitives {
 
 primitives! {
     /// Processes stand still (SIGSTOP).
-    Stop(crate::stop::Stop),
-    /// Wall clocks of processes go wrong.
+    Stop(crate::process::stop::Stop),
+    /// SystemClock clocks of processes go wrong.
     Clock(crate::clock::Clock),
     /// The wall clock of a machine goes wrong.
-    Wall(crate::wall::Wall),
+    SystemClock(crate::clock::system::SystemClock),
     /// Processes are killed (SIGKILL), and later started again.
-    Kill(crate::kill::Kill),
+    Kill(crate::process::kill::Kill),
     /// Packets from some addresses are dropped or refused.
-    Cut(crate::cut::Cut),
+    Cut(crate::network::cut::Cut),
     /// A cut that comes and goes.
-    Flap(crate::flap::Flap),
+    Flap(crate::network::flap::Flap),
     /// Processes are frozen by the kernel.
-    Freeze(crate::freeze::Freeze),
+    Freeze(crate::process::freeze::Freeze),
     /// Processes run a part of the time only.
-    Slow(crate::slow::Slow),
+    Slow(crate::process::slow::Slow),
     /// The process that supervises a store is killed or stopped, alone.
-    Supervisor(crate::supervisor::Supervisor),
+    Supervisor(crate::process::supervisor::Supervisor),
     /// Processes get little memory or processor time.
-    Limit(crate::limit::Limit),
+    Limit(crate::process::limit::Limit),
     /// Links are bad, by the kernel's emulator.
-    Netem(crate::netem::Netem),
+    Netem(crate::network::netem::Netem),
     /// Links are bad, by a queue of netfilter.
-    Nfqueue(crate::nfqueue::Nfqueue),
+    Nfqueue(crate::network::nfqueue::Nfqueue),
     /// The power of a disk is cut, and its store is down until it is undone.
     PowerCut(crate::disk::PowerCut),
     /// A disk is full.
@@ -120,9 +120,9 @@ primitives! {
     /// A file system of our own lies over a disk.
     DiskLayer(crate::disk::Layer),
     /// What is done to a disk fails, or takes long, in a layer over it.
-    DiskTrouble(crate::disk::Trouble),
+    DiskTrouble(crate::disk::IoFault),
 }
 
-fn mismatch() -> crate::Failure {
-    crate::Failure::new("read a record", "its undo is of another fault than its specification")
+fn mismatch() -> crate::AgentError {
+    crate::AgentError::new("read a record", "its undo is of another fault than its specification")
 }

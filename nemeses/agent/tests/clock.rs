@@ -9,7 +9,7 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use deposed_agent::clock::{Clock, Motion, now_ns};
+use deposed_agent::clock::{Clock, ClockChange, now_ns};
 use deposed_agent::{Process, Spec};
 use node::{Node, until};
 
@@ -51,7 +51,7 @@ impl Store {
         off.round() as i64
     }
 
-    fn moved(&self, motion: Motion) -> Spec {
+    fn moved(&self, motion: ClockChange) -> Spec {
         Spec::Clock(Clock { processes: vec![self.process()], motion })
     }
 }
@@ -68,7 +68,7 @@ impl Drop for Store {
 #[test]
 fn a_jump_hits_the_store_and_is_undone() {
     let (mut node, mut store, mut bystander) = (Node::new(), Store::perl(), Store::perl());
-    let seen = node.apply(store.moved(Motion::Jump { offset_ms: -600_000 }));
+    let seen = node.apply(store.moved(ClockChange::Jump { offset_ms: -600_000 }));
     assert!(seen.summary.contains("jump: clock -"), "{}", seen.summary);
     assert_eq!((store.ask(), bystander.ask()), (-600, 0));
     let figures = &seen.figures["processes"][0];
@@ -99,7 +99,7 @@ fn virtual_machines_are_hit() {
         [&["java", java.to_str().unwrap()], &["erl", "-noshell", "-eval", erlang]];
     for program in programs {
         let (mut node, mut store) = (Node::new(), Store::new(program));
-        let seen = node.apply(store.moved(Motion::Jump { offset_ms: -600_000 }));
+        let seen = node.apply(store.moved(ClockChange::Jump { offset_ms: -600_000 }));
         assert!(seen.holds, "{}", seen.summary);
         assert_eq!(store.ask(), -600, "{}", program[0]);
         node.undo();
@@ -111,23 +111,24 @@ fn virtual_machines_are_hit() {
 #[test]
 fn other_motions() {
     let (mut node, mut store) = (Node::new(), Store::perl());
-    node.apply(store.moved(Motion::Strobe { offset_ms: 100_000, period_ms: 30 }));
+    node.apply(store.moved(ClockChange::Strobe { offset_ms: 100_000, period_ms: 30 }));
     for wanted in [100, 0, 100] {
         until("the strobe is there", || store.ask() == wanted);
     }
     node.undo();
     assert_eq!(store.ask(), 0);
 
-    let first = node.apply(store.moved(Motion::Drift { rate_ppm: 900_000.0 }));
+    let first = node.apply(store.moved(ClockChange::Drift { rate_ppm: 900_000.0 }));
     until("a drift has gained", || store.ask() >= 1);
     let then = node.prove();
     assert!(then.holds, "{}", then.summary);
-    let offset = |sight: &deposed_agent::Sight| sight.figures["processes"][0]["offset_ns"].as_i64();
+    let offset =
+        |sight: &deposed_agent::Observation| sight.figures["processes"][0]["offset_ns"].as_i64();
     assert!(offset(&then) > offset(&first));
     node.undo();
     assert_eq!(store.ask(), 0);
 
-    let scramble = Motion::Scramble { max_ms: 100_000, period_ms: 50, seed: 1 };
+    let scramble = ClockChange::Scramble { max_ms: 100_000, period_ms: 50, seed: 1 };
     node.apply(store.moved(scramble));
     until("the clock is ahead", || store.ask() > 5);
     until("the clock is behind", || store.ask() < -5);
@@ -145,7 +146,7 @@ fn new_programs_are_followed() {
     for begin in begins {
         let script = format!("read l; date +%s%N; read l; date +%s%N; {begin}");
         let (mut node, mut store) = (Node::new(), Store::new(&["bash", "-c", &script]));
-        node.apply(store.moved(Motion::Jump { offset_ms: 50_000 }));
+        node.apply(store.moved(ClockChange::Jump { offset_ms: 50_000 }));
         store.ask();
         until("the new program is moved", || store.ask() == 50);
         assert!(node.prove().holds);
@@ -158,7 +159,7 @@ fn new_programs_are_followed() {
 #[test]
 fn the_clock_is_right_after_the_agents_death() {
     let (mut node, mut store) = (Node::new(), Store::perl());
-    node.apply(store.moved(Motion::Strobe { offset_ms: 70_000, period_ms: 20 }));
+    node.apply(store.moved(ClockChange::Strobe { offset_ms: 70_000, period_ms: 20 }));
     node.renew(Duration::from_secs(1));
     node.kill_agent();
     until("it is undone", || node.is_clean());
@@ -175,7 +176,7 @@ fn the_clock_is_right_after_the_agents_death() {
 #[test]
 fn a_clock_somebody_set_right_is_not_believed() {
     let (mut node, store) = (Node::new(), Store::perl());
-    node.apply(store.moved(Motion::Jump { offset_ms: 9_000 }));
+    node.apply(store.moved(ClockChange::Jump { offset_ms: 9_000 }));
     let cell = std::fs::read_dir(node.home().volatile())
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -191,7 +192,7 @@ fn a_clock_somebody_set_right_is_not_believed() {
 #[test]
 fn refusals_have_reasons() {
     let (mut node, store) = (Node::new(), Store::perl());
-    let jump = Motion::Jump { offset_ms: 1 };
+    let jump = ClockChange::Jump { offset_ms: 1 };
     let mut spec = Clock { processes: vec![store.process()], motion: jump };
     spec.processes[0].start_ticks += 1;
     let nobody = node.try_apply(Spec::Clock(spec.clone())).unwrap_err();

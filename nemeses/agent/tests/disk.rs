@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use deposed_agent::disk::{Damage, DiskFull, Harm, Layer, PowerCut, Trouble, Use};
+use deposed_agent::disk::{Corruption, Damage, DiskFull, IoFault, IoKind, Layer, PowerCut};
 use deposed_agent::{Process, Spec};
 use nix::sys::signal::Signal;
 use node::{Node, until};
@@ -217,13 +217,13 @@ fn trouble_is_what_was_asked_for() {
     let mut node = machine.agent();
     node.try_apply_as("layer-1", layer(&machine)).unwrap();
     let tries = [
-        (Use::Read, "cat data/file"),
-        (Use::Write, "echo new | dd of=data/file conv=notrunc"),
-        (Use::Fsync, "sync data/file"),
+        (IoKind::Read, "cat data/file"),
+        (IoKind::Write, "echo new | dd of=data/file conv=notrunc"),
+        (IoKind::Fsync, "sync data/file"),
     ];
     for (wrong, _) in &tries {
         machine.sh("cat data/file");
-        let trouble = Trouble { data: data.clone(), fail: vec![*wrong], fsync_ms: 0 };
+        let trouble = IoFault { data: data.clone(), fail: vec![*wrong], fsync_ms: 0 };
         let seen = node.apply(Spec::DiskTrouble(trouble));
         assert!(seen.summary.contains("the store met 0"), "{}", seen.summary);
         for (what, script) in &tries {
@@ -237,7 +237,7 @@ fn trouble_is_what_was_asked_for() {
             assert!(!said.contains("error"), "{said}");
         }
     }
-    node.apply(Spec::DiskTrouble(Trouble { data, fail: vec![], fsync_ms: 400 }));
+    node.apply(Spec::DiskTrouble(IoFault { data, fail: vec![], fsync_ms: 400 }));
     let took = || {
         let (start, said) = (Instant::now(), machine.sh("sync data/file; cat data/file"));
         (start.elapsed() >= Duration::from_millis(400), said)
@@ -278,7 +278,7 @@ fn a_dead_layer_hangs_nobody() {
 }
 
 /// Damage of the data of a store that lives on it as long as `file` says what it should.
-fn damage(machine: &Machine, harm: Harm, seed: u64) -> Spec {
+fn damage(machine: &Machine, harm: Corruption, seed: u64) -> Spec {
     let there = |script: &str| format!("cd {}; {script}", machine.path().display());
     Spec::Damage(Damage {
         data: machine.path().join("data/store"),
@@ -304,12 +304,13 @@ fn damage_stays_unless_the_store_gives_up_on_it() {
     };
     let (mut flips, mut ends) = (Vec::new(), Vec::new());
     for seed in 0..4 {
-        node.apply(damage(&machine, Harm::Flip { files: "f*".into() }, seed));
+        node.apply(damage(&machine, Corruption::Flip { files: "f*".into() }, seed));
         flips.push(machine.sh("cksum <data/store/file; stat -c %s data/store/file"));
         start(&machine);
         node.undo();
         assert_eq!(whole(&machine), "right\nother", "what it gave up on");
-        let seen = node.apply(damage(&machine, Harm::Truncate { files: "file".into() }, seed));
+        let seen =
+            node.apply(damage(&machine, Corruption::Truncate { files: "file".into() }, seed));
         let length = machine.sh("stat -c %s data/store/file");
         assert!(seen.summary.contains(&format!("has {length} bytes and had 5")), "{seen:?}");
         ends.push(length);
@@ -320,14 +321,15 @@ fn damage_stays_unless_the_store_gives_up_on_it() {
     flips.sort();
     flips.dedup();
     assert!(flips.len() > 1, "{flips:?}");
-    let seen = node.apply(damage(&machine, Harm::Flip { files: "oth*".into() }, 1));
+    let seen = node.apply(damage(&machine, Corruption::Flip { files: "oth*".into() }, 1));
     assert!(seen.summary.contains("/other is 0x"), "{}", seen.summary);
     start(&machine);
     node.undo();
     assert!(!whole(&machine).contains("other"), "what it does not look at");
     for nothing in ["none", "zeroes"] {
         machine.sh("truncate -s 1M data/store/zeroes");
-        let refusal = node.try_apply(damage(&machine, Harm::Flip { files: nothing.into() }, 1));
+        let refusal =
+            node.try_apply(damage(&machine, Corruption::Flip { files: nothing.into() }, 1));
         assert!(refusal.unwrap_err().reason.contains("no file"));
     }
 }
@@ -343,7 +345,9 @@ fn what_is_in_use_is_damaged() {
         "printf right | dd of=data/store/file conv=notrunc status=none; cp data/store/file copy",
     );
     for seed in 0..3 {
-        for harm in [Harm::Flip { files: "*".into() }, Harm::Truncate { files: "*".into() }] {
+        for harm in
+            [Corruption::Flip { files: "*".into() }, Corruption::Truncate { files: "*".into() }]
+        {
             node.apply(damage(&machine, harm, seed));
             assert_ne!(machine.sh("head -c 5 data/store/file"), "right");
             machine.sh("echo >runs; truncate -s 50M data/store/file");
@@ -362,11 +366,11 @@ fn a_node_that_is_left_alone_gives_the_store_its_data_back() {
     let machine = Machine::new();
     machine.sh("mkdir data/store; echo other >data/store/other");
     for (harm, meanwhile, left) in [
-        (Harm::Flip { files: "*".into() }, "true", "other"),
-        (Harm::Flip { files: "*".into() }, "echo mine >data/store/other", "mine"),
-        (Harm::Truncate { files: "*".into() }, "true", "other"),
-        (Harm::Truncate { files: "*".into() }, "printf mine >>data/store/other", "mine"),
-        (Harm::Wipe, "echo mine >data/store/other", "other"),
+        (Corruption::Flip { files: "*".into() }, "true", "other"),
+        (Corruption::Flip { files: "*".into() }, "echo mine >data/store/other", "mine"),
+        (Corruption::Truncate { files: "*".into() }, "true", "other"),
+        (Corruption::Truncate { files: "*".into() }, "printf mine >>data/store/other", "mine"),
+        (Corruption::Wipe, "echo mine >data/store/other", "other"),
     ] {
         machine.sh("echo other >data/store/other");
         let mut node = machine.agent();
@@ -388,7 +392,7 @@ fn wiped_data_is_gone() {
     let machine = Machine::new();
     let mut node = machine.agent();
     machine.sh("mkdir -m 700 data/store; chown 7:8 data/store; echo wrong >data/store/file");
-    node.apply(damage(&machine, Harm::Wipe, 0));
+    node.apply(damage(&machine, Corruption::Wipe, 0));
     assert_eq!(machine.sh("ls -A data/store; stat -c '%a %u %g' data/store"), "700 7 8");
     node.kill_agent();
     node.end_lease();
@@ -442,14 +446,14 @@ fn a_reboot_is_healed_from_a_cold_start() {
     let start = format!("echo started >>{}/log", machine.path().display());
     let lay = Layer { data: data.clone(), stop: "true".into(), start };
     node.try_apply_as("layer-1", Spec::DiskLayer(lay)).unwrap();
-    node.apply(Spec::DiskTrouble(Trouble { data, fail: vec![Use::Write], fsync_ms: 0 }));
+    node.apply(Spec::DiskTrouble(IoFault { data, fail: vec![IoKind::Write], fsync_ms: 0 }));
     machine.reboot(&mut node);
     assert_eq!(machine.sh("ls -A data/store"), ".deposed-probe\nfile");
     machine.heal(&node);
     assert_eq!(machine.sh("ls -A data/store; cat log"), "file");
 
     let mut node = machine.agent();
-    node.apply(damage(&machine, Harm::Flip { files: "file".into() }, 3));
+    node.apply(damage(&machine, Corruption::Flip { files: "file".into() }, 3));
     machine.reboot(&mut node);
     assert_ne!(machine.sh("cat data/store/file"), "right");
     machine.heal(&node);

@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use deposed_agent::{Home, Journal, Look, Process, Reply, Request, Spec, Stop};
+use deposed_agent::{Journal, Process, ProcessStatus, Reply, Request, Spec, StateDir, Stop};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
@@ -27,8 +27,8 @@ impl Node {
         Self { folder: tempfile::tempdir().unwrap() }
     }
 
-    fn home(&self) -> Home {
-        Home::new(self.folder.path().join("run"), self.folder.path().join("lib"))
+    fn home(&self) -> StateDir {
+        StateDir::new(self.folder.path().join("run"), self.folder.path().join("lib"))
     }
 
     fn program(&self, role: &str) -> Command {
@@ -111,7 +111,7 @@ fn until(what: &str, mut is: impl FnMut() -> bool) -> Duration {
 }
 
 fn stopped(victim: &Victim) -> bool {
-    matches!(victim.process.look(), Look::Stopped { .. })
+    matches!(victim.process.look(), ProcessStatus::Stopped { .. })
 }
 
 /// Applied, seen, undone, seen, and nothing left to undo.

@@ -11,8 +11,8 @@ mod virtual_machine;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use deposed_agent::clock::Motion;
-use deposed_agent::{Reply, Request, Sight, Spec, Wall};
+use deposed_agent::clock::ClockChange;
+use deposed_agent::{Observation, Reply, Request, Spec, SystemClock};
 use node::until;
 use virtual_machine::VirtualMachine;
 
@@ -21,11 +21,11 @@ fn here() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap().trim().to_owned()
 }
 
-fn moved(motion: Motion) -> Spec {
-    Spec::Wall(Wall { others: BTreeSet::from([here()]), motion })
+fn moved(motion: ClockChange) -> Spec {
+    Spec::SystemClock(SystemClock { others: BTreeSet::from([here()]), motion })
 }
 
-fn off_ms(sight: &Sight) -> f64 {
+fn off_ms(sight: &Observation) -> f64 {
     sight.figures["offset_ns"].as_i64().unwrap() as f64 / 1e6
 }
 
@@ -62,10 +62,10 @@ fn the_clock_of_a_machine_is_moved_and_restored() {
     };
 
     assert_eq!(
-        machine.node.ask(&Request::Check { spec: moved(Motion::Drift { rate_ppm: 1.0 }) }),
+        machine.node.ask(&Request::Check { spec: moved(ClockChange::Drift { rate_ppm: 1.0 }) }),
         Reply::Done
     );
-    let seen = machine.node.apply(moved(Motion::Jump { offset_ms: -600_000 }));
+    let seen = machine.node.apply(moved(ClockChange::Jump { offset_ms: -600_000 }));
     assert!(seen.summary.ends_with(", 1 of time synchronisation stopped"), "{}", seen.summary);
     assert_ahead(&mut machine, start, -600.0);
     assert_eq!(machine.sh(chronyd), "T");
@@ -76,7 +76,7 @@ fn the_clock_of_a_machine_is_moved_and_restored() {
     machine.node.undo();
     right(&mut machine);
 
-    let first = machine.node.apply(moved(Motion::Drift { rate_ppm: 90_000.0 }));
+    let first = machine.node.apply(moved(ClockChange::Drift { rate_ppm: 90_000.0 }));
     until("it gains", || {
         let (ahead, error) = machine.ahead();
         ahead - base > error + 1.5
@@ -88,7 +88,7 @@ fn the_clock_of_a_machine_is_moved_and_restored() {
     machine.node.undo();
     right(&mut machine);
 
-    machine.node.apply(moved(Motion::Strobe { offset_ms: 100_000, period_ms: 400 }));
+    machine.node.apply(moved(ClockChange::Strobe { offset_ms: 100_000, period_ms: 400 }));
     for wanted in [100.0, 0.0, 100.0] {
         until("the strobe is there", || {
             let (ahead, error) = machine.ahead();
@@ -99,7 +99,7 @@ fn the_clock_of_a_machine_is_moved_and_restored() {
     right(&mut machine);
 
     // The agent dies, nobody renews: the keeper is left.
-    let scramble = Motion::Scramble { max_ms: 100_000, period_ms: 200, seed: 1 };
+    let scramble = ClockChange::Scramble { max_ms: 100_000, period_ms: 200, seed: 1 };
     machine.node.apply(moved(scramble.clone()));
     machine.node.renew(Duration::from_secs(3));
     machine.sh("kill -9 $(pgrep -f 'deposed-agent serve')");
@@ -117,13 +117,17 @@ fn the_clock_of_a_machine_is_moved_and_restored() {
     // What shares its clock refuses, whatever it is told.
     machine.node.renew(Duration::from_secs(600));
     let itself = machine.sh("cat /proc/sys/kernel/random/boot_id");
-    let wall = Wall { others: BTreeSet::from([itself]), motion: Motion::Jump { offset_ms: 5000 } };
-    let refused = machine.node.try_apply(Spec::Wall(wall)).unwrap_err();
+    let wall = SystemClock {
+        others: BTreeSet::from([itself]),
+        motion: ClockChange::Jump { offset_ms: 5000 },
+    };
+    let refused = machine.node.try_apply(Spec::SystemClock(wall)).unwrap_err();
     assert!(refused.reason.contains("runs on the same machine"), "{refused}");
-    let fast = machine.node.try_apply(moved(Motion::Drift { rate_ppm: 150_000.0 })).unwrap_err();
+    let fast =
+        machine.node.try_apply(moved(ClockChange::Drift { rate_ppm: 150_000.0 })).unwrap_err();
     assert!(fast.reason.contains("at most 10 %"), "{fast}");
     machine.sh("{ unshare -p -f sleep 600 >/dev/null 2>&1 & }; sleep 1");
-    let refused = machine.node.try_apply(moved(Motion::Jump { offset_ms: 5000 })).unwrap_err();
+    let refused = machine.node.try_apply(moved(ClockChange::Jump { offset_ms: 5000 })).unwrap_err();
     assert!(refused.reason.contains("there are containers on it"), "{refused}");
     right(&mut machine);
 }

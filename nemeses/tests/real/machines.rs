@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_core::{FaultContext, FaultError, Hold, Loss, Machine, Nemesis, Warden, WardenError};
+use deposed_core::{
+    FaultContext, FaultError, Hold, Loss, Machine, MachineControl, MachineError, Nemesis,
+};
 use deposed_nemeses::{Agents, Claims, heal_all};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -54,30 +56,30 @@ impl Script {
 }
 
 #[async_trait]
-impl Warden for Script {
-    async fn check(&self, _: Hold) -> Result<(), WardenError> {
+impl MachineControl for Script {
+    async fn check(&self, _: Hold) -> Result<(), MachineError> {
         Ok(())
     }
-    async fn hold(&self, how: Hold, _: Duration, _: Option<String>) -> Result<(), WardenError> {
+    async fn hold(&self, how: Hold, _: Duration, _: Option<String>) -> Result<(), MachineError> {
         self.change(|state| state.machine.held = Some(how));
         self.cut(true);
         Ok(())
     }
-    async fn renew(&self, _: Duration) -> Result<(), WardenError> {
+    async fn renew(&self, _: Duration) -> Result<(), MachineError> {
         self.change(|state| state.renewed += 1);
         Ok(())
     }
-    async fn look(&self) -> Result<Machine, WardenError> {
+    async fn look(&self) -> Result<Machine, MachineError> {
         let mut state = self.state.lock().unwrap();
         let steps = state.steps;
         state.machine.processes.values_mut().for_each(|switches| *switches += steps);
         Ok(state.machine.clone())
     }
-    async fn release(&self) -> Result<(), WardenError> {
+    async fn release(&self) -> Result<(), MachineError> {
         let mut state = self.state.lock().unwrap();
         if state.stuck {
             let (node, reason) = ("n1".into(), "it is stuck".into());
-            return Err(WardenError { node, action: "release", reason });
+            return Err(MachineError { node, action: "release", reason });
         }
         state.machine.held = None;
         state.steps = 1;

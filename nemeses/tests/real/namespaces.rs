@@ -10,7 +10,9 @@ use std::sync::{Arc, Mutex, Once, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Cluster, Command, Conversation, Node, Output, Remote, RemoteError, Warden};
+use deposed_core::{
+    Cluster, Command, LineChannel, MachineControl, Node, Output, Remote, RemoteError,
+};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{ChildStdin, ChildStdout};
 
@@ -41,7 +43,7 @@ pub(crate) struct Namespace {
     /// Whether commands fail as over a cut line.
     cut: Arc<Mutex<bool>>,
     /// Who is said to hold its machine.
-    warden: OnceLock<Box<dyn Warden>>,
+    warden: OnceLock<Box<dyn MachineControl>>,
 }
 
 impl Holder {
@@ -150,7 +152,7 @@ impl Namespace {
         must("nsenter", &format!("-t {pid} -n ip addr add 172.17.0.1/16 dev lo"));
         must("nsenter", &format!("-t {pid} -n ip link set eth0 up"));
         let addr: IpAddr = format!("10.99.0.{i}").parse().unwrap();
-        let node = Node { name: format!("n{i}").into(), addr };
+        let node = Node::new(format!("n{i}"), addr);
         let warden = OnceLock::new();
         Self { node, holder, ssh: Mutex::new(None), cut: Arc::new(Mutex::new(false)), warden }
     }
@@ -171,7 +173,7 @@ impl Namespace {
     }
 
     /// Says, once, who holds its machine.
-    pub(crate) fn set_warden(&self, warden: impl Warden + 'static) {
+    pub(crate) fn set_warden(&self, warden: impl MachineControl + 'static) {
         assert!(self.warden.set(Box::new(warden)).is_ok(), "it has a warden");
     }
 
@@ -202,7 +204,7 @@ impl Remote for Namespace {
         &self.node
     }
 
-    fn warden(&self) -> Option<&dyn Warden> {
+    fn machine_control(&self) -> Option<&dyn MachineControl> {
         self.warden.get().map(Box::as_ref)
     }
 
@@ -243,7 +245,7 @@ impl Remote for Namespace {
         Err(self.lost(from))
     }
 
-    async fn converse(&self, script: &str) -> Result<Box<dyn Conversation>, RemoteError> {
+    async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError> {
         if *self.cut.lock().unwrap() {
             return Err(self.lost(script));
         }
@@ -264,7 +266,7 @@ struct Pipes {
 }
 
 #[async_trait]
-impl Conversation for Pipes {
+impl LineChannel for Pipes {
     async fn ask(&self, line: &str, deadline: Duration) -> Result<String, RemoteError> {
         let lost = |reason: &str| RemoteError::Lost {
             node: self.node.name.to_string(),

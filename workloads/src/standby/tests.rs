@@ -7,7 +7,7 @@ use deposed_core::{Node, System};
 use crate::{SystemOptions, describe_system, load_system};
 
 fn nodes(count: usize) -> Vec<Node> {
-    let node = |i| Node { name: format!("n{i}").into(), addr: [10, 0, 0, i as u8].into() };
+    let node = |i| Node::new(format!("n{i}"), [10, 0, 0, i as u8].into());
     (1..=count).map(node).collect()
 }
 

@@ -90,13 +90,13 @@ impl Daemon {
             let daemon = self.clone();
             tokio::spawn(async move {
                 // A broken connection concerns only who is at the other end.
-                let _ = daemon.converse(stream).await;
+                let _ = daemon.open_channel(stream).await;
             });
         }
     }
 
     /// Answers one connection, request by request, until it ends or has to.
-    async fn converse(&self, stream: TcpStream) -> io::Result<()> {
+    async fn open_channel(&self, stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let mut stream = BufReader::new(stream);
         let mut caller = String::new();

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Cluster, Command, Conversation, Node, Output, Remote, RemoteError};
+use deposed_core::{Cluster, Command, LineChannel, Node, Output, Remote, RemoteError};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{ChildStdin, ChildStdout};
 use tokio::sync::Mutex;
@@ -57,7 +57,7 @@ impl Remote for LocalRemote {
         Ok(())
     }
 
-    async fn converse(&self, script: &str) -> Result<Box<dyn Conversation>, RemoteError> {
+    async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError> {
         let mut child = tokio::process::Command::new("/bin/sh")
             .args(["-c", script])
             .stdin(Stdio::piped())
@@ -74,7 +74,7 @@ impl Remote for LocalRemote {
 struct LocalTalk(Mutex<(ChildStdin, BufReader<ChildStdout>)>);
 
 #[async_trait]
-impl Conversation for LocalTalk {
+impl LineChannel for LocalTalk {
     async fn ask(&self, line: &str, deadline: Duration) -> Result<String, RemoteError> {
         let lost = |reason: String| RemoteError::Lost {
             node: "here".into(),
@@ -100,6 +100,7 @@ pub(crate) fn nodes(count: u8) -> Vec<Node> {
     (1..=count)
         .map(|i| Node {
             name: format!("t{pid}-{group}-{i}").into(),
+            client_addr: None,
             addr: format!("127.{}.{}.{i}", 64 + pid / 250 % 128, (pid + group) % 250)
                 .parse()
                 .expect("an address"),

@@ -2,9 +2,12 @@
 //!
 //! The processes are patched (see [`vdso`]) to add to the kernel's time what a [`Cell`] says, and
 //! from then on their clocks move together with one write to it. A holder sets the cell as the
-//! [`Motion`] wants it, patches what the store starts meanwhile, and reads the clock from inside of
+//! [`ClockChange`] wants it, patches what the store starts meanwhile, and reads the clock from inside of
 //! a process twice a second. To undo it, the cell is set to nothing first: that puts all of them
 //! right at once, and who has the cell mapped is who is to be restored.
+
+pub(crate) mod system;
+pub mod vdso;
 
 mod cell;
 mod motion;
@@ -22,11 +25,11 @@ use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::vdso::{self, Reading};
-use crate::{Failure, Home, Primitive, Process, Result, Sight};
+use crate::clock::vdso::Reading;
+use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
 
 pub use cell::{Cell, Setting};
-pub use motion::Motion;
+pub use motion::ClockChange;
 use readings::{READ_EVERY, Readings};
 use scope::Member;
 
@@ -54,7 +57,7 @@ pub struct Clock {
     pub processes: Vec<Process>,
     /// How it moves.
     #[serde(flatten)]
-    pub motion: Motion,
+    pub motion: ClockChange,
 }
 
 /// Where the cell is, and whose clocks it moves.
@@ -90,13 +93,13 @@ pub fn now_ns() -> i64 {
     since.map_or(0, |since| since.as_nanos() as i64)
 }
 
-fn failed(attempted: &str) -> impl Fn(io::Error) -> Failure {
+fn failed(attempted: &str) -> impl Fn(io::Error) -> AgentError {
     let attempted = attempted.to_owned();
-    move |error| Failure::new(&attempted, error)
+    move |error| AgentError::new(&attempted, error)
 }
 
-fn refused(error: vdso::Error) -> Failure {
-    Failure::new("move the clock of the store's processes", error)
+fn refused(error: vdso::Error) -> AgentError {
+    AgentError::new("move the clock of the store's processes", error)
 }
 
 /// Whatever a process that ends meanwhile would have been is no matter.
@@ -113,19 +116,19 @@ impl Primitive for Clock {
 
     const HELD: bool = true;
 
-    fn plan(&self, home: &Home) -> Result<Moved> {
+    fn plan(&self, home: &StateDir) -> Result<Moved> {
         let attempted = "move the clock of the store's processes";
         let sessions: BTreeSet<u32> =
             self.processes.iter().filter_map(|process| scope::session_of(*process)).collect();
         let members = scope::members(&sessions);
         if members.is_empty() {
-            return Err(Failure::new(attempted, "none of them runs any more"));
+            return Err(AgentError::new(attempted, "none of them runs any more"));
         }
         let strangers = [1, std::process::id()];
         if members.iter().any(|member| strangers.contains(&member.process.pid)) {
             let reason = "they share their session with the rest of the node: start the store with \
                           setsid, or as a service";
-            return Err(Failure::new(attempted, reason));
+            return Err(AgentError::new(attempted, reason));
         }
         for member in &members {
             unless_gone(vdso::check(member.process.pid))?;
@@ -184,7 +187,7 @@ impl Primitive for Clock {
         Ok(())
     }
 
-    fn prove(&self, undo: &Moved) -> Result<Sight> {
+    fn prove(&self, undo: &Moved) -> Result<Observation> {
         let deadline = Instant::now() + PROVE_WITHIN;
         loop {
             let looks = look(undo)?;
@@ -215,7 +218,7 @@ impl Primitive for Clock {
                 "processes": processes,
                 "readings_ago_ms_ns_ns": undo.readings().figures(latest),
             });
-            return Ok(Sight { holds, summary, figures });
+            return Ok(Observation { holds, summary, figures });
         }
     }
 
@@ -245,7 +248,7 @@ impl Primitive for Clock {
         }
     }
 
-    fn prove_undone(undo: &Moved) -> Result<Sight> {
+    fn prove_undone(undo: &Moved) -> Result<Observation> {
         let patched = patched(undo);
         let mut readings = Vec::new();
         for member in scope::members(&undo.sessions) {
@@ -265,7 +268,7 @@ impl Primitive for Clock {
         let latest = widest(readings.iter().map(|(_, reading)| *reading));
         let latest: Vec<Value> = latest.iter().map(Reading::figure).collect();
         let figures: Vec<Value> = readings.iter().map(|(pid, r)| process(*pid, r)).collect();
-        Ok(Sight {
+        Ok(Observation {
             holds: patched.is_empty() && wrong.is_none(),
             summary,
             figures: json!({ "processes": figures, "readings_ago_ms_ns_ns": latest }),

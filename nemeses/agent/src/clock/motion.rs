@@ -11,7 +11,7 @@ use super::cell::Setting;
 /// How the clock of a node is moved.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "motion", rename_all = "kebab-case")]
-pub enum Motion {
+pub enum ClockChange {
     /// It is set once.
     Jump {
         /// How far ahead, in milliseconds; behind if negative.
@@ -40,7 +40,7 @@ pub enum Motion {
     },
 }
 
-impl Motion {
+impl ClockChange {
     /// How long one setting is in force; `None` if for the whole time.
     pub fn period(&self) -> Option<Duration> {
         match self {
@@ -87,7 +87,7 @@ impl Motion {
     }
 }
 
-impl fmt::Display for Motion {
+impl fmt::Display for ClockChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Jump { .. } => write!(f, "jump"),
@@ -118,7 +118,7 @@ mod tests {
     /// A strobe is there in even periods and right in odd ones.
     #[test]
     fn a_strobe_goes_there_and_back() {
-        let strobe = Motion::Strobe { offset_ms: -30, period_ms: 5 };
+        let strobe = ClockChange::Strobe { offset_ms: -30, period_ms: 5 };
         let offsets: Vec<i64> = (0..4).map(|p| strobe.setting(p, 9).offset_ns).collect();
         assert_eq!(offsets, [-30_000_000, 0, -30_000_000, 0]);
     }
@@ -126,7 +126,7 @@ mod tests {
     /// A scramble stays within its limits, uses both sides, and is the same for the same seed.
     #[test]
     fn a_scramble_is_bounded_and_repeatable() {
-        let scramble = |seed| Motion::Scramble { max_ms: 100, period_ms: 1, seed };
+        let scramble = |seed| ClockChange::Scramble { max_ms: 100, period_ms: 1, seed };
         let offsets: Vec<i64> =
             (0..200).map(|p| scramble(4).setting(p, 0).offset_ns / 1_000_000).collect();
         assert!(offsets.iter().all(|offset| offset.abs() <= 100));

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::clock::vdso::Reading;
 use crate::lease::uptime;
-use crate::vdso::Reading;
 
 /// How often a clock is read while it is wrong.
 pub(crate) const READ_EVERY: Duration = Duration::from_millis(500);

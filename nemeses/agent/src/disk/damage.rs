@@ -16,8 +16,8 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::tool::run_script;
-use crate::{Failure, Home, Primitive, Result, Sight};
+use crate::sys::tool::run_script;
+use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
 /// The most that is cut off of what a file holds, in bytes.
 const CUT_MAX: u64 = 64 << 10;
@@ -31,7 +31,7 @@ const FILES_MAX: usize = 100_000;
 /// What is done to the data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Harm {
+pub enum Corruption {
     /// A bit of a file is flipped.
     Flip {
         /// Which files: a path below the data in which `*` stands for anything and `?` for one letter.
@@ -52,7 +52,7 @@ pub struct Damage {
     /// Where it is.
     pub data: PathBuf,
     /// How.
-    pub harm: Harm,
+    pub harm: Corruption,
     /// Chooses file and place.
     pub seed: u64,
     /// An idempotent script for `/bin/sh` that kills the store and returns when it is gone.
@@ -212,9 +212,9 @@ impl Damaged {
         self.aside.with_extension("given-back")
     }
 
-    fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> Failure + use<E> {
+    fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> AgentError + use<E> {
         let attempted = format!("{what} {}", self.data.display());
-        move |error| Failure::new(&attempted, error)
+        move |error| AgentError::new(&attempted, error)
     }
 
     fn runs(&self) -> bool {
@@ -232,11 +232,11 @@ impl Damaged {
     }
 
     /// Damages what is there, which nobody uses.
-    fn damage(&self, harm: &Harm, dice: &mut Dice) -> io::Result<()> {
+    fn damage(&self, harm: &Corruption, dice: &mut Dice) -> io::Result<()> {
         fs::create_dir_all(&self.aside)?;
         let pattern = match harm {
-            Harm::Wipe => return self.wipe(),
-            Harm::Flip { files } | Harm::Truncate { files } => files,
+            Corruption::Wipe => return self.wipe(),
+            Corruption::Flip { files } | Corruption::Truncate { files } => files,
         };
         let mut files = files_below(&self.data)?;
         files.retain(|file| {
@@ -253,7 +253,7 @@ impl Damaged {
         let open = File::options().read(true).write(true).open(&file)?;
         copy(&open, &self.old_file())?;
         let (used, written) = (used(&open)?, open.metadata()?.modified()?);
-        if let Harm::Flip { .. } = harm {
+        if let Corruption::Flip { .. } = harm {
             let offset = dice.below(used);
             let was = byte_at(&file, offset)?;
             let is = was ^ (1 << dice.below(8));
@@ -312,9 +312,9 @@ impl Primitive for Damage {
 
     const SURVIVES_REBOOT: bool = true;
 
-    fn plan(&self, home: &Home) -> Result<Damaged> {
+    fn plan(&self, home: &StateDir) -> Result<Damaged> {
         let refused = |reason: &dyn std::fmt::Display| {
-            Failure::new(format!("damage {}", self.data.display()), reason)
+            AgentError::new(format!("damage {}", self.data.display()), reason)
         };
         let data = fs::canonicalize(&self.data).map_err(|error| refused(&error))?;
         let (Some(beside), Some(name)) = (data.parent(), data.file_name()) else {
@@ -324,7 +324,7 @@ impl Primitive for Damage {
             return Err(refused(&"the agent keeps its own records there"));
         }
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
-        if self.harm == Harm::Wipe && device(&data) != device(beside) {
+        if self.harm == Corruption::Wipe && device(&data) != device(beside) {
             return Err(refused(&"it is mounted by itself; let the store use a folder below it"));
         }
         let aside = beside.join(format!(".deposed-aside-{}", name.display()));
@@ -337,7 +337,7 @@ impl Primitive for Damage {
         undo.damage(&self.harm, &mut Dice(self.seed)).map_err(undo.failed("damage"))
     }
 
-    fn prove(&self, undo: &Damaged) -> Result<Sight> {
+    fn prove(&self, undo: &Damaged) -> Result<Observation> {
         let change = undo.change();
         let (holds, summary) = match &change {
             None => (false, "nothing was changed".to_owned()),
@@ -354,7 +354,7 @@ impl Primitive for Damage {
                 format!("{} is empty and had {files} files", undo.data.display()),
             ),
         };
-        Ok(Sight { holds, summary, figures: json!({ "change": change }) })
+        Ok(Observation { holds, summary, figures: json!({ "change": change }) })
     }
 
     /// A store that runs got ready, or the controller would have stopped it.
@@ -378,10 +378,10 @@ impl Primitive for Damage {
         run_script(&undo.start)
     }
 
-    fn prove_undone(undo: &Damaged) -> Result<Sight> {
+    fn prove_undone(undo: &Damaged) -> Result<Observation> {
         let gone = !undo.aside.exists();
         let given_back = fs::remove_file(undo.given_back()).is_ok();
-        Ok(Sight {
+        Ok(Observation {
             holds: gone,
             summary: match (gone, given_back) {
                 (false, _) => "what it had is still put aside",

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::filesystem::FileSystem;
-use crate::tool::run_script;
-use crate::{Failure, Home, Primitive, Result, Sight};
+use crate::sys::tool::run_script;
+use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
 /// What a program could not write any more counts as full, in bytes.
 const PROBE: usize = 64 << 10;
@@ -81,9 +81,9 @@ impl Primitive for DiskFull {
     const SURVIVES_REBOOT: bool = true;
     const HELD: bool = true;
 
-    fn plan(&self, home: &Home) -> Result<Filled> {
+    fn plan(&self, home: &StateDir) -> Result<Filled> {
         let refused =
-            |reason| Failure::new(format!("fill the disk of {}", self.data.display()), reason);
+            |reason| AgentError::new(format!("fill the disk of {}", self.data.display()), reason);
         let file_system = FileSystem::of(&self.data).map_err(refused)?;
         if [home.volatile(), home.lasting()].iter().any(|path| path.starts_with(&file_system.point))
         {
@@ -94,18 +94,18 @@ impl Primitive for DiskFull {
 
     fn apply(&self, undo: &Filled) -> Result<()> {
         undo.fill()
-            .map_err(|error| Failure::new(format!("fill {}", undo.filler().display()), error))
+            .map_err(|error| AgentError::new(format!("fill {}", undo.filler().display()), error))
     }
 
     fn hold(&self, undo: &Filled, ready: &Path) -> Result<()> {
-        File::create(ready).map_err(|error| Failure::new("say that the disk is full", error))?;
+        File::create(ready).map_err(|error| AgentError::new("say that the disk is full", error))?;
         loop {
             self.apply(undo)?;
             std::thread::sleep(TAKE_EVERY);
         }
     }
 
-    fn prove(&self, undo: &Filled) -> Result<Sight> {
+    fn prove(&self, undo: &Filled) -> Result<Observation> {
         // What was freed this very moment is taken the next.
         let mut written = undo.try_write();
         for _ in 0..20 {
@@ -117,7 +117,7 @@ impl Primitive for DiskFull {
         }
         let taken = fs::metadata(undo.filler()).map_or(0, |found| found.len());
         let full = matches!(&written, Err(error) if error.raw_os_error() == Some(libc::ENOSPC));
-        Ok(Sight {
+        Ok(Observation {
             holds: full,
             summary: match written {
                 Err(error) if !full => error.to_string(),
@@ -131,17 +131,17 @@ impl Primitive for DiskFull {
     fn undo(undo: &Filled) -> Result<()> {
         match fs::remove_file(undo.filler()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(Failure::new(format!("remove {}", undo.filler().display()), error));
+                return Err(AgentError::new(format!("remove {}", undo.filler().display()), error));
             }
             _ => {}
         }
         undo.start.as_deref().map_or(Ok(()), run_script)
     }
 
-    fn prove_undone(undo: &Filled) -> Result<Sight> {
+    fn prove_undone(undo: &Filled) -> Result<Observation> {
         let written = undo.try_write();
         let holds = written.is_ok() && !undo.filler().exists();
-        Ok(Sight {
+        Ok(Observation {
             holds,
             summary: match written {
                 Ok(()) if holds => "the disk takes writes".into(),

@@ -6,7 +6,7 @@ mod full;
 mod layer;
 mod power_cut;
 
-pub use damage::{Damage, Damaged, Harm};
+pub use damage::{Corruption, Damage, Damaged};
 pub use full::{DiskFull, Filled};
-pub use layer::{Laid, Layer, Trouble, Troubled, Use};
+pub use layer::{IoFault, IoKind, Laid, Layer, Troubled};
 pub use power_cut::{Cut, PowerCut};

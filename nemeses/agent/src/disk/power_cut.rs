@@ -21,9 +21,9 @@ use serde_json::json;
 
 use super::filesystem::FileSystem;
 use crate::clock::scope;
-use crate::stop::stop;
-use crate::tool::run_script;
-use crate::{Failure, Home, Look, Primitive, Process, Result, Sight};
+use crate::process::stop::stop;
+use crate::sys::tool::run_script;
+use crate::{AgentError, Observation, Primitive, Process, ProcessStatus, Result, StateDir};
 
 /// Length of the file that is written and not synced.
 const UNSYNCED: usize = 256 << 10;
@@ -64,9 +64,9 @@ impl Cut {
         self.file_system.point.join(".deposed-unsynced")
     }
 
-    fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> Failure + use<E> {
+    fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> AgentError + use<E> {
         let attempted = format!("{what} {}", self.file_system.point.display());
-        move |error| Failure::new(&attempted, error)
+        move |error| AgentError::new(&attempted, error)
     }
 
     /// Kills the store, and unmounts once nobody uses the disk any more.
@@ -74,7 +74,7 @@ impl Cut {
         let deadline = Instant::now() + LET_GO_WITHIN;
         loop {
             self.processes.iter().try_for_each(|process| process.signal(Signal::SIGKILL))?;
-            let alive = self.processes.iter().any(|process| process.look() != Look::Gone);
+            let alive = self.processes.iter().any(|process| process.look() != ProcessStatus::Gone);
             match if alive { Err(Errno::EBUSY) } else { self.file_system.unmount() } {
                 Err(Errno::EBUSY) if Instant::now() < deadline => std::thread::sleep(LOOK_EVERY),
                 result => return result.map_err(self.failed("unmount")),
@@ -129,9 +129,9 @@ fn length(path: &Path) -> u64 {
 impl Primitive for PowerCut {
     type Undo = Cut;
 
-    fn plan(&self, home: &Home) -> Result<Cut> {
+    fn plan(&self, home: &StateDir) -> Result<Cut> {
         let refused = |reason: String| {
-            Failure::new(format!("cut the power of {}", self.data.display()), reason)
+            AgentError::new(format!("cut the power of {}", self.data.display()), reason)
         };
         let file_system = FileSystem::of(&self.data).map_err(refused)?;
         let point = &file_system.point;
@@ -167,11 +167,11 @@ impl Primitive for PowerCut {
         undo.remount()
     }
 
-    fn prove(&self, undo: &Cut) -> Result<Sight> {
+    fn prove(&self, undo: &Cut) -> Result<Observation> {
         let alive: Vec<u32> = self
             .processes
             .iter()
-            .filter(|process| process.look() != Look::Gone)
+            .filter(|process| process.look() != ProcessStatus::Gone)
             .map(|process| process.pid)
             .collect();
         let synced = length(&undo.synced()) == b"synced".len() as u64;
@@ -189,7 +189,7 @@ impl Primitive for PowerCut {
             None
         };
         let lost = UNSYNCED as u64 - left;
-        Ok(Sight {
+        Ok(Observation {
             holds: doubt.is_none(),
             summary: doubt.unwrap_or_else(|| {
                 format!("{lost} of {UNSYNCED} unsynced bytes gone, what was synced is there")
@@ -205,7 +205,7 @@ impl Primitive for PowerCut {
         for file in [undo.synced(), undo.unsynced()] {
             match fs::remove_file(&file) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(Failure::new(format!("remove {}", file.display()), error));
+                    return Err(AgentError::new(format!("remove {}", file.display()), error));
                 }
                 _ => {}
             }
@@ -215,9 +215,9 @@ impl Primitive for PowerCut {
         undo.start.as_deref().map_or(Ok(()), run_script)
     }
 
-    fn prove_undone(undo: &Cut) -> Result<Sight> {
+    fn prove_undone(undo: &Cut) -> Result<Observation> {
         let works = undo.file_system.is_mounted() && undo.file_system.works();
-        Ok(Sight {
+        Ok(Observation {
             holds: works,
             summary: match works {
                 true => "the disk is mounted and takes writes".into(),

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use deposed_agent::{Failure, Home, Journal, Lease, Reply, Request, Sight, Spec};
+use deposed_agent::{AgentError, Journal, Lease, Observation, Reply, Request, Spec, StateDir};
 use tempfile::TempDir;
 
 /// A conversation with an agent, which has been given a lease.
@@ -42,8 +42,8 @@ impl Node {
         Self { folder, agent, requests, replies }
     }
 
-    pub(crate) fn home(&self) -> Home {
-        Home::new(self.folder.path().join("run"), self.folder.path().join("lib"))
+    pub(crate) fn home(&self) -> StateDir {
+        StateDir::new(self.folder.path().join("run"), self.folder.path().join("lib"))
     }
 
     pub(crate) fn ask(&mut self, request: &Request) -> Reply {
@@ -58,12 +58,12 @@ impl Node {
         assert_eq!(self.ask(&Request::Renew { ttl_ms }), Reply::Done);
     }
 
-    pub(crate) fn try_apply(&mut self, spec: Spec) -> Result<(), Failure> {
+    pub(crate) fn try_apply(&mut self, spec: Spec) -> Result<(), AgentError> {
         self.try_apply_as("test-1", spec)
     }
 
     /// The same, under another name than usual.
-    pub(crate) fn try_apply_as(&mut self, name: &str, spec: Spec) -> Result<(), Failure> {
+    pub(crate) fn try_apply_as(&mut self, name: &str, spec: Spec) -> Result<(), AgentError> {
         match self.ask(&Request::Apply { name: name.into(), spec }) {
             Reply::Done => Ok(()),
             Reply::Failed(failure) => Err(failure),
@@ -72,19 +72,19 @@ impl Node {
     }
 
     /// Applies a fault and has it seen.
-    pub(crate) fn apply(&mut self, spec: Spec) -> Sight {
+    pub(crate) fn apply(&mut self, spec: Spec) -> Observation {
         self.try_apply(spec).unwrap();
         let sight = self.prove();
         assert!(sight.holds, "{sight:?}");
         sight
     }
 
-    pub(crate) fn prove(&mut self) -> Sight {
+    pub(crate) fn prove(&mut self) -> Observation {
         self.seen(&Request::Prove { name: "test-1".into() })
     }
 
     /// What there is to see, or why there is nothing.
-    pub(crate) fn try_prove(&mut self) -> Result<Sight, Failure> {
+    pub(crate) fn try_prove(&mut self) -> Result<Observation, AgentError> {
         match self.ask(&Request::Prove { name: "test-1".into() }) {
             Reply::Seen(sight) => Ok(sight),
             Reply::Failed(failure) => Err(failure),
@@ -93,18 +93,18 @@ impl Node {
     }
 
     /// Undoes it and has that seen.
-    pub(crate) fn undo(&mut self) -> Sight {
+    pub(crate) fn undo(&mut self) -> Observation {
         self.undo_as("test-1")
     }
 
     /// The same, under another name than usual.
-    pub(crate) fn undo_as(&mut self, name: &str) -> Sight {
+    pub(crate) fn undo_as(&mut self, name: &str) -> Observation {
         let sight = self.seen(&Request::Undo { name: name.into() });
         assert!(sight.holds, "{sight:?}");
         sight
     }
 
-    fn seen(&mut self, request: &Request) -> Sight {
+    fn seen(&mut self, request: &Request) -> Observation {
         match self.ask(request) {
             Reply::Seen(sight) => sight,
             other => panic!("{other:?}"),

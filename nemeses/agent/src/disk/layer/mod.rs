@@ -22,8 +22,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use self::server::{Notes, Server};
-use crate::tool::run_script;
-use crate::{Failure, Home, Primitive, Result, Sight};
+use crate::sys::tool::run_script;
+use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
 /// The type of its file system, as mounts name it.
 const KIND: &str = "fuse.deposed";
@@ -53,7 +53,7 @@ pub struct Laid {
 }
 
 /// The notes of the layer over some data.
-fn notes(home: &Home, data: &Path) -> Notes {
+fn notes(home: &StateDir, data: &Path) -> Notes {
     let name = data.to_string_lossy().trim_matches('/').replace('/', "-");
     Notes(home.volatile().join("layers").join(name))
 }
@@ -73,9 +73,9 @@ impl Primitive for Layer {
 
     const HELD: bool = true;
 
-    fn plan(&self, home: &Home) -> Result<Laid> {
+    fn plan(&self, home: &StateDir) -> Result<Laid> {
         let failed = |reason: &dyn std::fmt::Display| {
-            Failure::new(format!("lay a layer over {}", self.data.display()), reason)
+            AgentError::new(format!("lay a layer over {}", self.data.display()), reason)
         };
         let data = fs::canonicalize(&self.data).map_err(|error| failed(&error))?;
         let device = File::options().read(true).write(true).open("/dev/fuse");
@@ -92,13 +92,13 @@ impl Primitive for Layer {
     }
 
     fn apply(&self, undo: &Laid) -> Result<()> {
-        undo.notes.remove().map_err(|error| Failure::new("remove old notes", error))?;
+        undo.notes.remove().map_err(|error| AgentError::new("remove old notes", error))?;
         run_script(&undo.stop)
     }
 
     fn hold(&self, undo: &Laid, ready: &Path) -> Result<()> {
         let failed = |what: &str, error: io::Error| {
-            Failure::new(format!("{what} {}", undo.data.display()), error)
+            AgentError::new(format!("{what} {}", undo.data.display()), error)
         };
         let server =
             Server::mount(&undo.data).map_err(|error| failed("mount a layer over", error))?;
@@ -111,9 +111,9 @@ impl Primitive for Layer {
         server.watch(&undo.notes).map_err(|error| failed("keep notes of the layer over", error))
     }
 
-    fn prove(&self, undo: &Laid) -> Result<Sight> {
+    fn prove(&self, undo: &Laid) -> Result<Observation> {
         let layers = layers(&undo.data);
-        Ok(Sight {
+        Ok(Observation {
             holds: layers == 1,
             summary: format!("{layers} layers over {}", undo.data.display()),
             figures: json!({}),
@@ -124,12 +124,12 @@ impl Primitive for Layer {
     fn release(undo: &Laid) -> Result<()> {
         run_script(&undo.stop)?;
         umount(&undo.data)
-            .map_err(|errno| Failure::new(format!("unmount {}", undo.data.display()), errno))
+            .map_err(|errno| AgentError::new(format!("unmount {}", undo.data.display()), errno))
     }
 
     fn undo(undo: &Laid) -> Result<()> {
         let failed = |what: &str, error: &dyn std::fmt::Display| {
-            Failure::new(format!("{what} {}", undo.data.display()), error)
+            AgentError::new(format!("{what} {}", undo.data.display()), error)
         };
         if layers(&undo.data) > 0 {
             run_script(&undo.stop)?;
@@ -142,9 +142,9 @@ impl Primitive for Layer {
         run_script(&undo.start)
     }
 
-    fn prove_undone(undo: &Laid) -> Result<Sight> {
+    fn prove_undone(undo: &Laid) -> Result<Observation> {
         let layers = layers(&undo.data);
-        Ok(Sight {
+        Ok(Observation {
             holds: layers == 0,
             summary: format!("{layers} layers over {}", undo.data.display()),
             figures: json!({}),
@@ -155,7 +155,7 @@ impl Primitive for Layer {
 /// What is done to files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Use {
+pub enum IoKind {
     /// Reads of what the kernel does not remember; when trouble begins it remembers nothing.
     Read,
     /// Whatever changes files and folders.
@@ -164,7 +164,7 @@ pub enum Use {
     Fsync,
 }
 
-impl Use {
+impl IoKind {
     /// `read`, `write`, `fsync`.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -175,13 +175,13 @@ impl Use {
     }
 }
 
-/// Trouble with the data of a store that runs on a [`Layer`].
+/// IoFault with the data of a store that runs on a [`Layer`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trouble {
+pub struct IoFault {
     /// Where the data is.
     pub data: PathBuf,
     /// What fails, with `EIO`.
-    pub fail: Vec<Use>,
+    pub fail: Vec<IoKind>,
     /// How long each sync waits before it is done, in milliseconds.
     pub fsync_ms: u64,
 }
@@ -208,9 +208,9 @@ impl Troubled {
     }
 
     /// Has the layer make this trouble, and waits until it does.
-    fn have(&self, trouble: &Trouble) -> Result<()> {
+    fn have(&self, trouble: &IoFault) -> Result<()> {
         let failed = |reason: &dyn std::fmt::Display| {
-            Failure::new(format!("tell the layer over {}", self.data.display()), reason)
+            AgentError::new(format!("tell the layer over {}", self.data.display()), reason)
         };
         self.notes.want(trouble).map_err(|error| failed(&error))?;
         let end = Instant::now() + TROUBLE_WITHIN;
@@ -224,29 +224,29 @@ impl Troubled {
     }
 
     /// Does what a program would, and says what came of it and how long it took.
-    fn try_out(&self, what: Use) -> (io::Result<()>, Duration) {
+    fn try_out(&self, what: IoKind) -> (io::Result<()>, Duration) {
         let start = Instant::now();
         let done = match what {
-            Use::Read => fs::read(self.probe()).map(drop),
-            Use::Write => File::options()
+            IoKind::Read => fs::read(self.probe()).map(drop),
+            IoKind::Write => File::options()
                 .write(true)
                 .open(self.probe())
                 .and_then(|mut file| file.write_all(b"probe")),
-            Use::Fsync => File::open(self.probe()).and_then(|file| file.sync_all()),
+            IoKind::Fsync => File::open(self.probe()).and_then(|file| file.sync_all()),
         };
         (done, start.elapsed())
     }
 }
 
-impl Primitive for Trouble {
+impl Primitive for IoFault {
     type Undo = Troubled;
 
     // A file of ours is on the disk.
     const SURVIVES_REBOOT: bool = true;
 
-    fn plan(&self, home: &Home) -> Result<Troubled> {
+    fn plan(&self, home: &StateDir) -> Result<Troubled> {
         let failed = |reason: &dyn std::fmt::Display| {
-            Failure::new(format!("make trouble in {}", self.data.display()), reason)
+            AgentError::new(format!("make trouble in {}", self.data.display()), reason)
         };
         let data = fs::canonicalize(&self.data).map_err(|error| failed(&error))?;
         if layers(&data) == 0 {
@@ -258,11 +258,11 @@ impl Primitive for Trouble {
 
     fn apply(&self, undo: &Troubled) -> Result<()> {
         fs::write(undo.probe(), b"probe")
-            .map_err(|error| Failure::new(format!("write {}", undo.probe().display()), error))?;
+            .map_err(|error| AgentError::new(format!("write {}", undo.probe().display()), error))?;
         undo.have(self)
     }
 
-    fn prove(&self, undo: &Troubled) -> Result<Sight> {
+    fn prove(&self, undo: &Troubled) -> Result<Observation> {
         let mut doubts = Vec::new();
         for what in &self.fail {
             match undo.try_out(*what).0 {
@@ -273,7 +273,7 @@ impl Primitive for Trouble {
         }
         let mut took_ms = 0;
         if self.fsync_ms > 0 {
-            let (done, took) = undo.try_out(Use::Fsync);
+            let (done, took) = undo.try_out(IoKind::Fsync);
             took_ms = took.as_millis() as u64;
             if let Err(error) = done {
                 doubts.push(format!("a sync fails: {error}"));
@@ -289,7 +289,7 @@ impl Primitive for Trouble {
             }
             _ => format!("a sync takes {took_ms} ms: the store waited for {hurt}"),
         };
-        Ok(Sight {
+        Ok(Observation {
             holds: doubts.is_empty(),
             summary: if doubts.is_empty() { told } else { doubts.join("; ") },
             figures: json!({ "hurt": hurt, "sync_ms": took_ms }),
@@ -298,19 +298,19 @@ impl Primitive for Trouble {
 
     fn undo(undo: &Troubled) -> Result<()> {
         if undo.answers() {
-            undo.have(&Trouble::default())?;
+            undo.have(&IoFault::default())?;
         }
         match fs::remove_file(undo.probe()) {
             Err(error) if undo.answers() && error.kind() != io::ErrorKind::NotFound => {
-                Err(Failure::new(format!("remove {}", undo.probe().display()), error))
+                Err(AgentError::new(format!("remove {}", undo.probe().display()), error))
             }
             _ => Ok(()),
         }
     }
 
-    fn prove_undone(undo: &Troubled) -> Result<Sight> {
-        let quiet = !undo.answers() || undo.notes.state().trouble == Trouble::default();
-        Ok(Sight {
+    fn prove_undone(undo: &Troubled) -> Result<Observation> {
+        let quiet = !undo.answers() || undo.notes.state().trouble == IoFault::default();
+        Ok(Observation {
             holds: quiet,
             summary: if quiet { "no trouble any more" } else { "there still is trouble" }.into(),
             figures: json!({}),

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::pass_through::PassThrough;
 use super::wire::{REQUEST_MAX, Reply, Request, opcode};
-use super::{KIND, Trouble, Use};
+use super::{IoFault, IoKind, KIND};
 
 /// How many requests are worked on at once, besides syncs, which have threads of their own.
 const WORKERS: usize = 4;
@@ -26,7 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct State {
     /// The trouble in force.
-    pub(super) trouble: Trouble,
+    pub(super) trouble: IoFault,
     /// How many requests for files of others failed for it, or had to wait, since it is in force.
     pub(super) hurt: u64,
 }
@@ -48,11 +48,11 @@ impl Notes {
         fs::rename(part, self.0.join(name))
     }
 
-    pub(super) fn wanted(&self) -> Trouble {
+    pub(super) fn wanted(&self) -> IoFault {
         self.read("wanted")
     }
 
-    pub(super) fn want(&self, trouble: &Trouble) -> io::Result<()> {
+    pub(super) fn want(&self, trouble: &IoFault) -> io::Result<()> {
         self.write("wanted", trouble)
     }
 
@@ -72,7 +72,7 @@ impl Notes {
 pub(super) struct Server {
     device: File,
     files: PassThrough,
-    trouble: Mutex<Trouble>,
+    trouble: Mutex<IoFault>,
     /// Wakes those that wait for trouble to pass.
     changed: Condvar,
     hurt: AtomicU64,
@@ -117,7 +117,7 @@ impl Server {
                 self.hurt.store(0, Ordering::Relaxed);
                 *self.current() = wanted.clone();
                 self.changed.notify_all();
-                if wanted.fail.contains(&Use::Read) {
+                if wanted.fail.contains(&IoKind::Read) {
                     self.forget_contents();
                 }
             }
@@ -130,7 +130,7 @@ impl Server {
         }
     }
 
-    fn current(&self) -> MutexGuard<'_, Trouble> {
+    fn current(&self) -> MutexGuard<'_, IoFault> {
         self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -154,8 +154,8 @@ impl Server {
                 Err(_) => return,
             };
             let message = &buffer[..length];
-            let is_sync =
-                Request::parse(message).is_ok_and(|request| use_of(&request) == Some(Use::Fsync));
+            let is_sync = Request::parse(message)
+                .is_ok_and(|request| use_of(&request) == Some(IoKind::Fsync));
             if is_sync {
                 let (server, message) = (Arc::clone(&self), message.to_vec());
                 std::thread::spawn(move || server.answer(&message));
@@ -184,7 +184,7 @@ impl Server {
         let Some(what) = use_of(request) else { return Ok(()) };
         let (start, mut trouble) = (Instant::now(), self.current());
         let fails = trouble.fail.contains(&what);
-        let waits = what == Use::Fsync && trouble.fsync_ms > 0;
+        let waits = what == IoKind::Fsync && trouble.fsync_ms > 0;
         if (fails || waits) && !self.files.is_ours(request.node) {
             self.hurt.fetch_add(1, Ordering::Relaxed);
         }
@@ -193,7 +193,7 @@ impl Server {
         }
         loop {
             let left = Duration::from_millis(trouble.fsync_ms).saturating_sub(start.elapsed());
-            if what != Use::Fsync || left.is_zero() {
+            if what != IoKind::Fsync || left.is_zero() {
                 return Ok(());
             }
             let waited = self.changed.wait_timeout(trouble, left);
@@ -203,11 +203,11 @@ impl Server {
 }
 
 /// What a request is for, as far as there may be trouble with it.
-fn use_of(request: &Request<'_>) -> Option<Use> {
+fn use_of(request: &Request<'_>) -> Option<IoKind> {
     let truncates = |flags: u32| flags & libc::O_TRUNC as u32 != 0;
     match request.opcode {
-        opcode::OPEN if request.body.clone().u32().is_ok_and(truncates) => Some(Use::Write),
-        opcode::READ | opcode::READDIR | opcode::READLINK => Some(Use::Read),
+        opcode::OPEN if request.body.clone().u32().is_ok_and(truncates) => Some(IoKind::Write),
+        opcode::READ | opcode::READDIR | opcode::READLINK => Some(IoKind::Read),
         opcode::WRITE
         | opcode::CREATE
         | opcode::SETATTR
@@ -219,8 +219,8 @@ fn use_of(request: &Request<'_>) -> Option<Use> {
         | opcode::RMDIR
         | opcode::RENAME
         | opcode::RENAME2
-        | opcode::FALLOCATE => Some(Use::Write),
-        opcode::FSYNC | opcode::FSYNCDIR => Some(Use::Fsync),
+        | opcode::FALLOCATE => Some(IoKind::Write),
+        opcode::FSYNC | opcode::FSYNCDIR => Some(IoKind::Fsync),
         _ => None,
     }
 }

@@ -1,0 +1,9 @@
+//! Starting, controlling and removing labs and their machines.
+
+pub mod control;
+pub mod detached;
+pub(crate) mod inventory;
+pub(crate) mod lab;
+pub(crate) mod machine;
+pub(crate) mod reexec;
+pub(crate) mod sweeper;

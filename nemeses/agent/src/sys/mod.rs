@@ -1,0 +1,7 @@
+//! Wrappers around the Linux interfaces that several faults use.
+
+pub(crate) mod cgroup;
+pub(crate) mod netlink;
+pub(crate) mod nftables;
+pub(crate) mod process;
+pub(crate) mod tool;
