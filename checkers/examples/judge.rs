@@ -16,7 +16,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (Some(name), Some(level)) = (args.next(), args.next()) else {
         return Err("usage: judge MODEL LEVEL FILE...".into());
     };
-    let options = ModelOptions { keyed: false, consistency: (level != "-").then_some(level) };
+    let options =
+        ModelOptions { consistency: (level != "-").then_some(level), ..ModelOptions::default() };
     let checker = checker(&name, &options).ok_or("no such model")??;
     for path in args {
         let start = Instant::now();

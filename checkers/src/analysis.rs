@@ -3,7 +3,7 @@
 use deposed_history::{Call, History, Outcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{Budget, Exhausted};
+use crate::{Budget, Exhausted, Figures};
 
 /// The three answers, ordered so that the worst of several is their maximum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -144,7 +144,7 @@ pub(crate) fn capital(text: &str) -> String {
 }
 
 /// What is said where a violation that was found did not hold when it was looked at once more.
-pub(crate) const OUR_FAULT: &str =
+pub(crate) const CHECKER_BUG: &str =
     "this is a fault of the checker, please report it with the history";
 
 /// A part of the history that was not decided.
@@ -216,6 +216,9 @@ pub struct Analysis {
     /// What was not decided. Not empty if the verdict is `unknown`.
     #[serde(default)]
     pub undecided: Vec<Undecided>,
+    /// Counts and measurements in a form that reports understand.
+    #[serde(default, skip_serializing_if = "Figures::is_empty")]
+    pub figures: Figures,
     /// Figures of the checker's own, for `results.json` and the report: counts, sizes of searches,
     /// distributions. An object with sorted keys, or null.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
@@ -232,6 +235,7 @@ impl Analysis {
             anomalies: Vec::new(),
             anomaly_count: 0,
             undecided: Vec::new(),
+            figures: Figures::default(),
             details: serde_json::Value::Null,
         }
     }
@@ -286,7 +290,7 @@ impl Analysis {
         }
         if refused > 0 {
             reasons.push(format!(
-                "{refused} of the anomalies that were found did not stand up to their verification: {OUR_FAULT}"
+                "{refused} of the anomalies that were found did not stand up to their verification: {CHECKER_BUG}"
             ));
         }
         if reasons.is_empty() {
@@ -294,8 +298,8 @@ impl Analysis {
         }
         self.anomalies = standing;
         self.undecided.extend(reasons.into_iter().map(|why| Undecided::whole(history, why)));
-        let Self { checker, summary, anomalies, undecided, details, .. } = self;
-        Self { details, ..Self::from_findings(&checker, summary, anomalies, undecided) }
+        let Self { checker, summary, anomalies, undecided, figures, details, .. } = self;
+        Self { figures, details, ..Self::from_findings(&checker, summary, anomalies, undecided) }
     }
 }
 

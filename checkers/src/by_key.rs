@@ -6,9 +6,9 @@ use deposed_history::{History, Outcome};
 use serde_json::{Map, json};
 
 use crate::analysis::counted;
-use crate::beginning::{Early, with_beginning};
 use crate::linearizable::{Object, Objects, split, without_key};
 use crate::parallel::in_parallel;
+use crate::prefix::{PrefixViolation, with_prefix};
 use crate::reservation::Reservation;
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided, Verdict};
 
@@ -34,7 +34,7 @@ impl<C: Checker> Checker for ByKey<C> {
         if !self.keyed && !history.header().keyed {
             return self.checker.check(history, budget);
         }
-        with_beginning(history, "are fine", Early::MayPass, budget, |history, budget| {
+        with_prefix(history, "are fine", PrefixViolation::Provisional, budget, |history, budget| {
             self.judge_each(history, budget)
         })
     }

@@ -1,66 +1,112 @@
-//! Figures that checkers give beside their verdict, in a shape that reports know.
+//! Typed counts and measurements that checkers report alongside their verdict.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Analysis, Anomaly, Distribution};
+use crate::{Anomaly, Distribution};
 
-/// How often things happened and how large they were. Checkers put these fields into [`Analysis::details`], next to
-/// others of their own.
+/// Counts and measurements from one checker, for reports and suites.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Figures {
-    /// How often things happened that are neither good nor bad.
+    /// Counts of ordinary events, by name.
     pub counts: BTreeMap<String, u64>,
-    /// What is legal and dangerous, by the names of the violations it would be where it is promised not to happen.
-    pub exposures: BTreeMap<String, Occurrences>,
-    /// Sizes that are of interest by themselves.
+    /// Durations, by name.
     pub measures: BTreeMap<String, Distribution>,
-    /// What breaks a promise, by its name. Examples are the analysis's anomalies.
+    /// Anomalies that break a guarantee, by name. Their examples are in
+    /// [`Analysis::anomalies`](crate::Analysis::anomalies).
     pub violations: BTreeMap<String, Occurrences>,
+    /// Anomalies that the guarantees permit, by name.
+    #[serde(alias = "exposures")]
+    pub permitted: BTreeMap<String, Occurrences>,
+    /// The number of distinct writes that were acknowledged.
+    pub acknowledged_writes: u64,
+    /// The positions of the invocations of all lost writes, ascending, even if durability is waived.
+    pub lost_writes: Vec<u32>,
+    /// The periods in which two nodes both acted as leader, ordered by start.
+    pub dual_leader_windows: Vec<DualLeaderWindow>,
 }
 
-/// All that bears one name.
+/// All occurrences of one anomaly.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Occurrences {
-    /// How many.
+    /// The number of occurrences.
     pub count: u64,
-    /// The first few, unless they are told elsewhere.
+    /// The first few occurrences of a permitted anomaly, with witnesses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub examples: Vec<Anomaly>,
-    /// How large each was, where that can be said.
+    /// The durations of the occurrences that have one.
     pub sizes: Distribution,
+    /// The waived guarantee that would otherwise make this anomaly a violation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waived: Option<String>,
+}
+
+/// A period in which two nodes both acted as leader.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DualLeaderWindow {
+    /// The start, in nanoseconds since the run began.
+    pub from_ns: u64,
+    /// The end, in nanoseconds since the run began.
+    pub to_ns: u64,
+    /// The node and epoch of the deposed leader.
+    pub old: (String, i64),
+    /// The node and epoch of its successor.
+    pub new: (String, i64),
 }
 
 impl Figures {
-    /// Those in the details of an analysis; none if they are in another shape.
-    pub fn of(analysis: &Analysis) -> Self {
-        Self::deserialize(&analysis.details).unwrap_or_default()
+    /// Returns a headline phrase for each anomaly that is permitted only because a guarantee is
+    /// waived, data loss first: `2,829 acknowledged writes lost; durability is waived`.
+    pub fn waived(&self) -> Vec<String> {
+        let is_loss = |name: &str| matches!(name, "lost-acked-write" | "lost-element");
+        let mut permitted: Vec<_> = self.permitted.iter().collect();
+        permitted.sort_by_key(|(name, _)| !is_loss(name));
+        let phrase = |(name, found): (&String, &Occurrences)| {
+            let what = match (is_loss(name), found.count) {
+                (true, 1) => "acknowledged write lost".into(),
+                (true, _) => "acknowledged writes lost".into(),
+                (false, 1) => format!("{name} anomaly"),
+                (false, _) => format!("{name} anomalies"),
+            };
+            Some(format!("{} {what}; {} is waived", thousands(found.count), found.waived.as_ref()?))
+        };
+        permitted.into_iter().filter_map(phrase).collect()
     }
+
+    /// Returns whether the checker reported no figures.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+fn thousands(n: u64) -> String {
+    if n < 1000 { n.to_string() } else { format!("{},{:03}", thousands(n / 1000), n % 1000) }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
-    /// What checkers write is read, whatever else is in their details; what is no such thing is not.
     #[test]
-    fn figures_are_read() {
-        let of = |details| {
-            let analysis = Analysis::valid("fencing", "");
-            Figures::of(&Analysis { details, ..analysis })
-        };
-        let sizes = Distribution::of(&[-5, 7]);
-        let measures = BTreeMap::from([("margin".to_owned(), sizes)]);
-        let figures = Figures { measures, ..Figures::default() };
-        let mut details = json!(figures);
-        details["claims"] = json!(["a lease"]);
-        assert_eq!(of(details), figures);
-        assert_eq!(of(json!(null)), Figures::default());
-        assert_eq!(of(json!({ "measures": 7 })), Figures::default());
+    fn waived_data_loss_leads_the_headline() {
+        let permitted = [
+            ("duplicate-apply", 1, Some("writes_once")),
+            ("lost-acked-write", 2029, Some("durability")),
+            ("use-after-release", 3, None),
+        ]
+        .map(|(name, count, waived)| {
+            let waived = waived.map(String::from);
+            (name.to_owned(), Occurrences { count, waived, ..Occurrences::default() })
+        });
+        assert_eq!(
+            Figures { permitted: permitted.into(), ..Figures::default() }.waived(),
+            [
+                "2,029 acknowledged writes lost; durability is waived",
+                "1 duplicate-apply anomaly; writes_once is waived"
+            ]
+        );
     }
 }

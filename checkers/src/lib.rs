@@ -5,39 +5,39 @@
 //! Nothing here knows tokio, clocks, files or the network; time comes in through the budget.
 
 mod analysis;
-mod beginning;
 mod budget;
 mod by_key;
 mod distribution;
-mod durability;
 pub mod fencing;
 mod figures;
 mod graph;
 mod groups;
+mod guarantees;
 mod interner;
+mod invariants;
 pub mod linearizable;
 mod log_patterns;
+mod metrics;
 mod parallel;
 mod plantable;
+mod prefix;
 #[cfg(test)]
 mod random;
 mod registry;
 mod reservation;
-mod staleness;
-mod stats;
 pub mod transactions;
 
 pub use analysis::{Analysis, Anomaly, Edge, EdgeKind, Undecided, Verdict};
 pub use budget::{Budget, Exhausted};
 pub use distribution::Distribution;
-pub use durability::{Availability, CounterBounds, LeaseExpiry, SetFull, TotalQueue, UniqueIds};
-pub use fencing::{Claims, FENCING_NAMES, Fencing, LeaseClaim};
-pub use figures::{Figures, Occurrences};
+pub use fencing::{FENCING_NAMES, Fencing};
+pub use figures::{DualLeaderWindow, Figures, Occurrences};
+pub use guarantees::Guarantees;
+pub use invariants::{CounterBounds, LeaseExpiry, SetFull, TotalQueue, UniqueIds};
 pub use linearizable::{Linearizable, ModelKind};
 pub use log_patterns::{LogMatch, LogPatterns};
+pub use metrics::{Availability, Staleness, Stats};
 pub use registry::{MODELS, ModelOptions, NamedModel, checker};
-pub use staleness::Staleness;
-pub use stats::Stats;
 pub use transactions::{Bank, Consistency, ListAppend, LongFork, RwRegister};
 
 use deposed_history::History;

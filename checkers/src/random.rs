@@ -1,36 +1,32 @@
-//! Randomness for tests and benchmarks: the same on every machine, and as much as is asked for.
+//! Seeded randomness for tests and benchmarks.
 
 #![allow(dead_code, reason = "tests and benchmarks include this file, and each uses a part")]
 
-/// A small generator of random numbers (SplitMix64: Steele, Lea and Flood, OOPSLA 2014).
+/// A seeded generator with the draws that history generators need.
 #[derive(Debug, Clone)]
-pub(crate) struct Random(u64);
+pub(crate) struct Random(fastrand::Rng);
 
 impl Random {
-    pub(crate) const fn new(seed: u64) -> Self {
-        Self(seed)
+    pub(crate) fn new(seed: u64) -> Self {
+        Self(fastrand::Rng::with_seed(seed))
     }
 
-    pub(crate) const fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut x = self.0;
-        x = (x ^ x >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        x = (x ^ x >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        x ^ x >> 31
+    pub(crate) fn next(&mut self) -> u64 {
+        self.0.u64(..)
     }
 
-    /// From 0 to below `n`; 0 if that is 0.
-    pub(crate) const fn below(&mut self, n: u64) -> u64 {
-        self.next() % if n == 0 { 1 } else { n }
+    /// Returns a number in `0..n`, or 0 if that range is empty.
+    pub(crate) fn below(&mut self, n: u64) -> u64 {
+        self.0.u64(..n.max(1))
     }
 
-    /// True in so many of a hundred cases.
-    pub(crate) const fn chance(&mut self, percent: u64) -> bool {
+    /// Returns true with a probability of `percent` in 100.
+    pub(crate) fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 }
 
-/// How many random histories to judge: `DEPOSED_FUZZ`, or so many.
-pub(crate) fn rounds(otherwise: u64) -> u64 {
-    std::env::var("DEPOSED_FUZZ").ok().and_then(|n| n.parse().ok()).unwrap_or(otherwise)
+/// Returns the number of random histories to check: `DEPOSED_FUZZ` if it is set, else `default`.
+pub(crate) fn rounds(default: u64) -> u64 {
+    std::env::var("DEPOSED_FUZZ").ok().and_then(|n| n.parse().ok()).unwrap_or(default)
 }

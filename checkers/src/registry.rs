@@ -5,17 +5,20 @@
 use crate::by_key::ByKey;
 use crate::linearizable::models::{MultiRegister, Register};
 use crate::{
-    Availability, Bank, Checker, Consistency, CounterBounds, Fencing, LeaseExpiry, Linearizable,
-    ListAppend, LongFork, ModelKind, RwRegister, SetFull, Staleness, TotalQueue, UniqueIds,
+    Availability, Bank, Checker, Consistency, CounterBounds, Fencing, Guarantees, LeaseExpiry,
+    Linearizable, ListAppend, LongFork, ModelKind, RwRegister, SetFull, Staleness, TotalQueue,
+    UniqueIds,
 };
 
 /// What a user may say of a model.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ModelOptions {
     /// Values are `[key, value]` pairs, one object for each key.
     pub keyed: bool,
     /// The level that is demanded, named as Elle names it; `None`: the model's strongest.
     pub consistency: Option<String>,
+    /// The guarantees to check. Their level applies to transactions if `consistency` is `None`.
+    pub guarantees: Guarantees,
 }
 
 /// Makes the checker of a model, or says what is wrong with the options.
@@ -61,8 +64,8 @@ fn by_key(
     options: &ModelOptions,
     checker: impl Checker + 'static,
 ) -> Result<Box<dyn Checker>, String> {
-    let ModelOptions { keyed, consistency } = options.clone();
-    plain(&ModelOptions { keyed: false, consistency }, ByKey { checker, keyed })
+    let keyed = options.keyed;
+    plain(&ModelOptions { keyed: false, ..options.clone() }, ByKey { checker, keyed })
 }
 
 /// A checker that knows no levels and no keys.
@@ -99,7 +102,7 @@ fn transactional<C: Checker + 'static>(
         return Err("transactions have their keys inside; --keyed makes no sense".into());
     }
     let level = options.consistency.as_deref().map(Consistency::parse).transpose();
-    let level = level.map_err(|unknown| unknown.to_string())?.unwrap_or_default();
+    let level = level.map_err(|unknown| unknown.to_string())?.unwrap_or(options.guarantees.level());
     Ok(Box::new(checker(level)))
 }
 
@@ -169,18 +172,24 @@ pub static MODELS: &[NamedModel] = &[
         name: "staleness",
         about: "how far reads of a register lag; only measures",
         make: |options| {
-            let ModelOptions { keyed, consistency } = options.clone();
-            plain(&ModelOptions { keyed: false, consistency }, Staleness { keyed })
+            let keyed = options.keyed;
+            plain(&ModelOptions { keyed: false, ..options.clone() }, Staleness { keyed })
         },
     },
     NamedModel {
         name: "set-full",
         about: "a set by all of its reads: nothing acknowledged is lost",
         make: |options| match options.consistency.as_deref() {
-            None => by_key(options, SetFull::default()),
+            None => by_key(
+                options,
+                SetFull { linearizable: false, ..SetFull::new(&options.guarantees) },
+            ),
             Some("linearizable") => {
                 let options = ModelOptions { consistency: None, ..options.clone() };
-                by_key(&options, SetFull { linearizable: true })
+                by_key(
+                    &options,
+                    SetFull { linearizable: true, ..SetFull::new(&options.guarantees) },
+                )
             }
             Some(_) => Err("set-full knows one level: linearizable".into()),
         },
@@ -188,7 +197,7 @@ pub static MODELS: &[NamedModel] = &[
     NamedModel {
         name: "total-queue",
         about: "a queue in any order: what was enqueued comes out, and nothing else",
-        make: |options| by_key(options, TotalQueue),
+        make: |options| by_key(options, TotalQueue::new(&options.guarantees)),
     },
     NamedModel {
         name: "counter-bounds",
@@ -218,7 +227,7 @@ pub static MODELS: &[NamedModel] = &[
     NamedModel {
         name: "fenced-lock",
         about: "locks, leases, fencing tokens and failover: what a deposed holder could still do",
-        make: |options| plain(options, Fencing::default()),
+        make: |options| plain(options, Fencing::new(&options.guarantees)),
     },
     NamedModel {
         name: "rw-register",

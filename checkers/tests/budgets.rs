@@ -410,7 +410,7 @@ fn long_ones() -> Vec<(Box<dyn Checker>, History)> {
     let long = Shape { calls: 500_000, processes: 5, keys: 0, values: None, cas: false, info: 0 };
     vec![
         (Box::new(UniqueIds), history_of(ids)),
-        (Box::new(TotalQueue), history_of(added("enqueue").chain(taken))),
+        (Box::new(TotalQueue::default()), history_of(added("enqueue").chain(taken))),
         (Box::new(CounterBounds), history_of(counted)),
         (Box::new(SetFull::default()), history_of(sets.flatten())),
         (Box::new(Bank::default()), history_of((0..100_000).map(|_| read()))),

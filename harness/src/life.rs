@@ -406,7 +406,7 @@ async fn judge(
     let (folder, plan) = (resolved.folder.clone(), resolved.plan.clone());
     let checkers = verdict::checkers(
         &*resolved.workload,
-        &plan.system.guarantees.unwrap_or_default(),
+        &plan.system.guarantees.clone().unwrap_or_default(),
         plan.faults.required.clone(),
     );
     let crash_patterns = resolved.system.db().crash_patterns();

@@ -34,7 +34,7 @@ pub fn find(cell: &Protection, results: &Results) -> Finding {
 }
 
 fn judge(cell: &Protection, verdict: Verdict, reason: &str, analysis: &Analysis) -> Finding {
-    let Figures { counts, exposures, measures, violations } = Figures::of(analysis);
+    let Figures { counts, permitted: exposures, measures, violations, .. } = &analysis.figures;
     let of_name = |name: &str| violations.get(name).into_iter().chain(exposures.get(name));
     let found = |name: &str| of_name(name).map(|found| found.count).sum::<u64>();
     let sizes = |name: &str| of_name(name).map(|found| &found.sizes).next().or(measures.get(name));
@@ -85,7 +85,12 @@ mod tests {
         let cells = protections();
         let cell = cells.iter().find(|cell| cell.name == name).unwrap();
         let analysis = Analysis::from_findings("fencing", "", Vec::new(), Vec::new());
-        judge(cell, verdict, "why", &Analysis { verdict, details, ..analysis })
+        judge(
+            cell,
+            verdict,
+            "why",
+            &Analysis { verdict, figures: serde_json::from_value(details).unwrap(), ..analysis },
+        )
     }
 
     /// What is watched for breaks a cell, claimed or not; what nobody spoke of is no expected end;

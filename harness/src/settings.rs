@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use deposed_checkers::Claims;
+use deposed_checkers::Guarantees;
 use deposed_core::Node;
 use deposed_nemeses::Timing;
 use deposed_report::{
@@ -184,7 +184,7 @@ impl Settings {
                 version: None,
                 options: system_options,
                 claims: claims(of.claims),
-                guarantees: Some(*of.guarantees),
+                guarantees: Some(of.guarantees.clone()),
             },
             workload: WorkloadPlan { name: self.workload.clone(), options: workload },
             faults: FaultPlan {
@@ -256,7 +256,7 @@ pub struct Occasion<'a> {
     /// What its vendor promises, by checker.
     pub claims: &'a BTreeMap<String, String>,
     /// What holds with these options.
-    pub guarantees: &'a Claims,
+    pub guarantees: &'a Guarantees,
     /// Fault lanes as the user wrote them.
     pub lanes: Vec<String>,
     /// `embedded lab`, or the inventory.
@@ -290,7 +290,7 @@ mod tests {
             system_name: "mine",
             system_options: &settings.system_options,
             claims: &BTreeMap::from([("linearizable".into(), "Always. (the manual)".into())]),
-            guarantees: &Claims::default(),
+            guarantees: &Guarantees::default(),
             lanes: vec!["kill:all".into(), "pause".into()],
             origin: "embedded lab".into(),
             nodes: &[],

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use deposed_checkers::{Checker, Claims, Stats, Verdict};
+use deposed_checkers::{Checker, Guarantees, Stats, Verdict};
 use deposed_history::{History, ReadError, ReadOptions};
 use deposed_nemeses::may_give_up;
 use deposed_report::{Check, Ending, Line, LogExcerpt, Plan, Report, Run, window_of_interest};
@@ -86,7 +86,7 @@ pub struct Case<'a> {
 /// and how often each fault must have bitten is in the plan.
 pub fn checkers(
     workload: &dyn Workload,
-    claims: &Claims,
+    claims: &Guarantees,
     required: BTreeMap<String, u64>,
 ) -> Vec<Box<dyn Checker>> {
     let mut checkers: Vec<Box<dyn Checker>> = vec![Box::new(Stats { required })];

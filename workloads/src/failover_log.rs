@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use deposed_checkers::{Checker, Claims, Fencing};
+use deposed_checkers::{Checker, Fencing, Guarantees};
 use deposed_core::generator::{Generator, from_fn, independent, reserve};
 use deposed_core::{Invocation, OpSet};
 use deposed_history::Value;
@@ -90,7 +90,7 @@ impl Workload for FailoverLog {
         Generators { main: main.boxed(), last: Some(LastReads::of_all(lists).boxed()) }
     }
 
-    fn checkers(&self, claims: &Claims) -> Vec<Box<dyn Checker>> {
-        vec![Box::new(Fencing { claims: *claims })]
+    fn checkers(&self, claims: &Guarantees) -> Vec<Box<dyn Checker>> {
+        vec![Box::new(Fencing::new(claims))]
     }
 }

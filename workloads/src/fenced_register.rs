@@ -5,7 +5,7 @@
 //! What the resource accepted, and in which order, is in its own log, which is collected as a second
 //! history. What clients were told is compared with it.
 
-use deposed_checkers::{Checker, Claims, Fencing};
+use deposed_checkers::{Checker, Fencing, Guarantees};
 use deposed_core::generator::{Generator, from_fn};
 use deposed_core::{Invocation, OpSet};
 use deposed_history::Value;
@@ -81,9 +81,9 @@ impl Workload for FencedRegister {
         Generators { main: main.boxed(), last }
     }
 
-    fn checkers(&self, claims: &Claims) -> Vec<Box<dyn Checker>> {
+    fn checkers(&self, claims: &Guarantees) -> Vec<Box<dyn Checker>> {
         // Whatever the system does, a service that knows no tokens accepts old ones.
         let fencing = claims.fencing && self.readable;
-        vec![Box::new(Fencing { claims: Claims { fencing, ..*claims } })]
+        vec![Box::new(Fencing::new(&Guarantees { fencing, ..claims.clone() }))]
     }
 }

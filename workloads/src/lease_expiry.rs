@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_checkers::{Checker, Claims, LeaseExpiry};
+use deposed_checkers::{Checker, Guarantees, LeaseExpiry};
 use deposed_core::generator::{Context, Generator, Next, Thread};
 use deposed_core::{Invocation, OpSet};
 use deposed_history::{Op, OpType, Value};
@@ -53,7 +53,7 @@ impl Workload for LeaseExpiries {
         Generators { main: LeaseOps { keys, threads: BTreeMap::new() }.boxed(), last: None }
     }
 
-    fn checkers(&self, _claims: &Claims) -> Vec<Box<dyn Checker>> {
+    fn checkers(&self, _claims: &Guarantees) -> Vec<Box<dyn Checker>> {
         vec![Box::new(LeaseExpiry { late_max_ns: LATE_MAX_NS })]
     }
 }
@@ -180,7 +180,7 @@ mod tests {
         });
         let header = Header { keyed: true, ..Header::default() };
         let history = History::from_ops(header, &ops);
-        let checker = &LeaseExpiries.checkers(&Claims::default())[0];
+        let checker = &LeaseExpiries.checkers(&Guarantees::default())[0];
         (checker.check(&history, &Budget::unlimited()).verdict, ops)
     }
 

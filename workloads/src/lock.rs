@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use deposed_checkers::{Checker, Claims, Fencing};
+use deposed_checkers::{Checker, Fencing, Guarantees};
 use deposed_core::generator::{Context, Generator, Next, Thread, independent};
 use deposed_core::{Invocation, OpSet};
 use deposed_history::fencing::{FencedWrite, Token};
@@ -64,8 +64,8 @@ impl Workload for Lock {
         Generators { main: main.boxed(), last: None }
     }
 
-    fn checkers(&self, claims: &Claims) -> Vec<Box<dyn Checker>> {
-        vec![Box::new(Fencing { claims: *claims })]
+    fn checkers(&self, claims: &Guarantees) -> Vec<Box<dyn Checker>> {
+        vec![Box::new(Fencing::new(claims).without_final_reads())]
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use deposed_checkers::Claims;
+use deposed_checkers::Guarantees;
 use deposed_core::{
     Client, ClientError, ClientFactory, Cluster, Db, Node, NodeClock, OpSet, Records, System,
     SystemError,
@@ -51,7 +51,7 @@ pub struct DescribedSystem {
     pub(crate) install: bool,
     pub(crate) parts: Vec<NodePart>,
     pub(crate) records: Option<ReadRecords>,
-    pub(crate) guarantees: Claims,
+    pub(crate) guarantees: Guarantees,
 }
 
 /// One node's part of a system.
@@ -74,7 +74,7 @@ impl DescribedSystem {
     }
 
     /// What holds with these options: what breaks it is a violation.
-    pub const fn guarantees(&self) -> &Claims {
+    pub const fn guarantees(&self) -> &Guarantees {
         &self.guarantees
     }
 

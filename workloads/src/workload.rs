@@ -1,6 +1,6 @@
 //! A workload: what clients do, and which checkers judge it.
 
-use deposed_checkers::{Checker, Claims};
+use deposed_checkers::{Checker, Guarantees};
 use deposed_core::{Generator, OpSet};
 use serde::{Deserialize, Serialize};
 
@@ -45,5 +45,5 @@ pub trait Workload: Send + Sync {
 
     /// The checkers that judge its histories, besides those that judge every run. What the system
     /// claims decides what they call broken and what merely dangerous.
-    fn checkers(&self, claims: &Claims) -> Vec<Box<dyn Checker>>;
+    fn checkers(&self, claims: &Guarantees) -> Vec<Box<dyn Checker>>;
 }

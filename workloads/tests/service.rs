@@ -188,7 +188,7 @@ fn what_is_bundled_loads() {
     }
     for listed in workloads() {
         assert_eq!(workload(listed.name()).unwrap().about(), listed.about());
-        assert!(!listed.checkers(&deposed_checkers::Claims::default()).is_empty());
+        assert!(!listed.checkers(&deposed_checkers::Guarantees::default()).is_empty());
     }
 }
 

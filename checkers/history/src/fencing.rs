@@ -142,6 +142,9 @@ pub struct Observation<'a> {
 /// One line of a log that was collected after the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogEvent<'a> {
+    /// `final-phase`: all faults are healed and the store has had time to recover. Reads invoked
+    /// after this event are *final reads*. Unlike the other events, it is recorded as it happens.
+    FinalPhase,
     /// A resource's own log, `resource-write`: it was asked for a write. Complete for each resource
     /// that has one.
     Write {
@@ -410,6 +413,7 @@ impl<'h> LogEvent<'h> {
     pub fn to_op(&self) -> Op {
         let pairs = Pairs::default();
         let (f, pairs) = match self {
+            Self::FinalPhase => ("final-phase", pairs),
             Self::Write { resource, seq, token, id, value, accepted, at } => (
                 "resource-write",
                 pairs
@@ -454,6 +458,9 @@ impl<'h> LogEvent<'h> {
     pub fn parse(op: OpRef<'h>) -> Option<Self> {
         if op.process() != Process::Log {
             return None;
+        }
+        if op.f() == "final-phase" {
+            return Some(Self::FinalPhase);
         }
         let fields = Fields::of(op.value())?;
         Some(match op.f() {

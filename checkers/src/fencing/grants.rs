@@ -2,17 +2,17 @@
 
 use rustc_hash::FxHashMap;
 
-use super::Claims;
 use super::facts::{Acquire, Facts, Release};
 use super::found::Found;
 use super::planted::{Bug, planted};
 use super::tell::Story;
+use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
 
 /// Judges which tokens were granted when.
 pub(super) fn judge(
     facts: &Facts<'_>,
-    claims: &Claims,
+    guarantees: &Guarantees,
     found: &mut Found,
 ) -> Result<(), Exhausted> {
     let acquires = facts.by_resource(facts.acquires.iter().map(|acquire| acquire.resource))?;
@@ -20,7 +20,7 @@ pub(super) fn judge(
     for (number, resource) in facts.resources.iter().enumerate() {
         let judge = Judge {
             facts,
-            claims,
+            guarantees,
             resource,
             acquires: acquires.things(number, &facts.acquires),
             releases: releases.things(number, &facts.releases),
@@ -33,7 +33,7 @@ pub(super) fn judge(
 
 struct Judge<'a, 'h> {
     facts: &'a Facts<'h>,
-    claims: &'a Claims,
+    guarantees: &'a Guarantees,
     resource: &'h str,
     acquires: Vec<&'a Acquire>,
     releases: Vec<&'a Release>,
@@ -83,7 +83,7 @@ impl Judge<'_, '_> {
             }
             times = 0;
             let name = "duplicate-token";
-            found.note(name, self.claims.fencing, None, || {
+            found.note(name, self.guarantees.fencing, None, || {
                 let witness = [first.span.invoke, second.span.invoke];
                 let summary = format!("token {token} of {} was granted twice", self.resource);
                 let why = if first.process == second.process {
@@ -129,7 +129,7 @@ impl Judge<'_, '_> {
             };
             let after = acquire.span.invoke;
             let name = "token-grant-order";
-            found.note(name, self.claims.fencing, None, || {
+            found.note(name, self.guarantees.fencing, None, || {
                 let summary = format!(
                     "token {} of {} was granted after token {token}",
                     grant.token, self.resource

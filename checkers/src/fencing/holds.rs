@@ -3,14 +3,13 @@
 use deposed_history::fencing::{Grant, Stamp};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::Claims;
 use super::best::Best;
-use super::claims::LeaseClaim;
 use super::facts::{Acquire, Ended, Facts, NONE, Noted, Release, Span};
 use super::found::Found;
 use super::owners::{ByToken, Owners, by_token, last_owner, owners};
 use super::planted::{Bug, planted};
 use super::tell::{Story, length, seconds, short};
+use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
 
 /// A grant or renewal, and how long it was certainly in force.
@@ -145,7 +144,7 @@ fn leased_tokens(facts: &Facts<'_>) -> FxHashSet<(u32, i64)> {
 /// Judges all that has to do with who held what when.
 pub(super) fn judge(
     facts: &Facts<'_>,
-    claims: &Claims,
+    guarantees: &Guarantees,
     found: &mut Found,
 ) -> Result<(), Exhausted> {
     let (granted, ends) = (Granted::of(facts), Ends::of(facts));
@@ -160,7 +159,6 @@ pub(super) fn judge(
             && !planted(Bug::StrangersAreRefused)
     };
     let refused = Releases::of(facts.refused.iter().filter(|refused| !is_stranger(refused)));
-    let bounds = claims.lease_bounds();
     // Of a lease that is renewed without a word about how long, nothing more is certain.
     let leased = leased_tokens(facts);
     let is_silent = |resource: u32, token: i64| {
@@ -190,8 +188,9 @@ pub(super) fn judge(
         let lost = lost.filter(|_| grant.lease_ms.is_none() || planted(Bug::LostLeasesEnd));
         let from_ns = if planted(Bug::LeaseFromAnswer) { span.end_ns } else { span.begin_ns };
         // Without times, no lease is certainly in force.
-        let certain =
-            |ms| if facts.history.is_timed() { bounds.certain_end_ns(from_ns, ms) } else { 0 };
+        let certain = |ms| {
+            if facts.history.is_timed() { guarantees.earliest_expiry_ns(from_ns, ms) } else { 0 }
+        };
         let certain_ns = match grant.lease_ms {
             Some(ms) => certain(ms),
             None if is_renewal && is_silent(resource, token) => 0,
@@ -219,7 +218,7 @@ pub(super) fn judge(
         });
     }
     let leased = holds.iter().flatten().find(|hold| hold.lease_ms.is_some());
-    if let Some(hold) = leased.filter(|_| !facts.history.is_timed() && claims.lease.is_some()) {
+    if let Some(hold) = leased.filter(|_| !facts.history.is_timed() && guarantees.checks_leases()) {
         let reason = "events have no times: whether leases were kept is not to be told";
         found.undecided.push((hold.grant.invoke, reason.into()));
     }
@@ -228,7 +227,7 @@ pub(super) fn judge(
             if planted(Bug::HeldWhenAsked) { hold.grant.invoke } else { hold.grant.complete }
         });
         found.count("holds", holds.iter().filter(|hold| !hold.is_renewal).count() as u64);
-        let judge = Judge { facts, claims, bounds, resource };
+        let judge = Judge { facts, guarantees, resource };
         judge.overlaps(&holds, found);
         if facts.history.is_timed() {
             judge.margins(&holds, found);
@@ -239,8 +238,7 @@ pub(super) fn judge(
 
 struct Judge<'a, 'h> {
     facts: &'a Facts<'h>,
-    claims: &'a Claims,
-    bounds: LeaseClaim,
+    guarantees: &'a Guarantees,
     resource: &'h str,
 }
 
@@ -290,7 +288,7 @@ impl<'h> Judge<'_, 'h> {
         let overlap = end_ns(first).min(end_ns(second)).saturating_sub(from);
         let leased = first.lease_ms.is_some() != planted(Bug::LeasesAreLocks);
         let name = if leased { "lease-overlap" } else { "mutual-exclusion" };
-        let claimed = if leased { self.claims.lease.is_some() } else { self.claims.mutex };
+        let claimed = if leased { self.guarantees.checks_leases() } else { self.guarantees.mutex };
         let (a, b) = (first.grant.invoke, second.grant.invoke);
         found.note(name, claimed, Some(overlap), || {
             let summary = format!(
@@ -314,8 +312,8 @@ impl<'h> Judge<'_, 'h> {
                     first.token,
                     seconds(first.grant.begin_ns),
                     length(ms.saturating_mul(1_000_000)),
-                    self.bounds.clock_error_ms,
-                    self.bounds.drift,
+                    self.guarantees.clock_error_ms,
+                    self.guarantees.clock_drift,
                     seconds(first.end_ns)
                 ));
             } else if first.release.is_none() {

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::Claims;
 use super::best::Best;
 use super::facts::{Facts, Led, NONE, Proof, Span};
 use super::found::Found;
 use super::planted::{Bug, planted};
 use super::tell::{Story, length, short};
+use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
 
 /// A call that a leader served.
@@ -25,7 +25,7 @@ struct Service {
 /// Judges all that has to do with who led when.
 pub(super) fn judge(
     facts: &Facts<'_>,
-    claims: &Claims,
+    guarantees: &Guarantees,
     found: &mut Found,
 ) -> Result<(), Exhausted> {
     let writes = facts.writes.iter().filter(|write| write.span.is_ok());
@@ -38,7 +38,7 @@ pub(super) fn judge(
             services[resource as usize].push(service);
         }
     }
-    let judge = Judge { facts, claims };
+    let judge = Judge { facts, guarantees };
     // In how many epochs somebody served: without two of them nobody took over from anybody.
     let mut epochs: FxHashSet<i64> = FxHashSet::default();
     for mut services in services {
@@ -59,7 +59,7 @@ pub(super) fn judge(
 
 struct Judge<'a, 'h> {
     facts: &'a Facts<'h>,
-    claims: &'a Claims,
+    guarantees: &'a Guarantees,
 }
 
 impl<'h> Judge<'_, 'h> {
@@ -94,7 +94,7 @@ impl<'h> Judge<'_, 'h> {
         found: &mut Found,
     ) {
         let name = "dual-leader";
-        found.note(name, self.claims.epochs_are_unique(), None, || {
+        found.note(name, self.guarantees.epochs_are_unique(), None, || {
             let [a, b] = nodes.map(|node| self.facts.nodes[node as usize]);
             let resource = resource.map(|resource| self.facts.resources[resource as usize]);
             let summary = format!("{a} and {b} both led in epoch {epoch}");
@@ -145,7 +145,7 @@ impl<'h> Judge<'_, 'h> {
         for service in returned {
             firsts.entry((service.proof.epoch, service.proof.node)).or_insert(service);
         }
-        let claimed = self.claims.lease.is_some();
+        let claimed = self.guarantees.checks_leases();
         for ((epoch, node), last) in windows {
             let later = firsts
                 .range((epoch.saturating_add(1), 0)..)
@@ -175,9 +175,10 @@ impl<'h> Judge<'_, 'h> {
     }
 
     fn note_effect(&self, newer: &Service, old: &Service, found: &mut Found) {
-        let claims = self.claims;
-        let effect = if old.is_read { claims.linearizable_reads } else { claims.durability };
-        let claimed = claims.lease.is_some() || effect;
+        let guarantees = self.guarantees;
+        let effect =
+            if old.is_read { guarantees.linearizable_reads } else { guarantees.durability };
+        let claimed = guarantees.checks_leases() || effect;
         let late = old.span.begin_ns.saturating_sub(newer.span.end_ns);
         let name = "dual-leader-effect";
         found.note(name, claimed, Some(late), || {
@@ -219,7 +220,7 @@ impl<'h> Judge<'_, 'h> {
                 self.note_epoch(witness, [node, led.node], led.epoch, None, found);
             }
         }
-        let claimed = self.claims.lease.is_some();
+        let claimed = self.guarantees.checks_leases();
         let mut longest: Best<u64, &Led> = Best::new();
         for led in led {
             let (from, to) = (sure_from(led), sure_to(led));
@@ -253,7 +254,7 @@ impl<'h> Judge<'_, 'h> {
     /// What was left between the end of each leader's lease, as it reckons, and the next one's begin: by
     /// so much more pause or skew there would have been two.
     fn handovers(&self, found: &mut Found) {
-        if self.claims.lease.is_none() {
+        if !self.guarantees.checks_leases() {
             return;
         }
         let mut led: Vec<&Led> = self.facts.led.iter().collect();

@@ -2,12 +2,12 @@
 
 use rustc_hash::FxHashMap;
 
-use super::Claims;
 use super::facts::{Acquire, Ended, Facts, NONE, Renewal, Span};
 use super::found::Found;
 use super::owners::{Owners, last_owner, owners};
 use super::planted::{Bug, planted};
 use super::tell::{Story, length, short};
+use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
 
 /// The acquires of each resource that succeeded, in the order of their completions.
@@ -45,7 +45,7 @@ fn given_away<'f>(
 /// others, and were told all is well.
 pub(super) fn judge(
     facts: &Facts<'_>,
-    claims: &Claims,
+    guarantees: &Guarantees,
     found: &mut Found,
 ) -> Result<(), Exhausted> {
     if facts.renewals.is_empty() {
@@ -79,7 +79,7 @@ pub(super) fn judge(
         };
         let Some((late, position)) = noted.or_else(to_another) else { continue };
         let (name, renew) = ("lost-notification", renewal.span.invoke);
-        found.note(name, claims.lease.is_some(), Some(late), || {
+        found.note(name, guarantees.checks_leases(), Some(late), || {
             let resource = facts.resources[renewal.resource as usize];
             let what = match noted {
                 Some(_) => "the service had ended it",

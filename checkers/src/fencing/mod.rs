@@ -3,7 +3,7 @@
 //! A history tells who was granted which token, what writes a resource accepted under which, who
 //! served what as a leader, and what survived ([`deposed_history::fencing`]). [`Fencing`] looks for
 //! sixteen anomalies in it. A guarantee that is *claimed* and broken is a violation; what is legal
-//! under the [`Claims`] and yet dangerous is an *exposure*, measured in the analysis's details; what
+//! under the [`Guarantees`] and yet dangerous is an *exposure*, measured in the analysis's details; what
 //! the history cannot tell is undecided.
 //!
 //! | anomaly | when |
@@ -38,7 +38,6 @@
 //! reports is checked by a verifier of its own against the raw history.
 
 mod best;
-mod claims;
 mod event;
 mod facts;
 mod found;
@@ -58,27 +57,26 @@ mod tokens;
 mod verify;
 mod writes;
 
-pub use claims::{Claims, LeaseClaim};
+use crate::Guarantees;
 pub use found::NAMES as FENCING_NAMES;
 use verify::Verifier;
 
 use deposed_history::History;
 use deposed_history::fencing::shape_of;
-use serde_json::json;
 
-use crate::analysis::OUR_FAULT;
-use crate::beginning::{Early, with_beginning};
+use crate::analysis::CHECKER_BUG;
 use crate::budget::Exhausted;
 use crate::parallel::in_parallel;
+use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Checker, Distribution, Figures, Occurrences, Undecided};
 use facts::Facts;
 use found::{Found, NAMES};
 
 /// Judges histories of locks, leases, fenced writes and failover against what is claimed.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Fencing {
-    /// What the system promises.
-    pub claims: Claims,
+    guarantees: Guarantees,
+    without_final_reads: bool,
 }
 
 impl Checker for Fencing {
@@ -87,11 +85,17 @@ impl Checker for Fencing {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        with_beginning(history, "break no claim", Early::MayPass, budget, |history, budget| {
-            let found = self.find(history, &budget.share(SHARE_OF_FINDING));
-            let judged = found.and_then(|found| self.conclude(history, found, budget));
-            judged.unwrap_or_else(|stop| Analysis::exhausted(self.name(), history, stop))
-        })
+        with_prefix(
+            history,
+            "break no claim",
+            PrefixViolation::Provisional,
+            budget,
+            |history, budget| {
+                let found = self.find(history, &budget.share(SHARE_OF_FINDING));
+                let judged = found.and_then(|found| self.conclude(history, found, budget));
+                judged.unwrap_or_else(|stop| Analysis::exhausted(self.name(), history, stop))
+            },
+        )
     }
 }
 
@@ -102,10 +106,22 @@ const SHARE_OF_FINDING: f64 = 0.95;
 const EVENT_BYTES: u64 = 200;
 
 impl Fencing {
+    /// Creates a checker for these guarantees.
+    pub fn new(guarantees: &Guarantees) -> Self {
+        Self { guarantees: guarantees.clone(), without_final_reads: false }
+    }
+
+    /// Declares that the workload never reads its writes back, so that a write whose survival is
+    /// unknown does not make the verdict `unknown`. Writes shown to be lost are still reported.
+    #[must_use]
+    pub fn without_final_reads(self) -> Self {
+        Self { without_final_reads: true, ..self }
+    }
+
     fn find(&self, history: &History, budget: &Budget) -> Result<Found, Exhausted> {
         let _memory = budget.hold(history.len() as u64 * EVENT_BYTES)?;
         let facts = Facts::of(history, budget)?;
-        type Sweep = fn(&Facts<'_>, &Claims, &mut Found) -> Result<(), Exhausted>;
+        type Sweep = fn(&Facts<'_>, &Guarantees, &mut Found) -> Result<(), Exhausted>;
         let sweeps: Vec<Sweep> = vec![
             tokens::judge,
             grants::judge,
@@ -118,7 +134,7 @@ impl Fencing {
         let swept = in_parallel(budget.threads, sweeps, |sweep| {
             budget.check()?;
             let mut found = Found::default();
-            sweep(&facts, &self.claims, &mut found)?;
+            sweep(&facts, &self.guarantees, &mut found)?;
             Ok(found)
         });
         let mut found = Found::default();
@@ -156,7 +172,7 @@ impl Fencing {
     ) -> Result<Analysis, Exhausted> {
         let kinds = || found.violations.values().chain(found.exposures.values());
         let told = kinds().flat_map(|kind| kind.told.iter());
-        let verifier = Verifier::of(history, &self.claims, told, budget)?;
+        let verifier = Verifier::of(history, &self.guarantees, told, budget)?;
         let mut anomalies: Vec<Anomaly> = Vec::new();
         let (mut count, mut names) = (0, Vec::new());
         let mut figures = Figures::default();
@@ -169,7 +185,8 @@ impl Fencing {
             }
             count += kind.count;
             let sizes = Distribution::of(&kind.sizes);
-            let violations = Occurrences { count: kind.count, examples: Vec::new(), sizes };
+            let violations =
+                Occurrences { count: kind.count, examples: Vec::new(), sizes, waived: None };
             figures.violations.insert(name.into(), violations);
             names.push(format!("{} {name}", kind.count));
             anomalies.extend(proven);
@@ -181,8 +198,8 @@ impl Fencing {
             let (examples, refused) = prove(&verifier, kind.told, budget);
             found.undecided.extend(refused);
             let sizes = Distribution::of(&kind.sizes);
-            let exposures = Occurrences { count: kind.count, examples, sizes };
-            figures.exposures.insert(name.into(), exposures);
+            let exposures = Occurrences { count: kind.count, examples, sizes, waived: None };
+            figures.permitted.insert(name.into(), exposures);
         }
         let measures = found.measures.iter();
         figures.measures =
@@ -196,19 +213,18 @@ impl Fencing {
             get("acknowledged_writes"),
             get("reads")
         );
-        let exposed = figures.exposures.iter().map(|(name, all)| format!("{} {name}", all.count));
+        let exposed = figures.permitted.iter().map(|(name, all)| format!("{} {name}", all.count));
         let exposed: Vec<String> = exposed.collect();
         for (what, names) in [("", names), ("exposed: ", exposed)] {
             if !names.is_empty() {
                 summary = format!("{summary}; {what}{}", names.join(", "));
             }
         }
-        let mut details = json!(figures);
-        details["claims"] = json!(self.claims);
+
         let undecided = found.undecided.into_iter();
         let undecided = undecided.map(|(from, why)| Undecided::since(history, from, why)).collect();
         let analysis = Analysis::from_findings(self.name(), summary, anomalies, undecided);
-        Ok(Analysis { anomaly_count: count, details, ..analysis })
+        Ok(Analysis { anomaly_count: count, figures, ..analysis })
     }
 }
 
@@ -230,7 +246,7 @@ fn prove(
             Ok(()) => proven.push(anomaly),
             Err(why) => {
                 let reason = format!(
-                    "a {} that was found did not stand up to its verification ({why}): {OUR_FAULT}",
+                    "a {} that was found did not stand up to its verification ({why}): {CHECKER_BUG}",
                     anomaly.name
                 );
                 refused.push((0, reason));

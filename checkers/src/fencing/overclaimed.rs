@@ -2,30 +2,28 @@
 
 use deposed_history::fencing::{Grant, Stamp};
 
-use super::Claims;
-use super::claims::LeaseClaim;
 use super::facts::{Facts, NONE};
 use super::found::Found;
 use super::owners::{ByToken, by_token};
 use super::planted::{Bug, planted};
 use super::tell::{Story, length, seconds};
 use crate::Exhausted;
+use crate::Guarantees;
 
 /// Judges what clients took their leases for.
 pub(super) fn judge(
     facts: &Facts<'_>,
-    claims: &Claims,
+    guarantees: &Guarantees,
     found: &mut Found,
 ) -> Result<(), Exhausted> {
-    Claimed { facts, claims, bounds: claims.lease_bounds() }.judge(found);
+    Claimed { facts, guarantees }.judge(found);
     Ok(())
 }
 
 /// What clients took their leases for.
 struct Claimed<'a, 'h> {
     facts: &'a Facts<'h>,
-    claims: &'a Claims,
-    bounds: LeaseClaim,
+    guarantees: &'a Guarantees,
 }
 
 /// The ends of all grants and renewals of one token: position of the invocation, and the latest
@@ -96,7 +94,8 @@ impl Claimed<'_, '_> {
             let lease_ms = grant.and_then(|grant| grant.lease_ms);
             let endless = if planted(Bug::LocksRunOut) { 0 } else { u64::MAX };
             let lease_ms = lease_ms.filter(|_| self.facts.history.is_timed());
-            let end = lease_ms.map_or(endless, |ms| self.bounds.latest_end_ns(granted_ns, ms));
+            let end =
+                lease_ms.map_or(endless, |ms| self.guarantees.latest_expiry_ns(granted_ns, ms));
             latest.entry((resource, token)).or_default().push((span.invoke, end));
         }
         for ends in latest.values_mut() {
@@ -120,7 +119,7 @@ impl Claimed<'_, '_> {
         found: &mut Found,
     ) {
         let (name, over) = ("overclaimed-lease", believed_ns - end_ns);
-        found.note(name, self.claims.lease.is_some(), Some(over), || {
+        found.note(name, self.guarantees.checks_leases(), Some(over), || {
             let resource = self.facts.resources[resource as usize];
             let summary = format!(
                 "a client held its lease of {resource} under token {token} for valid {} too long",
@@ -130,8 +129,8 @@ impl Claimed<'_, '_> {
                 .say(format!(
                     "With clocks that are at most {} ms apart and drift by at most {}, every grant \
                      and renewal of token {token} was over by {}.",
-                    self.bounds.clock_error_ms,
-                    self.bounds.drift,
+                    self.guarantees.clock_error_ms,
+                    self.guarantees.clock_drift,
                     seconds(end_ns)
                 ))
                 .say(format!("The client believed it valid at {}.", seconds(believed_ns)))

@@ -4,7 +4,7 @@
 crate::plantable::plantable! {
     /// A rule that is broken.
     pub(crate) enum Bug {
-        // Claims: what is a violation, and the bounds of leases.
+        // Guarantees: what is a violation, and the bounds of leases.
         /// Whatever is found breaks a promise.
         AllIsClaimed,
         /// A lease certainly lasts as long as by the clock that drifts least.

@@ -9,8 +9,8 @@ use deposed_history::fencing::{Asked, Line, LogEvent, Payloads, Seen, Token};
 use deposed_history::{History, Outcome, Process, Symbol};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::Claims;
 use super::event::{Event, event};
+use crate::Guarantees;
 use crate::parallel::in_parallel;
 use crate::{Anomaly, Budget, Exhausted};
 
@@ -20,7 +20,7 @@ const STRIDE: u32 = 1 << 16;
 /// What anomalies are about, and where in the history there is more about it.
 pub(super) struct Raw<'a> {
     pub(super) history: &'a History,
-    pub(super) claims: &'a Claims,
+    pub(super) guarantees: &'a Guarantees,
     places: Places<'a>,
 }
 
@@ -190,7 +190,7 @@ impl<'h> Raw<'h> {
     /// What there is about some anomalies.
     pub(super) fn of<'n>(
         history: &'h History,
-        claims: &'h Claims,
+        guarantees: &'h Guarantees,
         anomalies: impl IntoIterator<Item = &'n Anomaly>,
         budget: &Budget,
     ) -> Result<Self, Exhausted> {
@@ -211,7 +211,7 @@ impl<'h> Raw<'h> {
         for part in found {
             places.append(part?);
         }
-        Ok(Self { history, claims, places })
+        Ok(Self { history, guarantees, places })
     }
 
     /// The event at a position. The line of a resource that logs no tokens has that of the call it is about.

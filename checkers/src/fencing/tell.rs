@@ -130,6 +130,7 @@ fn about(history: &History, position: u32) -> String {
             seconds(to_ns),
             length(error_ns)
         ),
+        Some(LogEvent::FinalPhase) => "the start of the final reads".into(),
         None => call(history, position),
     }
 }

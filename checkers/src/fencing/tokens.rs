@@ -6,12 +6,12 @@ use deposed_history::Outcome;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
-use super::Claims;
 use super::facts::{Acquire, Facts, NONE, Noted, Release, Renewal, SeenIds, Span, Write};
 use super::found::Found;
 use super::planted::{Bug, planted};
 use super::tell::{Story, length, short};
 use super::writes::last_snapshots;
+use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
 
 /// A write with a token that took effect.
@@ -34,7 +34,7 @@ struct Accept {
 /// Judges all that has to do with the order of tokens.
 pub(super) fn judge(
     facts: &Facts<'_>,
-    claims: &Claims,
+    guarantees: &Guarantees,
     found: &mut Found,
 ) -> Result<(), Exhausted> {
     let acquires = facts.by_resource(facts.acquires.iter().map(|acquire| acquire.resource))?;
@@ -47,7 +47,7 @@ pub(super) fn judge(
     for (number, resource) in facts.resources.iter().enumerate() {
         let judge = Judge {
             facts,
-            claims,
+            guarantees,
             number,
             resource,
             acquires: acquires.things(number, &facts.acquires),
@@ -81,7 +81,7 @@ pub(super) fn judge(
 
 struct Judge<'a, 'h> {
     facts: &'a Facts<'h>,
-    claims: &'a Claims,
+    guarantees: &'a Guarantees,
     number: usize,
     resource: &'h str,
     acquires: Vec<&'a Acquire>,
@@ -145,7 +145,7 @@ impl<'h> Judge<'_, 'h> {
     }
 
     fn regression(&self, before: &Accept, after: u32, token: i64, found: &mut Found) {
-        found.note("token-regression", self.claims.fencing, None, || {
+        found.note("token-regression", self.guarantees.fencing, None, || {
             let summary = format!(
                 "{} accepted token {token} right after token {}",
                 self.resource, before.token
@@ -244,7 +244,7 @@ impl<'h> Judge<'_, 'h> {
             let newer_ns = latest.get(&newer).copied().filter(|&ns| ns < u64::MAX);
             let after_ns =
                 accept.earliest_ns.zip(newer_ns).map(|(at, newer)| at.saturating_sub(newer));
-            found.note("stale-token-accepted", self.claims.fencing, after_ns, || {
+            found.note("stale-token-accepted", self.guarantees.fencing, after_ns, || {
                 let summary = format!(
                     "{} accepted token {} after it had seen a newer one",
                     self.resource, accept.token
@@ -283,7 +283,7 @@ impl<'h> Judge<'_, 'h> {
                     continue;
                 }
                 let [newer, older] = [newer, id].map(|id| self.facts.fates[id as usize].invoke);
-                found.note("stale-token-accepted", self.claims.fencing, None, || {
+                found.note("stale-token-accepted", self.guarantees.fencing, None, || {
                     let history = self.facts.history;
                     let (a, b) = (short(history, newer), short(history, older));
                     let summary = format!(
@@ -362,7 +362,7 @@ impl<'h> Judge<'_, 'h> {
                 matched += usize::from(!planted(Bug::LostAcquiresGetMany));
                 continue;
             }
-            found.note("unissued-token", self.claims.fencing, None, || {
+            found.note("unissued-token", self.guarantees.fencing, None, || {
                 let token = accept.token;
                 let summary =
                     format!("{} accepted token {token}, which nobody was given", self.resource);
@@ -422,7 +422,7 @@ impl<'h> Judge<'_, 'h> {
                 continue;
             }
             let name = "stale-token-after-newer-grant";
-            found.note(name, self.claims.validated_tokens, Some(late), || {
+            found.note(name, self.guarantees.validated_tokens, Some(late), || {
                 let position = accept.position;
                 let summary = format!(
                     "{} accepted token {} {} after a newer one had been granted",
@@ -493,7 +493,7 @@ impl<'h> Judge<'_, 'h> {
             if !logged && accept.position != write.span.invoke && !planted(Bug::AllTriesAccepted) {
                 continue;
             }
-            let claimed = self.claims.fencing && accept.newer.is_some();
+            let claimed = self.guarantees.fencing && accept.newer.is_some();
             let (name, used) = ("use-after-release", write.span.invoke);
             found.note(name, claimed, None, || {
                 let summary = format!(

@@ -1,16 +1,16 @@
 //! Writes: which survived, which took effect twice, and which reads should have seen them.
 
-use super::Claims;
 use super::facts::{Facts, Fate, NONE, Proof, Read, SeenIds, Snapshot, Write};
 use super::found::Found;
 use super::planted::{Bug, planted};
 use super::tell::{Story, length, short};
+use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
 
 /// Judges all that has to do with what became of writes.
 pub(super) fn judge(
     facts: &Facts<'_>,
-    claims: &Claims,
+    guarantees: &Guarantees,
     found: &mut Found,
 ) -> Result<(), Exhausted> {
     let ids = facts.by_resource(facts.fates.iter().map(|fate| fate.resource))?;
@@ -23,7 +23,7 @@ pub(super) fn judge(
         let is_acknowledged = |id: &u32| facts.fates[*id as usize].acknowledged != NONE;
         let judge = Judge {
             facts,
-            claims,
+            guarantees,
             number,
             resource,
             snapshots: last_snapshots(snapshots.things(number, &facts.snapshots)),
@@ -115,7 +115,7 @@ pub(super) fn last_snapshots(mut snapshots: Vec<&Snapshot>) -> Vec<&Snapshot> {
 
 struct Judge<'a, 'h> {
     facts: &'a Facts<'h>,
-    claims: &'a Claims,
+    guarantees: &'a Guarantees,
     number: usize,
     resource: &'h str,
     /// What has the last word.
@@ -163,7 +163,7 @@ impl<'h> Judge<'_, 'h> {
     /// Marks the acknowledged writes that are in none of the observations with the last word.
     fn lost(&self, marks: &mut Marks, gone: &mut Gone, found: &mut Found) {
         let Some(authority) = self.authority(&mut marks.seen) else {
-            let untold = if self.claims.durability { self.untold(&mut marks.seen) } else { 0 };
+            let untold = if self.guarantees.durability { self.untold(&mut marks.seen) } else { 0 };
             if untold > 0 {
                 let reason = format!(
                     "{untold} writes to {} were acknowledged, and nothing tells what became of them: \
@@ -252,7 +252,7 @@ impl<'h> Judge<'_, 'h> {
     /// reads are as good as that.
     fn lost_to_reads(&self, survives: &mut Marked) -> Option<Vec<(u32, Authority)>> {
         let tells = |read: &&&Read| {
-            let all = self.claims.linearizable_reads || planted(Bug::FollowersTell);
+            let all = self.guarantees.linearizable_reads || planted(Bug::FollowersTell);
             let sound = |served: Proof| served.leader || all;
             let every = matches!(read.seen, SeenIds::Every(_)) || planted(Bug::LastReadsTell);
             every && read.served.is_some_and(sound)
@@ -301,7 +301,7 @@ impl<'h> Judge<'_, 'h> {
 
     fn note_lost(&self, write: &Write, proof: &Authority, found: &mut Found) {
         let (name, history) = ("lost-acked-write", self.facts.history);
-        found.note(name, self.claims.durability, None, || {
+        found.note(name, self.guarantees.durability, None, || {
             let at = write.span.invoke;
             let summary = format!("an acknowledged write to {} is gone", self.resource);
             let a = short(history, at);
@@ -363,7 +363,7 @@ impl<'h> Judge<'_, 'h> {
         }
         for (id, witness) in twice {
             let name = "duplicate-apply";
-            found.note(name, self.claims.writes_once, None, || {
+            found.note(name, self.guarantees.writes_once, None, || {
                 let mut witness = witness.to_vec();
                 witness.extend(Some(self.fate(id).invoke).filter(|&invoke| invoke != NONE));
                 let summary = format!("a write to {} took effect twice", self.resource);
@@ -413,7 +413,7 @@ impl<'h> Judge<'_, 'h> {
 
     fn note_stale(&self, read: &Read, write: &Write, late: u64, found: &mut Found) {
         let (name, history) = ("stale-read-under-lease", self.facts.history);
-        found.note(name, self.claims.linearizable_reads, Some(late), || {
+        found.note(name, self.guarantees.linearizable_reads, Some(late), || {
             let (from, to) = (write.span.invoke, read.span.invoke);
             let summary = format!(
                 "a read of {} missed a write acknowledged {} before it began",

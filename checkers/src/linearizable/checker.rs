@@ -6,7 +6,7 @@ use super::aspects::aspects;
 use super::by_zones::ByZones;
 use super::effort::hard_ones_last;
 use super::growing::growing;
-use super::judge::{ByOwner, BySearch, Judge, Judged, Method, Scope, exhausted_at};
+use super::judge::{ByOwner, BySearch, Judged, Judge, Method, Scope, exhausted_at};
 use super::matching::matching;
 use super::model::Model;
 use super::models::{Counter, FifoQueue, Kv, List, MultiRegister, Mutex, Register, Semaphore, Set};
@@ -16,7 +16,7 @@ use super::sums::sums;
 use super::unwritten::unwritten;
 use super::versions::without_versions;
 use crate::analysis::counted;
-use crate::beginning::{Early, with_beginning};
+use crate::prefix::{PrefixViolation, with_prefix};
 use crate::reservation::Reservation;
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
 
@@ -177,7 +177,7 @@ impl Checker for Linearizable {
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let fine = "have a legal order";
         let judge = |history: &History| {
-            with_beginning(history, fine, Early::Stands, budget, |history, budget| {
+            with_prefix(history, fine, PrefixViolation::Final, budget, |history, budget| {
                 self.judge(history, budget)
             })
         };

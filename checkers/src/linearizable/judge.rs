@@ -19,7 +19,7 @@ use super::shortcut::{Shortcut, TakeShortcut};
 use super::table::TableAutomaton;
 use super::verify::{Flaw, verify};
 use super::{NEVER, witness};
-use crate::analysis::OUR_FAULT;
+use crate::analysis::CHECKER_BUG;
 use crate::reservation::Reservation;
 use crate::{Anomaly, Budget, Exhausted};
 
@@ -461,7 +461,7 @@ pub(crate) fn unverified(flaw: &Flaw) -> Judged {
             format!("a violation was found, but {exhausted} before its witness was verified")
         }
         flaw => {
-            format!("a violation was found, but its witness did not hold ({flaw}): {OUR_FAULT}")
+            format!("a violation was found, but its witness did not hold ({flaw}): {CHECKER_BUG}")
         }
     };
     Judged::Undecided { reached: 0, why: Why::Said(why), again: false }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::planted::{Bug, planted};
 use crate::analysis::introduction;
-use crate::beginning::{Early, Judged, with_beginning};
+use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
 
 /// What is known to keep the total.
@@ -56,9 +56,9 @@ impl Checker for Bank {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        with_beginning(history, "keep the total", Early::Stands, budget, |history, budget| {
+        with_prefix(history, "keep the total", PrefixViolation::Final, budget, |history, budget| {
             let judged = self.judge(history, budget);
-            Judged::by_functions(self.name(), FUNCTIONS, history, judged)
+            Checked::by_functions(self.name(), FUNCTIONS, history, judged)
         })
     }
 }

@@ -15,7 +15,7 @@ use super::cycles::{self, Cycle, Cycles};
 use super::explain::Speaker;
 use super::graph::{Graph, Rel, Stop};
 use super::planted::{Bug, planted};
-use crate::beginning::{Early, Judged, with_beginning};
+use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::reservation::{Reservation, ReservedVec};
 use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Undecided};
 
@@ -47,14 +47,14 @@ impl Checker for LongFork {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        with_beginning(history, "fork nowhere", Early::Stands, budget, |history, budget| {
+        with_prefix(history, "fork nowhere", PrefixViolation::Final, budget, |history, budget| {
             self.judge(history, budget)
         })
     }
 }
 
 impl LongFork {
-    fn judge(&self, history: &History, budget: &Budget) -> Judged {
+    fn judge(&self, history: &History, budget: &Budget) -> Checked {
         let mut reads = Reads::new(history, budget);
         let cycles = reads.collect().and_then(|()| reads.cycles());
         let Reads { nodes, keys, reads, removed, mut undecided, .. } = reads;
@@ -80,7 +80,7 @@ impl LongFork {
             )
         }
         .verified(history, budget, |anomaly| is_fork(history, anomaly));
-        Judged { analysis, unknown: removed }
+        Checked { analysis, unknown: removed }
     }
 }
 

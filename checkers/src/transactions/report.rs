@@ -12,8 +12,8 @@ use super::graph::Stop;
 use super::level::{self, Consistency};
 use super::txns::{Ambiguous, Txns};
 use super::verify::{Refused, Workload, verify};
-use crate::analysis::{OUR_FAULT, counted};
-use crate::beginning::{Early, Judged};
+use crate::analysis::{CHECKER_BUG, counted};
+use crate::prefix::{Checked, PrefixViolation};
 use crate::{Analysis, Anomaly, Budget, Undecided};
 
 /// The share of the time that is for judging; the rest is for verifying what was found.
@@ -46,10 +46,10 @@ impl Open {
 
 /// What a violation in a beginning of a history is worth: it may be a read of what is only written later, and not
 /// all levels forbid that.
-pub(crate) fn early(consistency: Consistency) -> Early {
+pub(crate) fn early(consistency: Consistency) -> PrefixViolation {
     let forbids = Consistency::parse("strong-read-committed");
     let stands = forbids.is_ok_and(|forbids| consistency.implies(forbids));
-    if stands { Early::Stands } else { Early::MayPass }
+    if stands { PrefixViolation::Final } else { PrefixViolation::Provisional }
 }
 
 /// Collects what a checker has to say.
@@ -76,7 +76,7 @@ impl Report {
     }
 
     /// What is said of a history that was not even read to its end.
-    pub(crate) fn unread(self, history: &History, stop: Stop) -> Judged {
+    pub(crate) fn unread(self, history: &History, stop: Stop) -> Checked {
         let reason = format!("{stop} while its transactions were read");
         let summary = format!("{} calls, {} not decided", history.calls().len(), self.consistency);
         let undecided = undecided(history, Open::all(reason));
@@ -84,7 +84,12 @@ impl Report {
     }
 
     /// Judges. An anomaly is shown only if its certificate was verified against the raw history.
-    pub(crate) fn conclude(mut self, txns: &Txns<'_>, found: Found<'_>, budget: &Budget) -> Judged {
+    pub(crate) fn conclude(
+        mut self,
+        txns: &Txns<'_>,
+        found: Found<'_>,
+        budget: &Budget,
+    ) -> Checked {
         let history = txns.history;
         let is_searched = self.undecided.is_empty();
         self.note_oddities(txns);
@@ -119,7 +124,7 @@ impl Report {
                     // Without the last of its transactions it would not be one.
                     let last = certificate.proof.txns().into_iter().max().unwrap_or_default();
                     self.open_since(last, format!(
-                        "a {} that was found did not stand up to its verification ({refused}): {OUR_FAULT}",
+                        "a {} that was found did not stand up to its verification ({refused}): {CHECKER_BUG}",
                         certificate.name
                     ));
                 }
@@ -128,7 +133,7 @@ impl Report {
         let counts: BTreeMap<&str, u64> =
             counts.into_iter().filter(|(name, _)| proven.contains_key(name)).collect();
         let unknown = txns.oddities.iter().map(|oddity| oddity.position).min();
-        Judged { analysis: self.say(txns, &counts, proven), unknown }
+        Checked { analysis: self.say(txns, &counts, proven), unknown }
     }
 
     fn note_oddities(&mut self, txns: &Txns<'_>) {

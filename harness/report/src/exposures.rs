@@ -1,14 +1,14 @@
 //! What is dangerous and breaks no promise.
 
-use deposed_checkers::{Figures, Occurrences};
+use deposed_checkers::Occurrences;
 
 use crate::{Report, phrase};
 
 impl Report<'_> {
     /// What all checkers found of it, by its names.
     pub(crate) fn exposures(&self) -> Vec<(String, Occurrences)> {
-        let figures = self.run.checks.iter().map(|check| Figures::of(&check.analysis));
-        figures.flat_map(|figures| figures.exposures).collect()
+        let figures = self.run.checks.iter().map(|check| &check.analysis.figures);
+        figures.flat_map(|figures| figures.permitted.clone()).collect()
     }
 
     /// All of it in a sentence, with a space before it; empty if there is none.

@@ -7,9 +7,9 @@ use crate::{Report, phrase};
 impl Report<'_> {
     /// All sizes that are known, of measures and of exposures, by their names.
     pub(crate) fn measures(&self) -> Vec<(String, Distribution)> {
-        let figures = self.run.checks.iter().map(|check| Figures::of(&check.analysis));
-        let sizes = figures.flat_map(|Figures { measures, exposures, .. }| {
-            measures.into_iter().chain(exposures.into_iter().map(|(name, all)| (name, all.sizes)))
+        let figures = self.run.checks.iter().map(|check| check.analysis.figures.clone());
+        let sizes = figures.flat_map(|Figures { measures, permitted, .. }| {
+            measures.into_iter().chain(permitted.into_iter().map(|(name, all)| (name, all.sizes)))
         });
         sizes.filter(|(_, sizes)| sizes.count > 0).collect()
     }

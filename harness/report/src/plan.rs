@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
-use deposed_checkers::Claims;
+use deposed_checkers::Guarantees;
 use serde::{Deserialize, Serialize};
 
 /// The schema of `plan.json` that this build writes.
@@ -62,7 +62,7 @@ pub struct SystemPlan {
     pub claims: Vec<Claim>,
     /// What holds with these options, as checkers of failover take it; absent: everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub guarantees: Option<Claims>,
+    pub guarantees: Option<Guarantees>,
 }
 
 /// A promise of a vendor.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use deposed_checkers::{
-    Analysis, Anomaly, Checker, Claims, MODELS, ModelOptions, Verdict, checker,
+    Analysis, Anomaly, Checker, Guarantees, MODELS, ModelOptions, Verdict, checker,
 };
 use deposed_core::{Node, System};
 use deposed_history::{Format, History, OpRef, ReadOptions, ValueRef};
@@ -108,7 +108,11 @@ pub(super) fn main(args: Args) -> Result<u8, Failure> {
             let advice = "--only picks checkers of a run's workload; --model is one by itself";
             return Err(Failure::usage(anyhow!("{advice}")));
         }
-        let options = ModelOptions { keyed: args.keyed, consistency: args.consistency.clone() };
+        let options = ModelOptions {
+            keyed: args.keyed,
+            consistency: args.consistency.clone(),
+            ..ModelOptions::default()
+        };
         let judge = checker(name, &options)
             .ok_or_else(|| unknown_model(name))?
             .map_err(|wrong| Failure::usage(anyhow!("--model {name}: {wrong}")))?;
@@ -205,7 +209,7 @@ fn check_file(args: &Args) -> Result<u8, Failure> {
             known.join(", ")
         )));
     };
-    let mut checkers = verdict::checkers(&*workload, &Claims::default(), BTreeMap::new());
+    let mut checkers = verdict::checkers(&*workload, &Guarantees::default(), BTreeMap::new());
     checkers.retain(|checker| args.wants(checker.name()));
     judge_file(args, &history, checkers)
 }
@@ -315,7 +319,7 @@ fn check_run(args: &Args) -> Result<u8, Failure> {
     })?;
     let mut checkers = verdict::checkers(
         &*workload,
-        &plan.system.guarantees.unwrap_or_default(),
+        &plan.system.guarantees.clone().unwrap_or_default(),
         plan.faults.required.clone(),
     );
     checkers.retain(|checker| args.wants(checker.name()));

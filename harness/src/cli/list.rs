@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use deposed_checkers::Claims;
+use deposed_checkers::Guarantees;
 use deposed_nemeses::{KINDS, Preset};
 use deposed_workloads::{systems, workloads};
 
@@ -65,7 +65,7 @@ fn workloads_text() -> String {
     for workload in workloads() {
         let _ = writeln!(text, "  {:<14} {}", workload.name(), workload.about());
         let checkers: Vec<String> = workload
-            .checkers(&Claims::default())
+            .checkers(&Guarantees::default())
             .iter()
             .map(|checker| checker.name().to_owned())
             .collect();

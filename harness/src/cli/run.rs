@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use chrono::Utc;
-use deposed_checkers::Claims;
+use deposed_checkers::Guarantees;
 use deposed_core::{Node, System};
 use deposed_lab::packages::{self, Requirement};
 use deposed_lab::{Hub, Lab, LabSpec, MAX_NODES};
@@ -406,7 +406,7 @@ struct Chosen {
     system: Arc<dyn System>,
     options: BTreeMap<String, String>,
     claims: BTreeMap<String, String>,
-    guarantees: Claims,
+    guarantees: Guarantees,
     lanes: Vec<LaneSpec>,
     repeat: Option<Vec<Injection>>,
 }
@@ -470,7 +470,7 @@ fn choose(
     match system {
         Some(system) if mistakes.is_empty() => {
             let (options, claims) = (system.options().clone(), system.summary().claims.clone());
-            let guarantees = *system.guarantees();
+            let guarantees = system.guarantees().clone();
             Ok(Chosen { options, claims, guarantees, system: Arc::new(system), lanes, repeat })
         }
         _ => Err(Failure::usage(anyhow!(mistakes.join("\n  ")))),

@@ -55,8 +55,8 @@ fn acknowledged_writes_are_lost_over_a_partition_of_a_master() {
         let results = bench.json("results.json");
         let mut checks = results["checks"].as_array().unwrap().iter();
         let fencing = checks.find(|check| check["analysis"]["checker"] == "fencing").unwrap();
-        let details = &fencing["analysis"]["details"];
-        let count = details["exposures"]["lost-acked-write"]["count"].as_u64();
+        let details = &fencing["analysis"]["figures"];
+        let count = details["permitted"]["lost-acked-write"]["count"].as_u64();
         let window = details["measures"]["lost_acknowledgements_window"]["max_ns"].as_u64();
         assert_eq!(count.is_some(), window.is_some(), "{details}");
         count.is_some()

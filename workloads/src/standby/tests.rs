@@ -62,13 +62,13 @@ fn roles_are_spread() {
 #[test]
 fn guarantees_follow_the_options() {
     let claims = |set: &[(&str, &str)]| {
-        *load_system("standby", &nodes(5), &options(set)).unwrap().guarantees()
+        load_system("standby", &nodes(5), &options(set)).unwrap().guarantees().clone()
     };
     let quorum = claims(&[]);
     assert!(quorum.mutex && quorum.fencing && quorum.durability && quorum.linearizable_reads);
-    assert_eq!(quorum.lease, None);
+    assert_eq!(quorum.lease, Some(false));
     let lease = claims(&[("failover", "lease"), ("fencing", "none")]);
-    assert_eq!(lease.lease.map(|lease| lease.clock_error_ms), Some(250));
+    assert_eq!((lease.lease, lease.clock_error_ms), (Some(true), 250));
     assert!(lease.fencing);
     let timeout = claims(&[("failover", "timeout"), ("fencing", "none"), ("acks", "local")]);
     assert!(!timeout.fencing && !timeout.durability && !timeout.linearizable_reads);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::fencing::planted::{Bug, plant};
 use crate::random::rounds;
-use crate::{Analysis, Budget, Checker, Claims, FENCING_NAMES, Fencing, LeaseClaim};
+use crate::{Analysis, Budget, Checker, FENCING_NAMES, Fencing, Guarantees};
 use deposed_history::fencing::{
     FencedWrite, Grant, LogEvent, Observation, Seen, Served, Stamp, Token,
 };
@@ -85,27 +85,27 @@ type Led<'h> = (&'h str, i64, u64, u64);
 type Counts = BTreeMap<(&'static str, bool), u64>;
 
 /// Whether an anomaly that is always of one kind breaks what is claimed.
-fn is_claimed(name: &str, claims: &Claims) -> bool {
+fn is_claimed(name: &str, guarantees: &Guarantees) -> bool {
     match name {
         "token-regression"
         | "stale-token-accepted"
         | "duplicate-token"
         | "token-grant-order"
-        | "unissued-token" => claims.fencing,
-        "stale-token-after-newer-grant" => claims.validated_tokens,
-        "mutual-exclusion" => claims.mutex,
-        "lease-overlap" | "overclaimed-lease" | "lost-notification" => claims.lease.is_some(),
-        "lost-acked-write" => claims.durability,
-        "duplicate-apply" => claims.writes_once,
-        "stale-read-under-lease" => claims.linearizable_reads,
+        | "unissued-token" => guarantees.fencing,
+        "stale-token-after-newer-grant" => guarantees.validated_tokens,
+        "mutual-exclusion" => guarantees.mutex,
+        "lease-overlap" | "overclaimed-lease" | "lost-notification" => guarantees.checks_leases(),
+        "lost-acked-write" => guarantees.durability,
+        "duplicate-apply" => guarantees.writes_once,
+        "stale-read-under-lease" => guarantees.linearizable_reads,
         _ => unreachable!("{name} is of several kinds"),
     }
 }
 
 /// Whether there has to be one leader of an epoch.
-fn one_leader(claims: &Claims) -> bool {
-    let Claims { mutex, fencing, lease, linearizable_reads, durability, .. } = *claims;
-    mutex || fencing || lease.is_some() || linearizable_reads || durability
+fn one_leader(guarantees: &Guarantees) -> bool {
+    let Guarantees { mutex, fencing, lease, linearizable_reads, durability, .. } = *guarantees;
+    mutex || fencing || lease != Some(false) || linearizable_reads || durability
 }
 
 fn split(history: &History) -> (BTreeMap<&str, Resource<'_>>, Vec<Led<'_>>) {
@@ -158,7 +158,7 @@ fn split(history: &History) -> (BTreeMap<&str, Resource<'_>>, Vec<Led<'_>>) {
             Some(LogEvent::Led { node, epoch, from_ns, to_ns, error_ns }) => {
                 led.push((node, epoch, from_ns + error_ns, to_ns.saturating_sub(error_ns)));
             }
-            None => {}
+            Some(LogEvent::FinalPhase) | None => {}
         }
     }
     let mut begins: BTreeMap<u32, u32> = BTreeMap::new();
@@ -182,7 +182,7 @@ fn split(history: &History) -> (BTreeMap<&str, Resource<'_>>, Vec<Led<'_>>) {
 }
 
 /// `None` where a definition leaves a choice of names: nothing is compared then.
-pub(crate) fn brute_force(history: &History, claims: &Claims) -> Option<Counts> {
+pub(crate) fn brute_force(history: &History, guarantees: &Guarantees) -> Option<Counts> {
     let (resources, led) = split(history);
     let mut counts = Counts::new();
     // The operation of unknown outcome of each process, on whatever resource, and the event that says so.
@@ -192,14 +192,14 @@ pub(crate) fn brute_force(history: &History, claims: &Claims) -> Option<Counts> 
         lost.insert(process, (call.invoke, call.complete().unwrap_or(u32::MAX)));
     }
     for resource in resources.values() {
-        for (name, count) in resource.count(claims, &lost, &led)? {
-            *counts.entry((name, is_claimed(name, claims))).or_default() += count as u64;
+        for (name, count) in resource.count(guarantees, &lost, &led)? {
+            *counts.entry((name, is_claimed(name, guarantees))).or_default() += count as u64;
         }
-        for (kind, count) in resource.count_leaders(claims) {
+        for (kind, count) in resource.count_leaders(guarantees) {
             *counts.entry(kind).or_default() += count as u64;
         }
         for (_, is_stale) in resource.used_after_release() {
-            let kind = ("use-after-release", claims.fencing && is_stale);
+            let kind = ("use-after-release", guarantees.fencing && is_stale);
             *counts.entry(kind).or_default() += 1;
         }
     }
@@ -224,8 +224,8 @@ pub(crate) fn brute_force(history: &History, claims: &Claims) -> Option<Counts> 
             overlapping += u64::from(differs);
         }
     }
-    *counts.entry(("dual-leader", one_leader(claims))).or_default() += same_epoch;
-    *counts.entry(("dual-leader", claims.lease.is_some())).or_default() += overlapping;
+    *counts.entry(("dual-leader", one_leader(guarantees))).or_default() += same_epoch;
+    *counts.entry(("dual-leader", guarantees.checks_leases())).or_default() += overlapping;
     counts.retain(|_, count| *count > 0);
     Some(counts)
 }
@@ -316,12 +316,11 @@ impl<'h> Resource<'h> {
 
     fn count(
         &self,
-        claims: &Claims,
+        guarantees: &Guarantees,
         lost: &BTreeMap<u32, (u32, u32)>,
         led: &[Led<'_>],
     ) -> Option<Vec<(&'static str, usize)>> {
-        let bounds = claims.lease.unwrap_or_default();
-        let eps = bounds.clock_error_ms * MS;
+        let eps = guarantees.clock_error_ms * MS;
         let accepts = self.accepts();
         let mut counts = vec![];
 
@@ -403,7 +402,7 @@ impl<'h> Resource<'h> {
             // Renewed without a word about how long.
             let silent = hold.f == "renew" && lease.is_none() && holds.iter().any(is_leased);
             let certain = lease.map_or(u64::MAX, |ms| {
-                let term = (ms as f64 * 1e6 * (1.0 - bounds.drift)) as u64;
+                let term = (ms as f64 * 1e6 * (1.0 - guarantees.clock_drift)) as u64;
                 (hold.begin + term).saturating_sub(eps)
             });
             let noted = self.ended.iter().any(|(token, revoked, stamp)| {
@@ -458,7 +457,7 @@ impl<'h> Resource<'h> {
         }
         counts.push(("mutual-exclusion", mutex));
         counts.push(("lease-overlap", lease));
-        counts.push(("overclaimed-lease", self.overclaimed(bounds)));
+        counts.push(("overclaimed-lease", self.overclaimed(guarantees)));
 
         let renewals = self.ok("renew").filter(|renewal| {
             // Somebody else got it after the last that had what is renewed.
@@ -478,7 +477,7 @@ impl<'h> Resource<'h> {
         });
         counts.push(("lost-notification", renewals.count()));
 
-        self.count_writes(claims, &mut counts);
+        self.count_writes(guarantees, &mut counts);
         Some(counts)
     }
 
@@ -528,7 +527,7 @@ impl<'h> Resource<'h> {
         deadlines.len() - most_matched(&deadlines, &lost, &mut vec![false; lost.len()])
     }
 
-    fn overclaimed(&self, bounds: LeaseClaim) -> usize {
+    fn overclaimed(&self, guarantees: &Guarantees) -> usize {
         // Whether a belief at a time is refuted by all grants of a token that began before.
         let refuted = |token: i64, until: u32, believed: u64| {
             let of_token = |c: &&Call<'_>| {
@@ -547,8 +546,8 @@ impl<'h> Resource<'h> {
                     let noted =
                         noted.filter(|at| at.latest_ns() >= c.begin && at.earliest_ns() <= end);
                     let granted = noted.map(Stamp::latest_ns).max().unwrap_or(end).min(end);
-                    let term = (ms as f64 * 1e6 * (1.0 + bounds.drift)).ceil() as u64;
-                    granted + term + bounds.clock_error_ms * MS < believed
+                    let term = (ms as f64 * 1e6 * (1.0 + guarantees.clock_drift)).ceil() as u64;
+                    granted + term + guarantees.clock_error_ms * MS < believed
                 })
         };
         let grants = self.calls.iter().filter(|call| {
@@ -589,7 +588,7 @@ impl<'h> Resource<'h> {
         }
     }
 
-    fn count_writes(&self, claims: &Claims, counts: &mut Vec<(&'static str, usize)>) {
+    fn count_writes(&self, guarantees: &Guarantees, counts: &mut Vec<(&'static str, usize)>) {
         // Each acknowledged id with the call that was acknowledged first.
         let mut acknowledged: BTreeMap<&str, &Call<'_>> = BTreeMap::new();
         for (call, write) in self.writes().filter(|(call, _)| call.ok) {
@@ -620,7 +619,7 @@ impl<'h> Resource<'h> {
             });
             let tells = |read: &Observation<'_>| {
                 let leader = read.served.is_some_and(|served| served.leader);
-                matches!(read.seen, Seen::Every(_)) && (leader || claims.linearizable_reads)
+                matches!(read.seen, Seen::Every(_)) && (leader || guarantees.linearizable_reads)
             };
             later.clone().any(|(_, read)| tells(read))
                 && later.clone().all(|(_, read)| match &read.seen {
@@ -654,7 +653,7 @@ impl<'h> Resource<'h> {
     }
 
     /// Leaders by what they served.
-    fn count_leaders(&self, claims: &Claims) -> Vec<((&'static str, bool), usize)> {
+    fn count_leaders(&self, guarantees: &Guarantees) -> Vec<((&'static str, bool), usize)> {
         let served: Vec<(&Call<'_>, Served<'_>)> =
             self.calls.iter().filter_map(|c| Some((c, c.leader()?))).collect();
         let mut epochs: BTreeMap<i64, BTreeSet<&str>> = BTreeMap::new();
@@ -671,13 +670,13 @@ impl<'h> Resource<'h> {
             .collect();
         let windows: BTreeSet<_> = deposed.iter().map(|(_, p)| (p.epoch, p.node)).collect();
         let twice = epochs.values().filter(|nodes| nodes.len() > 1).count();
-        let lease = claims.lease.is_some();
+        let lease = guarantees.checks_leases();
         let reads = deposed.iter().filter(|(call, _)| call.f == "read").count();
         vec![
-            (("dual-leader", one_leader(claims)), twice),
+            (("dual-leader", one_leader(guarantees)), twice),
             (("dual-leader", lease), windows.len()),
-            (("dual-leader-effect", lease || claims.linearizable_reads), reads),
-            (("dual-leader-effect", lease || claims.durability), deposed.len() - reads),
+            (("dual-leader-effect", lease || guarantees.linearizable_reads), reads),
+            (("dual-leader-effect", lease || guarantees.durability), deposed.len() - reads),
         ]
     }
 }
@@ -697,42 +696,46 @@ fn most_matched(deadlines: &[u64], lost: &[u64], taken: &mut Vec<bool>) -> usize
 
 /// What the checker counts.
 fn counted(analysis: &Analysis) -> Counts {
-    let kinds = [("violations", true), ("exposures", false)];
+    let kinds = [(&analysis.figures.violations, true), (&analysis.figures.permitted, false)];
     let counts = kinds.into_iter().flat_map(|(kind, claimed)| {
-        let names = analysis.details[kind].as_object().unwrap().iter();
+        let names = kind.iter();
         names.map(move |(name, of_name)| {
             let name = FENCING_NAMES.into_iter().find(|known| known == name).unwrap();
-            ((name, claimed), of_name["count"].as_u64().unwrap())
+            ((name, claimed), of_name.count)
         })
     });
     counts.collect()
 }
 
 /// What is claimed of a random history.
-pub(crate) fn claims(seed: u64) -> Claims {
+pub(crate) fn guarantees(seed: u64) -> Guarantees {
     let (clock_error_ms, drift) = [(0, 0.0), (1, 0.0), (0, 0.25)][seed as usize % 3];
-    let lease = Some(LeaseClaim { clock_error_ms, drift });
+    let clocks = Guarantees { clock_error_ms, clock_drift: drift, ..Guarantees::default() };
     match seed % 4 {
-        0 => Claims { lease, ..Claims::default() },
-        1 => Claims { lease, validated_tokens: true, writes_once: false, ..Claims::default() },
-        2 => Claims { fencing: false, durability: false, mutex: false, ..Claims::default() },
-        _ => Claims { linearizable_reads: false, lease: None, ..Claims::default() },
+        0 => Guarantees { lease: Some(true), ..clocks },
+        1 => Guarantees { validated_tokens: true, writes_once: false, ..clocks },
+        2 => {
+            Guarantees { fencing: false, durability: false, mutex: false, ..Guarantees::default() }
+        }
+        _ => Guarantees { linearizable_reads: false, lease: Some(false), ..Guarantees::default() },
     }
 }
 
 /// What the definitions count in a random history, if they leave no choice; fails if the checker counts
 /// something else, or tells what its verifier does not confirm.
 fn compare(seed: u64) -> Result<Option<Counts>, String> {
-    let (history, claims) = (random::history(seed), claims(seed));
-    let analysis = Fencing { claims }.check(&history, &Budget::unlimited());
+    let (history, guarantees) = (random::history(seed), guarantees(seed));
+    let analysis = Fencing::new(&guarantees).check(&history, &Budget::unlimited());
     let mut faults = analysis.undecided.iter().map(|undecided| &undecided.reason);
     if let Some(fault) = faults.find(|reason| reason.contains("fault of the checker")) {
         return Err(format!("seed {seed}: {fault}"));
     }
-    let expected = brute_force(&history, &claims);
+    let expected = brute_force(&history, &guarantees);
     if expected.as_ref().is_some_and(|expected| *expected != counted(&analysis)) {
         let (counted, text) = (counted(&analysis), text(&history));
-        return Err(format!("seed {seed}, {claims:?}: {counted:?}, and not {expected:?}:\n{text}"));
+        return Err(format!(
+            "seed {seed}, {guarantees:?}: {counted:?}, and not {expected:?}:\n{text}"
+        ));
     }
     Ok(expected)
 }

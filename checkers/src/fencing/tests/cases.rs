@@ -1,6 +1,6 @@
 //! One good and one bad case at least for each anomaly.
 
-use crate::{Analysis, Claims, LeaseClaim, Verdict};
+use crate::{Analysis, Guarantees, Verdict};
 use deposed_history::OpType;
 use deposed_history::fencing::{Grant, LogEvent, Seen, Served};
 
@@ -10,7 +10,7 @@ const OK: OpType = OpType::Ok;
 const INFO: OpType = OpType::Info;
 
 fn check(script: Script) -> Analysis {
-    let analysis = script.check(Claims::default());
+    let analysis = script.check(Guarantees::default());
     let faults =
         analysis.undecided.iter().filter(|why| why.reason.contains("fault of the checker"));
     assert_eq!(faults.count(), 0, "{:#?}", analysis.undecided);
@@ -71,8 +71,8 @@ fn an_orderly_handover_is_fine() {
 fn a_refused_stale_write_is_fine_and_measured() {
     let analysis =
         good(taken_over().write(1, (15, 17), 33, "a", OpType::Fail).line(17, 2, 33, "a", false));
-    let first = &analysis.details["measures"]["takeover_to_first_refusal"];
-    assert_eq!(first["max_ns"], 5 * MS, "granted by 12, refused at 17");
+    let first = &analysis.figures.measures["takeover_to_first_refusal"];
+    assert_eq!(first.max_ns as u64, 5 * MS, "granted by 12, refused at 17");
 }
 
 #[test]
@@ -95,8 +95,8 @@ fn without_a_log_acknowledgements_show_that_a_stale_write_was_accepted() {
         last(script().write(2, (13, 14), 34, "b", OK).write(1, (15, 17), 33, "a", OK)),
         &["stale-token-accepted"],
     );
-    let sizes = &analysis.details["violations"]["stale-token-accepted"]["sizes"];
-    assert_eq!(sizes["max_ns"], MS, "the newer by 14, the older from 15 on");
+    let sizes = &analysis.figures.violations["stale-token-accepted"].sizes;
+    assert_eq!(sizes.max_ns as u64, MS, "the newer by 14, the older from 15 on");
     // They overlap: either may have come first.
     good(last(script().write(2, (13, 16), 34, "b", OK).write(1, (15, 17), 33, "a", OK)));
 }
@@ -111,10 +111,10 @@ fn an_old_token_after_a_newer_grant_is_an_exposure_unless_resources_ask() {
             .line(16, 1, 33, "a", true)
     };
     let analysis = good(script());
-    let exposure = &analysis.details["exposures"]["stale-token-after-newer-grant"];
-    assert_eq!((&exposure["count"], &exposure["sizes"]["max_ns"]), (&1.into(), &(4 * MS).into()));
-    let claims = Claims { validated_tokens: true, ..Claims::default() };
-    assert_eq!(names(&script().check(claims)), ["stale-token-after-newer-grant"]);
+    let exposure = &analysis.figures.permitted["stale-token-after-newer-grant"];
+    assert_eq!((exposure.count, exposure.sizes.max_ns as u64), (1, 4 * MS));
+    let guarantees = Guarantees { validated_tokens: true, ..Guarantees::default() };
+    assert_eq!(names(&script().check(guarantees)), ["stale-token-after-newer-grant"]);
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn a_lock_has_one_holder_at_a_time() {
             .release(2, (10, 11), 34, OK)
     };
     let analysis = bad(script((8, 9), OK), &["mutual-exclusion"]);
-    assert_eq!(analysis.details["measures"]["mutual-exclusion"]["max_ns"], 3 * MS);
+    assert_eq!(analysis.figures.measures["mutual-exclusion"].max_ns as u64, 3 * MS);
     // The release was under way, whether it succeeds or nobody knows.
     good(script((4, 9), OK));
     good(script((4, 9), INFO));
@@ -204,30 +204,30 @@ fn a_lease_is_not_granted_again_while_it_certainly_lasts() {
         )
     };
     let analysis = bad(script(), &["lease-overlap"]);
-    assert_eq!(analysis.details["measures"]["lease-overlap"]["max_ns"], MS);
-    assert_eq!(analysis.details["measures"]["lease_handover_margin"]["min_ns"], -(MS as i64));
+    assert_eq!(analysis.figures.measures["lease-overlap"].max_ns as u64, MS);
+    assert_eq!(analysis.figures.measures["lease_handover_margin"].min_ns, -(MS as i64));
     // Within the error of clocks.
-    let lease_claim = |clock_error_ms, drift| Claims {
-        lease: Some(LeaseClaim { clock_error_ms, drift }),
-        ..Claims::default()
+    let lease_claim = |clock_error_ms, drift| Guarantees {
+        clock_error_ms,
+        clock_drift: drift,
+        ..Guarantees::default()
     };
     assert_eq!(script().check(lease_claim(1, 0.0)).verdict, Verdict::Valid);
     assert_eq!(script().check(lease_claim(0, 0.1)).verdict, Verdict::Valid);
     assert_eq!(script().check(lease_claim(0, 0.05)).verdict, Verdict::Invalid);
     // Nobody promised.
-    let analysis = script().check(Claims { lease: None, ..Claims::default() });
+    let analysis = script().check(Guarantees { lease: Some(false), ..Guarantees::default() });
     assert_eq!((analysis.verdict, exposures(&analysis)), (Verdict::Valid, vec!["lease-overlap"]));
     good(script().release(1, (3, 4), 33, INFO));
 }
 
 #[test]
 fn a_handover_within_the_error_of_clocks_is_fine() {
-    let claims =
-        Claims { lease: Some(LeaseClaim { clock_error_ms: 2, drift: 0.01 }), ..Claims::default() };
+    let guarantees = Guarantees { clock_error_ms: 2, clock_drift: 0.01, ..Guarantees::default() };
     let script = start().acquire(1, (0, 2), lease(33, 10)).acquire(2, (10, 12), lease(34, 10));
-    let analysis = script.check(claims);
+    let analysis = script.check(guarantees);
     assert_eq!(analysis.verdict, Verdict::Valid);
-    assert_eq!(analysis.details["measures"]["lease_handover_margin"]["max_ns"], 2 * MS);
+    assert_eq!(analysis.figures.measures["lease_handover_margin"].max_ns as u64, 2 * MS);
 }
 
 #[test]
@@ -308,7 +308,7 @@ fn what_was_acknowledged_has_to_survive() {
     good(lists().snapshot(2, Seen::Last(Some("b"))));
     // Its log is the last word if there is no other.
     let analysis = bad(written().line(8, 2, 33, "b", false), &["lost-acked-write"]);
-    assert_eq!(analysis.details["counts"]["acknowledged_then_refused"], 1);
+    assert_eq!(analysis.figures.counts["acknowledged_then_refused"], 1);
     bad(written(), &["lost-acked-write"]);
     good(kept());
     // Nobody promised that a write of unknown outcome survives.
@@ -337,7 +337,7 @@ fn reads_of_a_later_epoch_show_what_is_lost() {
             .append(1, (0, 2), "a", leader("n1", 1))
             .append(1, (3, 4), "b", leader("n2", 2))
             .read(2, (5, 6), Seen::Every(vec!["b"]), Some(by));
-        let analysis = history.check(Claims::NONE);
+        let analysis = history.check(Guarantees::NONE);
         assert_eq!(analysis.verdict, Verdict::Valid);
         exposures(&analysis).into_iter().filter(|name| *name == "lost-acked-write").count()
     };
@@ -370,7 +370,7 @@ fn two_leaders_at_once_are_measured_by_what_they_served() {
             .snapshot(6, Seen::Every(vec!["a", "b", "c"]))
     };
     let analysis = bad(served((20, 22)), &["dual-leader", "dual-leader-effect"]);
-    assert_eq!(analysis.details["measures"]["two_leaders_window"]["max_ns"], 8 * MS);
+    assert_eq!(analysis.figures.measures["two_leaders_window"].max_ns as u64, 8 * MS);
     good(served((11, 22)));
     // A follower that lags does not lead.
     let follower = deposed_history::fencing::Served { leader: false, ..leader("n1", 5) };
@@ -405,8 +405,8 @@ fn nodes_that_hold_themselves_for_leaders_at_once() {
     bad(start().log(&led("n1", 5, 0, 10, 0)).log(&led("n2", 5, 30, 80, 0)), &["dual-leader"]);
     // What is left between them is measured, as little as it may be.
     let handover = start().log(&led("n2", 6, 30, 80, 1)).log(&led("n1", 5, 0, 20, 1));
-    let left = good(handover).details["measures"]["lease_handover_margin"]["min_ns"].as_u64();
-    assert_eq!(left, Some(8 * MS));
+    let left = good(handover).figures.measures["lease_handover_margin"].min_ns;
+    assert_eq!(left as u64, 8 * MS);
 }
 
 #[test]
@@ -420,14 +420,14 @@ fn a_read_that_misses_an_acknowledged_write_is_stale() {
     };
     for seen in [Seen::Every(vec!["a"]), Seen::Last(Some("a"))] {
         let analysis = bad(read(seen), &["stale-read-under-lease"]);
-        let stale = &analysis.details["measures"]["stale-read-under-lease"];
-        assert_eq!(stale["max_ns"], 4 * MS);
+        let stale = &analysis.figures.measures["stale-read-under-lease"];
+        assert_eq!(stale.max_ns as u64, 4 * MS);
     }
     good(read(Seen::Every(vec!["a", "b"])));
     good(read(Seen::Last(Some("b"))));
     bad(read(Seen::Last(None)), &["stale-read-under-lease"]);
     let analysis = read(Seen::Last(Some("a")))
-        .check(Claims { linearizable_reads: false, ..Claims::default() });
+        .check(Guarantees { linearizable_reads: false, ..Guarantees::default() });
     assert_eq!(analysis.verdict, Verdict::Valid);
     assert_eq!(exposures(&analysis), ["stale-read-under-lease"]);
 }

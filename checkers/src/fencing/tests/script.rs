@@ -1,6 +1,6 @@
 //! Writes small histories down in a readable way. Times are milliseconds.
 
-use crate::{Analysis, Budget, Checker, Claims, Fencing};
+use crate::{Analysis, Budget, Checker, Fencing, Guarantees};
 use deposed_history::fencing::{
     FencedWrite, Grant, LogEvent, Observation, STALE_TOKEN, Seen, Served, Stamp, Token,
 };
@@ -148,8 +148,8 @@ impl Script {
         History::from_ops(Header::default(), &self.events)
     }
 
-    pub(crate) fn check(self, claims: Claims) -> Analysis {
-        Fencing { claims }.check(&self.history(), &Budget::unlimited())
+    pub(crate) fn check(self, guarantees: Guarantees) -> Analysis {
+        Fencing::new(&guarantees).check(&self.history(), &Budget::unlimited())
     }
 }
 
@@ -163,5 +163,5 @@ pub(crate) fn names(analysis: &Analysis) -> Vec<&str> {
 
 /// The names of the exposures.
 pub(crate) fn exposures(analysis: &Analysis) -> Vec<&str> {
-    analysis.details["exposures"].as_object().unwrap().keys().map(String::as_str).collect()
+    analysis.figures.permitted.keys().map(String::as_str).collect()
 }

@@ -65,5 +65,5 @@ fn every_planted_mistake_is_named() {
         assert!(found, "{mistake:?} shows as {name}");
     }
     let used = check(Mistake::WritesAfterRelease, 0);
-    assert!(used.details["exposures"]["use-after-release"]["count"].as_u64() > Some(0));
+    assert!(used.figures.permitted["use-after-release"].count > 0);
 }

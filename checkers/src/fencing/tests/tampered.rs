@@ -3,7 +3,7 @@
 use crate::fencing::refusal::Refused;
 use crate::fencing::verify::Verifier;
 use crate::random::Random;
-use crate::{Anomaly, Budget, Checker, Claims, Fencing};
+use crate::{Anomaly, Budget, Checker, Fencing, Guarantees};
 use deposed_history::History;
 
 use super::simulated::{Mistake, history};
@@ -11,8 +11,8 @@ use super::simulated::{Mistake, history};
 const EVENTS: usize = 3_000;
 
 /// Checks one anomaly.
-fn verify(history: &History, claims: &Claims, anomaly: &Anomaly) -> Result<(), Refused> {
-    let verifier = Verifier::of(history, claims, [anomaly], &Budget::unlimited());
+fn verify(history: &History, guarantees: &Guarantees, anomaly: &Anomaly) -> Result<(), Refused> {
+    let verifier = Verifier::of(history, guarantees, [anomaly], &Budget::unlimited());
     verifier.unwrap_or_else(|stop| panic!("{stop}")).verify(anomaly)
 }
 
@@ -43,26 +43,26 @@ fn found() -> Vec<(History, Vec<Anomaly>)> {
 /// What was found stands; without one of its steps, or with one turned round, it does not.
 #[test]
 fn a_broken_argument_is_refused() {
-    let claims = Claims::default();
+    let guarantees = Guarantees::default();
     let mut broken = 0;
     for (history, anomalies) in found() {
         for anomaly in anomalies {
-            assert_eq!(verify(&history, &claims, &anomaly), Ok(()), "{anomaly:#?}");
+            assert_eq!(verify(&history, &guarantees, &anomaly), Ok(()), "{anomaly:#?}");
             assert!(anomaly.sentences[0].starts_with("Let T1 = "), "{anomaly:#?}");
             for step in 0..anomaly.edges.len() {
                 let mut without = anomaly.clone();
                 without.edges.remove(step);
-                assert!(verify(&history, &claims, &without).is_err(), "{without:#?}");
+                assert!(verify(&history, &guarantees, &without).is_err(), "{without:#?}");
                 let mut turned = anomaly.clone();
                 let edge = &mut turned.edges[step];
                 std::mem::swap(&mut edge.from, &mut edge.to);
-                assert!(verify(&history, &claims, &turned).is_err(), "{turned:#?}");
+                assert!(verify(&history, &guarantees, &turned).is_err(), "{turned:#?}");
                 broken += 2;
             }
             let nameless = Anomaly { name: "no-such-thing".into(), ..anomaly.clone() };
-            assert!(verify(&history, &claims, &nameless).is_err());
+            assert!(verify(&history, &guarantees, &nameless).is_err());
             let nothing = Anomaly { witness: Vec::new(), ..anomaly };
-            assert!(verify(&history, &claims, &nothing).is_err());
+            assert!(verify(&history, &guarantees, &nothing).is_err());
         }
     }
     assert!(broken > 100, "{broken}");
@@ -71,12 +71,12 @@ fn a_broken_argument_is_refused() {
 /// Nothing is ever proven of a system that is right, whatever events an anomaly points at.
 #[test]
 fn nothing_is_proven_of_a_right_system() {
-    let claims = Claims::default();
+    let guarantees = Guarantees::default();
     let right = history(EVENTS, Mistake::Nothing, 7);
     let mut random = Random::new(11);
     for (_, anomalies) in found() {
         for anomaly in anomalies {
-            assert!(verify(&right, &claims, &anomaly).is_err(), "{anomaly:#?}");
+            assert!(verify(&right, &guarantees, &anomaly).is_err(), "{anomaly:#?}");
             for _ in 0..40 {
                 // Steps that met go on meeting.
                 let shift = random.below(right.len() as u64);
@@ -86,7 +86,7 @@ fn nothing_is_proven_of_a_right_system() {
                 for edge in &mut tampered.edges {
                     (edge.from, edge.to) = (moved(edge.from), moved(edge.to));
                 }
-                assert!(verify(&right, &claims, &tampered).is_err(), "{tampered:#?}");
+                assert!(verify(&right, &guarantees, &tampered).is_err(), "{tampered:#?}");
             }
         }
     }

@@ -3,11 +3,11 @@
 
 use deposed_history::fencing::LogEvent;
 
-use super::brute_force::{brute_force, claims};
+use super::brute_force::{brute_force, guarantees};
 use super::random;
 use crate::fencing::refusal::{Why, plant};
 use crate::fencing::verify::Verifier;
-use crate::{Anomaly, Budget, Claims, Edge, EdgeKind, FENCING_NAMES};
+use crate::{Anomaly, Budget, Edge, EdgeKind, FENCING_NAMES, Guarantees};
 
 /// Histories in which every witness is tried.
 const HISTORIES: u64 = 700;
@@ -68,9 +68,9 @@ fn witnesses(events: &[u32], name: &str) -> Vec<Anomaly> {
 }
 
 /// What is confirmed in a random history, although its definition says that it is not there.
-fn wrong(seed: u64) -> Option<(Claims, Anomaly)> {
-    let (history, claims) = (random::history(seed), claims(seed));
-    let counts = brute_force(&history, &claims)?;
+fn wrong(seed: u64) -> Option<(Guarantees, Anomaly)> {
+    let (history, guarantees) = (random::history(seed), guarantees(seed));
+    let counts = brute_force(&history, &guarantees)?;
     let there = |name: &str| counts.keys().any(|(of, _)| *of == name);
     let mut absent = FENCING_NAMES.into_iter().filter(|&name| {
         // An old token after a newer grant is one after a newer token was accepted, too.
@@ -82,12 +82,12 @@ fn wrong(seed: u64) -> Option<(Claims, Anomaly)> {
     let events: Vec<u32> = calls.chain(lines).collect();
     // One that is about everything there is.
     let whole = anomaly("unissued-token", &events, Vec::new());
-    let verifier = Verifier::of(&history, &claims, [&whole], &Budget::unlimited());
+    let verifier = Verifier::of(&history, &guarantees, [&whole], &Budget::unlimited());
     let verifier = verifier.unwrap_or_else(|stop| panic!("{stop}"));
     let wrong = absent.find_map(|name| {
         witnesses(&events, name).into_iter().find(|anomaly| verifier.verify(anomaly).is_ok())
     });
-    wrong.map(|anomaly| (claims, anomaly))
+    wrong.map(|anomaly| (guarantees, anomaly))
 }
 
 /// A wrong witness is refused, whatever it is.

@@ -107,7 +107,6 @@ impl Raw<'_> {
         demand(leased(first).is_some() == (name == "lease-overlap"), Why::OtherHold)?;
         self.is_held(first, to)?;
         self.is_held(second, to)?;
-        let bounds = self.claims.lease_bounds();
         let is_revoked = |event: &Event<'_>| {
             self.of_token(event).into_iter().any(|line| match line.log {
                 Some(LogEvent::Ended { revoked: true, at, .. }) => at.is_none_or(|at| {
@@ -124,7 +123,7 @@ impl Raw<'_> {
         let in_force = |event: &Event<'_>| match leased(event) {
             _ if is_revoked(event) => false,
             None if is_silent(event) => false,
-            Some(ms) => bounds.certain_end_ns(event.begin_ns(), ms) > second.end_ns(),
+            Some(ms) => self.guarantees.earliest_expiry_ns(event.begin_ns(), ms) > second.end_ns(),
             None => true,
         };
         demand(in_force(first) && in_force(second), Why::MayBeOver)
@@ -143,7 +142,6 @@ impl Raw<'_> {
         let (Some(until), Some(believed)) = (until, believed) else {
             return Err(Refused::because(Why::NoBelief));
         };
-        let bounds = self.claims.lease_bounds();
         let of_token = self.of_token(event);
         let mut grants = of_token
             .iter()
@@ -161,7 +159,7 @@ impl Raw<'_> {
             let granted =
                 noted.map(|at| at.latest_ns()).max().map_or(to, |granted| granted.min(to));
             let lease_ms = grant.grant().and_then(|grant| grant.lease_ms);
-            lease_ms.is_some_and(|ms| bounds.latest_end_ns(granted, ms) < believed)
+            lease_ms.is_some_and(|ms| self.guarantees.latest_expiry_ns(granted, ms) < believed)
         };
         demand(grants.all(is_over), Why::MayBeValid)
     }

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_history::fencing::LogEvent;
 use deposed_history::{History, Outcome};
 
-use super::Claims;
 use super::event::Event;
 use super::raw::Raw;
 use super::refusal::{Refused, Why, demand};
+use crate::Guarantees;
 use crate::{Anomaly, Budget, Edge, EdgeKind, Exhausted};
 
 /// Checks anomalies of one history.
@@ -24,11 +24,11 @@ impl<'a> Verifier<'a> {
     /// One for these anomalies, and no others.
     pub(super) fn of<'n>(
         history: &'a History,
-        claims: &'a Claims,
+        guarantees: &'a Guarantees,
         anomalies: impl IntoIterator<Item = &'n Anomaly>,
         budget: &Budget,
     ) -> Result<Self, Exhausted> {
-        Ok(Self { raw: Raw::of(history, claims, anomalies, budget)? })
+        Ok(Self { raw: Raw::of(history, guarantees, anomalies, budget)? })
     }
 
     /// Checks one of them.

@@ -101,7 +101,7 @@ impl Raw<'_> {
         let tells = |read: &Event<'_>| {
             let served = read.answered().and_then(Served::parse);
             let authoritative = served.is_some_and(|served| served.leader);
-            (authoritative || self.claims.linearizable_reads)
+            (authoritative || self.guarantees.linearizable_reads)
                 && matches!(read.seen(), Some(Seen::Every(_)))
         };
         demand(later.clone().any(tells), Why::NothingTells)?;

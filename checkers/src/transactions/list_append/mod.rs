@@ -34,9 +34,9 @@ use super::report::{Open, Report, SHARE_OF_JUDGING, early};
 use super::sessions::Guarantee;
 use super::txns::{Reading, Txns};
 use super::verify::Workload;
-use crate::beginning::{Judged, with_beginning};
 use crate::interner::NONE;
 use crate::parallel::both;
+use crate::prefix::{Checked, with_prefix};
 use crate::{Analysis, Budget, Checker, Exhausted};
 use edges::Data;
 use retried::unless_retried;
@@ -58,7 +58,7 @@ impl Checker for ListAppend {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let fine = format!("keep to {}", self.consistency);
-        with_beginning(history, fine, early(self.consistency), budget, |history, budget| {
+        with_prefix(history, fine, early(self.consistency), budget, |history, budget| {
             let mut judged = self.judge_whole(history, budget);
             if self.consistency.allows_dirty_reads() {
                 judged.analysis = unless_retried(judged.analysis, history, budget);
@@ -69,7 +69,7 @@ impl Checker for ListAppend {
 }
 
 impl ListAppend {
-    fn judge_whole(&self, history: &History, budget: &Budget) -> Judged {
+    fn judge_whole(&self, history: &History, budget: &Budget) -> Checked {
         let mut report = Report::new(self.name(), self.consistency, Workload::Append);
         match self.read(history, budget) {
             Ok((txns, versions)) => {

@@ -29,8 +29,8 @@ use super::saturation::Saturation;
 use super::sessions::Guarantee;
 use super::txns::{Mop, Reading, Txns};
 use super::verify::Workload;
-use crate::beginning::{Judged, with_beginning};
 use crate::interner::NONE;
+use crate::prefix::{Checked, with_prefix};
 use crate::reservation::ReservedVec;
 use crate::{Analysis, Budget, Checker, Exhausted};
 use weak::{Said, Weak};
@@ -69,14 +69,14 @@ impl Checker for RwRegister {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let fine = format!("keep to {}", self.consistency);
-        with_beginning(history, fine, early(self.consistency), budget, |history, budget| {
+        with_prefix(history, fine, early(self.consistency), budget, |history, budget| {
             self.judge_whole(history, budget)
         })
     }
 }
 
 impl RwRegister {
-    fn judge_whole(&self, history: &History, budget: &Budget) -> Judged {
+    fn judge_whole(&self, history: &History, budget: &Budget) -> Checked {
         let mut report = Report::new(self.name(), self.consistency, Workload::Register);
         let (txns, readers) = match self.read(history, budget) {
             Ok(read) => read,

@@ -6,7 +6,7 @@ use deposed_history::{History, ValueRef, Word};
 use super::every_level::{self, Truth};
 use super::oracle::Small;
 use super::{fuzz, level};
-use crate::beginning::{Early, with_beginning};
+use crate::prefix::{PrefixViolation, with_prefix};
 use crate::random::Random;
 use crate::transactions::certificate::{Because, Certificate, Found, Happened, Proof, Sight, Step};
 use crate::transactions::decode::Reads;
@@ -49,10 +49,10 @@ fn judge(small: &Small, history: &History, name: &str, lies: &[Certificate<'_>])
         }
         Report::new("liar", level(name), workload(small)).conclude(&txns, found, budget).analysis
     };
-    with_beginning(
+    with_prefix(
         history,
         format!("keep to {}", level(name)),
-        Early::MayPass,
+        PrefixViolation::Provisional,
         &Budget::unlimited(),
         judge,
     )

@@ -501,10 +501,10 @@ fn two_leaders() -> Analysis {
         p99_ns: longest,
         max_ns: longest,
     };
-    let found = Occurrences { count: 1_200, examples: vec![example], sizes };
-    let exposures = [("dual-leader".to_owned(), found)].into();
-    let details = serde_json::json!(Figures { exposures, ..Figures::default() });
-    Analysis { details, ..Analysis::valid("fencing", "2 epochs") }
+    let found = Occurrences { count: 1_200, examples: vec![example], sizes, waived: None };
+    let permitted = [("dual-leader".to_owned(), found)].into();
+    let figures = Figures { permitted, ..Figures::default() };
+    Analysis { figures, ..Analysis::valid("fencing", "2 epochs") }
 }
 
 fn edge(from: u32, to: u32, kind: EdgeKind, because: &str) -> Edge {

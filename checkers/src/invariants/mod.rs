@@ -5,13 +5,11 @@
 //! - [`CounterBounds`]: every read of a counter lies between what must and what may have been added.
 //! - [`UniqueIds`]: no id is handed out twice.
 //! - [`LeaseExpiry`]: what is under a lease goes with it, not earlier, not much later.
-//! - [`Availability`]: how much of the load was answered, and whether that was enough.
 
-mod availability;
 mod by_value;
 mod counter_bounds;
 mod lease_expiry;
-mod planted;
+pub(crate) mod planted;
 mod set_full;
 #[cfg(test)]
 mod tests;
@@ -19,7 +17,6 @@ mod total_queue;
 mod unique_ids;
 mod verify;
 
-pub use availability::Availability;
 pub use counter_bounds::CounterBounds;
 pub use lease_expiry::LeaseExpiry;
 pub use set_full::SetFull;

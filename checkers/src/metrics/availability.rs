@@ -2,8 +2,8 @@
 
 use deposed_history::{History, Outcome};
 
-use super::planted::{Bug, planted};
-use crate::beginning::{Early, with_beginning};
+use crate::invariants::planted::{Bug, planted};
+use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Budget, Checker, Exhausted, Undecided};
 
 /// Measures the share of calls that succeeded, overall and in each window of time. A share below the
@@ -25,7 +25,7 @@ impl Checker for Availability {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let fine = "are as many as were asked for";
-        with_beginning(history, fine, Early::MayPass, budget, |history, budget| {
+        with_prefix(history, fine, PrefixViolation::Provisional, budget, |history, budget| {
             self.judge(history, budget)
                 .unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
         })

@@ -9,11 +9,11 @@
 
 use deposed_history::History;
 
-use crate::beginning::{Early, with_beginning};
 use crate::linearizable::{
     Between, Effort, GaveUp, Lagging, Least, Object, Objects, hard_ones_last, split, vacuous,
     without_key, without_versions,
 };
+use crate::prefix::{PrefixViolation, with_prefix};
 use crate::reservation::Reservation;
 use crate::{Analysis, Budget, Checker, Distribution, Exhausted, Figures, Undecided};
 
@@ -31,9 +31,13 @@ impl Checker for Staleness {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let judge = |history: &History| {
-            with_beginning(history, "can be measured", Early::MayPass, budget, |history, budget| {
-                self.judge(history, budget)
-            })
+            with_prefix(
+                history,
+                "can be measured",
+                PrefixViolation::Provisional,
+                budget,
+                |history, budget| self.judge(history, budget),
+            )
         };
         // Without times nothing can be measured, whatever the values are.
         if !history.is_timed() {
@@ -227,10 +231,10 @@ impl Found {
             measures: [("read_lag".to_owned(), Distribution::of(&self.lags))].into(),
             ..Figures::default()
         };
-        let mut details = serde_json::json!(figures);
-        details["bound_ns"] = bound.into();
+        let details = serde_json::json!({ "bound_ns": bound });
         self.undecided.extend(keyless);
         Analysis {
+            figures,
             details,
             ..Analysis::from_findings(checker, summary, Vec::new(), self.undecided)
         }
@@ -281,7 +285,7 @@ mod tests {
             &[call(0, "write", 1.into(), 0, 10), call(1, "read", 1.into(), 20, 30)].concat(),
         );
         assert_eq!(ms(&analysis.details["bound_ns"]), 0.0);
-        assert_eq!(analysis.details["counts"]["lagging_reads"], 0);
+        assert_eq!(analysis.figures.counts["lagging_reads"], 0);
     }
 
     #[test]
@@ -297,8 +301,8 @@ mod tests {
             .concat(),
         );
         assert_eq!(ms(&analysis.details["bound_ns"]), 70.0);
-        assert_eq!(ms(&analysis.details["measures"]["read_lag"]["max_ns"]), 70.0);
-        assert_eq!(analysis.details["counts"]["lagging_reads"], 1);
+        assert_eq!(analysis.figures.measures["read_lag"].max_ns, 70_000_000);
+        assert_eq!(analysis.figures.counts["lagging_reads"], 1);
     }
 
     #[test]
@@ -328,14 +332,14 @@ mod tests {
         events.extend(call(1, "read", 1.into(), 60, 70));
         events.push((0, OpType::Ok, "write", 2.into(), 80));
         let analysis = measure(&events);
-        assert_eq!(analysis.details["counts"]["lagging_reads"], 0);
+        assert_eq!(analysis.figures.counts["lagging_reads"], 0);
         assert_eq!(ms(&analysis.details["bound_ns"]), 20.0);
     }
 
     #[test]
     fn a_value_nobody_wrote_is_explained_by_no_lag() {
         let analysis = measure(&call(1, "read", 7.into(), 0, 10));
-        assert_eq!(analysis.details["counts"]["registers_no_lag_explains"], 1);
+        assert_eq!(analysis.figures.counts["registers_no_lag_explains"], 1);
         assert_eq!(analysis.verdict, Verdict::Unknown);
     }
 

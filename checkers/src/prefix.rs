@@ -8,9 +8,6 @@ use deposed_history::{History, Outcome};
 
 use crate::{Analysis, Budget, Exhausted, Undecided, Verdict};
 
-/// The share of the time that is for the whole of a history; the rest is for a beginning of it.
-const SHARE_OF_WHOLE: f64 = 0.9;
-
 /// The share of the time that is left for each beginning, until one is valid: the next is shorter.
 const SHARE_OF_SHORTER: f64 = 0.5;
 
@@ -20,26 +17,26 @@ const GROWTH: u32 = 4;
 
 /// What a violation in a beginning of a history, taken alone, says of the whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Early {
+pub(crate) enum PrefixViolation {
     /// It is one, whatever comes after.
-    Stands,
+    Final,
     /// Later events may explain it, or it is one only if nothing else comes.
-    MayPass,
+    Provisional,
 }
 
 /// What a checker says of a history, and where the first operation was invoked of which it does not know what it did.
-pub(crate) struct Judged {
+pub(crate) struct Checked {
     pub(crate) analysis: Analysis,
     pub(crate) unknown: Option<u32>,
 }
 
-impl From<Analysis> for Judged {
+impl From<Analysis> for Checked {
     fn from(analysis: Analysis) -> Self {
         Self { analysis, unknown: None }
     }
 }
 
-impl Judged {
+impl Checked {
     /// By a checker that knows operations of these functions.
     pub(crate) fn by_functions(
         checker: &str,
@@ -71,17 +68,17 @@ impl Judged {
 /// was seen once it was invoked. So only what is found before that is a violation.
 fn judge_what_is_known(
     history: &History,
-    early: Early,
-    judge: impl Fn(&History) -> Judged,
+    early: PrefixViolation,
+    judge: impl Fn(&History) -> Checked,
 ) -> Analysis {
-    let Judged { analysis: whole, unknown } = judge(history);
+    let Checked { analysis: whole, unknown } = judge(history);
     let Some(unknown) = unknown.filter(|_| whole.verdict == Verdict::Invalid) else { return whole };
     let Analysis { mut undecided, anomalies, .. } = whole;
     let mut before = judge(&history.beginning(unknown)).analysis;
     let index = history.op(unknown).index();
     let summary = format!("{}, before op {index}", before.summary);
     let names: BTreeSet<&str> = anomalies.iter().map(|anomaly| anomaly.name.as_str()).collect();
-    if early == Early::MayPass {
+    if early == PrefixViolation::Provisional {
         // What was wrong by then is not any more, if nothing of that name is in the whole.
         let whole: BTreeSet<_> = anomalies.iter().map(|one| (&one.name, &one.key)).collect();
         before.anomalies.retain(|one| whole.contains(&(&one.name, &one.key)));
@@ -93,24 +90,24 @@ fn judge_what_is_known(
     let reason = format!("op {index} may explain what was found: {names}");
     undecided.push(Undecided::since(history, unknown, reason));
     let analysis = Analysis::from_findings(&before.checker, summary, Vec::new(), undecided);
-    Analysis { details: before.details, ..analysis }
+    Analysis { figures: before.figures, details: before.details, ..analysis }
 }
 
 /// Judges a history. Where it is undecided, adds what is known of its beginning, judged by itself: whether all before
 /// the event from which on it is undecided is valid; or how much, if that is the first event, or there is a violation
 /// that may pass. What valid means is said by `fine`, e.g. `keep to PL-2`. A violation that turns up so is the answer
 /// if it stands. Where nothing was put to the test, nothing can be wrong, and that is what is said.
-pub(crate) fn with_beginning<J: Into<Judged>>(
+pub(crate) fn with_prefix<J: Into<Checked>>(
     history: &History,
     fine: impl Display,
-    early: Early,
+    early: PrefixViolation,
     budget: &Budget,
     judge: impl Fn(&History, &Budget) -> J,
 ) -> Analysis {
     let judge = |history: &History, budget: &Budget| {
         judge_what_is_known(history, early, |history| judge(history, budget).into())
     };
-    let mut analysis = judge(history, &budget.share(SHARE_OF_WHOLE));
+    let mut analysis = judge(history, budget);
     if analysis.verdict != Verdict::Unknown {
         return analysis;
     }
@@ -141,7 +138,7 @@ fn valid_beginning(
     history: &History,
     since: u32,
     fine: &impl Display,
-    early: Early,
+    early: PrefixViolation,
     budget: &Budget,
     judge: impl Fn(&History, &Budget) -> Analysis,
 ) -> Result<Option<String>, Analysis> {
@@ -157,7 +154,7 @@ fn valid_beginning(
                     "the {succeeded} calls that succeeded before op {index}, taken alone, {fine}"
                 )))
             }
-            Verdict::Invalid if early == Early::Stands => {
+            Verdict::Invalid if early == PrefixViolation::Final => {
                 let summary = format!("{}, before op {index}", judged.summary);
                 Err(Analysis { summary, ..judged })
             }

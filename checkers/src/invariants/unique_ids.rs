@@ -6,7 +6,7 @@ use super::by_value::ByValue;
 use super::planted::{Bug, planted};
 use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
-use crate::beginning::{Early, with_beginning};
+use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
 
 /// Judges `generate` calls, whose completed value is the id.
@@ -19,10 +19,16 @@ impl Checker for UniqueIds {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        with_beginning(history, "return different ids", Early::Stands, budget, |history, budget| {
-            self.judge(history, budget)
-                .unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
-        })
+        with_prefix(
+            history,
+            "return different ids",
+            PrefixViolation::Final,
+            budget,
+            |history, budget| {
+                self.judge(history, budget)
+                    .unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
+            },
+        )
     }
 }
 

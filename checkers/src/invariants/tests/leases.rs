@@ -8,7 +8,7 @@ use deposed_history::{
 };
 
 use super::{fuzz, names};
-use crate::durability::planted::{Bug, plant};
+use crate::invariants::planted::{Bug, plant};
 use crate::random::Random;
 use crate::{Analysis, Anomaly, Budget, Checker, LeaseExpiry, Verdict};
 

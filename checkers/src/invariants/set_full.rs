@@ -22,15 +22,17 @@ use super::by_value::ByValue;
 use super::planted::{Bug, planted};
 use super::{LISTED_MAX, is_f, verify};
 use crate::analysis::{counted, introduction};
-use crate::beginning::{Early, Judged, with_beginning};
+use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::reservation::Reservation;
-use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Undecided};
+use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Guarantees, Undecided};
 
 /// Judges a set by all of its reads.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SetFull {
     /// Whether a stale element is a violation, as it is for a linearizable set.
     pub linearizable: bool,
+    /// Whether durability is waived, so that lost elements are reported but permitted.
+    pub permits_loss: bool,
 }
 
 /// What became of one element.
@@ -83,10 +85,10 @@ impl Checker for SetFull {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let (fine, whole) = ("show only what was added", history.len());
-        with_beginning(history, fine, Early::Stands, budget, |history, budget| {
+        with_prefix(history, fine, PrefixViolation::Final, budget, |history, budget| {
             // What is missing may be seen later.
             let judged = self.judge(history, history.len() == whole, budget);
-            Judged::by_functions(self.name(), FUNCTIONS, history, judged)
+            Checked::by_functions(self.name(), FUNCTIONS, history, judged)
         })
     }
 }
@@ -95,6 +97,11 @@ impl Checker for SetFull {
 const BYTES_PER_SEEN: u64 = 2 * size_of::<u32>() as u64;
 
 impl SetFull {
+    /// Creates a checker that follows `linearizable_reads` and `durability`.
+    pub const fn new(guarantees: &Guarantees) -> Self {
+        Self { linearizable: guarantees.linearizable_reads, permits_loss: !guarantees.durability }
+    }
+
     /// `ends`: there are no more reads.
     fn judge(&self, history: &History, ends: bool, budget: &Budget) -> Result<Analysis, Exhausted> {
         let _reads = budget.hold((2 * size_of::<Read>() * history.calls().len()) as u64)?;

@@ -15,7 +15,7 @@ use super::by_value::ByValue;
 use super::planted::{Bug, planted};
 use super::{LISTED_MAX, is_f};
 use crate::analysis::introduction;
-use crate::beginning::{Early, Judged, with_beginning};
+use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::reservation::Reservation;
 use crate::{Analysis, Anomaly, Budget, Checker, Distribution, Exhausted, Figures, Undecided};
 
@@ -126,9 +126,9 @@ impl Checker for LeaseExpiry {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let fine = "end their leases in time";
-        with_beginning(history, fine, Early::MayPass, budget, |history, budget| {
+        with_prefix(history, fine, PrefixViolation::Provisional, budget, |history, budget| {
             let judged = self.judge(history, budget);
-            Judged::by_functions(self.name(), FUNCTIONS, history, judged)
+            Checked::by_functions(self.name(), FUNCTIONS, history, judged)
         })
     }
 }
@@ -195,7 +195,7 @@ impl LeaseExpiry {
             ..Figures::default()
         };
         let analysis = Analysis {
-            details: serde_json::json!(figures),
+            figures,
             anomaly_count: count,
             ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
         };

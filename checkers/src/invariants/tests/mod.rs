@@ -54,8 +54,13 @@ fn names(analysis: &Analysis) -> Vec<&str> {
 
 #[test]
 fn an_empty_history_proves_nothing() {
-    let checkers: [&dyn Checker; 5] =
-        [&SetFull::default(), &TotalQueue, &CounterBounds, &UniqueIds, &Availability { goal: 0.5 }];
+    let checkers: [&dyn Checker; 5] = [
+        &SetFull::default(),
+        &TotalQueue::default(),
+        &CounterBounds,
+        &UniqueIds,
+        &Availability { goal: 0.5 },
+    ];
     for checker in checkers {
         let analysis = check(checker, &[]);
         assert_eq!(analysis.verdict, Verdict::Unknown, "{}", checker.name());
@@ -94,7 +99,7 @@ fn a_slow_read_does_not_vouch_for_what_the_last_one_misses() {
 fn the_witness_of_a_loss_has_the_call_that_found_the_queue_empty() {
     let events =
         [call(0, "enqueue", OK, 1.into(), 1.into()), call(1, "drain", OK, Value::Nil, ints(&[]))];
-    let analysis = check(&TotalQueue, &events.concat());
+    let analysis = check(&TotalQueue::default(), &events.concat());
     let lost = &analysis.anomalies[0];
     assert_eq!(lost.witness, [0, 2]);
     assert_eq!(lost.sentences[1], "Let T2 = process 1 left the queue empty (ops 2 to 3).");
@@ -112,7 +117,7 @@ fn an_element_missed_once_and_seen_again_is_stale_and_only_a_linearizable_set_mi
     assert_eq!(lenient.verdict, Verdict::Valid);
     assert_eq!(lenient.details["stale"], 1);
     assert_eq!(lenient.details["worst_stale_ns"], 10);
-    let strict = check(&SetFull { linearizable: true }, &events);
+    let strict = check(&SetFull { linearizable: true, ..SetFull::default() }, &events);
     assert_eq!(names(&strict), ["stale-element"]);
 }
 
@@ -152,19 +157,19 @@ fn a_queue_that_loses_an_element_is_caught_unless_a_crash_may_have_taken_it() {
     ]
     .concat();
     // It may still be inside.
-    let analysis = check(&TotalQueue, &lost);
+    let analysis = check(&TotalQueue::default(), &lost);
     assert_eq!(analysis.verdict, Verdict::Unknown);
     let reason = &analysis.undecided[0].reason;
     assert!(reason.starts_with("1 acknowledged element never came out"), "{reason}");
     let lost = [lost, call(1, "dequeue", OK, Value::Nil, Value::Nil).to_vec()].concat();
-    assert_eq!(names(&check(&TotalQueue, &lost)), ["lost-element"]);
+    assert_eq!(names(&check(&TotalQueue::default(), &lost)), ["lost-element"]);
 
     let crashed =
         [lost.clone(), call(2, "dequeue", INFO, Value::Nil, Value::Nil).to_vec()].concat();
-    assert_eq!(check(&TotalQueue, &crashed).verdict, Verdict::Unknown);
+    assert_eq!(check(&TotalQueue::default(), &crashed).verdict, Verdict::Unknown);
 
     let told = [lost.clone(), call(2, "drain", INFO, Value::Nil, ints(&[2])).to_vec()].concat();
-    assert_eq!(check(&TotalQueue, &told).verdict, Verdict::Valid);
+    assert_eq!(check(&TotalQueue::default(), &told).verdict, Verdict::Valid);
 
     // Two are missing, and one crashed dequeue cannot have taken both.
     let two = [
@@ -174,7 +179,7 @@ fn a_queue_that_loses_an_element_is_caught_unless_a_crash_may_have_taken_it() {
         call(2, "dequeue", OK, Value::Nil, Value::Nil),
     ]
     .concat();
-    let analysis = check(&TotalQueue, &two);
+    let analysis = check(&TotalQueue::default(), &two);
     assert_eq!((analysis.verdict, analysis.anomaly_count), (Verdict::Invalid, 1));
 }
 
@@ -194,7 +199,7 @@ fn only_who_says_so_found_a_queue_empty() {
              {{:process 1, :type :fail, :f :dequeue, :error {error}}}\n"
         );
         let history = read_str(&text).expect("a history").history;
-        let analysis = TotalQueue.check(&history, &Budget::unlimited());
+        let analysis = TotalQueue::default().check(&history, &Budget::unlimited());
         assert_eq!(analysis.verdict, verdict, "{error}");
     }
 }
@@ -206,7 +211,7 @@ fn an_element_that_was_never_put_in_is_unexpected() {
         call(1, "dequeue", OK, Value::Nil, 1.into()),
     ]
     .concat();
-    assert_eq!(names(&check(&TotalQueue, &events)), ["unexpected-element"]);
+    assert_eq!(names(&check(&TotalQueue::default(), &events)), ["unexpected-element"]);
 }
 
 #[test]
@@ -268,7 +273,7 @@ fn unknown_functions_leave_open_what_they_may_explain() {
     let removed = [add, remove, read(ints(&[]))];
     assert_eq!(verdict(&SetFull::default(), &removed), Verdict::Unknown);
     let purged = [call("enqueue", 1.into(), 1.into()), call("purge", Value::Nil, Value::Nil)];
-    assert_eq!(verdict(&TotalQueue, &purged), Verdict::Unknown);
+    assert_eq!(verdict(&TotalQueue::default(), &purged), Verdict::Unknown);
 }
 
 /// What was wrong before an operation that is not known is told, and nothing else.
@@ -348,9 +353,12 @@ fn calls_of_the_wrong_shape_leave_open_what_they_may_explain() {
     let put = |n: i64| call("enqueue", n.into(), n.into());
     let (take, drain) =
         (call("dequeue", Value::Nil, 1.into()), call("drain", Value::Nil, 5.into()));
-    assert_eq!(judge(&TotalQueue, &[put(1), drain.clone()]).0, Verdict::Unknown);
+    assert_eq!(judge(&TotalQueue::default(), &[put(1), drain.clone()]).0, Verdict::Unknown);
     let kept = "the other 1 acknowledged elements came out, and nothing that was not put in";
-    assert_eq!(known(&TotalQueue, &[put(1), put(2), take, drain]), ((0, 7), Some(kept.into())));
+    assert_eq!(
+        known(&TotalQueue::default(), &[put(1), put(2), take, drain]),
+        ((0, 7), Some(kept.into()))
+    );
 }
 
 /// Only where nothing succeeded at all is a history vacuous; where what succeeded tells nothing, that is
@@ -365,7 +373,7 @@ fn a_history_in_which_anything_succeeded_is_not_vacuous() {
     let cases = [
         (set, "add", 1.into(), 1.into(), Some(unread)),
         (set, "read", nil(), ints(&[]), Some(unread)),
-        (&TotalQueue, "dequeue", nil(), nil(), None),
+        (&TotalQueue::default(), "dequeue", nil(), nil(), None),
         (&CounterBounds, "add", 1.into(), 1.into(), None),
         (&CounterBounds, "read", nil(), 0.into(), None),
         (&UniqueIds, "generate", nil(), 1.into(), None),

@@ -10,8 +10,8 @@ use super::by_value::ByValue;
 use super::planted::{Bug, planted};
 use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::{counted, introduction};
-use crate::beginning::{Early, Judged, with_beginning};
-use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Undecided};
+use crate::prefix::{Checked, PrefixViolation, with_prefix};
+use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Guarantees, Undecided};
 
 /// Judges `enqueue v`, `dequeue` (completes with `v`) and `drain` (completes with a list).
 ///
@@ -23,7 +23,10 @@ use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Undec
 /// after it had been put in: by a drain, or by a dequeue that got nothing (`nil`, or a failure whose error or value is
 /// `empty` or `exhausted`).
 #[derive(Debug, Clone, Copy, Default)]
-pub struct TotalQueue;
+pub struct TotalQueue {
+    /// Whether durability is waived, so that lost elements are reported but permitted.
+    pub permits_loss: bool,
+}
 
 /// What became of one element.
 #[derive(Debug, Clone, Copy, Default)]
@@ -72,15 +75,20 @@ impl Checker for TotalQueue {
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let fine = "take out nothing that was not put in";
         let whole = history.len();
-        with_beginning(history, fine, Early::Stands, budget, |history, budget| {
+        with_prefix(history, fine, PrefixViolation::Final, budget, |history, budget| {
             // What is still inside may come out later.
             let judged = self.judge(history, history.len() == whole, budget);
-            Judged::by_functions(self.name(), FUNCTIONS, history, judged)
+            Checked::by_functions(self.name(), FUNCTIONS, history, judged)
         })
     }
 }
 
 impl TotalQueue {
+    /// Creates a checker that follows `durability`.
+    pub const fn new(guarantees: &Guarantees) -> Self {
+        Self { permits_loss: !guarantees.durability }
+    }
+
     /// `ends`: nothing comes out any more.
     fn judge(&self, history: &History, ends: bool, budget: &Budget) -> Result<Analysis, Exhausted> {
         let (fates, unseen) = collect(history, budget)?;

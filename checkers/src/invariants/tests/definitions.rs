@@ -3,8 +3,8 @@
 use deposed_history::{History, OpType, Value};
 
 use super::{Event, FAIL, INFO, INVOKE, OK, call, check, fuzz, history, ints};
-use crate::durability::planted::{Bug, plant};
-use crate::durability::verify;
+use crate::invariants::planted::{Bug, plant};
+use crate::invariants::verify;
 use crate::random::Random;
 use crate::{
     Analysis, Anomaly, Availability, Budget, Checker, CounterBounds, SetFull, TotalQueue,
@@ -321,7 +321,7 @@ fn queue_differs(random: &mut Random) -> Result<Verdict, String> {
         events.extend(call(90, "drain", OK, Value::Nil, ints(&[0, 0, 1, 1, 2, 2])));
     }
     let expected = queue_oracle(&events);
-    let analysis = check(&TotalQueue, &events);
+    let analysis = check(&TotalQueue::default(), &events);
     let stand = |name| some_stand(&history(&events), name, verify::queue);
     let some = stand("lost-element") || stand("unexpected-element");
     let agrees = analysis.verdict == expected && some == (expected == Verdict::Invalid);

@@ -10,7 +10,7 @@ use deposed_history::{History, Outcome, ValueRef};
 use super::planted::{Bug, planted};
 use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
-use crate::beginning::{Early, Judged, with_beginning};
+use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::reservation::ReservedVec;
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
 
@@ -46,14 +46,14 @@ impl Checker for CounterBounds {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        with_beginning(
+        with_prefix(
             history,
             "are within the bounds",
-            Early::Stands,
+            PrefixViolation::Final,
             budget,
             |history, budget| {
                 let judged = self.judge(history, budget);
-                Judged::by_functions(self.name(), FUNCTIONS, history, judged)
+                Checked::by_functions(self.name(), FUNCTIONS, history, judged)
             },
         )
     }

@@ -1,0 +1,280 @@
+//! The guarantees that a system is held to.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::Consistency;
+
+/// The guarantees that a system is held to, and the assumptions under which it gives them.
+///
+/// Every guarantee is checked unless it is waived, and setting one never changes another. Anomalies
+/// that break a waived guarantee do not affect the verdict, but are still counted and reported: see
+/// [`Figures::waived`](crate::Figures::waived).
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "BTreeMap<String, Value>")]
+pub struct Guarantees {
+    /// A lock without a lease has one holder at a time.
+    pub mutex: bool,
+    /// Tokens are unique and increase with every grant, and a resource rejects tokens older than
+    /// the newest it has seen.
+    pub fencing: bool,
+    /// There is one lease holder and one leader at a time, while clocks stay within their bounds.
+    ///
+    /// Checked unless it is `Some(false)`. `Some(true)` also declares that leaders hold leases,
+    /// which a history cannot show; this only affects how stale reads are named.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease: Option<bool>,
+    /// A read sees every write that was acknowledged before it began.
+    pub linearizable_reads: bool,
+    /// An acknowledged write survives.
+    pub durability: bool,
+    /// A write takes effect once, however often it is retried.
+    pub writes_once: bool,
+    /// Resources validate each token with the lock service, and so reject it as soon as it is
+    /// released or superseded. Off by default, because fencing does not require it.
+    pub validated_tokens: bool,
+    /// The maximum offset between two clocks, in milliseconds.
+    pub clock_error_ms: u64,
+    /// The maximum rate error of a clock, as a fraction: 0.01 is one percent.
+    pub clock_drift: f64,
+    /// The name of the consistency level of transactions; `None` means the strongest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consistency: Option<String>,
+    /// Maps a resource to the lock that guards it. A resource without an entry is guarded by the
+    /// lock of the same name, or else by the only lock in the history.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub guards: BTreeMap<String, String>,
+}
+
+impl Default for Guarantees {
+    fn default() -> Self {
+        Self {
+            mutex: true,
+            fencing: true,
+            lease: None,
+            linearizable_reads: true,
+            durability: true,
+            writes_once: true,
+            ..Self::NONE
+        }
+    }
+}
+
+impl Guarantees {
+    /// Every guarantee waived.
+    pub const NONE: Self = Self {
+        mutex: false,
+        fencing: false,
+        lease: Some(false),
+        linearizable_reads: false,
+        durability: false,
+        writes_once: false,
+        validated_tokens: false,
+        clock_error_ms: 0,
+        clock_drift: 0.0,
+        consistency: None,
+        guards: BTreeMap::new(),
+    };
+
+    /// Applies a `NAME=VALUE` override, as given to `--guarantee`.
+    ///
+    /// # Errors
+    /// If there is no `=`, or [`set`](Self::set) rejects the pair.
+    pub fn apply(&mut self, assignment: &str) -> Result<(), String> {
+        let (name, value) = assignment.split_once('=').ok_or_else(|| {
+            format!("expected NAME=VALUE, as in durability=false, but found `{assignment}`")
+        })?;
+        self.set(name, value).map_err(|why| format!("{name}: {why}"))
+    }
+
+    /// Sets one guarantee or assumption. In names, `-` and `_` are interchangeable.
+    ///
+    /// Guarantees take `true` or `false`. The other names are `clock_error` (`100ms`),
+    /// `clock_drift` (`0.01` or `1%`), `consistency` (a level) and `guard.RESOURCE` (a lock).
+    /// `lease=100` is short for `lease=true` with a clock error of 100 ms.
+    ///
+    /// # Errors
+    /// If the name or the value is not valid. The message says what is expected.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let (name, value) = (name.trim(), value.trim());
+        if let Some(("guard" | "guards", resource)) = name.split_once('.') {
+            self.guards.insert(resource.into(), value.into());
+            return Ok(());
+        }
+        let expected = |what: &str| format!("expected {what}, but found `{value}`");
+        // Templates render booleans as `True` and `False`.
+        let flag = value.to_lowercase().parse::<bool>().map_err(|_| expected("true or false"));
+        match name.replace('-', "_").as_str() {
+            "mutex" => self.mutex = flag?,
+            "fencing" => self.fencing = flag?,
+            "linearizable_reads" => self.linearizable_reads = flag?,
+            "durability" => self.durability = flag?,
+            "writes_once" => self.writes_once = flag?,
+            "validated_tokens" => self.validated_tokens = flag?,
+            "lease" if flag.is_ok() => self.lease = flag.ok(),
+            "lease" | "lease.clock_error_ms" => {
+                self.clock_error_ms = milliseconds(value)
+                    .ok_or_else(|| expected("true, false or a clock error such as 100ms"))?;
+                self.lease = Some(true);
+            }
+            "clock_error" | "clock_error_ms" => {
+                self.clock_error_ms =
+                    milliseconds(value).ok_or_else(|| expected("a duration such as 100ms"))?;
+            }
+            "clock_drift" | "drift" | "lease.drift" => {
+                self.clock_drift = fraction(value)
+                    .ok_or_else(|| expected("a fraction below 1, such as 0.01 or 1%"))?;
+            }
+            "consistency" => {
+                Consistency::parse(value).map_err(|unknown| unknown.to_string())?;
+                self.consistency = Some(value.into());
+            }
+            _ => {
+                return Err(
+                    "unknown guarantee; expected mutex, fencing, lease, linearizable_reads, \
+                            durability, writes_once, validated_tokens, clock_error, clock_drift, \
+                            consistency or guard.RESOURCE"
+                        .into(),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the consistency level of transactions: the strongest, unless another is named.
+    pub fn level(&self) -> Consistency {
+        let named = self.consistency.as_deref().and_then(|name| Consistency::parse(name).ok());
+        named.unwrap_or_default()
+    }
+
+    /// Returns the names of the guarantees that are waived.
+    pub fn waived(&self) -> Vec<&'static str> {
+        let all = [
+            ("mutex", self.mutex),
+            ("fencing", self.fencing),
+            ("lease", self.checks_leases()),
+            ("linearizable_reads", self.linearizable_reads),
+            ("durability", self.durability),
+            ("writes_once", self.writes_once),
+        ];
+        all.into_iter().filter(|(_, checked)| !checked).map(|(name, _)| name).collect()
+    }
+
+    /// Returns whether leases and leadership must be exclusive.
+    pub(crate) fn checks_leases(&self) -> bool {
+        self.lease != Some(false)
+    }
+
+    /// Returns whether leaders are declared to hold leases.
+    pub(crate) fn has_leader_leases(&self) -> bool {
+        self.lease == Some(true)
+    }
+
+    /// Returns whether any guarantee depends on each epoch having a single leader.
+    pub(crate) fn epochs_are_unique(&self) -> bool {
+        self.mutex
+            || self.fencing
+            || self.checks_leases()
+            || self.linearizable_reads
+            || self.durability
+    }
+
+    /// Returns the earliest expiry of a lease requested at `begin_ns`: it was granted no earlier,
+    /// and the grantor's clock may be fast and ahead.
+    pub(crate) fn earliest_expiry_ns(&self, begin_ns: u64, lease_ms: u64) -> u64 {
+        let term = lease_ms as f64 * 1e6 * (1.0 - self.clock_drift);
+        begin_ns.saturating_add(term as u64).saturating_sub(self.clock_error_ns())
+    }
+
+    /// Returns the latest expiry of a lease received at `end_ns`.
+    pub(crate) fn latest_expiry_ns(&self, end_ns: u64, lease_ms: u64) -> u64 {
+        let term = lease_ms as f64 * 1e6 * (1.0 + self.clock_drift);
+        end_ns.saturating_add(term.ceil() as u64).saturating_add(self.clock_error_ns())
+    }
+
+    const fn clock_error_ns(&self) -> u64 {
+        self.clock_error_ms.saturating_mul(1_000_000)
+    }
+}
+
+/// Files are validated like the command line. A nested table stands for dotted names.
+impl TryFrom<BTreeMap<String, Value>> for Guarantees {
+    type Error = String;
+
+    fn try_from(entries: BTreeMap<String, Value>) -> Result<Self, String> {
+        let mut guarantees = Self::default();
+        let mut pending: Vec<_> = entries.into_iter().collect();
+        while let Some((name, value)) = pending.pop() {
+            let text = match value {
+                Value::Object(table) => {
+                    pending.extend(table.into_iter().map(|(key, v)| (format!("{name}.{key}"), v)));
+                    continue;
+                }
+                // Older plans record a waived lease as null.
+                Value::Null if name == "lease" => "false".into(),
+                Value::String(text) => text,
+                other => other.to_string(),
+            };
+            guarantees.set(&name, &text).map_err(|why| format!("{name}: {why}"))?;
+        }
+        Ok(guarantees)
+    }
+}
+
+/// Parses a duration, rounding up to milliseconds. A bare number is in milliseconds.
+fn milliseconds(text: &str) -> Option<u64> {
+    text.parse().ok().or_else(|| {
+        humantime::parse_duration(text).ok()?.as_nanos().div_ceil(1_000_000).try_into().ok()
+    })
+}
+
+fn fraction(text: &str) -> Option<f64> {
+    let (number, scale) = text.strip_suffix('%').map_or((text, 1.0), |number| (number, 100.0));
+    Some(number.parse::<f64>().ok()? / scale).filter(|fraction| (0.0..1.0).contains(fraction))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    fn with(assignments: &str) -> Result<Guarantees, String> {
+        let mut guarantees = Guarantees::default();
+        assignments.split(' ').try_for_each(|one| guarantees.apply(one)).map(|()| guarantees)
+    }
+
+    #[test]
+    fn naming_one_guarantee_leaves_the_others_checked() {
+        assert_eq!(with("durability=True"), Ok(Guarantees::default()));
+        assert_eq!(with("writes-once=false").unwrap().waived(), ["writes_once"]);
+        assert_eq!(with("lease=false clock-error=5ms").unwrap().waived(), ["lease"]);
+    }
+
+    #[test]
+    fn assumptions_are_parsed_and_round_trip() {
+        let set =
+            with("clock-error=2s clock-drift=1% consistency=serializable guard.a-b=l").unwrap();
+        assert_eq!((set.clock_error_ms, set.clock_drift, &*set.guards["a-b"]), (2000, 0.01, "l"));
+        assert_eq!(set.level().to_string(), "serializable");
+        assert_eq!(from_value::<Guarantees>(json!(set)).unwrap(), set);
+    }
+
+    #[test]
+    fn older_plans_are_read() {
+        let read = |lease| from_value::<Guarantees>(json!({ "lease": lease })).ok();
+        assert_eq!(read(json!(null)), with("lease=false").ok());
+        let bounds = json!({ "clock_error_ms": 20, "drift": 0.5 });
+        assert_eq!(read(bounds), with("lease=20 drift=0.5").ok());
+    }
+
+    #[test]
+    fn errors_say_what_is_expected() {
+        for bad in ["mutx=true", "mutex=yes", "mutex", "lease=soon", "drift=1", "drift=NaN"] {
+            assert!(with(bad).unwrap_err().contains("expected"), "{bad}");
+        }
+        assert!(with("consistency=strong-ish").is_err());
+    }
+}
