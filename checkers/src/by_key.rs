@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use deposed_history::fencing::final_phase;
 use deposed_history::{History, Outcome};
 use serde_json::{Map, json};
 
@@ -10,7 +11,7 @@ use crate::linearizable::{Object, Objects, split, without_key};
 use crate::parallel::in_parallel;
 use crate::prefix::{PrefixViolation, with_prefix};
 use crate::reservation::Reservation;
-use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided, Verdict};
+use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Figures, Undecided, Verdict};
 
 /// Objects whose findings are listed, the worst first; more are counted.
 const OBJECTS_MAX: usize = 32;
@@ -60,7 +61,7 @@ impl<C: Checker> ByKey<C> {
         }
         let mut each = budget.clone();
         each.threads = 1;
-        let mut found = Found::default();
+        let (mut found, final_phase) = (Found::default(), final_phase(history));
         let mut objects = objects.into_iter();
         while objects.len() > 0 {
             if let Err(exhausted) = budget.check() {
@@ -69,7 +70,7 @@ impl<C: Checker> ByKey<C> {
             }
             let some = objects.by_ref().take(OBJECTS_AT_ONCE).collect();
             let judged = in_parallel(budget.threads, some, |object| {
-                judge(&self.checker, history, &object, &each)
+                judge(&self.checker, history, &object, final_phase, &each)
             });
             judged.into_iter().for_each(|(key, analysis)| found.add(key, analysis));
         }
@@ -82,16 +83,22 @@ fn judge(
     checker: &impl Checker,
     history: &History,
     object: &Object,
+    final_phase: Option<u32>,
     budget: &Budget,
 ) -> (String, Analysis) {
     let key = object.key.as_ref().map(ToString::to_string).unwrap_or_default();
     let calls = object.calls.iter().map(|&call| history.calls()[call as usize]);
     let mut positions: Vec<u32> =
         calls.flat_map(|call| [Some(call.invoke), call.complete()]).flatten().collect();
+    positions.extend(final_phase);
     positions.sort_unstable();
     let mut analysis = checker.check(&history.object(&positions), budget);
     let place = |position: &mut u32| *position = positions[*position as usize];
-    for Anomaly { key: of, summary, witness, edges, .. } in &mut analysis.anomalies {
+    analysis.figures.lost_writes.iter_mut().for_each(place);
+    let permitted = analysis.figures.permitted.values_mut().flat_map(|found| &mut found.examples);
+    for Anomaly { key: of, summary, witness, edges, .. } in
+        analysis.anomalies.iter_mut().chain(permitted)
+    {
         *summary = format!("key {key}: {summary}");
         *of = Some(key.clone());
         witness.iter_mut().for_each(place);
@@ -115,6 +122,7 @@ struct Found {
     invalid: usize,
     unknown: usize,
     anomaly_count: u64,
+    figures: Figures,
     /// The worst, in the order of their first calls.
     listed: Vec<(String, Analysis)>,
     /// Of those that were not judged.
@@ -122,7 +130,17 @@ struct Found {
 }
 
 impl Found {
-    fn add(&mut self, key: String, analysis: Analysis) {
+    fn add(&mut self, key: String, mut analysis: Analysis) {
+        let (total, figures) = (&mut self.figures, std::mem::take(&mut analysis.figures));
+        total.acknowledged_writes += figures.acknowledged_writes;
+        total.lost_writes.extend(figures.lost_writes);
+        for (total, more) in
+            [(&mut total.violations, figures.violations), (&mut total.permitted, figures.permitted)]
+        {
+            for (name, found) in more {
+                total.entry(name).and_modify(|known| known.count += found.count).or_insert(found);
+            }
+        }
         self.keys += 1;
         self.invalid += usize::from(analysis.verdict == Verdict::Invalid);
         self.unknown += usize::from(analysis.verdict == Verdict::Unknown);
@@ -175,7 +193,9 @@ impl Found {
             anomalies.extend(analysis.anomalies);
             undecided.extend(analysis.undecided);
         }
+        self.figures.lost_writes.sort_unstable();
         Analysis {
+            figures: self.figures,
             anomaly_count: self.anomaly_count,
             details: details.into(),
             ..Analysis::from_findings(checker, summary, anomalies, undecided)

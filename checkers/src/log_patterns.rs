@@ -25,26 +25,6 @@ pub struct LogMatch {
 /// At most this many matches are listed; all are counted.
 const LISTED_MAX: usize = 16;
 
-crate::plantable::plantable! {
-    /// A rule that is broken.
-    pub(crate) enum Bug {
-        /// What was found on other nodes is let pass.
-        OthersForgiven,
-        /// What is let pass is let pass everywhere.
-        AllForgiven,
-        /// What was let pass before is forgotten.
-        ForgivenOnce,
-        /// What is let pass is a violation still.
-        NothingForgiven,
-        /// Only what is listed is counted.
-        ListedCounts,
-        /// What was let pass is not told.
-        ForgivenUntold,
-        /// Lines are not looked at again.
-        LinesBelieved,
-    }
-}
-
 /// Judges what was found in the logs; the history has no say.
 #[derive(Debug, Clone, Default)]
 pub struct LogPatterns {
@@ -62,14 +42,7 @@ impl LogPatterns {
     /// Lets what was found on some nodes pass: whoever gives up because its disk fails does right.
     pub fn forgive(&mut self, nodes: &BTreeSet<String>) {
         let before = self.matches.len();
-        self.matches.retain(|found| {
-            let is_of_them = nodes.contains(&found.node) != planted(Bug::OthersForgiven);
-            let forgiven = is_of_them || planted(Bug::AllForgiven);
-            !forgiven || planted(Bug::NothingForgiven)
-        });
-        if planted(Bug::ForgivenOnce) {
-            self.forgiven = 0;
-        }
+        self.matches.retain(|found| !nodes.contains(&found.node));
         self.forgiven += (before - self.matches.len()) as u64;
     }
 
@@ -102,18 +75,17 @@ impl Checker for LogPatterns {
             witness: Vec::new(),
             edges: Vec::new(),
         });
-        let listed = if planted(Bug::ListedCounts) { LISTED_MAX } else { usize::MAX };
-        let count = self.matches.len().min(listed) as u64;
+        let count = self.matches.len() as u64;
         let (patterns, files) = (self.patterns.len(), self.files);
         let mut summary = format!("{count} matches of {patterns} patterns in {files} files");
-        if self.forgiven > 0 && !planted(Bug::ForgivenUntold) {
+        if self.forgiven > 0 {
             summary += &format!("; {} more where data was made to fail", self.forgiven);
         }
         Analysis {
             anomaly_count: count,
             ..Analysis::from_findings(self.name(), summary, anomalies.collect(), Vec::new())
         }
-        .verified(history, budget, |anomaly| self.stands(anomaly) || planted(Bug::LinesBelieved))
+        .verified(history, budget, |anomaly| self.stands(anomaly))
     }
 }
 
@@ -213,15 +185,5 @@ mod tests {
     #[test]
     fn matches_agree_with_their_definition() {
         assert_eq!(difference(), None);
-    }
-
-    #[test]
-    fn every_planted_bug_is_found() {
-        for &bug in Bug::ALL {
-            plant(Some(bug));
-            let found = difference();
-            plant(None);
-            assert!(found.is_some(), "{bug:?}");
-        }
     }
 }

@@ -18,11 +18,7 @@
 //! Logs are events of [`Process::Log`], all `info`, each a [`LogEvent`]. They stand behind the
 //! run, with the time of their collection; *when* something happened is a [`Stamp`] inside.
 
-mod payloads;
-
-pub use payloads::{Asked, Ids, Line, Payloads, Server, Sighting, Write};
-
-use crate::{Op, OpRef, OpType, Process, Value, ValueRef};
+use crate::{History, Op, OpRef, OpType, Process, Value, ValueRef};
 
 /// What the events of each function look like, as JSON.
 const SHAPES: &[(&str, &str)] = &[
@@ -210,6 +206,12 @@ pub enum LogEvent<'a> {
         /// Both bounds are at most so far off.
         error_ns: u64,
     },
+}
+
+/// Returns the position of the first [`LogEvent::FinalPhase`] event, if there is one.
+pub fn final_phase(history: &History) -> Option<u32> {
+    let f = history.symbol("final-phase")?;
+    history.ops().find(|op| op.f_symbol() == f && op.process() == Process::Log).map(OpRef::position)
 }
 
 /// Collects the pairs of a map.
@@ -509,11 +511,12 @@ impl<'h> LogEvent<'h> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Header, History, jsonl, read_str};
+    use crate::{Header, jsonl, read_str};
 
-    pub(super) fn events() -> Vec<LogEvent<'static>> {
+    fn events() -> Vec<LogEvent<'static>> {
         let at = Some(Stamp { at_ns: 5_000, error_ns: 20 });
         vec![
+            LogEvent::FinalPhase,
             LogEvent::Write {
                 resource: "volume",
                 seq: 1,
@@ -572,7 +575,7 @@ mod tests {
     }
 
     /// One of each kind that clients have: grants, tokens, writes, who served, what was read.
-    pub(super) fn payloads() -> Vec<Value> {
+    fn payloads() -> Vec<Value> {
         let (grants, write, bare, leader, reads) = samples();
         let mut values: Vec<Value> = grants.iter().map(Grant::to_value).collect();
         values.extend([Token(33).to_value(), write.to_value(), bare.to_value(), leader.to_value()]);

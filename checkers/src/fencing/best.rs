@@ -1,7 +1,5 @@
 //! The best of some things, and the best that somebody else has: so the best of the others is known, whoever asks.
 
-use super::planted::{Bug, planted};
-
 /// Things of owners by their ranks.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Best<R, T> {
@@ -30,8 +28,7 @@ impl<R: Copy + PartialOrd, T: Copy> Best<R, T> {
 
     /// The best thing of anybody but one, with its rank.
     pub(super) fn of_others(&self, than: u32) -> Option<(R, T)> {
-        let known = if planted(Bug::OnlyTheBest) { 1 } else { 2 };
-        let mut others = self.known.into_iter().take(known).flatten();
+        let mut others = self.known.into_iter().flatten();
         others.find(|&(owner, ..)| owner != than).map(|(_, rank, thing)| (rank, thing))
     }
 }

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use deposed_history::History;
 
-use super::planted::{Bug, planted};
-use crate::Anomaly;
+use crate::{Anomaly, DualLeaderWindow};
 
 /// The names of all that can be found, worst first.
-pub const NAMES: [&str; 16] = [
+pub const NAMES: [&str; 17] = [
     "stale-token-accepted",
     "token-regression",
     "lost-acked-write",
@@ -19,6 +18,7 @@ pub const NAMES: [&str; 16] = [
     "token-grant-order",
     "unissued-token",
     "stale-read-under-lease",
+    "stale-read",
     "duplicate-apply",
     "use-after-release",
     "dual-leader",
@@ -61,6 +61,11 @@ pub(super) struct Found {
     pub(super) counts: BTreeMap<&'static str, u64>,
     /// What could not be judged from which position on, and why.
     pub(super) undecided: Vec<(u32, String)>,
+    /// The invocations of lost writes.
+    pub(super) lost_writes: Vec<u32>,
+    /// The invocations of acknowledged writes that are known neither to survive nor to be lost.
+    pub(super) unconfirmed_writes: Vec<u32>,
+    pub(super) windows: Vec<DualLeaderWindow>,
 }
 
 impl Found {
@@ -72,11 +77,7 @@ impl Found {
         size_ns: Option<u64>,
         tell: impl FnOnce() -> Anomaly,
     ) {
-        let kinds = if claimed || planted(Bug::AllIsClaimed) {
-            &mut self.violations
-        } else {
-            &mut self.exposures
-        };
+        let kinds = if claimed { &mut self.violations } else { &mut self.exposures };
         let kind = kinds.entry(name).or_default();
         kind.count += 1;
         kind.sizes.extend(size_ns.map(|ns| i64::try_from(ns).unwrap_or(i64::MAX)));
@@ -112,7 +113,10 @@ impl Found {
 
     /// Adds what was found elsewhere.
     pub(super) fn add(&mut self, other: Self) {
-        let Self { violations, exposures, measures, counts, undecided } = other;
+        let Self { violations, exposures, measures, counts, undecided, .. } = other;
+        self.lost_writes.extend(other.lost_writes);
+        self.unconfirmed_writes.extend(other.unconfirmed_writes);
+        self.windows.extend(other.windows);
         for (kinds, more) in [(&mut self.violations, violations), (&mut self.exposures, exposures)]
         {
             for (name, kind) in more {

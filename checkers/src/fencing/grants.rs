@@ -4,7 +4,6 @@ use rustc_hash::FxHashMap;
 
 use super::facts::{Acquire, Facts, Release};
 use super::found::Found;
-use super::planted::{Bug, planted};
 use super::tell::Story;
 use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
@@ -71,13 +70,10 @@ impl Judge<'_, '_> {
             let given_back = released.get(&(first.process, token)).is_some_and(|releases| {
                 let before = |time| releases.partition_point(|&release| release < time);
                 let returned = before(second.span.invoke).saturating_sub(before(since));
-                planted(Bug::AnyReleaseReturns) || returned >= times
+                returned >= times
             });
-            let given_back = given_back && !planted(Bug::ReturnedMayBeGranted)
-                || planted(Bug::ReentryIsDuplicate);
             let is_holder = first.process == second.process
-                || self.facts.succeeds(second.process, first.process, first.span.complete)
-                || planted(Bug::OthersReenter);
+                || self.facts.succeeds(second.process, first.process, first.span.complete);
             if is_holder && !given_back {
                 continue;
             }
@@ -113,18 +109,16 @@ impl Judge<'_, '_> {
         for acquire in &self.acquires {
             let Some(grant) = acquire.grant else { continue };
             while let Some(&(complete, token, invoke)) = returned.get(next)
-                && (complete < acquire.span.invoke
-                    || planted(Bug::OverlappingGrantsOrdered) && complete < acquire.span.complete)
+                && complete < acquire.span.invoke
             {
-                let last = planted(Bug::GrantsFollowTheLast);
-                if greatest.is_none_or(|(most, _)| token > most || last) {
+                if greatest.is_none_or(|(most, _)| token > most) {
                     greatest = Some((token, invoke));
                 }
                 next += 1;
             }
-            let Some((token, before)) = greatest.filter(|(most, _)| {
-                *most > grant.token || planted(Bug::EqualGrantsGoBack) && *most == grant.token
-            }) else {
+            let Some((token, before)) =
+                greatest.filter(|(most, _)| *most > grant.token && *most == grant.token)
+            else {
                 continue;
             };
             let after = acquire.span.invoke;

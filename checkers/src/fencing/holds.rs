@@ -7,7 +7,6 @@ use super::best::Best;
 use super::facts::{Acquire, Ended, Facts, NONE, Noted, Release, Span};
 use super::found::Found;
 use super::owners::{ByToken, Owners, by_token, last_owner, owners};
-use super::planted::{Bug, planted};
 use super::tell::{Story, length, seconds, short};
 use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
@@ -51,16 +50,12 @@ impl Releases {
     /// one that was under way while it was renewed.
     fn first(&self, resource: u32, token: i64, grant: &Span, is_renewal: bool) -> Option<u32> {
         let releases = self.0.get(&(resource, token))?;
-        let known = if planted(Bug::ReleasesEndLaterGrants) { 0 } else { grant.complete };
-        let after = releases.partition_point(|release| release.span.invoke < known);
+        let after = releases.partition_point(|release| release.span.invoke < grant.complete);
         let ends = |release: &&Release| {
             release.span.complete == NONE || is_renewal && release.span.complete > grant.invoke
         };
-        let mut before = releases[..after].iter().rev().take(RELEASES_MAX).filter(ends);
-        let before = before.rfind(|_| !planted(Bug::OnlyLaterReleases));
-        let end = before.or(releases.get(after)).map(|release| &release.span);
-        let late = planted(Bug::HeldUntilReleased);
-        end.map(|end| if late && end.complete != NONE { end.complete } else { end.invoke })
+        let mut before = releases[..after].iter().rev().take(RELEASES_MAX);
+        before.rfind(ends).or(releases.get(after)).map(|release| release.span.invoke)
     }
 }
 
@@ -121,7 +116,7 @@ impl Ends {
     /// From when on a grant that was asked for at some time may have been revoked.
     fn revoked(&self, resource: u32, token: i64, asked_ns: u64) -> Option<u64> {
         let ends = self.0.get(&(resource, token))?.iter();
-        let ends = ends.filter(|ended| ended.revoked || planted(Bug::ExpiryExcuses));
+        let ends = ends.filter(|ended| ended.revoked);
         let stamps = ends.map(|ended| ended.noted.at);
         let after = stamps.filter(|at| at.is_none_or(|at| at.latest_ns() >= asked_ns));
         after.map(|at| at.map_or(0, |at| at.earliest_ns())).min()
@@ -156,14 +151,10 @@ pub(super) fn judge(
         let of_token = owners.get(&(refused.resource, refused.token));
         granted.0.contains_key(&(refused.resource, refused.process))
             && !of_token.into_iter().flatten().any(|&(_, process)| process == refused.process)
-            && !planted(Bug::StrangersAreRefused)
     };
     let refused = Releases::of(facts.refused.iter().filter(|refused| !is_stranger(refused)));
     // Of a lease that is renewed without a word about how long, nothing more is certain.
     let leased = leased_tokens(facts);
-    let is_silent = |resource: u32, token: i64| {
-        leased.contains(&(resource, token)) && !planted(Bug::SilentRenewalsLast)
-    };
     let mut holds: Vec<Vec<Hold>> = vec![Vec::new(); facts.resources.len()];
     let acquired = facts
         .acquires
@@ -175,37 +166,36 @@ pub(super) fn judge(
         .filter_map(|r| Some((r.resource, r.process, r.token, r.span, r.grant?, true)));
     for (resource, process, token, span, grant, is_renewal) in acquired.chain(renewed) {
         let release = releases.first(resource, token, &span, is_renewal);
-        let release = release.filter(|_| !planted(Bug::ReleasesIgnored));
         // Whoever renews a grant does it for the one that acquired it, if it is not that one by another name.
-        let acquired = Some(()).filter(|()| is_renewal && !planted(Bug::RenewersHold));
-        let acquired = acquired.and_then(|()| last_owner(&owners, (resource, token), span.invoke));
+        let acquired = last_owner(&owners, (resource, token), span.invoke).filter(|_| is_renewal);
         let acquired = acquired.filter(|&(had, owner)| !facts.succeeds(process, owner, had));
         let (had, owner) = acquired.unwrap_or((span.complete, process));
-        let lost_owner = facts.disconnected(owner, had).filter(|_| !planted(Bug::LostOwnersHold));
+        let lost_owner = facts.disconnected(owner, had);
         let lost = lost_owner.into_iter().chain(facts.disconnected(process, span.complete));
-        let lost = lost.filter(|_| !planted(Bug::LostStillHold)).min();
+        let lost = lost.min();
         // A lease lasts whatever becomes of its holder: that is what it is for.
-        let lost = lost.filter(|_| grant.lease_ms.is_none() || planted(Bug::LostLeasesEnd));
-        let from_ns = if planted(Bug::LeaseFromAnswer) { span.end_ns } else { span.begin_ns };
+        let lost = lost.filter(|_| grant.lease_ms.is_none());
+
         // Without times, no lease is certainly in force.
         let certain = |ms| {
-            if facts.history.is_timed() { guarantees.earliest_expiry_ns(from_ns, ms) } else { 0 }
+            if facts.history.is_timed() {
+                guarantees.earliest_expiry_ns(span.begin_ns, ms)
+            } else {
+                0
+            }
         };
         let certain_ns = match grant.lease_ms {
             Some(ms) => certain(ms),
-            None if is_renewal && is_silent(resource, token) => 0,
+            None if is_renewal && leased.contains(&(resource, token)) => 0,
             None => u64::MAX,
         };
         let refused = refused.first(resource, token, &span, is_renewal);
-        let refused =
-            refused.filter(|_| grant.lease_ms.is_none() && !planted(Bug::RefusedStillHold));
+        let refused = refused.filter(|_| grant.lease_ms.is_none());
         let known = if is_renewal { span.invoke } else { span.complete };
         let another = granted.another(resource, owner, token, known);
-        let another = another.filter(|_| !planted(Bug::GrantsAddUp));
         let end = [release, lost, refused, another].into_iter().flatten().min();
         let revoked = ends.revoked(resource, token, span.begin_ns);
         let revoked = revoked.map(|ns| if facts.history.is_timed() { ns } else { 0 });
-        let revoked = revoked.filter(|_| !planted(Bug::RevokedStillHold));
         holds[resource as usize].push(Hold {
             owner,
             token,
@@ -223,9 +213,7 @@ pub(super) fn judge(
         found.undecided.push((hold.grant.invoke, reason.into()));
     }
     for (resource, mut holds) in facts.resources.iter().zip(holds) {
-        holds.sort_by_cached_key(|hold| {
-            if planted(Bug::HeldWhenAsked) { hold.grant.invoke } else { hold.grant.complete }
-        });
+        holds.sort_by_cached_key(|hold| hold.grant.complete);
         found.count("holds", holds.iter().filter(|hold| !hold.is_renewal).count() as u64);
         let judge = Judge { facts, guarantees, resource };
         judge.overlaps(&holds, found);
@@ -261,18 +249,14 @@ impl<'h> Judge<'_, 'h> {
         let mut longest = Best::new();
         for (i, hold) in holds.iter().enumerate() {
             let end = end_of(hold);
-            if end <= i && !planted(Bug::OverIsHeld) {
+            if end <= i {
                 // Over before it was known.
                 continue;
             }
-            let owner = if planted(Bug::OwnHoldsOverlap) { NONE } else { hold.owner };
-            if let Some((other_end, other)) = longest.of_others(owner)
+            if let Some((other_end, other)) = longest.of_others(hold.owner)
                 && other_end > i
             {
                 self.overlap(other, hold, found);
-            }
-            if planted(Bug::OnlyTheLastHold) {
-                longest = Best::new();
             }
             longest.add(hold.owner, end, hold);
         }
@@ -286,7 +270,7 @@ impl<'h> Judge<'_, 'h> {
             hold.end_ns.min(stop)
         };
         let overlap = end_ns(first).min(end_ns(second)).saturating_sub(from);
-        let leased = first.lease_ms.is_some() != planted(Bug::LeasesAreLocks);
+        let leased = first.lease_ms.is_some();
         let name = if leased { "lease-overlap" } else { "mutual-exclusion" };
         let claimed = if leased { self.guarantees.checks_leases() } else { self.guarantees.mutex };
         let (a, b) = (first.grant.invoke, second.grant.invoke);

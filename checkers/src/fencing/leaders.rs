@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::best::Best;
-use super::facts::{Facts, Led, NONE, Proof, Span};
+use super::facts::{Facts, Led, Proof, Span};
 use super::found::Found;
-use super::planted::{Bug, planted};
 use super::tell::{Story, length, short};
 use crate::Guarantees;
-use crate::{EdgeKind, Exhausted};
+use crate::{DualLeaderWindow, EdgeKind, Exhausted};
 
 /// A call that a leader served.
 #[derive(Debug, Clone, Copy)]
@@ -21,6 +20,19 @@ struct Service {
     proof: Proof,
     is_read: bool,
 }
+
+/// The period in which a deposed leader kept serving, merged over all keys.
+struct Window {
+    /// The successor's first operation.
+    first: Service,
+    /// The deposed leader's last operation on the same key, which completes the witness.
+    last: Service,
+    /// The invocation time of the deposed leader's last operation on any key.
+    to_ns: u64,
+}
+
+/// Windows by the epoch and node of the deposed leader.
+type Windows = BTreeMap<(i64, u32), Window>;
 
 /// Judges all that has to do with who led when.
 pub(super) fn judge(
@@ -33,7 +45,7 @@ pub(super) fn judge(
     let reads = facts.reads.iter().filter_map(|r| Some((r.resource, r.span, r.served?, true)));
     let mut services: Vec<Vec<Service>> = vec![Vec::new(); facts.resources.len()];
     for (resource, span, proof, is_read) in writes.chain(reads) {
-        if proof.leader || planted(Bug::FollowersLead) {
+        if proof.leader {
             let service = Service { resource, span, proof, is_read };
             services[resource as usize].push(service);
         }
@@ -41,15 +53,17 @@ pub(super) fn judge(
     let judge = Judge { facts, guarantees };
     // In how many epochs somebody served: without two of them nobody took over from anybody.
     let mut epochs: FxHashSet<i64> = FxHashSet::default();
+    let (mut contested, mut windows) = (FxHashSet::default(), Windows::new());
     for mut services in services {
         epochs.extend(services.iter().map(|service| service.proof.epoch));
         // Two ascending runs.
         services.sort_by_key(|service| service.span.invoke);
         found.count("proofs_of_service", services.len() as u64);
         facts.budget.check()?;
-        judge.one_epoch(&services, found);
-        judge.deposed(&services, found);
+        judge.one_epoch(&services, &mut contested, found);
+        judge.deposed(&services, &mut windows, found);
     }
+    windows.values().for_each(|window| judge.note_window(window, found));
     found.count("epochs_served", epochs.len() as u64);
     judge.observed(found);
     judge.handovers(found);
@@ -64,21 +78,14 @@ struct Judge<'a, 'h> {
 
 impl<'h> Judge<'_, 'h> {
     /// Two nodes that served in one epoch.
-    fn one_epoch(&self, services: &[Service], found: &mut Found) {
-        let mut first: FxHashMap<i64, (&Service, bool)> = FxHashMap::default();
-        let mut last = None;
+    fn one_epoch(&self, services: &[Service], contested: &mut FxHashSet<i64>, found: &mut Found) {
+        let mut first: FxHashMap<i64, &Service> = FxHashMap::default();
         for service in services {
             let proof = service.proof;
-            if last == Some((proof.epoch, proof.node)) {
+            let before = first.entry(proof.epoch).or_insert(service);
+            if before.proof.node == proof.node || !contested.insert(proof.epoch) {
                 continue;
             }
-            last = Some((proof.epoch, proof.node));
-            let (before, told) = first.entry(proof.epoch).or_insert((service, false));
-            let is_one = before.proof.node == proof.node && !planted(Bug::OneNodeIsTwo);
-            if is_one || *told && !planted(Bug::EpochsCountAgain) {
-                continue;
-            }
-            *told = true;
             let (a, b) = (before.span.invoke, service.span.invoke);
             let nodes = [before.proof.node, proof.node];
             self.note_epoch([a, b], nodes, proof.epoch, Some(service.resource), found);
@@ -106,72 +113,74 @@ impl<'h> Judge<'_, 'h> {
 
     /// What a leader served after another one of a later epoch had served: the effects, and for
     /// each old epoch the window. `services` by invocation.
-    fn deposed(&self, services: &[Service], found: &mut Found) {
-        let completes = services.iter().map(|service| service.span.complete);
-        let mut returned: Vec<(u32, u32)> = completes.zip(0..).collect();
-        returned.sort_unstable();
-        let returned: Vec<&Service> =
-            returned.iter().map(|&(_, number)| &services[number as usize]).collect();
+    fn deposed(&self, services: &[Service], windows: &mut Windows, found: &mut Found) {
+        let mut returned: Vec<&Service> = services.iter().collect();
+        returned.sort_by_key(|service| service.span.complete);
         let mut next = 0;
         // The first that served in the latest epoch known.
         let mut latest = Best::new();
         // For each epoch and node: the last that it served after a later one by another node had.
-        let mut windows: BTreeMap<(i64, u32), &Service> = BTreeMap::new();
+        let mut lasts: BTreeMap<(i64, u32), &Service> = BTreeMap::new();
         for service in services {
             while let Some(done) = returned.get(next)
-                && (done.span.complete < service.span.invoke
-                    || planted(Bug::OverlappingServicesOrdered)
-                        && done.span.complete < service.span.complete)
+                && done.span.complete < service.span.invoke
             {
                 latest.add(done.proof.node, done.proof.epoch, *done);
                 next += 1;
             }
             let proof = service.proof;
-            let node = if planted(Bug::OwnEpochsDepose) { NONE } else { proof.node };
-            let Some((_, newer)) = latest.of_others(node).filter(|&(epoch, _)| {
-                epoch > proof.epoch || planted(Bug::EqualEpochsDepose) && epoch == proof.epoch
-            }) else {
+            let node = proof.node;
+            let Some((_, newer)) = latest.of_others(node).filter(|&(epoch, _)| epoch > proof.epoch)
+            else {
                 continue;
             };
             self.note_effect(newer, service, found);
-            let node = if planted(Bug::OneWindowAnEpoch) { 0 } else { proof.node };
-            windows.insert((proof.epoch, node), service);
-        }
-        if windows.is_empty() {
-            return;
+            lasts.insert((proof.epoch, node), service);
         }
         // Who was first to return in each epoch, by node.
         let mut firsts: BTreeMap<(i64, u32), &Service> = BTreeMap::new();
         for service in returned {
             firsts.entry((service.proof.epoch, service.proof.node)).or_insert(service);
         }
-        let claimed = self.guarantees.checks_leases();
-        for ((epoch, node), last) in windows {
+        for ((epoch, node), &last) in lasts {
             let later = firsts
                 .range((epoch.saturating_add(1), 0)..)
                 .filter(|((_, other), _)| *other != node);
-            let Some(first) = later.map(|(_, first)| first).min_by_key(|s| s.span.complete) else {
+            let Some(&&first) = later.map(|(_, first)| first).min_by_key(|s| s.span.complete)
+            else {
                 continue;
             };
-            let ns = last.span.begin_ns.saturating_sub(first.span.end_ns);
-            found.measure("two_leaders_window", i64::try_from(ns).unwrap_or(i64::MAX));
-            let name = "dual-leader";
-            let (from, to) = (first.span.invoke, last.span.invoke);
-            found.note(name, claimed, Some(ns), || {
-                let history = self.facts.history;
-                let node = self.facts.nodes[node as usize];
-                let summary = format!(
-                    "{node} still served in epoch {epoch} when its successor had for {}",
-                    length(ns)
-                );
-                let resource = history.op(to).pair().and_then(|(resource, _)| resource.as_str());
-                let because = format!("{} is of the earlier epoch", short(history, to));
-                Story::of(history, name, resource, &[from, to], summary)
-                    .real_time(from, to)
-                    .step(to, from, EdgeKind::TokenOrder, because)
-                    .end()
-            });
+            let window = windows.entry((epoch, node)).or_insert(Window { first, last, to_ns: 0 });
+            window.to_ns = window.to_ns.max(last.span.begin_ns);
+            if first.span.complete < window.first.span.complete {
+                (window.first, window.last) = (first, last);
+            }
         }
+    }
+
+    fn note_window(&self, &Window { first, last, to_ns }: &Window, found: &mut Found) {
+        let (Proof { node, epoch, .. }, from_ns) = (last.proof, first.span.end_ns);
+        let [old, new] = [last.proof, first.proof]
+            .map(|by| (self.facts.nodes[by.node as usize].to_owned(), by.epoch));
+        found.windows.push(DualLeaderWindow { from_ns, to_ns, old, new });
+        let (ns, claimed) = (to_ns.saturating_sub(from_ns), self.guarantees.checks_leases());
+        found.measure("two_leaders_window", i64::try_from(ns).unwrap_or(i64::MAX));
+        let name = "dual-leader";
+        let (from, to) = (first.span.invoke, last.span.invoke);
+        found.note(name, claimed, Some(ns), || {
+            let history = self.facts.history;
+            let node = self.facts.nodes[node as usize];
+            let summary = format!(
+                "{node} still served in epoch {epoch} when its successor had for {}",
+                length(ns)
+            );
+            let resource = history.op(to).pair().and_then(|(resource, _)| resource.as_str());
+            let because = format!("{} is of the earlier epoch", short(history, to));
+            Story::of(history, name, resource, &[from, to], summary)
+                .real_time(from, to)
+                .step(to, from, EdgeKind::TokenOrder, because)
+                .end()
+        });
     }
 
     fn note_effect(&self, newer: &Service, old: &Service, found: &mut Found) {
@@ -208,9 +217,8 @@ impl<'h> Judge<'_, 'h> {
     /// Nodes that held themselves for leaders at one time, or in one epoch.
     fn observed(&self, found: &mut Found) {
         let mut led: Vec<&Led> = self.facts.led.iter().collect();
-        let error = |led: &Led| if planted(Bug::LeadersAreExact) { 0 } else { led.error_ns };
-        let sure_from = |led: &Led| led.from_ns.saturating_add(error(led));
-        let sure_to = |led: &Led| led.to_ns.saturating_sub(error(led));
+        let sure_from = |led: &Led| led.from_ns.saturating_add(led.error_ns);
+        let sure_to = |led: &Led| led.to_ns.saturating_sub(led.error_ns);
         led.sort_unstable_by_key(|led| (sure_from(led), led.position));
         let mut first: FxHashMap<i64, (u32, u32)> = FxHashMap::default();
         for led in &led {
@@ -224,12 +232,12 @@ impl<'h> Judge<'_, 'h> {
         let mut longest: Best<u64, &Led> = Best::new();
         for led in led {
             let (from, to) = (sure_from(led), sure_to(led));
-            if to < from || to == from && !planted(Bug::EmptyTermsOverlap) {
+            if to <= from {
                 continue;
             }
-            let node = if planted(Bug::OwnTermsOverlap) { NONE } else { led.node };
+            let node = led.node;
             if let Some((other_to, other)) = longest.of_others(node)
-                && (other.epoch != led.epoch || planted(Bug::SameEpochOverlaps))
+                && other.epoch != led.epoch
                 && other_to > from
             {
                 let (name, ns) = ("dual-leader", other_to.min(to) - from);

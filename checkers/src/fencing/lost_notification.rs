@@ -2,10 +2,9 @@
 
 use rustc_hash::FxHashMap;
 
-use super::facts::{Acquire, Ended, Facts, NONE, Renewal, Span};
+use super::facts::{Acquire, Ended, Facts, NONE, Renewal};
 use super::found::Found;
 use super::owners::{Owners, last_owner, owners};
-use super::planted::{Bug, planted};
 use super::tell::{Story, length, short};
 use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
@@ -34,11 +33,11 @@ fn given_away<'f>(
     let last = *acquired.get(before.checked_sub(1)?)?;
     let token = (renewal.resource, renewal.token);
     let (complete, owner) = last_owner(owners, token, renewal.span.invoke)?;
-    let is_later = complete < last.span.invoke || planted(Bug::OnceGivenAway);
+    let is_later = complete < last.span.invoke;
     let is_another = ![owner, renewal.process].contains(&last.process)
         && !facts.succeeds(last.process, owner, complete)
         && last.grant.is_some_and(|grant| grant.token != renewal.token);
-    (is_later && is_another && !planted(Bug::GivenAwayIsRenewed)).then_some(last)
+    (is_later && is_another).then_some(last)
 }
 
 /// Renewals that began after the service had ended what they renew, by its own notes or by what it gave
@@ -57,18 +56,13 @@ pub(super) fn judge(
     for Ended { noted, .. } in &facts.ended {
         let Some(at) = noted.at else { continue };
         let end = ended.entry((noted.resource, noted.token)).or_insert((u64::MAX, NONE));
-        let ns = if planted(Bug::NotesAreExact) { at.at_ns } else { at.latest_ns() };
+        let ns = at.latest_ns();
         *end = (*end).min((ns, noted.position));
-        if planted(Bug::LastEndCounts) {
-            *end = (ns, noted.position);
-        }
     }
-    let succeeded = |renewal: &&Renewal| renewal.span.is_ok() || planted(Bug::OpenRenewalsSucceed);
-    for renewal in facts.renewals.iter().filter(succeeded) {
+    for renewal in facts.renewals.iter().filter(|renewal| renewal.span.is_ok()) {
         let key = (renewal.resource, renewal.token);
-        let Span { begin_ns, end_ns: answered_ns, .. } = renewal.span;
-        let begin_ns = if planted(Bug::RenewedWhenAnswered) { answered_ns } else { begin_ns };
-        let is_late = |late: &u64| *late > 0 || planted(Bug::TiesAreLate);
+        let begin_ns = renewal.span.begin_ns;
+        let is_late = |late: &u64| *late > 0;
         let noted = ended.get(&key).and_then(|&(end_ns, position)| {
             Some((begin_ns.checked_sub(end_ns).filter(is_late)?, position))
         });

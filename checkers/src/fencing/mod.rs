@@ -38,7 +38,6 @@
 //! reports is checked by a verifier of its own against the raw history.
 
 mod best;
-mod event;
 mod facts;
 mod found;
 mod grants;
@@ -47,9 +46,6 @@ mod leaders;
 mod lost_notification;
 mod overclaimed;
 mod owners;
-mod planted;
-mod raw;
-mod refusal;
 mod tell;
 #[cfg(test)]
 mod tests;
@@ -57,18 +53,21 @@ mod tokens;
 mod verify;
 mod writes;
 
-use crate::Guarantees;
 pub use found::NAMES as FENCING_NAMES;
 use verify::Verifier;
+
+use std::cell::LazyCell;
 
 use deposed_history::History;
 use deposed_history::fencing::shape_of;
 
-use crate::analysis::CHECKER_BUG;
+use crate::analysis::{CHECKER_BUG, counted};
 use crate::budget::Exhausted;
 use crate::parallel::in_parallel;
 use crate::prefix::{PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, Budget, Checker, Distribution, Figures, Occurrences, Undecided};
+use crate::{
+    Analysis, Anomaly, Budget, Checker, Distribution, Figures, Guarantees, Occurrences, Undecided,
+};
 use facts::Facts;
 use found::{Found, NAMES};
 
@@ -91,16 +90,13 @@ impl Checker for Fencing {
             PrefixViolation::Provisional,
             budget,
             |history, budget| {
-                let found = self.find(history, &budget.share(SHARE_OF_FINDING));
+                let found = self.find(history, budget);
                 let judged = found.and_then(|found| self.conclude(history, found, budget));
                 judged.unwrap_or_else(|stop| Analysis::exhausted(self.name(), history, stop))
             },
         )
     }
 }
-
-/// The share of the time that is for finding anomalies; the rest is for verifying them.
-const SHARE_OF_FINDING: f64 = 0.95;
 
 /// Memory taken for each event: its facts, and the sweeps over them.
 const EVENT_BYTES: u64 = 200;
@@ -120,7 +116,7 @@ impl Fencing {
 
     fn find(&self, history: &History, budget: &Budget) -> Result<Found, Exhausted> {
         let _memory = budget.hold(history.len() as u64 * EVENT_BYTES)?;
-        let facts = Facts::of(history, budget)?;
+        let facts = Facts::of(history, &self.guarantees, budget)?;
         type Sweep = fn(&Facts<'_>, &Guarantees, &mut Found) -> Result<(), Exhausted>;
         let sweeps: Vec<Sweep> = vec![
             tokens::judge,
@@ -142,8 +138,20 @@ impl Fencing {
             found.add(of_one?);
         }
         if facts.is_empty() {
-            let missing = "nothing was acquired, written or read";
+            let missing = "no lock was acquired and no write was acknowledged";
             found.undecided.push((0, Undecided::untested(history, missing).reason));
+        }
+        if let Some(&first) = found.unconfirmed_writes.iter().min()
+            && self.guarantees.durability
+            && !self.without_final_reads
+        {
+            let reason = format!(
+                "{} may be lost (the first is op {}): no final read, snapshot or log confirms \
+                 them; read every key after recovery, following a `final-phase` event",
+                counted(found.unconfirmed_writes.len(), "acknowledged write"),
+                history.op(first).index()
+            );
+            found.undecided.push((0, reason));
         }
         for &position in &facts.oddities {
             let op = history.op(position);
@@ -164,21 +172,36 @@ impl Fencing {
         Ok(found)
     }
 
+    /// Returns the waived guarantee that permits an anomaly; `None` if it is permitted by default.
+    fn waiver(&self, anomaly: &str) -> Option<String> {
+        let guarantee = match anomaly {
+            "use-after-release" | "stale-token-after-newer-grant" => return None,
+            "lost-acked-write" => "durability",
+            "dual-leader-effect" if !self.guarantees.durability => "durability",
+            "dual-leader-effect" | "stale-read" | "stale-read-under-lease" => "linearizable_reads",
+            "duplicate-apply" => "writes_once",
+            "mutual-exclusion" => "mutex",
+            "dual-leader" | "lease-overlap" | "overclaimed-lease" | "lost-notification" => "lease",
+            _ => "fencing",
+        };
+        Some(guarantee.into())
+    }
+
     fn conclude(
         &self,
         history: &History,
         mut found: Found,
         budget: &Budget,
     ) -> Result<Analysis, Exhausted> {
-        let kinds = || found.violations.values().chain(found.exposures.values());
-        let told = kinds().flat_map(|kind| kind.told.iter());
-        let verifier = Verifier::of(history, &self.guarantees, told, budget)?;
+        let _memory = budget.hold(history.len() as u64 * EVENT_BYTES)?;
+        let verifier = LazyCell::new(|| Verifier::new(history, &self.guarantees, budget));
+        let verifier = || verifier.as_ref().map_err(|exhausted| *exhausted);
         let mut anomalies: Vec<Anomaly> = Vec::new();
         let (mut count, mut names) = (0, Vec::new());
         let mut figures = Figures::default();
         for name in NAMES {
             let Some(kind) = found.violations.remove(name) else { continue };
-            let (proven, refused) = prove(&verifier, kind.told, budget);
+            let (proven, refused) = prove(verifier()?, kind.told, budget);
             found.undecided.extend(refused);
             if proven.is_empty() {
                 continue;
@@ -195,10 +218,11 @@ impl Fencing {
             }
         }
         for (name, kind) in std::mem::take(&mut found.exposures) {
-            let (examples, refused) = prove(&verifier, kind.told, budget);
+            let (examples, refused) = prove(verifier()?, kind.told, budget);
             found.undecided.extend(refused);
             let sizes = Distribution::of(&kind.sizes);
-            let exposures = Occurrences { count: kind.count, examples, sizes, waived: None };
+            let exposures =
+                Occurrences { count: kind.count, examples, sizes, waived: self.waiver(name) };
             figures.permitted.insert(name.into(), exposures);
         }
         let measures = found.measures.iter();
@@ -206,6 +230,14 @@ impl Fencing {
             measures.map(|(name, values)| ((*name).into(), Distribution::of(values))).collect();
         figures.counts = found.counts.iter().map(|(name, n)| ((*name).into(), *n)).collect();
         let get = |name| found.counts.get(name).copied().unwrap_or(0);
+        figures.acknowledged_writes = get("acknowledged_writes");
+        let reported = [&figures.violations, &figures.permitted];
+        if reported.iter().any(|by_name| by_name.contains_key("lost-acked-write")) {
+            figures.lost_writes = found.lost_writes;
+            figures.lost_writes.sort_unstable();
+        }
+        figures.dual_leader_windows = found.windows;
+        figures.dual_leader_windows.sort_unstable();
         let mut summary = format!(
             "{} holds, {} accepted and {} acknowledged writes, {} reads",
             get("holds"),
@@ -221,6 +253,9 @@ impl Fencing {
             }
         }
 
+        if get("resources_without_lock") > 0 {
+            summary += "; token checks against grants could not be made: no guarding lock is known";
+        }
         let undecided = found.undecided.into_iter();
         let undecided = undecided.map(|(from, why)| Undecided::since(history, from, why)).collect();
         let analysis = Analysis::from_findings(self.name(), summary, anomalies, undecided);

@@ -2,10 +2,9 @@
 
 use deposed_history::fencing::{Grant, Stamp};
 
-use super::facts::{Facts, NONE};
+use super::facts::Facts;
 use super::found::Found;
 use super::owners::{ByToken, by_token};
-use super::planted::{Bug, planted};
 use super::tell::{Story, length, seconds};
 use crate::Exhausted;
 use crate::Guarantees;
@@ -46,7 +45,7 @@ impl Claimed<'_, '_> {
         }
         let latest = self.latest();
         for (resource, span, grant) in told {
-            let until = if planted(Bug::LaterGrantsCount) { NONE } else { span.complete };
+            let until = span.complete;
             let end = end_before(&latest, resource, grant.token, until);
             if let (Some(valid), Some(end)) = (grant.valid_until_ns, end)
                 && valid > end
@@ -56,7 +55,8 @@ impl Claimed<'_, '_> {
         }
         for write in facts.writes.iter().filter(|write| write.believed_valid) {
             let Some(token) = write.token else { continue };
-            let (span, resource) = (write.span, write.resource);
+            let Some(resource) = facts.guards[write.resource as usize] else { continue };
+            let span = write.span;
             if let Some(end) = end_before(&latest, resource, token, span.invoke)
                 && span.begin_ns > end
             {
@@ -70,39 +70,30 @@ impl Claimed<'_, '_> {
         let acquired = self.facts.acquires.iter();
         let acquired = acquired.filter_map(|a| Some((a.resource, a.grant?.token, a.span, a.grant)));
         let renewed = self.facts.renewals.iter().map(|r| (r.resource, r.token, r.span, r.grant));
-        let nothing = planted(Bug::LostRenewalsGiveNothing);
-        let renewed = renewed.filter(|(.., grant)| grant.is_some() || !nothing);
         let mut noted: ByToken<Stamp> = by_token(self.facts.acquires.len());
         for granted in &self.facts.granted {
             noted.entry((granted.resource, granted.token)).or_default().extend(granted.at);
         }
         for (resource, token, span, grant) in acquired.chain(renewed) {
             // What the service noted of it is at least as good as when its answer came.
-            let of_this = noted.get(&(resource, token)).into_iter().flatten().filter(|at| {
-                at.latest_ns() >= span.begin_ns && at.earliest_ns() <= span.end_ns
-                    || planted(Bug::NotesOfOthers)
-            });
-            let noted = of_this.map(|at| at.latest_ns());
-            let granted = if planted(Bug::FirstNoteCounts) { noted.min() } else { noted.max() };
-            let granted = granted.filter(|_| !planted(Bug::NotedGrantsIgnored));
-            let granted_ns = match granted {
-                _ if planted(Bug::OverSinceAsked) => span.begin_ns,
-                Some(granted_ns) if planted(Bug::NotesBeforeAnswers) => granted_ns,
-                granted => granted.unwrap_or(u64::MAX).min(span.end_ns),
-            };
+            let of_this =
+                noted.get(&(resource, token)).into_iter().flatten().filter(|at| {
+                    at.latest_ns() >= span.begin_ns && at.earliest_ns() <= span.end_ns
+                });
+            let logged_ns = of_this.map(|at| at.latest_ns()).max();
+            let granted_ns = logged_ns.unwrap_or(u64::MAX).min(span.end_ns);
             // A renewal of unknown outcome may take effect at any time.
             let lease_ms = grant.and_then(|grant| grant.lease_ms);
-            let endless = if planted(Bug::LocksRunOut) { 0 } else { u64::MAX };
             let lease_ms = lease_ms.filter(|_| self.facts.history.is_timed());
             let end =
-                lease_ms.map_or(endless, |ms| self.guarantees.latest_expiry_ns(granted_ns, ms));
+                lease_ms.map_or(u64::MAX, |ms| self.guarantees.latest_expiry_ns(granted_ns, ms));
             latest.entry((resource, token)).or_default().push((span.invoke, end));
         }
         for ends in latest.values_mut() {
             ends.sort_unstable();
             let mut most = 0;
             for (_, end) in ends {
-                most = if planted(Bug::LastGrantCounts) { *end } else { most.max(*end) };
+                most = most.max(*end);
                 *end = most;
             }
         }

@@ -6,9 +6,8 @@ use deposed_history::Outcome;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
-use super::facts::{Acquire, Facts, NONE, Noted, Release, Renewal, SeenIds, Span, Write};
+use super::facts::{Acquire, Facts, NONE, Noted, Release, Renewal, SeenIds, Write};
 use super::found::Found;
-use super::planted::{Bug, planted};
 use super::tell::{Story, length, short};
 use super::writes::last_snapshots;
 use crate::Guarantees;
@@ -45,15 +44,16 @@ pub(super) fn judge(
     let snapshots = facts.by_resource(facts.snapshots.iter().map(|snapshot| snapshot.resource))?;
     let reads = facts.by_resource(facts.reads.iter().map(|read| read.resource))?;
     for (number, resource) in facts.resources.iter().enumerate() {
+        let lock = facts.guards[number].map_or(number, |lock| lock as usize);
         let judge = Judge {
             facts,
             guarantees,
             number,
             resource,
-            acquires: acquires.things(number, &facts.acquires),
-            releases: releases.things(number, &facts.releases),
-            renewals: renewals.things(number, &facts.renewals),
-            granted: granted.things(number, &facts.granted),
+            acquires: acquires.things(lock, &facts.acquires),
+            releases: releases.things(lock, &facts.releases),
+            renewals: renewals.things(lock, &facts.renewals),
+            granted: granted.things(lock, &facts.granted),
             writes: writes.things(number, &facts.writes),
         };
         let logged = !facts.logs[number].is_empty();
@@ -70,10 +70,13 @@ pub(super) fn judge(
             judge.stale_as_seen(seen, &accepts, found);
         }
         facts.budget.check()?;
-        judge.unissued(&accepts, found);
-        if logged {
-            judge.after_newer_grant(&accepts, found);
+        let Some(first) = accepts.first() else { continue };
+        if facts.guards[number].is_none() {
+            judge.unguarded(first.position, found);
+            continue;
         }
+        judge.unissued(&accepts, found);
+        judge.after_newer_grant(&accepts, logged, found);
         judge.after_release(&accepts, logged, found);
     }
     Ok(())
@@ -96,6 +99,25 @@ impl<'h> Judge<'_, 'h> {
         Story::of(self.facts.history, name, Some(self.resource), witness, summary)
     }
 
+    /// Reports that tokens could not be compared with grants. A history without any lock is not
+    /// undecided for this reason, because its tokens are the epochs of leaders.
+    fn unguarded(&self, position: u32, found: &mut Found) {
+        let Self { facts, guarantees, resource, .. } = *self;
+        found.count("resources_without_lock", 1);
+        let why = match guarantees.guards.get(resource) {
+            Some(lock) => format!("its lock `{lock}` was never granted"),
+            None if facts.acquires.is_empty() && facts.granted.is_empty() => return,
+            None => "the history has several locks".into(),
+        };
+        if guarantees.fencing || guarantees.validated_tokens {
+            let reason = format!(
+                "token checks could not be made for {resource}: {why}; name the lock that guards \
+                 it with --guarantee guard.{resource}=LOCK"
+            );
+            found.undecided.push((position, reason));
+        }
+    }
+
     /// What the resource accepted, by its own log. Notes where that goes back.
     fn log(&self, found: &mut Found) -> Vec<Accept> {
         let facts = self.facts;
@@ -109,23 +131,17 @@ impl<'h> Judge<'_, 'h> {
                 bare += u64::from(attempt.accepted);
                 continue;
             };
-            if !attempt.accepted && !planted(Bug::RefusedIsAccepted) {
+            if !attempt.accepted {
                 continue;
             }
             let begun = attempt.id.map(|id| &facts.fates[id as usize]);
             let begun = begun.filter(|fate| fate.invoke != NONE).map(|fate| fate.begin_ns);
-            let begun = begun.filter(|_| !planted(Bug::EffectsBeforeBegun));
-            let exact = planted(Bug::LinesAreExact);
-            let noted = attempt.at.map(|at| if exact { at.at_ns } else { at.earliest_ns() });
+            let noted = attempt.at.map(|at| at.earliest_ns());
             let newer = greatest.filter(|(most, _)| *most > token).map(|(_, at)| at);
-            if let Some(before) = accepts.last().filter(|before| {
-                before.token > token
-                    || planted(Bug::RegressionFromGreatest) && newer.is_some()
-                    || planted(Bug::EqualTokensGoBack) && before.token == token
-            }) {
+            if let Some(before) = accepts.last().filter(|before| before.token > token) {
                 self.regression(before, attempt.position, token, found);
             }
-            if newer.is_none() || planted(Bug::StaleByTheLast) {
+            if newer.is_none() {
                 greatest = Some((token, attempt.position));
             }
             accepts.push(Accept {
@@ -134,9 +150,7 @@ impl<'h> Judge<'_, 'h> {
                 tells_token: attempt.token.is_some(),
                 id: attempt.id,
                 earliest_ns: noted.max(begun),
-                latest_ns: attempt
-                    .at
-                    .map_or(u64::MAX, |at| if exact { at.at_ns } else { at.latest_ns() }),
+                latest_ns: attempt.at.map_or(u64::MAX, |at| at.latest_ns()),
                 newer,
             });
         }
@@ -181,13 +195,11 @@ impl<'h> Judge<'_, 'h> {
         let accepted = || {
             self.writes
                 .iter()
-                .filter(|write| write.span.is_ok() || planted(Bug::OpenWritesAccepted))
+                .filter(|write| write.span.is_ok())
                 .filter_map(|w| Some((*w, w.token?)))
         };
         // Of one that was tried under several tokens nobody knows under which it took effect.
-        let is_told = |write: &Write| {
-            self.facts.fates[write.id as usize].token.is_some() || planted(Bug::AnyTokenTakesEffect)
-        };
+        let is_told = |write: &Write| self.facts.fates[write.id as usize].token.is_some();
         let told = accepted().filter(|(write, _)| is_told(write));
         let mut returned: Vec<(u32, i64, u32)> =
             told.map(|(w, token)| (w.span.complete, token, w.span.invoke)).collect();
@@ -195,20 +207,16 @@ impl<'h> Judge<'_, 'h> {
         // Of each and all that had returned before: the greatest token.
         let mut greatest: Vec<(i64, u32)> = Vec::with_capacity(returned.len());
         for &(_, token, invoke) in &returned {
-            let before = greatest.last().filter(|_| !planted(Bug::WritesFollowTheLast));
+            let before = greatest.last();
             let before = before.filter(|&&(most, _)| most >= token);
             greatest.push(before.copied().unwrap_or((token, invoke)));
         }
         let first_tries = LazyCell::new(|| self.first_tries());
         let accept = |(write, token): (&Write, i64)| {
             let is_first = self.facts.fates[write.id as usize].invoke == write.span.invoke;
-            let first = (!is_first && !planted(Bug::LastTryTakesEffect))
-                .then(|| first_tries.get(&write.id).copied())
-                .flatten();
+            let first = (!is_first).then(|| first_tries.get(&write.id).copied()).flatten();
             let (begun, begun_ns) = first.unwrap_or((write.span.invoke, write.span.begin_ns));
-            let until =
-                if planted(Bug::OverlappingWritesOrdered) { write.span.complete } else { begun };
-            let before = returned.partition_point(|&(complete, ..)| complete < until);
+            let before = returned.partition_point(|&(complete, ..)| complete < begun);
             let newer = before.checked_sub(1).map(|last| greatest[last]).filter(|_| is_told(write));
             Accept {
                 position: write.span.invoke,
@@ -257,7 +265,7 @@ impl<'h> Judge<'_, 'h> {
 
     /// The token that a write was made under, if it was one.
     fn token(&self, id: u32) -> Option<i64> {
-        self.facts.fates[id as usize].token.filter(|_| !planted(Bug::ClientsTellNoTokens))
+        self.facts.fates[id as usize].token
     }
 
     /// Writes that stand behind one with a newer token where all are listed in the order in which they took effect,
@@ -275,7 +283,7 @@ impl<'h> Judge<'_, 'h> {
             for &id in self.facts.every(seen) {
                 let Some(token) = self.token(id) else { continue };
                 let newer = greatest.filter(|(most, _)| *most > token);
-                let Some((_, newer)) = newer.filter(|_| !planted(Bug::AnyOrderIsSeen)) else {
+                let Some((_, newer)) = newer else {
                     greatest = Some((token, id));
                     continue;
                 };
@@ -304,16 +312,7 @@ impl<'h> Judge<'_, 'h> {
     /// have got one, any.
     fn unissued(&self, accepts: &[Accept], found: &mut Found) {
         let mut known: FxHashSet<i64> = self.granted.iter().map(|noted| noted.token).collect();
-        if planted(Bug::NotedGrantsIgnored) {
-            known.clear();
-        }
-        if self.acquires.is_empty() && known.is_empty() && !planted(Bug::NobodyGrants) {
-            // Nobody says who may have which.
-            return;
-        }
-        if !planted(Bug::EpochsAreNoTokens) {
-            known.extend(self.facts.led.iter().map(|led| led.epoch));
-        }
+        known.extend(self.facts.led.iter().map(|led| led.epoch));
         let mut asked: FxHashMap<i64, u64> =
             FxHashMap::with_capacity_and_hasher(self.acquires.len(), FxBuildHasher);
         let mut lost: Vec<u64> = Vec::new();
@@ -324,29 +323,21 @@ impl<'h> Judge<'_, 'h> {
                     let first = asked.entry(grant.token).or_insert(begin_ns);
                     *first = begin_ns.min(*first);
                 }
-                None if planted(Bug::LostAcquiresGetNothing) => {}
                 None => lost.push(begin_ns),
             }
         }
         // Who is told that a token is renewed had it, wherever it is from.
         let renewed = self.renewals.iter().filter(|renewal| renewal.grant.is_some());
-        for renewal in renewed.filter(|_| !planted(Bug::RenewedIsUnissued)) {
+        for renewal in renewed {
             asked.entry(renewal.token).or_insert(0);
         }
         lost.sort_unstable();
         let mut unissued: FxHashMap<i64, &Accept> = FxHashMap::default();
-        // A token, and from when on it can have been known to whoever used it.
-        let mut last: Option<(i64, Option<u64>)> = None;
         for accept in accepts.iter().filter(|accept| accept.tells_token) {
-            let from = match last {
-                Some((token, from)) if token == accept.token => from,
-                _ if known.contains(&accept.token) => Some(0),
-                _ => asked.get(&accept.token).copied(),
-            };
-            last = Some((accept.token, from));
-            if from.is_none_or(|from| from > accept.latest_ns && !planted(Bug::TokensBeforeAsked)) {
+            let from = known.get(&accept.token).map(|_| 0).or(asked.get(&accept.token).copied());
+            if from.is_none_or(|from| from > accept.latest_ns) {
                 let first = unissued.entry(accept.token).or_insert(accept);
-                if accept.latest_ns < first.latest_ns && !planted(Bug::LastUseCounts) {
+                if accept.latest_ns < first.latest_ns {
                     *first = accept;
                 }
             }
@@ -357,9 +348,8 @@ impl<'h> Judge<'_, 'h> {
         // for all later: taking them in order matches as many as can be.
         let mut matched = 0;
         for accept in unissued {
-            let early = planted(Bug::LostAcquiresGetEarly);
-            if lost.get(matched).is_some_and(|&begin| begin <= accept.latest_ns || early) {
-                matched += usize::from(!planted(Bug::LostAcquiresGetMany));
+            if lost.get(matched).is_some_and(|&begin| begin <= accept.latest_ns) {
+                matched += 1;
                 continue;
             }
             found.note("unissued-token", self.guarantees.fencing, None, || {
@@ -380,45 +370,33 @@ impl<'h> Judge<'_, 'h> {
     }
 
     /// Writes that were accepted after a newer token had been granted, though not yet used.
-    fn after_newer_grant(&self, accepts: &[Accept], found: &mut Found) {
+    fn after_newer_grant(&self, accepts: &[Accept], logged: bool, found: &mut Found) {
         if !self.facts.history.is_timed() {
             return;
         }
-        let granted = |acquire: &Acquire| {
-            let Span { begin_ns, end_ns, .. } = acquire.span;
-            if planted(Bug::GrantedWhenAsked) { begin_ns } else { end_ns }
-        };
         let noted =
             self.granted.iter().filter_map(|n| Some((n.token, n.at?.latest_ns(), n.position)));
-        let noted = noted.filter(|_| !planted(Bug::NotedGrantsIgnored));
         let acquired = self.acquires.iter();
-        let acquired = acquired.filter_map(|a| Some((a.grant?.token, granted(a), a.span.invoke)));
+        let acquired =
+            acquired.filter_map(|a| Some((a.grant?.token, a.span.end_ns, a.span.invoke)));
         let mut grants: Vec<(i64, u64, u32)> = acquired.chain(noted).collect();
         grants.sort_unstable();
         // For each: the first to be granted of it and all greater ones.
         let mut first = grants.iter().map(|&(_, at, who)| (at, who)).collect::<Vec<_>>();
-        for i in (1..first.len()).rev().filter(|_| !planted(Bug::FirstGreaterCounts)) {
+        for i in (1..first.len()).rev() {
             first[i - 1] = first[i - 1].min(first[i]);
         }
-        let mut last: Option<(i64, Option<(u64, u32)>)> = None;
-        let unused = |accept: &&Accept| accept.newer.is_none() || planted(Bug::UsedIsGranted);
-        for accept in accepts.iter().filter(unused) {
-            let greater = match last {
-                Some((token, greater)) if token == accept.token => greater,
-                _ => {
-                    let after = grants.partition_point(|&(token, ..)| {
-                        token < accept.token
-                            || token == accept.token && !planted(Bug::SameTokenIsNewer)
-                    });
-                    first.get(after).copied()
-                }
-            };
-            last = Some((accept.token, greater));
-            let Some((granted_ns, grant)) = greater else { continue };
+        for accept in accepts.iter().filter(|accept| accept.newer.is_none()) {
+            // Without a log, a write retried with different tokens may have applied under any.
+            if !logged && accept.id.and_then(|id| self.token(id)).is_none() {
+                continue;
+            }
+            let greater = grants.partition_point(|&(token, ..)| token <= accept.token);
+            let Some(&(granted_ns, grant)) = first.get(greater) else { continue };
             let Some(late) = accept.earliest_ns.and_then(|at| at.checked_sub(granted_ns)) else {
                 continue;
             };
-            if late == 0 && !planted(Bug::TiesAreLate) {
+            if late == 0 {
                 continue;
             }
             let name = "stale-token-after-newer-grant";
@@ -454,11 +432,10 @@ impl<'h> Judge<'_, 'h> {
     fn after_release(&self, accepts: &[Accept], logged: bool, found: &mut Found) {
         // Completions of acquires and releases, with the invocation of a release.
         type Ends = SmallVec<[(u32, Option<u32>); 2]>;
-        let who = |process: u32| if planted(Bug::ReleasedByAnybody) { 0 } else { process };
         let mut holds: FxHashMap<(u32, i64), Ends> =
             FxHashMap::with_capacity_and_hasher(self.releases.len(), FxBuildHasher);
         for release in self.releases.iter().filter(|release| release.span.is_ok()) {
-            let ends = holds.entry((who(release.process), release.token)).or_default();
+            let ends = holds.entry((release.process, release.token)).or_default();
             ends.push((release.span.complete, Some(release.span.invoke)));
         }
         if holds.is_empty() {
@@ -466,8 +443,7 @@ impl<'h> Judge<'_, 'h> {
         }
         for acquire in &self.acquires {
             if let Some(grant) = acquire.grant
-                && let Some(hold) = holds.get_mut(&(who(acquire.process), grant.token))
-                && !planted(Bug::ReacquiredIsReleased)
+                && let Some(hold) = holds.get_mut(&(acquire.process, grant.token))
             {
                 hold.push((acquire.span.complete, None));
             }
@@ -486,11 +462,11 @@ impl<'h> Judge<'_, 'h> {
         });
         for write in &self.writes {
             let Some(token) = write.token else { continue };
-            let Some(hold) = holds.get(&(who(write.process), token)) else { continue };
+            let Some(hold) = holds.get(&(write.process, token)) else { continue };
             let before = hold.partition_point(|&(complete, _)| complete < write.span.invoke);
             let Some(release) = before.checked_sub(1).and_then(|at| hold[at].1) else { continue };
             let Some(accept) = of_id.get(&(write.id, token)) else { continue };
-            if !logged && accept.position != write.span.invoke && !planted(Bug::AllTriesAccepted) {
+            if !logged && accept.position != write.span.invoke {
                 continue;
             }
             let claimed = self.guarantees.fencing && accept.newer.is_some();

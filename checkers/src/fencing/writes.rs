@@ -2,7 +2,6 @@
 
 use super::facts::{Facts, Fate, NONE, Proof, Read, SeenIds, Snapshot, Write};
 use super::found::Found;
-use super::planted::{Bug, planted};
 use super::tell::{Story, length, short};
 use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
@@ -109,7 +108,7 @@ impl Marked {
 /// Those of the greatest epoch there is.
 pub(super) fn last_snapshots(mut snapshots: Vec<&Snapshot>) -> Vec<&Snapshot> {
     let last = snapshots.iter().map(|snapshot| snapshot.epoch).max();
-    snapshots.retain(|snapshot| Some(snapshot.epoch) == last || planted(Bug::OldSnapshotsCount));
+    snapshots.retain(|snapshot| Some(snapshot.epoch) == last);
     snapshots
 }
 
@@ -130,7 +129,8 @@ struct Judge<'a, 'h> {
 enum Authority {
     Snapshot(u32),
     Log(Option<u32>),
-    Read(u32),
+    FinalRead(u32),
+    LaterEpoch(u32),
 }
 
 impl<'h> Judge<'_, 'h> {
@@ -152,29 +152,27 @@ impl<'h> Judge<'_, 'h> {
         let (newer, older) = (self.fate(id), self.fate(than));
         if self.is_logged() {
             let both = newer.accepted != NONE && older.accepted != NONE;
-            let first = planted(Bug::FirstEffectCounts);
-            let last = if first { older.accepted } else { older.accepted_last };
-            return both && newer.accepted > last;
+            return both && newer.accepted > older.accepted_last;
         }
-        let over = if planted(Bug::BegunBeforeIsOlder) { older.invoke } else { older.done };
-        newer.invoke != NONE && over != NONE && newer.invoke > over
+        newer.invoke != NONE && newer.invoke > older.done
     }
 
     /// Marks the acknowledged writes that are in none of the observations with the last word.
     fn lost(&self, marks: &mut Marks, gone: &mut Gone, found: &mut Found) {
-        let Some(authority) = self.authority(&mut marks.seen) else {
-            let untold = if self.guarantees.durability { self.untold(&mut marks.seen) } else { 0 };
-            if untold > 0 {
-                let reason = format!(
-                    "{untold} writes to {} were acknowledged, and nothing tells what became of them: \
-                     collect its log or take a snapshot when all has settled",
-                    self.resource
-                );
-                found.undecided.push((0, reason));
+        let (mut lost, mut is_conclusive) = (self.missing_from_snapshots(&mut marks.seen), true);
+        if self.snapshots.is_empty() {
+            let by_log = self.missing_from_log();
+            is_conclusive = by_log.is_some();
+            lost.extend(by_log.into_iter().flatten());
+            lost.extend(self.missing_from_final_reads(&mut marks.seen));
+            if !self.is_logged() {
+                lost.extend(self.missing_from_later_epochs(&mut marks.seen));
             }
-            return;
-        };
-        for (id, proof) in authority {
+        }
+        for (id, proof) in lost {
+            if marks.lost[id as usize] {
+                continue;
+            }
             marks.lost[id as usize] = true;
             let write = self.acknowledgement(id);
             let by = write.served.map_or(By::Token(self.number, write.token), |served| {
@@ -183,78 +181,86 @@ impl<'h> Judge<'_, 'h> {
             let acknowledged = (by, write.span.end_ns);
             gone.lost.push(acknowledged);
             gone.refused.extend((self.fate(id).refused != NONE).then_some(acknowledged));
+            found.lost_writes.push(write.span.invoke);
             self.note_lost(write, &proof, found);
         }
+        if !is_conclusive {
+            self.unconfirmed(marks, found);
+        }
     }
 
-    /// How many acknowledged writes no read saw that began later.
-    fn untold(&self, seen: &mut Marked) -> usize {
+    /// Returns the acknowledged writes that every one of the observations certainly lacks.
+    fn missing<'s>(
+        &self,
+        observations: impl IntoIterator<Item = &'s SeenIds>,
+        seen: &mut Marked,
+    ) -> Vec<u32> {
         seen.clear();
-        for read in &self.reads {
-            let last = match read.seen {
-                SeenIds::Last(last) => last,
-                SeenIds::Every(_) => None,
-            };
-            for &id in self.facts.every(&read.seen).iter().chain(&last) {
-                let acknowledged = self.facts.acknowledgement(self.fate(id));
-                if acknowledged.is_some_and(|write| write.span.complete < read.span.invoke) {
-                    seen.insert(id);
-                }
+        let mut lasts = Vec::new();
+        for observation in observations {
+            for &id in self.facts.every(observation) {
+                seen.insert(id);
+            }
+            if let SeenIds::Last(Some(last)) = *observation {
+                lasts.push(last);
             }
         }
-        self.acknowledged.iter().filter(|&&id| !seen.contains(id)).count()
+        let is_missing =
+            |&id: &u32| !seen.contains(id) && lasts.iter().all(|&last| self.is_newer(id, last));
+        self.acknowledged.iter().copied().filter(is_missing).collect()
     }
 
-    /// The acknowledged writes that are lost, each with what proves it; none if nothing can.
-    fn authority(&self, seen: &mut Marked) -> Option<Vec<(u32, Authority)>> {
-        if let Some(first) = self.snapshots.first() {
-            seen.clear();
-            let mut last_seen: Vec<Option<u32>> = Vec::new();
-            for snapshot in &self.snapshots {
-                for &id in self.facts.every(&snapshot.seen) {
-                    seen.insert(id);
-                }
-                if let SeenIds::Last(id) = snapshot.seen {
-                    last_seen.push(id);
-                }
-            }
-            let survives = |id: u32| {
-                if planted(Bug::AllSnapshotsMustHave) && self.snapshots.len() > 1 {
-                    return self.snapshots.iter().all(|s| self.facts.every(&s.seen).contains(&id));
-                }
-                let has = |last: u32| match planted(Bug::LastIsAll) {
-                    true => id == last,
-                    false => !self.is_newer(id, last),
-                };
-                seen.contains(id) || last_seen.iter().any(|last| last.is_some_and(has))
-            };
-            let lost = self.acknowledged.iter().filter(|&&id| !survives(id));
-            return Some(lost.map(|&id| (id, Authority::Snapshot(first.position))).collect());
+    fn missing_from_snapshots(&self, seen: &mut Marked) -> Vec<(u32, Authority)> {
+        let Some(first) = self.snapshots.first() else { return Vec::new() };
+        let missing = self.missing(self.snapshots.iter().map(|snapshot| &snapshot.seen), seen);
+        missing.into_iter().map(|id| (id, Authority::Snapshot(first.position))).collect()
+    }
+
+    fn missing_from_final_reads(&self, seen: &mut Marked) -> Vec<(u32, Authority)> {
+        let start = self.facts.final_phase.unwrap_or(NONE);
+        let finals = &self.reads[self.reads.partition_point(|read| read.span.invoke < start)..];
+        let Some(last) = finals.last().map(|read| read.span.invoke) else { return Vec::new() };
+        let missing = self.missing(finals.iter().map(|read| &read.seen), seen).into_iter();
+        let lost = missing.filter(|&id| self.acknowledgement(id).span.complete < last);
+        lost.map(|id| (id, Authority::FinalRead(last))).collect()
+    }
+
+    /// Returns the writes that the resource never accepted, or `None` if its log cannot show that.
+    fn missing_from_log(&self) -> Option<Vec<(u32, Authority)>> {
+        let log = &self.facts.attempts[self.facts.logs[self.number].clone()];
+        // An accepted entry without an id could be any write.
+        if log.is_empty() || log.iter().any(|entry| entry.accepted && entry.id.is_none()) {
+            return None;
         }
-        if self.is_logged() && !planted(Bug::LogsTellNothing) {
-            let mut lines = self.facts.attempts[self.facts.logs[self.number].clone()].iter();
-            // What was accepted without an id may be any write.
-            if lines.any(|line| line.accepted && line.id.is_none()) {
-                return None;
+        let rejection = |id| {
+            self.facts.attempts.get(self.fate(id).refused as usize).map(|entry| entry.position)
+        };
+        let lost = self.acknowledged.iter().filter(|&&id| self.fate(id).accepted == NONE);
+        Some(lost.map(|&id| (id, Authority::Log(rejection(id)))).collect())
+    }
+
+    /// Records the writes that were not shown to be lost, but that no final read confirms either. In
+    /// a history without a final phase, the last read confirms the writes that it reflects.
+    fn unconfirmed(&self, marks: &mut Marks, found: &mut Found) {
+        let final_phase = self.facts.final_phase;
+        let last = self.reads.last().filter(|read| Some(read.span.invoke) > final_phase);
+        let missing = self.missing(last.map(|read| &read.seen), &mut marks.seen);
+        for &id in self.acknowledged.iter().filter(|&&id| !marks.lost[id as usize]) {
+            let span = self.acknowledgement(id).span;
+            let was_read = last.is_some_and(|read| span.complete < read.span.invoke);
+            if !was_read || final_phase.is_none() && missing.binary_search(&id).is_ok() {
+                found.unconfirmed_writes.push(span.invoke);
             }
-            let refused = |fate: &Fate| planted(Bug::RefusedIsLost) && fate.refused != NONE;
-            let is_lost = |fate: &Fate| fate.accepted == NONE || refused(fate);
-            let lost = self.acknowledged.iter().filter(|&&id| is_lost(self.fate(id)));
-            let line = |fate: &Fate| {
-                self.facts.attempts.get(fate.refused as usize).map(|attempt| attempt.position)
-            };
-            return Some(lost.map(|&id| (id, Authority::Log(line(self.fate(id))))).collect());
         }
-        self.lost_to_reads(seen)
     }
 
     /// By reads of everything in a later epoch, if there are any: of what a leader has, unless all
     /// reads are as good as that.
-    fn lost_to_reads(&self, survives: &mut Marked) -> Option<Vec<(u32, Authority)>> {
+    fn missing_from_later_epochs(&self, survives: &mut Marked) -> Vec<(u32, Authority)> {
         let tells = |read: &&&Read| {
-            let all = self.guarantees.linearizable_reads || planted(Bug::FollowersTell);
+            let all = self.guarantees.linearizable_reads;
             let sound = |served: Proof| served.leader || all;
-            let every = matches!(read.seen, SeenIds::Every(_)) || planted(Bug::LastReadsTell);
+            let every = matches!(read.seen, SeenIds::Every(_));
             every && read.served.is_some_and(sound)
         };
         let reads: Vec<&Read> = self.reads.iter().filter(tells).copied().collect();
@@ -262,24 +268,20 @@ impl<'h> Judge<'_, 'h> {
         // The greatest epoch of a read and all after it, and which has it.
         let mut latest: Vec<(i64, u32)> =
             reads.iter().map(|read| (epoch(read), read.span.invoke)).collect();
-        for i in (1..latest.len()).rev().filter(|_| !planted(Bug::FirstReadTells)) {
+        for i in (1..latest.len()).rev() {
             latest[i - 1] = latest[i - 1].max(latest[i]);
         }
-        latest.first()?;
         let of_write = |write: &Write| write.served.map(|served| served.epoch);
         survives.clear();
         for read in &self.reads {
             let last = match read.seen {
-                SeenIds::Last(last) if !planted(Bug::LastReadsSaveNothing) => last,
+                SeenIds::Last(last) => last,
                 _ => None,
             };
             for &id in self.facts.every(&read.seen).iter().chain(&last) {
                 let Some(write) = self.facts.acknowledgement(self.fate(id)) else { continue };
-                let is_later =
-                    read.span.invoke > write.span.complete || planted(Bug::EarlierReadsSave);
-                let any = planted(Bug::AnyEpochSaves);
-                if is_later && of_write(write).is_some_and(|of_write| epoch(read) > of_write || any)
-                {
+                let is_later = read.span.invoke > write.span.complete;
+                if is_later && of_write(write).is_some_and(|of_write| epoch(read) > of_write) {
                     survives.insert(id);
                 }
             }
@@ -287,16 +289,13 @@ impl<'h> Judge<'_, 'h> {
         let lost = self.acknowledged.iter().filter_map(|&id| {
             let write = self.acknowledgement(id);
             let complete = write.span.complete;
-            let mut after = reads.partition_point(|read| read.span.invoke < complete);
-            if planted(Bug::EarlierReadsTell) {
-                after = 0;
-            }
+            let after = reads.partition_point(|read| read.span.invoke < complete);
             let &(last, read) = latest.get(after)?;
             let of_write = of_write(write)?;
-            let is_later = last > of_write || planted(Bug::SameEpochTells) && last == of_write;
-            (is_later && !survives.contains(id)).then_some((id, Authority::Read(read)))
+            let is_later = last > of_write;
+            (is_later && !survives.contains(id)).then_some((id, Authority::LaterEpoch(read)))
         });
-        Some(lost.collect())
+        lost.collect()
     }
 
     fn note_lost(&self, write: &Write, proof: &Authority, found: &mut Found) {
@@ -326,7 +325,9 @@ impl<'h> Judge<'_, 'h> {
                     let witness: Vec<u32> = [at, snapshot].into_iter().chain(lasts).collect();
                     missed(story(&witness), snapshot)
                 }
-                Authority::Read(read) => missed(story(&[at, read]), read)
+                Authority::FinalRead(read) => missed(story(&[at, read]), read)
+                    .say("No final read after recovery contained the write.".into()),
+                Authority::LaterEpoch(read) => missed(story(&[at, read]), read)
                     .say("No read of a later epoch ever had it.".into()),
                 Authority::Log(Some(refused)) => {
                     story(&[at, refused]).say(format!("{} never accepted it.", self.resource))
@@ -355,8 +356,8 @@ impl<'h> Judge<'_, 'h> {
         for (position, seen) in snapshots.chain(reads) {
             seen_before.clear();
             for &id in self.facts.every(seen) {
-                let twice_seen = !seen_before.insert(id) && !planted(Bug::RepeatsIgnored);
-                if twice_seen && (known.insert(id) || planted(Bug::RepeatsCountAgain)) {
+                let twice_seen = !seen_before.insert(id);
+                if twice_seen && known.insert(id) {
                     twice.push((id, [position, position]));
                 }
             }
@@ -379,7 +380,7 @@ impl<'h> Judge<'_, 'h> {
         if self.reads.is_empty() {
             return;
         }
-        let survives = |id: u32| !marks.lost[id as usize] || planted(Bug::LostIsMissed);
+        let survives = |id: u32| !marks.lost[id as usize];
         let mut survivors: Vec<u32> =
             self.acknowledged.iter().copied().filter(|&id| survives(id)).collect();
         survivors.sort_by_cached_key(|&id| self.acknowledgement(id).span.complete);
@@ -393,17 +394,12 @@ impl<'h> Judge<'_, 'h> {
                     }
                     survivors.iter().copied().find(|&id| !marks.seen.contains(id))
                 }
-                SeenIds::Last(None) if planted(Bug::NothingIsFine) => None,
                 SeenIds::Last(None) => survivors.first().copied(),
                 SeenIds::Last(Some(seen)) => order.first_newer(self, *seen),
             };
             let Some(missed) = missed else { continue };
             let write = self.acknowledgement(missed);
-            let until = match planted(Bug::UnderWayIsMissed) {
-                true => read.span.complete,
-                false => read.span.invoke,
-            };
-            if write.span.complete > until {
+            if write.span.complete > read.span.invoke {
                 continue;
             }
             let late = read.span.begin_ns.saturating_sub(write.span.end_ns);
@@ -412,7 +408,9 @@ impl<'h> Judge<'_, 'h> {
     }
 
     fn note_stale(&self, read: &Read, write: &Write, late: u64, found: &mut Found) {
-        let (name, history) = ("stale-read-under-lease", self.facts.history);
+        let history = self.facts.history;
+        let leased = self.guarantees.has_leader_leases() && read.served.is_some_and(|by| by.leader);
+        let name = if leased { "stale-read-under-lease" } else { "stale-read" };
         found.note(name, self.guarantees.linearizable_reads, Some(late), || {
             let (from, to) = (write.span.invoke, read.span.invoke);
             let summary = format!(
@@ -457,7 +455,7 @@ impl Order {
         ordered.sort_unstable();
         let mut first: Vec<u32> = ordered.iter().map(|&(_, id)| id).collect();
         let acknowledged = |id: u32| judge.acknowledgement(id).span.complete;
-        for i in (1..first.len()).rev().filter(|_| !planted(Bug::OnlyTheNextWrite)) {
+        for i in (1..first.len()).rev() {
             first[i - 1] = std::cmp::min_by_key(first[i - 1], first[i], |&id| acknowledged(id));
         }
         Self { starts: ordered.into_iter().map(|(at, _)| at).collect(), first }
@@ -470,9 +468,7 @@ impl Order {
         if over == NONE {
             return None;
         }
-        let after = self
-            .starts
-            .partition_point(|&start| start < over || start == over && !planted(Bug::SeenIsMissed));
+        let after = self.starts.partition_point(|&start| start <= over);
         self.first.get(after).copied()
     }
 }

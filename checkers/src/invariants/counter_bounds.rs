@@ -7,7 +7,6 @@
 
 use deposed_history::{History, Outcome, ValueRef};
 
-use super::planted::{Bug, planted};
 use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
@@ -86,7 +85,7 @@ impl CounterBounds {
             let reason = format!("op {}: no amounts can be added of {}", op.index(), op.value());
             undecided.push(Undecided::since(history, invoke, reason));
         } else if anomalies.is_empty() {
-            undecided.extend(untested(history, FUNCTIONS));
+            undecided.extend(untested(history, &["read"]));
         }
         if let Some(invoke) = inexact {
             let index = history.op(invoke).index();
@@ -125,16 +124,15 @@ fn collect(history: &History, budget: &Budget) -> Result<Collected, Exhausted> {
     for call in budget.pace(history.calls()) {
         let call = call?;
         if adds(call.invoke) {
-            if call.outcome() == Outcome::Fail && !planted(Bug::FailedIncrementsCount) {
+            if call.outcome() == Outcome::Fail {
                 continue;
             }
             let Some(amount) = amount(history.op(call.invoke).value()) else {
                 odd_add.get_or_insert(call.invoke);
                 continue;
             };
-            let amount = if planted(Bug::SignsIgnored) { amount.abs() } else { amount };
             steps.push((call.invoke, Step::AddBegins { amount }))?;
-            let ended = call.outcome() == Outcome::Ok || planted(Bug::OpenAddsEnd);
+            let ended = call.outcome() == Outcome::Ok;
             if let Some(complete) = call.complete().filter(|_| ended) {
                 steps.push((complete, Step::AddEnds { amount }))?;
             }
@@ -185,11 +183,6 @@ fn sweep(steps: &[(u32, Step)], reads: &mut [Read], budget: &Budget) -> Result<(
             Step::AddBegins { amount } => begun_minus += amount,
             Step::AddEnds { amount } if amount >= 0 => certain_plus += amount,
             Step::AddEnds { amount } => certain_minus += amount,
-            Step::ReadBegins { .. } if planted(Bug::CertainAddsIgnored) => {}
-            Step::ReadEnds { read } if planted(Bug::AddsUnderWayIgnored) => {
-                reads[read].lower += certain_minus;
-                reads[read].upper += certain_plus;
-            }
             Step::ReadBegins { read } => {
                 reads[read].lower = certain_plus;
                 reads[read].upper = certain_minus;

@@ -12,7 +12,6 @@
 use deposed_history::{Call, Effect, Episode, History, Outcome, Value, ValueRef, episodes};
 
 use super::by_value::ByValue;
-use super::planted::{Bug, planted};
 use super::{LISTED_MAX, is_f};
 use crate::analysis::introduction;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
@@ -62,18 +61,14 @@ impl Lease {
     /// The lease that a put was given.
     fn of(history: &History, put: u32, complete: u32) -> Option<Self> {
         let (asked, given) = (history.op(put).time(), history.op(complete).time());
-        let told = if planted(Bug::LeasesAsAsked) { put } else { complete };
-        let granted = history.op(told).pair()?.1.as_map()?.get("lease_ms")?.as_int()?;
+        let granted = history.op(complete).pair()?.1.as_map()?.get("lease_ms")?.as_int()?;
         let length_ns = u64::try_from(granted).ok()?.checked_mul(1_000_000)?;
-        let shorter = if planted(Bug::LeasesAreExact) { 0.0 } else { SHORTER };
-        let shortest_ns = length_ns - (length_ns as f64 * shorter) as u64;
-        let first_ns = if planted(Bug::LeasesBeginWhenGiven) { given } else { asked };
-        let last_ns = if planted(Bug::LeasesBeginWhenAsked) { asked } else { given };
+        let shortest_ns = length_ns - (length_ns as f64 * SHORTER) as u64;
         Some(Self {
             put,
             length_ns,
-            earliest_ns: first_ns.saturating_add(shortest_ns),
-            latest_ns: last_ns.saturating_add(length_ns),
+            earliest_ns: asked.saturating_add(shortest_ns),
+            latest_ns: given.saturating_add(length_ns),
             there_ns: given,
         })
     }
@@ -82,15 +77,11 @@ impl Lease {
     fn due_ns(&self, late_max_ns: u64, faults: &[&Episode]) -> Option<u64> {
         let mut due = self.latest_ns;
         for fault in faults {
-            let before = if planted(Bug::FaultsExtendAlone) { self.latest_ns } else { due };
-            let over = fault.begin.time > before.saturating_add(late_max_ns)
-                && !planted(Bug::LateFaultsExtend);
-            let healed = healed_ns(fault);
-            if over || healed.is_none() && planted(Bug::OpenFaultsEnd) {
+            if fault.begin.time > due.saturating_add(late_max_ns) {
                 continue;
             }
             // One that was healed before the lease was given makes no difference here.
-            due = due.max(healed?.saturating_add(self.length_ns));
+            due = due.max(healed_ns(fault)?.saturating_add(self.length_ns));
         }
         Some(due)
     }
@@ -99,14 +90,14 @@ impl Lease {
 /// From when on a fault was certainly not in force any more.
 fn healed_ns(fault: &Episode) -> Option<u64> {
     let healed = fault.healed.map(|healed| healed.time);
-    healed.filter(|_| fault.is_healed() || planted(Bug::HealingNeedsNoProof))
+    healed.filter(|_| fault.is_healed())
 }
 
 /// Faults after which somebody else may lead, in the order they began.
 fn faults(episodes: &[Episode]) -> Vec<&Episode> {
     let may_depose = |fault: &&Episode| {
-        let applied = fault.effect() != Effect::Skipped || planted(Bug::SkippedFaultsExtend);
-        applied && (fault.fault != HARMLESS || planted(Bug::ClockFaultsExtend))
+        let applied = fault.effect() != Effect::Skipped;
+        applied && fault.fault != HARMLESS
     };
     episodes.iter().filter(may_depose).collect()
 }
@@ -151,26 +142,22 @@ impl LeaseExpiry {
         for key in budget.pace(keys.iter()) {
             let (name, key) = key?;
             // Whoever put it again, or may have, gave it another lease.
-            let once = key.puts == 1 || planted(Bug::LastPutCounts);
+            let once = key.puts == 1;
             let Some(lease) = key.lease.filter(|_| once) else { continue };
             leases += 1;
             let early = key.reads.iter().find(|read| lost(&lease, read));
             let due = lease.due_ns(self.late_max_ns, &faults);
-            let asked_ns = |read: &Read| match planted(Bug::AnswersAreLate) {
-                true => read.end_ns,
-                false => read.begin_ns,
-            };
-            let after = |read: &&Read| due.is_some_and(|due| asked_ns(read) > due);
+            let after = |read: &&Read| due.is_some_and(|due| read.begin_ns > due);
             ended += u64::from(key.reads.iter().any(|read| after(&read)));
             let mut there = key.reads.iter().filter(after).filter(|read| read.there);
-            let last = if planted(Bug::FirstReadTells) { there.next() } else { there.next_back() };
+            let last = there.next_back();
             if let (Some(last), Some(due)) = (last, due) {
                 let late_ns = last.begin_ns.saturating_sub(due);
                 outlived.push(i64::try_from(late_ns).unwrap_or(i64::MAX));
             }
-            let late_max_ns = if planted(Bug::EndsAreExact) { 0 } else { self.late_max_ns };
+            let late_max_ns = self.late_max_ns;
             let late = last.filter(|read| {
-                due.is_some_and(|due| asked_ns(read) > due.saturating_add(late_max_ns))
+                due.is_some_and(|due| read.begin_ns > due.saturating_add(late_max_ns))
             });
             let found = early.map(|read| cut_short(history, name, &lease, read)).into_iter();
             let found = found
@@ -208,9 +195,8 @@ impl LeaseExpiry {
 
 /// Whether a read saw a key gone before its lease could be over.
 fn lost(lease: &Lease, read: &Read) -> bool {
-    let known = read.begin_ns >= lease.there_ns || planted(Bug::EarlyReadsLose);
-    let told_ns = if planted(Bug::ReadsUnderWayLose) { read.begin_ns } else { read.end_ns };
-    !read.there && known && told_ns < lease.earliest_ns
+    let known = read.begin_ns >= lease.there_ns;
+    !read.there && known && read.end_ns < lease.earliest_ns
 }
 
 /// Every key with its lease and what was read of it, in the order of their first calls.
@@ -230,12 +216,7 @@ fn collect<'h>(
         reads_count += u64::from(read);
         memory.hold(reads_count * BYTES_PER_READ)?;
         let key = keys.of(name)?;
-        let may_have = match call.outcome() {
-            Outcome::Ok => true,
-            Outcome::Info => !planted(Bug::OpenPutsIgnored),
-            Outcome::Fail => planted(Bug::FailedPutsCount),
-        };
-        if put && may_have {
+        if put && call.outcome() != Outcome::Fail {
             key.puts += 1;
         }
         let (Outcome::Ok, Some(complete)) = (call.outcome(), call.complete()) else { continue };

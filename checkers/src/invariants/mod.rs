@@ -9,7 +9,6 @@
 mod by_value;
 mod counter_bounds;
 mod lease_expiry;
-pub(crate) mod planted;
 mod set_full;
 #[cfg(test)]
 mod tests;
@@ -25,7 +24,7 @@ pub use unique_ids::UniqueIds;
 
 use deposed_history::{History, Outcome};
 
-use crate::Undecided;
+use crate::{Analysis, Occurrences, Undecided, Verdict};
 
 /// At most this many anomalies of one kind are listed; all are counted.
 const LISTED_MAX: usize = 16;
@@ -43,4 +42,34 @@ fn untested(history: &History, functions: &[&str]) -> Option<Undecided> {
 fn is_f(history: &History, name: &str) -> impl Fn(u32) -> bool {
     let f = history.symbol(name);
     move |position| Some(history.op(position).f_symbol()) == f
+}
+
+/// Records `count` lost elements in the figures of a verified analysis. If loss is `permitted`, they
+/// stop counting as violations.
+fn classify_loss(mut analysis: Analysis, count: u64, permitted: bool) -> Analysis {
+    const NAME: &str = "lost-element";
+    if !analysis.anomalies.iter().any(|anomaly| anomaly.name == NAME) {
+        analysis.figures.lost_writes.clear();
+        return analysis;
+    }
+    analysis.figures.lost_writes.sort_unstable();
+    let mut lost = Occurrences { count, ..Occurrences::default() };
+    if !permitted {
+        analysis.figures.violations.insert(NAME.into(), lost);
+        return analysis;
+    }
+    lost.waived = Some("durability".into());
+    lost.examples = analysis.anomalies.extract_if(.., |anomaly| anomaly.name == NAME).collect();
+    analysis.figures.permitted.insert(NAME.into(), lost);
+    let others = analysis.anomaly_count.saturating_sub(count);
+    analysis.anomaly_count = others.max(analysis.anomalies.len() as u64);
+    if analysis.anomalies.is_empty() {
+        if others > 0 {
+            let reason = format!("the budget ran out before {others} anomalies were verified");
+            analysis.undecided.push(Undecided { key: None, window: (0, 0), reason, known: None });
+        }
+        analysis.verdict =
+            if analysis.undecided.is_empty() { Verdict::Valid } else { Verdict::Unknown };
+    }
+    analysis
 }

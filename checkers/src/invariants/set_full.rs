@@ -16,15 +16,17 @@
 
 use std::collections::BTreeMap;
 
+use deposed_history::fencing::final_phase;
 use deposed_history::{History, Outcome, ValueRef};
 
 use super::by_value::ByValue;
-use super::planted::{Bug, planted};
-use super::{LISTED_MAX, is_f, verify};
+use super::{LISTED_MAX, classify_loss, is_f, verify};
 use crate::analysis::{counted, introduction};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::reservation::Reservation;
-use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Guarantees, Undecided};
+use crate::{
+    Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Figures, Guarantees, Undecided,
+};
 
 /// Judges a set by all of its reads.
 #[derive(Debug, Clone, Copy, Default)]
@@ -114,30 +116,32 @@ impl SetFull {
                 .into();
         let mut count = |name| *counts.entry(name).or_default() += 1;
         let mut anomalies: Vec<Anomaly> = Vec::new();
-        let mut found = 0u64;
+        let mut found = [0u64; 2];
+        let (mut figures, mut unconfirmed) = (Figures::default(), 0);
+        let (final_phase, last_read) = (final_phase(history), reads.last().map(|read| read.invoke));
         let mut worst_stale_ns = 0u64;
         // The first stale element that the last read misses.
         let mut doubtful = None;
         for element in budget.pace(elements.iter()) {
             let (value, element) = element?;
-            let mut report = |anomaly: &dyn Fn() -> Anomaly| {
-                found += 1;
-                if anomalies.len() < LISTED_MAX {
+            let mut report = |is_loss: bool, anomaly: &dyn Fn() -> Anomaly| {
+                // Losses are listed separately, so that waived ones cannot crowd out violations.
+                let found = &mut found[usize::from(is_loss)];
+                *found += 1;
+                if *found <= LISTED_MAX as u64 {
                     anomalies.push(anomaly());
                 }
             };
             if let Some(read) = element.unexpected_in(&reads) {
-                if !planted(Bug::UnexpectedIgnored) {
-                    count("unexpected");
-                    report(&|| unexpected(history, reads[read as usize], value));
-                }
+                count("unexpected");
+                report(false, &|| unexpected(history, reads[read as usize], value));
                 if element.add.is_none() {
                     continue;
                 }
             }
             if let Some(read) = element.duplicated_in {
                 count("duplicated");
-                report(&|| duplicated(history, &reads, value, read));
+                report(false, &|| duplicated(history, &reads, value, read));
             }
             let fate = match fate(element, &reads) {
                 // A read of which nothing is known may have seen it again.
@@ -148,6 +152,10 @@ impl SetFull {
                 }
                 fate => fate,
             };
+            if element.known.is_some() {
+                figures.acknowledged_writes += 1;
+                unconfirmed += usize::from(fate == Fate::NeverRead || last_read < final_phase);
+            }
             match fate {
                 Fate::NeverRead => count("never_read"),
                 Fate::Stable => count("stable"),
@@ -160,12 +168,15 @@ impl SetFull {
                     let known = element.known.map_or(late, |known| history.op(known).time());
                     worst_stale_ns = worst_stale_ns.max(late.saturating_sub(known));
                     if self.linearizable {
-                        report(&|| missed(history, &reads, value, element, read, "stale-element"));
+                        report(false, &|| {
+                            missed(history, &reads, value, element, read, "stale-element")
+                        });
                     }
                 }
                 Fate::Lost(read) => {
                     count("lost");
-                    report(&|| missed(history, &reads, value, element, read, "lost-element"));
+                    figures.lost_writes.extend(element.add);
+                    report(true, &|| missed(history, &reads, value, element, read, "lost-element"));
                 }
             }
         }
@@ -185,6 +196,10 @@ impl SetFull {
         } else if decided == 0 && anomalies.is_empty() {
             let none = "no element was both acknowledged and read afterwards";
             undecided.push(Undecided::untested(history, none));
+        } else if ends && unconfirmed > 0 && !self.permits_loss {
+            let elements = counted(unconfirmed, "acknowledged element");
+            let reason = format!("{elements} may be lost: no final read succeeded");
+            undecided.push(Undecided::whole(history, reason));
         }
         let mut summary = format!(
             "{}, {}: {} stable, {} stale, {} lost, {} never read",
@@ -204,11 +219,13 @@ impl SetFull {
         let mut details = serde_json::json!(counts);
         details["worst_stale_ns"] = worst_stale_ns.into();
         let analysis = Analysis {
-            anomaly_count: found,
+            anomaly_count: found.iter().sum(),
+            figures,
             details,
             ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
         };
-        Ok(analysis.verified(history, budget, |anomaly| verify::set(history, anomaly)))
+        let analysis = analysis.verified(history, budget, |anomaly| verify::set(history, anomaly));
+        Ok(classify_loss(analysis, counts["lost"], self.permits_loss))
     }
 }
 
@@ -250,15 +267,14 @@ fn elements<'h>(
     let mut elements: ByValue<'_, Element> = ByValue::new(history, budget);
     for call in budget.pace(history.calls()) {
         let call = call?;
-        let failed = call.outcome() == Outcome::Fail && !planted(Bug::FailedAddsCount);
+        let failed = call.outcome() == Outcome::Fail;
         if failed || !adds(call.invoke) {
             continue;
         }
         let element = elements.of(history.op(call.invoke).word())?;
         element.add.get_or_insert(call.invoke);
         if call.outcome() == Outcome::Ok {
-            let end =
-                if planted(Bug::AddsCountAtOnce) { Some(call.invoke) } else { call.complete() };
+            let end = call.complete();
             let known = end.into_iter().chain(element.known).min();
             element.known = known;
         }
@@ -274,8 +290,7 @@ fn elements<'h>(
             }
             element.seen.push(number);
             let can_be_seen = element.add.is_some_and(|add| add < read.complete);
-            let seen = can_be_seen && !planted(Bug::SeenIsNotKnown);
-            let seen = seen.then_some(read.complete);
+            let seen = can_be_seen.then_some(read.complete);
             element.known = [element.known, seen].into_iter().flatten().min();
             seen_count += 1;
             memory.hold(seen_count * BYTES_PER_SEEN)?;
@@ -288,8 +303,7 @@ fn elements<'h>(
 /// saw it, so all elements together cost no more than the reads are long.
 fn fate(element: &Element, reads: &[Read]) -> Fate {
     let Some(known) = element.known else { return Fate::NeverRead };
-    let early = planted(Bug::EarlyReadsCount);
-    let first_after = reads.partition_point(|read| read.invoke <= known && !early) as u32;
+    let first_after = reads.partition_point(|read| read.invoke <= known) as u32;
     let end = reads.len() as u32;
     let mut last_missed = end;
     for &seen in element.seen.iter().rev() {
@@ -310,7 +324,6 @@ fn fate(element: &Element, reads: &[Read]) -> Fate {
     let missed = last_missed - 1;
     let mut seen = element.seen.iter().map(|&at| reads[at as usize].complete);
     let seen_again = seen.any(|complete| complete > reads[missed as usize].invoke);
-    let seen_again = seen_again && !planted(Bug::StaleIsLost);
     if seen_again { Fate::Stale(missed) } else { Fate::Lost(missed) }
 }
 

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use deposed_history::{Call, History, Outcome, ValueRef, Word};
 
 use super::by_value::ByValue;
-use super::planted::{Bug, planted};
-use super::{LISTED_MAX, is_f, untested, verify};
+use super::{LISTED_MAX, classify_loss, is_f, untested, verify};
 use crate::analysis::{counted, introduction};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Guarantees, Undecided};
+use crate::{
+    Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Figures, Guarantees, Undecided,
+};
 
 /// Judges `enqueue v`, `dequeue` (completes with `v`) and `drain` (completes with a list).
 ///
@@ -97,14 +98,13 @@ impl TotalQueue {
         let (mut lost_witness, mut unexpected_witness) = (Vec::new(), Vec::new());
         for (value, fate) in fates.iter() {
             acknowledged += fate.acknowledged;
-            let once = planted(Bug::CopiesIgnored) && fate.dequeued > 0;
-            if ends && !once {
+            if ends {
                 let missed = fate.due.saturating_sub(fate.dequeued);
                 inside += fate.acknowledged.saturating_sub(fate.dequeued) - missed;
                 lost += missed;
                 lost_witness.extend((missed > 0).then_some((value, *fate)));
             }
-            if fate.unexpected() > 0 && !planted(Bug::UnexpectedIgnored) {
+            if fate.unexpected() > 0 {
                 unexpected += fate.unexpected();
                 unexpected_witness.push((value, *fate));
             } else {
@@ -148,14 +148,15 @@ impl TotalQueue {
             let reason =
                 format!("op {} enqueues nothing: nobody can tell whether it came out", op.index());
             undecided.push(Undecided::since(history, nothing, reason));
-        } else if anomalies.is_empty() {
-            undecided.extend(untested(history, FUNCTIONS));
+        } else if anomalies.is_empty() && acknowledged == 0 {
+            undecided.extend(untested(history, &["enqueue"]));
         }
         let count = unexpected + certainly_lost;
         let summary = format!(
             "{acknowledged} acknowledged, {lost} lost, {unexpected} unexpected, {duplicated} duplicated"
         );
-        let figures = BTreeMap::from([
+        let lost_writes = lost_witness.iter().filter_map(|(_, fate)| fate.due_enqueue).collect();
+        let details = BTreeMap::from([
             ("acknowledged", acknowledged),
             ("lost", lost),
             ("left_inside", inside),
@@ -168,10 +169,17 @@ impl TotalQueue {
         ]);
         let analysis = Analysis {
             anomaly_count: count,
-            details: serde_json::json!(figures),
+            figures: Figures {
+                acknowledged_writes: acknowledged,
+                lost_writes,
+                ..Figures::default()
+            },
+            details: serde_json::json!(details),
             ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
         };
-        Ok(analysis.verified(history, budget, |anomaly| verify::queue(history, anomaly)))
+        let analysis =
+            analysis.verified(history, budget, |anomaly| verify::queue(history, anomaly));
+        Ok(classify_loss(analysis, certainly_lost, self.permits_loss))
     }
 }
 
@@ -240,7 +248,7 @@ fn collect<'h>(
             fate.attempts += 1;
             if call.outcome() == Outcome::Ok {
                 fate.acknowledged += 1;
-                let is_due = call.complete() < last_emptied || planted(Bug::LeftInsideIsLost);
+                let is_due = call.complete() < last_emptied;
                 if is_due {
                     fate.due += 1;
                     fate.due_enqueue.get_or_insert(call.invoke);
@@ -250,8 +258,6 @@ fn collect<'h>(
         } else if dequeues(call.invoke) {
             match (call.outcome(), completed) {
                 (Outcome::Ok, Some(value)) if !value.is_nil() => fates.of(value)?.comes_out(*call),
-                (Outcome::Info, _) if planted(Bug::CrashedDequeuesIgnored) => {}
-                (Outcome::Info, _) if planted(Bug::DequeuesTakeAll) => unseen.drains += 1,
                 (Outcome::Info, _) => unseen.dequeues += 1,
                 _ => {}
             }
@@ -259,11 +265,10 @@ fn collect<'h>(
             let list = completed.and_then(|value| history.word_list(value));
             let told = list.is_some() || completed.is_some_and(Word::is_nil);
             let is_untold = call.outcome() == Outcome::Ok && !told;
-            if call.outcome() == Outcome::Info && !planted(Bug::CrashedDrainsIgnored) || is_untold {
+            if call.outcome() == Outcome::Info || is_untold {
                 unseen.drains += 1;
             }
-            let untold = call.outcome() == Outcome::Info && planted(Bug::ToldIgnored);
-            if call.outcome() == Outcome::Fail || untold || planted(Bug::DrainsIgnored) {
+            if call.outcome() == Outcome::Fail {
                 continue;
             }
             let values = list.into_iter().flat_map(|list| list.iter());

@@ -3,7 +3,6 @@
 use deposed_history::{History, Outcome, ValueRef};
 
 use super::by_value::ByValue;
-use super::planted::{Bug, planted};
 use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
 use crate::prefix::{PrefixViolation, with_prefix};
@@ -43,20 +42,20 @@ impl UniqueIds {
         let mut untold: Option<(u32, u64)> = None;
         for call in budget.pace(history.calls()) {
             let call = call?;
-            if !generates(call.invoke) && !planted(Bug::AllCallsGenerate) {
+            if !generates(call.invoke) {
                 continue;
             }
-            let ended = call.outcome() == Outcome::Ok || planted(Bug::OpenIdsCount);
+            let ended = call.outcome() == Outcome::Ok;
             let Some(complete) = call.complete().filter(|_| ended) else { continue };
             let id = history.op(complete).word();
-            if id.is_nil() && !planted(Bug::NothingIsAnId) {
+            if id.is_nil() {
                 untold.get_or_insert((call.invoke, 0)).1 += 1;
                 continue;
             }
             acknowledged += 1;
             let first = first.of(id)?;
             match *first {
-                Some(earlier) if !planted(Bug::SecondIdIgnored) => {
+                Some(earlier) => {
                     duplicated += 1;
                     if anomalies.len() < LISTED_MAX {
                         anomalies.push(duplicate(history, history.view(id), earlier, call.invoke));

@@ -6,7 +6,7 @@ use super::aspects::aspects;
 use super::by_zones::ByZones;
 use super::effort::hard_ones_last;
 use super::growing::growing;
-use super::judge::{ByOwner, BySearch, Judged, Judge, Method, Scope, exhausted_at};
+use super::judge::{ByOwner, BySearch, Judge, Judged, Method, Scope, exhausted_at};
 use super::matching::matching;
 use super::model::Model;
 use super::models::{Counter, FifoQueue, Kv, List, MultiRegister, Mutex, Register, Semaphore, Set};

@@ -2,7 +2,6 @@
 
 use deposed_history::{History, Outcome};
 
-use crate::invariants::planted::{Bug, planted};
 use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Budget, Checker, Exhausted, Undecided};
 
@@ -42,27 +41,26 @@ impl Availability {
         let mut windows = vec![(0u64, 0u64); WINDOWS as usize];
         for call in budget.pace(history.calls()) {
             let call = call?;
-            let ended = call.complete().filter(|_| planted(Bug::WindowsByAnswer));
-            let at = history.op(ended.unwrap_or(call.invoke)).time() / width;
+            let at = history.op(call.invoke).time() / width;
             let window = &mut windows[at as usize];
             window.0 += u64::from(call.outcome() == Outcome::Ok);
-            window.1 += u64::from(call.complete().is_some() || !planted(Bug::OnlyAnswersCount));
+            window.1 += 1;
         }
         let (ok, all) = windows.iter().fold((0, 0), |sum, w| (sum.0 + w.0, sum.1 + w.1));
         let nothing = "no operation succeeded";
-        if all == 0 && !planted(Bug::NothingIsAvailable) {
+        if all == 0 {
             let undecided = vec![Undecided::untested(history, nothing)];
             return Ok(Analysis::from_findings(self.name(), "no calls", Vec::new(), undecided));
         }
         let share = ok as f64 / all as f64;
-        let counts = |w: &&(u64, u64)| w.1 > 0 || planted(Bug::IdleWindowsCount);
+        let counts = |w: &&(u64, u64)| w.1 > 0;
         let shares = windows.iter().filter(counts).map(|w| w.0 as f64 / w.1.max(1) as f64);
         let worst = shares.fold(1.0, f64::min);
         let mut undecided = Vec::new();
-        let missed = share < self.goal || planted(Bug::GoalIsNotEnough) && share == self.goal;
-        if ok == 0 && !planted(Bug::NothingIsAvailable) {
+        let missed = share < self.goal;
+        if ok == 0 {
             undecided.push(Undecided::untested(history, nothing));
-        } else if missed && !planted(Bug::GoalIgnored) {
+        } else if missed {
             let reason = format!(
                 "{:.1} % of the calls succeeded, less than the {:.1} % asked for",
                 share * 100.0,

@@ -5,39 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use deposed_history::{Call, Coverage, History, Outcome, coverage};
+use deposed_history::{History, Outcome, coverage};
 use serde::Serialize;
 
 use crate::{Analysis, Budget, Checker, Exhausted, Undecided};
 
 #[cfg(test)]
 mod tests;
-
-crate::plantable::plantable! {
-    /// A rule that is broken.
-    pub(crate) enum Bug {
-        /// A call without a completion is none.
-        OpenCallsIgnored,
-        /// What is not certain succeeded.
-        InfoSucceeds,
-        /// What failed is not certain.
-        FailuresAreOpen,
-        /// It is enough that any function succeeds.
-        OneFunctionIsEnough,
-        /// A run in which nothing was invoked proves something.
-        NothingIsEnough,
-        /// What was skipped was applied.
-        SkippedIsApplied,
-        /// What was injected bit.
-        InjectedBites,
-        /// A fault must bite more often than is required.
-        RequiredIsNotEnough,
-        /// That a fault never bit is told once more if it was required.
-        NeverIsToldTwice,
-        /// A fault that was required need not have been planned.
-        UnplannedIsEnough,
-    }
-}
 
 /// Counts calls by function and outcome and injections by fault and effect.
 #[derive(Debug, Clone, Default)]
@@ -72,25 +46,19 @@ impl Checker for Stats {
         let faults = coverage(history);
         let vacuous = |missing: String| Undecided::vacuous(history, &missing);
         let mut undecided = Vec::new();
-        if by_f.is_empty() && !planted(Bug::NothingIsEnough) {
+        if by_f.is_empty() {
             undecided.push(vacuous("no operation was invoked".into()));
         }
         for (f, counts) in &by_f {
-            let any = planted(Bug::OneFunctionIsEnough) && by_f.values().any(|of| of.ok > 0);
-            if counts.ok == 0 && !any {
+            if counts.ok == 0 {
                 let Counts { invoked, fail, info, .. } = counts;
                 undecided.push(vacuous(format!(
                     "no {f} ever succeeded ({invoked} invoked, {fail} failed, {info} indeterminate)"
                 )));
             }
         }
-        let bit = |seen: &Coverage| {
-            let bites = if planted(Bug::InjectedBites) { seen.injected } else { seen.proven };
-            bites > 0
-        };
-        for (fault, seen) in faults.iter().filter(|(_, seen)| !bit(seen)) {
-            let skipped = if planted(Bug::SkippedIsApplied) { 0 } else { seen.skipped };
-            let applied = seen.injected - skipped;
+        for (fault, seen) in faults.iter().filter(|(_, seen)| seen.proven == 0) {
+            let applied = seen.injected - seen.skipped;
             let reason = match (applied, seen.skipped) {
                 (0, 0) => format!("the fault {fault} was never injected"),
                 (0, skipped) => format!(
@@ -105,10 +73,7 @@ impl Checker for Stats {
         for (fault, &required) in &self.required {
             let proven = faults.get(fault).map_or(0, |seen| seen.proven);
             // One that never bit was told already.
-            let told = proven == 0 && !planted(Bug::NeverIsToldTwice);
-            let enough = proven >= required + u64::from(planted(Bug::RequiredIsNotEnough));
-            let unplanned = !faults.contains_key(fault) && !planted(Bug::UnplannedIsEnough);
-            if !told && !enough || unplanned {
+            if (1..required).contains(&proven) || !faults.contains_key(fault) {
                 undecided.push(vacuous(format!(
                     "the fault {fault} was proven {proven} times, and {required} were required"
                 )));
@@ -141,14 +106,11 @@ fn count<'h>(
         ..Undecided::whole(history, why.to_string())
     };
     let mut by_symbol: BTreeMap<_, Counts> = BTreeMap::new();
-    let counts = |call: &&Call| call.complete().is_some() || !planted(Bug::OpenCallsIgnored);
-    for (at, call) in budget.pace(history.calls().iter().filter(counts)).enumerate() {
+    for (at, call) in budget.pace(history.calls()).enumerate() {
         let call = call.map_err(|why| stopped(why, at))?;
         let counts = by_symbol.entry(history.op(call.invoke).f_symbol()).or_default();
         counts.invoked += 1;
         match call.outcome() {
-            Outcome::Info if planted(Bug::InfoSucceeds) => counts.ok += 1,
-            Outcome::Fail if planted(Bug::FailuresAreOpen) => counts.info += 1,
             Outcome::Ok => counts.ok += 1,
             Outcome::Fail => counts.fail += 1,
             Outcome::Info => counts.info += 1,

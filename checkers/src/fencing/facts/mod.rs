@@ -10,7 +10,6 @@ use deposed_history::{History, Outcome};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
-use super::planted::{Bug, planted};
 use crate::groups::Groups;
 use crate::reservation::ReservedVec;
 use crate::{Budget, Exhausted};
@@ -181,6 +180,10 @@ pub(super) struct Facts<'h> {
     pub(super) budget: Budget,
     pub(super) resources: Vec<&'h str>,
     pub(super) nodes: Vec<&'h str>,
+    /// For each resource, the lock that guards it, if that is known.
+    pub(super) guards: Vec<Option<u32>>,
+    /// The position after which reads are final reads.
+    pub(super) final_phase: Option<u32>,
     /// In order of invocation, as are the next five.
     pub(super) acquires: Vec<Acquire>,
     pub(super) renewals: Vec<Renewal>,
@@ -216,7 +219,6 @@ impl Facts<'_> {
     pub(super) fn is_empty(&self) -> bool {
         !self.acquires.iter().any(|acquire| acquire.grant.is_some())
             && !self.writes.iter().any(|write| write.span.is_ok())
-            && self.reads.is_empty()
             && self.attempts.is_empty()
             && self.led.is_empty()
     }
@@ -249,7 +251,7 @@ impl Facts<'_> {
         });
         let begins = begins.get(&process).copied().unwrap_or(0);
         let mut lost = self.disconnected.get(&other).into_iter().flatten();
-        lost.any(|&(invoke, end)| after < invoke && end < begins) && !planted(Bug::NobodyComesBack)
+        lost.any(|&(invoke, end)| after < invoke && end < begins)
     }
 
     /// The call of a write that was acknowledged first.

@@ -3,34 +3,36 @@
 use std::sync::OnceLock;
 
 use deposed_history::fencing::{
-    Asked, Grant, Line, Payloads, Server, Sighting, Token, Write as Asking,
+    FencedWrite, Grant, LogEvent, Observation, Seen, Served, Token, shape_of,
 };
-use deposed_history::{Call, History, Outcome, Symbol};
-use rustc_hash::FxHashMap;
+use deposed_history::{Call, History, Outcome, Process, ValueRef};
+use indexmap::IndexSet;
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
-use super::super::planted::{Bug, planted};
 use super::{
     Acquire, Attempt, Ended, Facts, Fate, Led, NONE, Noted, Proof, Read, Release, Renewal, SeenIds,
     Snapshot, Span, Write,
 };
 use crate::budget::Steps;
-use crate::parallel::both;
 use crate::reservation::ReservedVec;
-use crate::{Budget, Exhausted};
-
-/// Events between two looks at the budget.
-const STRIDE: usize = 1 << 16;
+use crate::{Budget, Exhausted, Guarantees};
 
 /// Events in no known shape that are listed.
 const ODDITIES_MAX: usize = 8;
 
 impl<'h> Facts<'h> {
     /// Reads a history.
-    pub(in super::super) fn of(history: &'h History, budget: &Budget) -> Result<Self, Exhausted> {
+    pub(in super::super) fn of(
+        history: &'h History,
+        guarantees: &Guarantees,
+        budget: &Budget,
+    ) -> Result<Self, Exhausted> {
         let facts = Facts {
             history,
             resources: Vec::new(),
             nodes: Vec::new(),
+            guards: Vec::new(),
+            final_phase: None,
             acquires: Vec::new(),
             renewals: Vec::new(),
             releases: Vec::new(),
@@ -53,113 +55,56 @@ impl<'h> Facts<'h> {
         };
         let mut reader = Reader {
             facts,
-            budget,
             steps: budget.steps(),
             stop: None,
-            payloads: Payloads::of(history),
-            resources: Numbers::new(history),
-            nodes: Numbers::new(history),
-            ids: vec![NONE; history.symbol_count()],
-            more_ids: FxHashMap::default(),
+            resources: Numbers::default(),
+            nodes: Numbers::default(),
+            ids: FxHashMap::default(),
         };
-        let payloads = reader.payloads;
-        let (calls, lines) = both(
-            budget.threads,
-            || reader.calls(),
-            || lines(payloads, history.len() as u32, budget),
-        );
-        calls?;
-        let lines = lines?;
-        reader.facts.attempts.reserve_exact(lines.len());
-        for (position, line) in lines {
-            reader.stop.map_or(Ok(()), Err)?;
-            match line {
-                Some(line) => reader.log(position, line),
-                None => reader.odd(position),
+        for call in budget.pace(history.calls()) {
+            let call = call?;
+            if reader.call(call).is_none() {
+                reader.odd(call.invoke);
             }
+            reader.stop.map_or(Ok(()), Err)?;
         }
-        reader.stop.map_or(Ok(()), Err)?;
-        reader.finish()
+        for op in budget.pace(history.ops()) {
+            let op = op?;
+            match LogEvent::parse(op) {
+                Some(event) => reader.log(op.position(), event),
+                None if op.process() == Process::Log && shape_of(op.f()).is_some() => {
+                    reader.odd(op.position())
+                }
+                None => {}
+            }
+            reader.stop.map_or(Ok(()), Err)?;
+        }
+        reader.finish(guarantees)
     }
 }
 
-/// Gives things numbers by their symbols, in the order they come up.
-struct Numbers {
-    of: Vec<u32>,
-    symbols: Vec<Symbol>,
-}
+/// Names, numbered in order of first appearance.
+#[derive(Default)]
+struct Numbers<'h>(IndexSet<&'h str, FxBuildHasher>);
 
-impl Numbers {
-    fn new(history: &History) -> Self {
-        Self { of: vec![NONE; history.symbol_count()], symbols: Vec::new() }
-    }
-
-    #[inline]
-    fn number(&mut self, symbol: Symbol) -> u32 {
-        let number = &mut self.of[symbol.index()];
-        if *number == NONE {
-            *number = self.symbols.len() as u32;
-            self.symbols.push(symbol);
-        }
-        *number
-    }
-
-    fn texts<'h>(&self, history: &'h History) -> Vec<&'h str> {
-        self.symbols.iter().map(|&symbol| history.text(symbol)).collect()
+impl<'h> Numbers<'h> {
+    fn number(&mut self, name: &'h str) -> u32 {
+        self.0.insert_full(name).0 as u32
     }
 }
 
 struct Reader<'h, 'b> {
     facts: Facts<'h>,
-    budget: &'b Budget,
     steps: Steps<'b>,
-    /// Why not all could be read.
+    /// Set if the budget runs out within a list of ids.
     stop: Option<Exhausted>,
-    payloads: Payloads<'h>,
-    resources: Numbers,
-    nodes: Numbers,
-    /// The first write of each id, by symbol; those of other resources with the same id besides.
-    ids: Vec<u32>,
-    more_ids: FxHashMap<(u32, Symbol), u32>,
-}
-
-/// The lines of logs, each with its position, among so many events; `None` for what is in no known shape.
-fn lines<'h>(
-    payloads: Payloads<'h>,
-    events: u32,
-    budget: &Budget,
-) -> Result<Vec<(u32, Option<Line<'h>>)>, Exhausted> {
-    let mut lines = Vec::with_capacity((0..events).filter(|&at| payloads.is_line(at)).count());
-    for start in (0..events).step_by(STRIDE) {
-        budget.check()?;
-        let positions = start..events.min(start + STRIDE as u32);
-        lines.extend(positions.filter_map(|at| Some((at, payloads.line(at)?))));
-    }
-    Ok(lines)
+    resources: Numbers<'h>,
+    nodes: Numbers<'h>,
+    /// Write numbers by resource and id.
+    ids: FxHashMap<(u32, &'h str), u32>,
 }
 
 impl<'h> Reader<'h, '_> {
-    fn calls(&mut self) -> Result<(), Exhausted> {
-        let calls = self.facts.history.calls();
-        // Most of what there is: growing into it would touch twice the memory.
-        let mut writes = 0;
-        for call in self.budget.pace(calls) {
-            writes += usize::from(self.payloads.is_write(call?.invoke));
-        }
-        self.facts.writes.reserve_exact(writes);
-        self.facts.fates.reserve_exact(writes);
-        for calls in calls.chunks(STRIDE) {
-            self.budget.check()?;
-            for call in calls {
-                if self.call(call).is_none() {
-                    self.odd(call.invoke);
-                }
-            }
-            self.stop.map_or(Ok(()), Err)?;
-        }
-        Ok(())
-    }
-
     fn odd(&mut self, position: u32) {
         self.facts.oddity_count += 1;
         if self.facts.oddities.len() < ODDITIES_MAX {
@@ -186,56 +131,52 @@ impl<'h> Reader<'h, '_> {
             let end = call.complete().unwrap_or(NONE);
             self.facts.disconnected.entry(process).or_default().push((call.invoke, end));
         }
-        let Some(asked) = self.payloads.asked(call.invoke) else {
-            // Other checkers' business.
+        let op = self.facts.history.op(call.invoke);
+        if !matches!(op.f(), "acquire" | "renew" | "release" | "read" | "fenced-write" | "append") {
+            // Other operations are left to other checkers.
             return Some(());
-        };
-        let (resource, asked) = asked?;
-        let resource = self.resources.number(resource);
+        }
+        let (resource, request) = op.pair()?;
+        let resource = self.resources.number(resource.as_str()?);
         let span = self.span(call);
-        match asked {
-            Asked::Renew(Token(token)) if span.outcome == Outcome::Fail => {
-                self.facts.refused.push(Release { span, process, resource, token });
+        let failed = span.outcome == Outcome::Fail;
+        let completion = span.is_ok().then(|| self.facts.history.op(span.complete));
+        let reply = completion.map(|op| op.pair().map_or(ValueRef::Nil, |(_, reply)| reply));
+        // The outer `None` is a malformed reply, the inner one an operation that did not succeed.
+        let grant = || reply.map_or(Some(None), |reply| Grant::parse(reply).map(Some));
+        match op.f() {
+            "acquire" if !failed => {
+                self.facts.acquires.push(Acquire { span, process, resource, grant: grant()? });
             }
-            Asked::Acquire | Asked::Release(_) | Asked::Read if span.outcome == Outcome::Fail => {}
-            Asked::Acquire => {
-                let grant = self.grant(&span)?;
-                self.facts.acquires.push(Acquire { span, process, resource, grant });
-            }
-            Asked::Renew(Token(token)) => {
-                // One that changes the token is in no known shape.
-                let same = |grant: &Option<Grant>| grant.is_none_or(|grant| grant.token == token);
-                let grant = self.grant(&span).filter(same)?;
-                if grant.is_none() {
-                    self.facts.refused.push(Release { span, process, resource, token });
+            "renew" => {
+                let (Token(token), grant) = (Token::parse(request)?, grant()?);
+                match grant {
+                    Some(grant) if grant.token != token => return None,
+                    Some(_) => {}
+                    None => self.facts.refused.push(Release { span, process, resource, token }),
                 }
-                self.facts.renewals.push(Renewal { span, process, resource, token, grant });
+                if !failed {
+                    self.facts.renewals.push(Renewal { span, process, resource, token, grant });
+                }
             }
-            Asked::Release(Token(token)) => {
+            "release" if !failed => {
+                let Token(token) = Token::parse(request)?;
                 self.facts.releases.push(Release { span, process, resource, token });
             }
-            Asked::Read => {
-                // An indeterminate read saw nothing.
-                if span.is_ok() {
-                    let (seen, server) = self.payloads.observation(span.complete)?;
-                    let seen = self.seen(resource, seen);
-                    let served = server.map(|server| self.proof(server));
-                    self.facts.reads.push(Read { span, resource, seen, served });
-                }
+            "read" if span.is_ok() => {
+                let Observation { seen, served } = Observation::parse(reply?)?;
+                let (seen, served) = (self.seen(resource, seen), served.map(|by| self.proof(by)));
+                self.facts.reads.push(Read { span, resource, seen, served });
             }
-            Asked::Write(Asking { token, id, believed_valid }) => {
-                let server = if span.is_ok() { self.payloads.server(span.complete) } else { None };
-                let served = server.map(|server| self.proof(server));
+            "fenced-write" | "append" => {
+                let FencedWrite { token, id, believed_valid, .. } = FencedWrite::parse(request)?;
+                let served = reply.and_then(Served::parse).map(|by| self.proof(by));
                 let id = self.id(resource, id);
                 self.write(Write { span, process, resource, id, token, believed_valid, served });
             }
+            _ => {}
         }
         Some(())
-    }
-
-    /// What a call got, if it succeeded; `None` if that is in no known shape.
-    fn grant(&self, span: &Span) -> Option<Option<Grant>> {
-        if span.is_ok() { self.payloads.grant(span.complete).map(Some) } else { Some(None) }
     }
 
     fn write(&mut self, write: Write) {
@@ -248,96 +189,75 @@ impl<'h> Reader<'h, '_> {
         }
         fate.token = fate.token.filter(|_| fate.token == write.token);
         // NONE is the greatest, and stays.
-        if !planted(Bug::FirstTryIsDone) {
-            fate.done = fate.done.max(complete);
-        }
+        fate.done = fate.done.max(complete);
         let first = self.facts.writes.get(fate.acknowledged as usize);
-        if write.span.is_ok()
-            && first.is_none_or(|first| {
-                complete < first.span.complete || planted(Bug::LastAcknowledgementCounts)
-            })
-        {
+        if write.span.is_ok() && first.is_none_or(|first| complete < first.span.complete) {
             fate.acknowledged = number;
         }
         self.facts.writes.push(write);
     }
 
-    fn log(&mut self, position: u32, line: Line<'h>) {
-        match line {
-            Line::Write { resource, seq, token, id, accepted, at } => {
+    fn log(&mut self, position: u32, event: LogEvent<'h>) {
+        match event {
+            LogEvent::FinalPhase => {
+                self.facts.final_phase.get_or_insert(position);
+            }
+            LogEvent::Write { resource, seq, token, id, accepted, at, .. } => {
                 let resource = self.resources.number(resource);
                 let id = id.map(|id| self.id(resource, id));
                 let attempt = Attempt { position, resource, seq, token, id, accepted, at };
                 self.facts.attempts.push(attempt);
             }
-            Line::Snapshot { resource, epoch, seen } => {
+            LogEvent::Snapshot { resource, epoch, seen, .. } => {
                 let resource = self.resources.number(resource);
                 let seen = self.seen(resource, seen);
                 self.facts.snapshots.push(Snapshot { position, resource, epoch, seen });
             }
-            Line::Granted { resource, token, at } => {
+            LogEvent::Granted { resource, token, at } => {
                 let resource = self.resources.number(resource);
                 self.facts.granted.push(Noted { position, resource, token, at });
             }
-            Line::Ended { resource, token, revoked, at } => {
+            LogEvent::Ended { resource, token, revoked, at } => {
                 let resource = self.resources.number(resource);
                 let noted = Noted { position, resource, token, at };
                 self.facts.ended.push(Ended { noted, revoked });
             }
-            Line::Led { node, epoch, from_ns, to_ns, error_ns } => {
+            LogEvent::Led { node, epoch, from_ns, to_ns, error_ns } => {
                 let node = self.nodes.number(node);
                 self.facts.led.push(Led { position, node, epoch, from_ns, to_ns, error_ns });
             }
         }
     }
 
-    fn proof(&mut self, server: Server) -> Proof {
-        let Server { node, epoch, leader } = server;
+    fn proof(&mut self, Served { node, epoch, leader, .. }: Served<'h>) -> Proof {
         Proof { node: self.nodes.number(node), epoch, leader }
     }
 
-    #[inline]
-    fn id(&mut self, resource: u32, id: Symbol) -> u32 {
-        let first = self.ids[id.index()];
-        if first == NONE {
-            let number = self.fate(resource);
-            self.ids[id.index()] = number;
-            return number;
-        }
-        if self.facts.fates[first as usize].resource == resource || planted(Bug::IdsAreGlobal) {
-            return first;
-        }
-        if let Some(&number) = self.more_ids.get(&(resource, id)) {
-            return number;
-        }
-        let number = self.fate(resource);
-        self.more_ids.insert((resource, id), number);
-        number
+    /// Returns the number of a write, registering it if it is new. Ids are per resource.
+    fn id(&mut self, resource: u32, id: &'h str) -> u32 {
+        *self.ids.entry((resource, id)).or_insert_with(|| {
+            self.facts.fates.push(Fate {
+                resource,
+                invoke: NONE,
+                begin_ns: 0,
+                acknowledged: NONE,
+                done: NONE,
+                accepted: NONE,
+                accepted_last: NONE,
+                accepted_count: 0,
+                refused: NONE,
+                token: None,
+            });
+            self.facts.fates.len() as u32 - 1
+        })
     }
 
-    /// The number of a write of which nothing is known yet.
-    fn fate(&mut self, resource: u32) -> u32 {
-        self.facts.fates.push(Fate {
-            resource,
-            invoke: NONE,
-            begin_ns: 0,
-            acknowledged: NONE,
-            done: NONE,
-            accepted: NONE,
-            accepted_last: NONE,
-            accepted_count: 0,
-            refused: NONE,
-            token: None,
-        });
-        self.facts.fates.len() as u32 - 1
-    }
-
-    fn seen(&mut self, resource: u32, seen: Sighting<'h>) -> SeenIds {
+    fn seen(&mut self, resource: u32, seen: Seen<'h>) -> SeenIds {
         match seen {
-            Sighting::Last(id) => SeenIds::Last(id.map(|id| self.id(resource, id))),
-            Sighting::Every(ids) => {
+            Seen::Last(id) => SeenIds::Last(id.map(|id| self.id(resource, id))),
+            Seen::Every(ids) => {
                 let start = self.facts.listed.len();
-                for id in ids.iter() {
+                for id in ids {
                     let id = self.id(resource, id);
                     let listed = self.steps.step().and_then(|()| self.facts.listed.push(id));
                     if let Err(exhausted) = listed {
@@ -350,14 +270,23 @@ impl<'h> Reader<'h, '_> {
         }
     }
 
-    fn finish(self) -> Result<Facts<'h>, Exhausted> {
+    fn finish(self, guarantees: &Guarantees) -> Result<Facts<'h>, Exhausted> {
         let Self { mut facts, resources, nodes, .. } = self;
-        let history = facts.history;
-        (facts.resources, facts.nodes) = (resources.texts(history), nodes.texts(history));
+        let acquired = facts.acquires.iter().map(|acquire| acquire.resource);
+        let locks: FxHashSet<u32> =
+            acquired.chain(facts.granted.iter().map(|grant| grant.resource)).collect();
+        let only_lock = locks.iter().next().filter(|_| locks.len() == 1);
+        let lock_named = |name: &str| locks.get(&(resources.0.get_index_of(name)? as u32));
+        let guard = |&resource: &&str| match guarantees.guards.get(resource) {
+            Some(lock) => lock_named(lock).copied(),
+            None => lock_named(resource).or(only_lock).copied(),
+        };
+        facts.guards = resources.0.iter().map(guard).collect();
+        (facts.resources, facts.nodes) = (Vec::from_iter(resources.0), Vec::from_iter(nodes.0));
         let by_resource = facts.by_resource(facts.attempts.iter().map(|a| a.resource))?;
         let order = by_resource.numbers.iter();
         facts.attempts = order.map(|&number| facts.attempts[number as usize]).collect();
-        for bounds in by_resource.starts.windows(2).filter(|_| !planted(Bug::LinesAsCollected)) {
+        for bounds in by_resource.starts.windows(2) {
             // As they were collected they mostly stand in order, which costs a sort nothing.
             facts.attempts[bounds[0] as usize..bounds[1] as usize]
                 .sort_by_key(|attempt| (attempt.seq, attempt.position));
@@ -368,7 +297,7 @@ impl<'h> Reader<'h, '_> {
             let Some(id) = attempt.id else { continue };
             let fate = &mut facts.fates[id as usize];
             let number = number as u32;
-            if attempt.accepted || planted(Bug::RefusedIsApplied) {
+            if attempt.accepted {
                 fate.accepted = fate.accepted.min(number);
                 fate.accepted_last = number;
                 fate.accepted_count += 1;

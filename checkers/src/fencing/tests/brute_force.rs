@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::fencing::planted::{Bug, plant};
 use crate::random::rounds;
 use crate::{Analysis, Budget, Checker, FENCING_NAMES, Fencing, Guarantees};
 use deposed_history::fencing::{
@@ -64,7 +63,9 @@ struct Line<'h> {
     at: Option<Stamp>,
 }
 
+#[derive(Default)]
 struct Resource<'h> {
+    final_phase: Option<u32>,
     calls: Vec<Call<'h>>,
     lines: Vec<Line<'h>>,
     snapshots: Vec<(Option<i64>, Seen<'h>)>,
@@ -97,7 +98,7 @@ fn is_claimed(name: &str, guarantees: &Guarantees) -> bool {
         "lease-overlap" | "overclaimed-lease" | "lost-notification" => guarantees.checks_leases(),
         "lost-acked-write" => guarantees.durability,
         "duplicate-apply" => guarantees.writes_once,
-        "stale-read-under-lease" => guarantees.linearizable_reads,
+        "stale-read" | "stale-read-under-lease" => guarantees.linearizable_reads,
         _ => unreachable!("{name} is of several kinds"),
     }
 }
@@ -110,14 +111,8 @@ fn one_leader(guarantees: &Guarantees) -> bool {
 
 fn split(history: &History) -> (BTreeMap<&str, Resource<'_>>, Vec<Led<'_>>) {
     let mut resources: BTreeMap<&str, Resource<'_>> = BTreeMap::new();
-    let empty = || Resource {
-        calls: vec![],
-        lines: vec![],
-        snapshots: vec![],
-        granted: vec![],
-        ended: vec![],
-        begins: BTreeMap::new(),
-    };
+    let final_phase = history.ops().find(|op| op.f() == "final-phase").map(|op| op.position());
+    let empty = || Resource { final_phase, ..Resource::default() };
     for call in history.calls() {
         let op = history.op(call.invoke);
         let (resource, asked) = op.pair().unwrap();
@@ -191,14 +186,23 @@ pub(crate) fn brute_force(history: &History, guarantees: &Guarantees) -> Option<
         let process = history.op(call.invoke).process().client().unwrap();
         lost.insert(process, (call.invoke, call.complete().unwrap_or(u32::MAX)));
     }
-    for resource in resources.values() {
-        for (name, count) in resource.count(guarantees, &lost, &led)? {
+    let locks: BTreeMap<&str, &Resource<'_>> =
+        resources.iter().filter(|(_, r)| r.is_lock()).map(|(name, r)| (*name, r)).collect();
+    let no_lock = Resource::default();
+    for (kind, count) in count_leaders(&resources, guarantees) {
+        *counts.entry(kind).or_default() += count as u64;
+    }
+    for (&name, resource) in &resources {
+        let lock = match guarantees.guards.get(name) {
+            Some(lock) => locks.get(lock.as_str()),
+            None if locks.len() == 1 => locks.values().next(),
+            None => locks.get(name),
+        };
+        let lock = lock.copied().unwrap_or(&no_lock);
+        for (name, count) in resource.count(lock, guarantees, &lost, &led)? {
             *counts.entry((name, is_claimed(name, guarantees))).or_default() += count as u64;
         }
-        for (kind, count) in resource.count_leaders(guarantees) {
-            *counts.entry(kind).or_default() += count as u64;
-        }
-        for (_, is_stale) in resource.used_after_release() {
+        for (_, is_stale) in resource.used_after_release(lock) {
             let kind = ("use-after-release", guarantees.fencing && is_stale);
             *counts.entry(kind).or_default() += 1;
         }
@@ -314,8 +318,13 @@ impl<'h> Resource<'h> {
         self.calls.iter().filter(counts).count()
     }
 
+    fn is_lock(&self) -> bool {
+        self.calls.iter().any(|c| c.f == "acquire" && (c.ok || c.info)) || !self.granted.is_empty()
+    }
+
     fn count(
         &self,
+        lock: &Self,
         guarantees: &Guarantees,
         lost: &BTreeMap<u32, (u32, u32)>,
         led: &[Led<'_>],
@@ -327,16 +336,19 @@ impl<'h> Resource<'h> {
         if !self.lines.is_empty() {
             let regressions = accepts.windows(2).filter(|pair| pair[1].0 < pair[0].0).count();
             counts.push(("token-regression", regressions));
-            let late = accepts.iter().filter(|&&(token, _, earliest, _, newer)| {
-                let by_client = self.ok("acquire").filter(|c| c.grant().unwrap().token > token);
-                let by_service = self.granted.iter().filter(|(other, _)| *other > token);
-                let granted = by_client
-                    .map(|c| c.end.unwrap())
-                    .chain(by_service.filter_map(|(_, at)| Some((*at)?.latest_ns())));
-                !newer && granted.min().is_some_and(|g| earliest.is_some_and(|at| g < at))
-            });
-            counts.push(("stale-token-after-newer-grant", late.count()));
         }
+        let late = accepts.iter().filter(|&&(token, id, earliest, _, newer)| {
+            if self.lines.is_empty() && self.single(id.unwrap()).is_none() {
+                return false;
+            }
+            let by_client = lock.ok("acquire").filter(|c| c.grant().unwrap().token > token);
+            let by_service = lock.granted.iter().filter(|(other, _)| *other > token);
+            let granted = by_client
+                .map(|c| c.end.unwrap())
+                .chain(by_service.filter_map(|(_, at)| Some((*at)?.latest_ns())));
+            !newer && granted.min().is_some_and(|g| earliest.is_some_and(|at| g < at))
+        });
+        counts.push(("stale-token-after-newer-grant", late.count()));
         let stale: Vec<_> = accepts.iter().filter(|a| a.4).collect();
         let known: BTreeSet<&str> = stale.iter().filter_map(|a| a.1).collect();
         let more = self.stale_as_seen().into_iter().filter(|id| !known.contains(id)).count();
@@ -376,7 +388,7 @@ impl<'h> Resource<'h> {
             let lines = self.lines.iter().filter(|line| line.accepted && line.token.is_some());
             told = lines.zip(accepts).filter(|(line, _)| line.is_logged).map(|(_, a)| a).collect();
         }
-        counts.push(("unissued-token", self.unissued(&told, led)));
+        counts.push(("unissued-token", lock.unissued(&told, led)));
 
         // Holds: acquires and renewals.
         let holds: Vec<&Call<'_>> = self.calls.iter().filter(|c| c.grant().is_some()).collect();
@@ -457,7 +469,7 @@ impl<'h> Resource<'h> {
         }
         counts.push(("mutual-exclusion", mutex));
         counts.push(("lease-overlap", lease));
-        counts.push(("overclaimed-lease", self.overclaimed(guarantees)));
+        counts.push(("overclaimed-lease", self.overclaimed(lock, guarantees)));
 
         let renewals = self.ok("renew").filter(|renewal| {
             // Somebody else got it after the last that had what is renewed.
@@ -483,11 +495,11 @@ impl<'h> Resource<'h> {
 
     /// Writes that began after their owner had released and were accepted; the second says whether
     /// a newer token had been accepted before.
-    fn used_after_release(&self) -> Vec<(&Call<'h>, bool)> {
+    fn used_after_release(&self, lock: &Self) -> Vec<(&Call<'h>, bool)> {
         let accepts = self.accepts();
         let used = self.writes().filter_map(|(call, write)| {
             let token = write.token.filter(|_| call.f == "fenced-write")?;
-            let mine = self.calls.iter().filter(|c| {
+            let mine = lock.calls.iter().filter(|c| {
                 c.ok && c.process == call.process && c.token() == Some(token) && c.before(call)
             });
             let last =
@@ -504,8 +516,7 @@ impl<'h> Resource<'h> {
     }
 
     fn unissued(&self, accepts: &[Accept<'_>], led: &[Led<'_>]) -> usize {
-        let asked = self.calls.iter().filter(|c| c.f == "acquire" && (c.ok || c.info));
-        if asked.count() == 0 && self.granted.is_empty() {
+        if !self.is_lock() {
             return 0;
         }
         let issued = |token: i64, by: u64| {
@@ -527,21 +538,21 @@ impl<'h> Resource<'h> {
         deadlines.len() - most_matched(&deadlines, &lost, &mut vec![false; lost.len()])
     }
 
-    fn overclaimed(&self, guarantees: &Guarantees) -> usize {
+    fn overclaimed(&self, lock: &Self, guarantees: &Guarantees) -> usize {
         // Whether a belief at a time is refuted by all grants of a token that began before.
-        let refuted = |token: i64, until: u32, believed: u64| {
+        let refuted = |lock: &Self, token: i64, until: u32, believed: u64| {
             let of_token = |c: &&Call<'_>| {
                 matches!(c.f, "acquire" | "renew")
                     && (c.ok || c.info && c.f == "renew")
                     && c.token() == Some(token)
                     && c.invoke < until
             };
-            let mut all = self.calls.iter().filter(of_token).peekable();
+            let mut all = lock.calls.iter().filter(of_token).peekable();
             all.peek().is_some()
                 && all.all(|c| {
                     let Some(ms) = c.grant().and_then(|grant| grant.lease_ms) else { return false };
                     let end = c.end.unwrap();
-                    let noted = self.granted.iter().filter(|(of, _)| *of == token);
+                    let noted = lock.granted.iter().filter(|(of, _)| *of == token);
                     let noted = noted.filter_map(|(_, at)| *at);
                     let noted =
                         noted.filter(|at| at.latest_ns() >= c.begin && at.earliest_ns() <= end);
@@ -552,11 +563,13 @@ impl<'h> Resource<'h> {
         };
         let grants = self.calls.iter().filter(|call| {
             let valid = call.grant().and_then(|grant| grant.valid_until_ns);
-            valid.is_some_and(|valid| refuted(call.token().unwrap(), call.complete.unwrap(), valid))
+            valid.is_some_and(|valid| {
+                refuted(self, call.token().unwrap(), call.complete.unwrap(), valid)
+            })
         });
         let writes = self.writes().filter(|(call, write)| {
             write.believed_valid
-                && write.token.is_some_and(|token| refuted(token, call.invoke, call.begin))
+                && write.token.is_some_and(|token| refuted(lock, token, call.invoke, call.begin))
         });
         grants.count() + writes.count()
     }
@@ -605,6 +618,13 @@ impl<'h> Resource<'h> {
                 let mut of_last = self.snapshots.iter().filter(|(epoch, _)| *epoch == last);
                 return of_last.all(|(_, seen)| self.misses(seen, id));
             }
+            let finals =
+                || reads.iter().filter(|(c, _)| self.final_phase.is_some_and(|at| at < c.invoke));
+            if finals().any(|(c, _)| call.before(c))
+                && finals().all(|(_, read)| self.misses(&read.seen, id))
+            {
+                return true;
+            }
             if !self.lines.is_empty() {
                 return !self
                     .lines
@@ -634,7 +654,10 @@ impl<'h> Resource<'h> {
                 !lost(id, write) && write.before(read) && self.misses(&observation.seen, id)
             })
         });
-        counts.push(("stale-read-under-lease", stale.count()));
+        for (read, _) in stale {
+            let leased = guarantees.lease == Some(true) && read.leader().is_some();
+            counts.push((if leased { "stale-read-under-lease" } else { "stale-read" }, 1));
+        }
         let mut twice: BTreeSet<&str> = BTreeSet::new();
         let of_last = self.snapshots.iter().filter(|(epoch, _)| Some(*epoch) == last);
         let seen = of_last.map(|(_, seen)| seen).chain(reads.iter().map(|(_, read)| &read.seen));
@@ -651,34 +674,35 @@ impl<'h> Resource<'h> {
         }
         counts.push(("duplicate-apply", twice.len()));
     }
+}
 
-    /// Leaders by what they served.
-    fn count_leaders(&self, guarantees: &Guarantees) -> Vec<((&'static str, bool), usize)> {
-        let served: Vec<(&Call<'_>, Served<'_>)> =
-            self.calls.iter().filter_map(|c| Some((c, c.leader()?))).collect();
-        let mut epochs: BTreeMap<i64, BTreeSet<&str>> = BTreeMap::new();
-        for (_, proof) in &served {
-            epochs.entry(proof.epoch).or_default().insert(proof.node);
+/// Counts dual leaders. Operations are compared per key; epochs and windows count once over all keys.
+fn count_leaders(
+    resources: &BTreeMap<&str, Resource<'_>>,
+    guarantees: &Guarantees,
+) -> Vec<((&'static str, bool), usize)> {
+    let (mut contested, mut deposed) = (BTreeSet::new(), Vec::new());
+    for resource in resources.values() {
+        let served = || resource.calls.iter().filter_map(|c| Some((c, c.leader()?)));
+        for (call, by) in served() {
+            let rivals = || served().filter(|(_, other)| other.node != by.node);
+            if rivals().any(|(_, other)| other.epoch == by.epoch) {
+                contested.insert(by.epoch);
+            }
+            if rivals().any(|(c, other)| c.before(call) && other.epoch > by.epoch) {
+                deposed.push((call, by));
+            }
         }
-        let deposed: Vec<_> = served
-            .iter()
-            .filter(|(call, proof)| {
-                served.iter().any(|(other, newer)| {
-                    other.before(call) && newer.epoch > proof.epoch && newer.node != proof.node
-                })
-            })
-            .collect();
-        let windows: BTreeSet<_> = deposed.iter().map(|(_, p)| (p.epoch, p.node)).collect();
-        let twice = epochs.values().filter(|nodes| nodes.len() > 1).count();
-        let lease = guarantees.checks_leases();
-        let reads = deposed.iter().filter(|(call, _)| call.f == "read").count();
-        vec![
-            (("dual-leader", one_leader(guarantees)), twice),
-            (("dual-leader", lease), windows.len()),
-            (("dual-leader-effect", lease || guarantees.linearizable_reads), reads),
-            (("dual-leader-effect", lease || guarantees.durability), deposed.len() - reads),
-        ]
     }
+    let windows: BTreeSet<_> = deposed.iter().map(|(_, by)| (by.epoch, by.node)).collect();
+    let lease = guarantees.checks_leases();
+    let reads = deposed.iter().filter(|(call, _)| call.f == "read").count();
+    vec![
+        (("dual-leader", one_leader(guarantees)), contested.len()),
+        (("dual-leader", lease), windows.len()),
+        (("dual-leader-effect", lease || guarantees.linearizable_reads), reads),
+        (("dual-leader-effect", lease || guarantees.durability), deposed.len() - reads),
+    ]
 }
 
 fn most_matched(deadlines: &[u64], lost: &[u64], taken: &mut Vec<bool>) -> usize {
@@ -710,7 +734,8 @@ fn counted(analysis: &Analysis) -> Counts {
 /// What is claimed of a random history.
 pub(crate) fn guarantees(seed: u64) -> Guarantees {
     let (clock_error_ms, drift) = [(0, 0.0), (1, 0.0), (0, 0.25)][seed as usize % 3];
-    let clocks = Guarantees { clock_error_ms, clock_drift: drift, ..Guarantees::default() };
+    let guards = seed.is_multiple_of(7).then(|| ("r".into(), "s".into())).into_iter().collect();
+    let clocks = Guarantees { guards, clock_error_ms, clock_drift: drift, ..Guarantees::default() };
     match seed % 4 {
         0 => Guarantees { lease: Some(true), ..clocks },
         1 => Guarantees { validated_tokens: true, writes_once: false, ..clocks },
@@ -723,8 +748,8 @@ pub(crate) fn guarantees(seed: u64) -> Guarantees {
 
 /// What the definitions count in a random history, if they leave no choice; fails if the checker counts
 /// something else, or tells what its verifier does not confirm.
-fn compare(seed: u64) -> Result<Option<Counts>, String> {
-    let (history, guarantees) = (random::history(seed), guarantees(seed));
+fn compare(seed: u64, history: History) -> Result<Option<Counts>, String> {
+    let guarantees = guarantees(seed);
     let analysis = Fencing::new(&guarantees).check(&history, &Budget::unlimited());
     let mut faults = analysis.undecided.iter().map(|undecided| &undecided.reason);
     if let Some(fault) = faults.find(|reason| reason.contains("fault of the checker")) {
@@ -748,7 +773,8 @@ fn the_checker_agrees_with_the_definitions() {
     let mut compared = 0;
     let histories = rounds(10_000);
     for seed in 0..histories {
-        let expected = compare(seed).unwrap_or_else(|differs| panic!("{differs}"));
+        let expected =
+            compare(seed, random::history(seed)).unwrap_or_else(|differs| panic!("{differs}"));
         let Some(expected) = expected else { continue };
         compared += 1;
         for ((name, _), count) in expected {
@@ -756,22 +782,6 @@ fn the_checker_agrees_with_the_definitions() {
         }
     }
     assert!(compared > histories / 2, "only {compared} were compared");
-    assert_eq!(seen.len(), 16, "every anomaly comes up: {seen:?}");
+    assert_eq!(seen.len(), FENCING_NAMES.len(), "every anomaly comes up: {seen:?}");
     println!("{compared} histories: {seen:?}");
-}
-
-/// Each rule is broken once, and the comparison tells.
-#[test]
-fn every_planted_bug_is_found() {
-    let missed: Vec<Bug> = Bug::ALL
-        .iter()
-        .copied()
-        .filter(|&bug| {
-            plant(Some(bug));
-            let found = (0..10_000).any(|seed| compare(seed).is_err());
-            plant(None);
-            !found
-        })
-        .collect();
-    assert_eq!(missed, []);
 }

@@ -330,7 +330,7 @@ fn reads_of_a_later_epoch_show_what_is_lost() {
     };
     bad(read(2, &["b"]), &["lost-acked-write"]);
     good(read(2, &["a", "b"]));
-    bad(read(1, &["b"]), &["dual-leader", "stale-read-under-lease"]);
+    bad(read(1, &["b"]), &["dual-leader", "stale-read"]);
     // Where reads may be old, only a leader's tell; and nobody promised that anything is kept.
     let found = |by: Served<'static>| {
         let history = start()
@@ -349,7 +349,7 @@ fn reads_of_a_later_epoch_show_what_is_lost() {
 fn acknowledged_writes_that_nothing_tells_of_are_undecided() {
     let analysis = check(start().write(1, (0, 1), 33, "a", OK));
     assert_eq!(analysis.verdict, Verdict::Unknown);
-    assert!(analysis.undecided[0].reason.contains("nothing tells"), "{:?}", analysis.undecided);
+    assert!(analysis.undecided[0].reason.contains("may be lost"), "{:?}", analysis.undecided);
 }
 
 #[test]
@@ -419,17 +419,17 @@ fn a_read_that_misses_an_acknowledged_write_is_stale() {
             .snapshot(1, Seen::Every(vec!["a", "b"]))
     };
     for seen in [Seen::Every(vec!["a"]), Seen::Last(Some("a"))] {
-        let analysis = bad(read(seen), &["stale-read-under-lease"]);
-        let stale = &analysis.figures.measures["stale-read-under-lease"];
+        let analysis = bad(read(seen), &["stale-read"]);
+        let stale = &analysis.figures.measures["stale-read"];
         assert_eq!(stale.max_ns as u64, 4 * MS);
     }
     good(read(Seen::Every(vec!["a", "b"])));
     good(read(Seen::Last(Some("b"))));
-    bad(read(Seen::Last(None)), &["stale-read-under-lease"]);
+    bad(read(Seen::Last(None)), &["stale-read"]);
     let analysis = read(Seen::Last(Some("a")))
         .check(Guarantees { linearizable_reads: false, ..Guarantees::default() });
     assert_eq!(analysis.verdict, Verdict::Valid);
-    assert_eq!(exposures(&analysis), ["stale-read-under-lease"]);
+    assert_eq!(exposures(&analysis), ["stale-read"]);
 }
 
 #[test]
@@ -460,4 +460,77 @@ fn an_event_in_no_known_shape_is_undecided() {
     assert_eq!(analysis.undecided[0].window.0, 2);
     let known = "the 1 calls that succeeded before op 2, taken alone, break no claim";
     assert_eq!(analysis.undecided[0].known.as_deref(), Some(known));
+}
+
+#[test]
+fn final_reads_show_lost_writes_without_epochs() {
+    let list = |ids: &[&'static str]| Seen::Every(ids.to_vec());
+    let recovered = || {
+        let written = start().write(1, (0, 1), 1, "a", OK).write(1, (2, 3), 1, "b", OK);
+        written.read(2, (4, 5), list(&["a", "b"]), None).final_phase(6)
+    };
+    assert_eq!(check(recovered()).verdict, Verdict::Unknown, "no final read succeeded");
+    good(recovered().read(2, (7, 8), list(&["a", "b"]), None));
+    bad(recovered().read(2, (7, 8), Seen::Last(Some("a")), None), &["lost-acked-write"]);
+
+    let missing = || recovered().read(2, (7, 8), list(&["a"]), None);
+    let figures = bad(missing(), &["lost-acked-write"]).figures;
+    assert_eq!((figures.acknowledged_writes, figures.lost_writes), (2, vec![2]));
+    let waived = missing().check(Guarantees { durability: false, ..Guarantees::default() });
+    assert_eq!(waived.verdict, Verdict::Valid);
+    assert_eq!(waived.figures.waived(), ["1 acknowledged write lost; durability is waived"]);
+    // A replica that catches up was only lagging.
+    bad(missing().read(2, (9, 10), list(&["a", "b"]), None), &["stale-read"]);
+}
+
+#[test]
+fn a_write_that_vanishes_is_not_valid_even_without_a_final_phase() {
+    let by = leader("n1", 1);
+    let script = start()
+        .append(1, (0, 1), "a", by)
+        .read(2, (2, 3), Seen::Every(vec!["a"]), Some(by))
+        .read(2, (4, 5), Seen::Every(vec![]), Some(by));
+    let stale_reads = Guarantees { linearizable_reads: false, ..Guarantees::default() };
+    assert_eq!(script.check(stale_reads).verdict, Verdict::Unknown);
+}
+
+#[test]
+fn the_guarding_lock_is_inferred_or_named() {
+    let write = |script: Script, token| {
+        script.on(R).write(1, (8, 9), token, "a", OK).read(
+            1,
+            (10, 11),
+            Seen::Every(vec!["a"]),
+            None,
+        )
+    };
+    let one = || start().on("lock").acquire(1, (0, 1), lease(1, 2));
+    bad(write(one(), 7), &["unissued-token"]);
+    let released = good(write(one().release(1, (2, 3), 1, OK), 1));
+    assert_eq!(exposures(&released), ["use-after-release"]);
+    let superseded = good(write(one().acquire(2, (4, 5), lease(2, 2)), 1));
+    assert_eq!(exposures(&superseded), ["stale-token-after-newer-grant"]);
+
+    let two = || write(one().on("other").acquire(2, (2, 3), lock(7)), 7);
+    assert!(check(two()).undecided[0].reason.starts_with("token checks could not be made for r"));
+    for (lock, verdict) in
+        [("lock", Verdict::Invalid), ("other", Verdict::Valid), ("typo", Verdict::Unknown)]
+    {
+        let guards = [(R.into(), lock.into())].into();
+        assert_eq!(two().check(Guarantees { guards, ..Guarantees::default() }).verdict, verdict);
+    }
+}
+
+#[test]
+fn a_dual_leader_window_spans_keys() {
+    let mut script = start();
+    for (key, ms) in [("k1", 0), ("k2", 10), ("k3", 20)] {
+        script = script.on(key).append(1, (ms, ms + 1), "a", leader("n2", 2));
+        script = script.append(2, (ms + 5, ms + 6), "b", leader("n1", 1));
+    }
+    let figures = check(script).figures;
+    assert_eq!(figures.violations["dual-leader"].count, 1);
+    let (old, new) = (("n1".into(), 1), ("n2".into(), 2));
+    let window = crate::DualLeaderWindow { from_ns: MS, to_ns: 25 * MS, old, new };
+    assert_eq!(figures.dual_leader_windows, [window]);
 }

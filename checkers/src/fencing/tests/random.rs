@@ -136,7 +136,9 @@ impl Dice {
             4 => {
                 let id = self.pick(&IDS);
                 let asked = Value::Map(vec![("id".into(), id.into()), ("value".into(), 1.into())]);
-                ("append", asked, self.served(Some(id)).to_value())
+                let answer =
+                    if self.chance(6) { asked.clone() } else { self.served(Some(id)).to_value() };
+                ("append", asked, answer)
             }
             _ => {
                 let served = (!self.chance(4)).then(|| self.served(None));
@@ -214,6 +216,10 @@ pub(crate) fn history(seed: u64) -> History {
         if kind == OpType::Info {
             ids[who] += PROCESSES as u32;
         }
+    }
+    if dice.chance(2) {
+        let at = dice.below(ops.len() as u64) as usize;
+        ops.insert(at, Op { time: ops[at].time, ..LogEvent::FinalPhase.to_op() });
     }
     for seq in 0..logs {
         // Not in order of their places.

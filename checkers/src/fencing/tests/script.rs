@@ -15,6 +15,7 @@ pub(crate) const MS: u64 = 1_000_000;
 pub(crate) struct Script {
     events: Vec<Op>,
     logs: Vec<Op>,
+    resource: Option<&'static str>,
 }
 
 /// A moment that is known exactly.
@@ -47,9 +48,24 @@ impl Script {
     ) -> Self {
         for (time, kind, value) in [(times.0, OpType::Invoke, asked), (times.1, kind, answered)] {
             let error = if kind == OpType::Fail { Value::str(STALE_TOKEN) } else { Value::Nil };
-            let op = Op::new(kind, Process::Client(process), f, Value::pair(R, value));
+            let op = Op::new(
+                kind,
+                Process::Client(process),
+                f,
+                Value::pair(self.resource.unwrap_or(R), value),
+            );
             self.events.push(Op { time: time * MS, error, ..op });
         }
+        self
+    }
+
+    /// Directs the following operations at another resource.
+    pub(crate) fn on(self, resource: &'static str) -> Self {
+        Self { resource: Some(resource), ..self }
+    }
+
+    pub(crate) fn final_phase(mut self, ms: u64) -> Self {
+        self.events.push(Op { time: ms * MS, ..LogEvent::FinalPhase.to_op() });
         self
     }
 

@@ -56,7 +56,7 @@ fn every_planted_mistake_is_named() {
         (Mistake::DeposedServes, "dual-leader-effect"),
         (Mistake::DeposedServes, "dual-leader"),
         (Mistake::DeposedServes, "lost-acked-write"),
-        (Mistake::StaleReads, "stale-read-under-lease"),
+        (Mistake::StaleReads, "stale-read"),
         (Mistake::AppliesTwice, "duplicate-apply"),
         (Mistake::RenewsExpired, "lost-notification"),
     ];

@@ -1,6 +1,5 @@
 //! The verifier against anomalies that are not so.
 
-use crate::fencing::refusal::Refused;
 use crate::fencing::verify::Verifier;
 use crate::random::Random;
 use crate::{Anomaly, Budget, Checker, Fencing, Guarantees};
@@ -9,12 +8,6 @@ use deposed_history::History;
 use super::simulated::{Mistake, history};
 
 const EVENTS: usize = 3_000;
-
-/// Checks one anomaly.
-fn verify(history: &History, guarantees: &Guarantees, anomaly: &Anomaly) -> Result<(), Refused> {
-    let verifier = Verifier::of(history, guarantees, [anomaly], &Budget::unlimited());
-    verifier.unwrap_or_else(|stop| panic!("{stop}")).verify(anomaly)
-}
 
 /// Anomalies of every kind that is always a violation, each with the history it is of.
 fn found() -> Vec<(History, Vec<Anomaly>)> {
@@ -46,23 +39,24 @@ fn a_broken_argument_is_refused() {
     let guarantees = Guarantees::default();
     let mut broken = 0;
     for (history, anomalies) in found() {
+        let verifier = Verifier::new(&history, &guarantees, &Budget::unlimited()).unwrap();
         for anomaly in anomalies {
-            assert_eq!(verify(&history, &guarantees, &anomaly), Ok(()), "{anomaly:#?}");
+            assert_eq!(verifier.verify(&anomaly), Ok(()), "{anomaly:#?}");
             assert!(anomaly.sentences[0].starts_with("Let T1 = "), "{anomaly:#?}");
             for step in 0..anomaly.edges.len() {
                 let mut without = anomaly.clone();
                 without.edges.remove(step);
-                assert!(verify(&history, &guarantees, &without).is_err(), "{without:#?}");
+                assert!(verifier.verify(&without).is_err(), "{without:#?}");
                 let mut turned = anomaly.clone();
                 let edge = &mut turned.edges[step];
                 std::mem::swap(&mut edge.from, &mut edge.to);
-                assert!(verify(&history, &guarantees, &turned).is_err(), "{turned:#?}");
+                assert!(verifier.verify(&turned).is_err(), "{turned:#?}");
                 broken += 2;
             }
             let nameless = Anomaly { name: "no-such-thing".into(), ..anomaly.clone() };
-            assert!(verify(&history, &guarantees, &nameless).is_err());
+            assert!(verifier.verify(&nameless).is_err());
             let nothing = Anomaly { witness: Vec::new(), ..anomaly };
-            assert!(verify(&history, &guarantees, &nothing).is_err());
+            assert!(verifier.verify(&nothing).is_err());
         }
     }
     assert!(broken > 100, "{broken}");
@@ -73,10 +67,11 @@ fn a_broken_argument_is_refused() {
 fn nothing_is_proven_of_a_right_system() {
     let guarantees = Guarantees::default();
     let right = history(EVENTS, Mistake::Nothing, 7);
+    let verifier = Verifier::new(&right, &guarantees, &Budget::unlimited()).unwrap();
     let mut random = Random::new(11);
     for (_, anomalies) in found() {
         for anomaly in anomalies {
-            assert!(verify(&right, &guarantees, &anomaly).is_err(), "{anomaly:#?}");
+            assert!(verifier.verify(&anomaly).is_err(), "{anomaly:#?}");
             for _ in 0..40 {
                 // Steps that met go on meeting.
                 let shift = random.below(right.len() as u64);
@@ -86,7 +81,7 @@ fn nothing_is_proven_of_a_right_system() {
                 for edge in &mut tampered.edges {
                     (edge.from, edge.to) = (moved(edge.from), moved(edge.to));
                 }
-                assert!(verify(&right, &guarantees, &tampered).is_err(), "{tampered:#?}");
+                assert!(verifier.verify(&tampered).is_err(), "{tampered:#?}");
             }
         }
     }

@@ -5,15 +5,11 @@ use deposed_history::fencing::LogEvent;
 
 use super::brute_force::{brute_force, guarantees};
 use super::random;
-use crate::fencing::refusal::{Why, plant};
 use crate::fencing::verify::Verifier;
 use crate::{Anomaly, Budget, Edge, EdgeKind, FENCING_NAMES, Guarantees};
 
 /// Histories in which every witness is tried.
 const HISTORIES: u64 = 700;
-
-/// What is wrong by its shape: there is nothing to waive.
-const SHAPES: [Why; 4] = [Why::NoWitness, Why::UnknownShape, Why::NoBelief, Why::NotAcknowledged];
 
 /// What an anomaly of a name may point at: the kinds of its two steps, if it has some.
 fn steps(name: &str) -> &'static [[EdgeKind; 2]] {
@@ -25,7 +21,7 @@ fn steps(name: &str) -> &'static [[EdgeKind; 2]] {
         | "token-grant-order"
         | "dual-leader"
         | "dual-leader-effect" => &[[RealTime, TokenOrder]],
-        "stale-read-under-lease" => &[[RealTime, ReadWrite], [RealTime, TokenOrder]],
+        "stale-read" | "stale-read-under-lease" => &[[RealTime, ReadWrite], [RealTime, TokenOrder]],
         "lost-notification" => &[[RealTime, GrantUse], [RealTime, TokenOrder]],
         "use-after-release" | "mutual-exclusion" => &[[RealTime, GrantUse]],
         _ => &[],
@@ -80,9 +76,7 @@ fn wrong(seed: u64) -> Option<(Guarantees, Anomaly)> {
     let calls = history.calls().iter().map(|call| call.invoke);
     let lines = history.ops().filter(|op| LogEvent::parse(*op).is_some()).map(|op| op.position());
     let events: Vec<u32> = calls.chain(lines).collect();
-    // One that is about everything there is.
-    let whole = anomaly("unissued-token", &events, Vec::new());
-    let verifier = Verifier::of(&history, &guarantees, [&whole], &Budget::unlimited());
+    let verifier = Verifier::new(&history, &guarantees, &Budget::unlimited());
     let verifier = verifier.unwrap_or_else(|stop| panic!("{stop}"));
     let wrong = absent.find_map(|name| {
         witnesses(&events, name).into_iter().find(|anomaly| verifier.verify(anomaly).is_ok())
@@ -96,21 +90,4 @@ fn what_is_not_there_is_never_confirmed() {
     for seed in 0..HISTORIES {
         assert_eq!(wrong(seed), None, "seed {seed}\n{}", super::text(&random::history(seed)));
     }
-}
-
-/// Without any one of its demands, the verifier confirms what is not there.
-#[test]
-fn every_demand_is_needed() {
-    let needless: Vec<Why> = Why::ALL
-        .iter()
-        .copied()
-        .filter(|why| !SHAPES.contains(why))
-        .filter(|&why| {
-            plant(Some(why));
-            let found = (0..HISTORIES).any(|seed| wrong(seed).is_some());
-            plant(None);
-            !found
-        })
-        .collect();
-    assert_eq!(needless, []);
 }

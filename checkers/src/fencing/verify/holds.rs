@@ -3,11 +3,11 @@
 use deposed_history::fencing::{FencedWrite, LogEvent};
 use deposed_history::{Outcome, Process};
 
-use super::super::event::Event;
-use super::super::raw::Raw;
-use super::super::refusal::{Refused, Why, demand};
+use super::event::Event;
+use super::index::Verifier;
+use super::rejection::{Rejection, require};
 
-impl Raw<'_> {
+impl Verifier<'_> {
     /// Whether an acquire got what a later renewal is about, after the one that is renewed.
     pub(super) fn is_given_away(&self, acquire: &Event<'_>, renewal: &Event<'_>) -> bool {
         let mut own = self.of_token(renewal).into_iter().filter(|event| {
@@ -26,7 +26,7 @@ impl Raw<'_> {
     pub(super) fn succeeds(&self, process: Process, other: Process, after: u32) -> bool {
         let mut calls = self.history.calls().iter().map(|call| call.invoke);
         let begins = calls.find(|&invoke| self.history.op(invoke).process() == process);
-        self.disconnected().iter().filter(|&&(lost, at)| lost == other && at > after).any(
+        self.disconnected.iter().filter(|&&(lost, at)| lost == other && at > after).any(
             |&(_, at)| {
                 let end = self.history.call_at(at).and_then(|call| call.complete());
                 end.is_some() && end < begins
@@ -51,8 +51,8 @@ impl Raw<'_> {
     }
 
     /// Whether nothing can have ended a grant until a position, but for its time.
-    pub(super) fn is_held(&self, grant: &Event<'_>, to: u32) -> Result<(), Refused> {
-        let from = grant.complete().ok_or(Refused::because(Why::OtherThings))?;
+    pub(super) fn is_held(&self, grant: &Event<'_>, to: u32) -> Result<(), Rejection> {
+        let from = grant.complete().ok_or(Rejection::WrongEvents)?;
         let (owner, had) = self.holder(grant);
         let is_leased = grant.grant().is_some_and(|grant| grant.lease_ms.is_some());
         // What began later may have ended it, what was under way when it was renewed, and what may happen any time.
@@ -76,7 +76,7 @@ impl Raw<'_> {
             };
             is_over && ends(&event)
         });
-        demand(!released, Why::Released)?;
+        require(!released, Rejection::Released)?;
         let known = if is_renewal { grant.position } else { from };
         let another = acquired.iter().any(|event| {
             event.process() == owner
@@ -84,27 +84,27 @@ impl Raw<'_> {
                 && event.complete() > Some(known)
                 && event.position < to
         });
-        demand(!another, Why::Reacquired)?;
-        let lost = self.disconnected().iter().any(|&(process, at)| {
+        require(!another, Rejection::Reacquired)?;
+        let lost = self.disconnected.iter().any(|&(process, at)| {
             at < to
                 && (process == owner && Some(at) > had || process == grant.process() && at > from)
         });
-        demand(is_leased || !lost, Why::Disconnected)
+        require(is_leased || !lost, Rejection::Disconnected)
     }
 
-    pub(super) fn overlap(&self, name: &str, witness: &[Event<'_>]) -> Result<(), Refused> {
+    pub(super) fn overlap(&self, name: &str, witness: &[Event<'_>]) -> Result<(), Rejection> {
         let mut grants: Vec<&Event<'_>> = witness.iter().filter(|e| e.grant().is_some()).collect();
         grants.sort_by_key(|event| event.complete());
         let [first, second] = grants[..] else {
-            return Err(Refused::because(Why::UnknownShape));
+            return Err(Rejection::UnknownShape);
         };
         let Some(to) = second.complete() else {
-            return Err(Refused::because(Why::OtherThings));
+            return Err(Rejection::WrongEvents);
         };
-        demand(first.resource == second.resource, Why::TwoResources)?;
-        demand(self.holder(first).0 != self.holder(second).0, Why::OneHolder)?;
+        require(first.resource == second.resource, Rejection::DifferentResources)?;
+        require(self.holder(first).0 != self.holder(second).0, Rejection::SameHolder)?;
         let leased = |event: &Event<'_>| event.grant().and_then(|grant| grant.lease_ms);
-        demand(leased(first).is_some() == (name == "lease-overlap"), Why::OtherHold)?;
+        require(leased(first).is_some() == (name == "lease-overlap"), Rejection::LeaseMismatch)?;
         self.is_held(first, to)?;
         self.is_held(second, to)?;
         let is_revoked = |event: &Event<'_>| {
@@ -126,10 +126,10 @@ impl Raw<'_> {
             Some(ms) => self.guarantees.earliest_expiry_ns(event.begin_ns(), ms) > second.end_ns(),
             None => true,
         };
-        demand(in_force(first) && in_force(second), Why::MayBeOver)
+        require(in_force(first) && in_force(second), Rejection::MayHaveExpired)
     }
 
-    pub(super) fn overclaimed(&self, event: &Event<'_>) -> Result<(), Refused> {
+    pub(super) fn overclaimed(&self, event: &Event<'_>) -> Result<(), Rejection> {
         let write = || event.asked().and_then(FencedWrite::parse);
         let (until, believed) = match (event.grant(), event.f) {
             (Some(grant), _) => (event.complete(), grant.valid_until_ns),
@@ -140,7 +140,7 @@ impl Raw<'_> {
             _ => (None, None),
         };
         let (Some(until), Some(believed)) = (until, believed) else {
-            return Err(Refused::because(Why::NoBelief));
+            return Err(Rejection::NoBelief);
         };
         let of_token = self.of_token(event);
         let mut grants = of_token
@@ -148,7 +148,7 @@ impl Raw<'_> {
             .filter(|other| matches!(other.f, "acquire" | "renew") && other.position < until)
             .filter(|other| other.outcome() != Some(Outcome::Fail))
             .peekable();
-        demand(grants.peek().is_some(), Why::NoLease)?;
+        require(grants.peek().is_some(), Rejection::NoLease)?;
         let is_over = |grant: &Event<'_>| {
             let (from, to) = (grant.begin_ns(), grant.end_ns());
             let noted = of_token.iter().filter_map(|noted| match noted.log {
@@ -161,6 +161,6 @@ impl Raw<'_> {
             let lease_ms = grant.grant().and_then(|grant| grant.lease_ms);
             lease_ms.is_some_and(|ms| self.guarantees.latest_expiry_ns(granted, ms) < believed)
         };
-        demand(grants.all(is_over), Why::MayBeValid)
+        require(grants.all(is_over), Rejection::MayBeValid)
     }
 }

@@ -1,74 +1,64 @@
 //! Checks an anomaly against the raw history, on its own: nothing here comes from the sweeps that
 //! found it. It is plain, for it runs on a handful of anomalies.
 
+mod event;
 mod holds;
+mod index;
+mod rejection;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use deposed_history::Outcome;
 use deposed_history::fencing::LogEvent;
-use deposed_history::{History, Outcome};
 
-use super::event::Event;
-use super::raw::Raw;
-use super::refusal::{Refused, Why, demand};
-use crate::Guarantees;
-use crate::{Anomaly, Budget, Edge, EdgeKind, Exhausted};
+use event::Event;
+pub(super) use index::Verifier;
+use rejection::{Rejection, require};
 
-/// Checks anomalies of one history.
-pub(super) struct Verifier<'a> {
-    raw: Raw<'a>,
-}
+use crate::{Anomaly, Edge, EdgeKind};
 
-impl<'a> Verifier<'a> {
-    /// One for these anomalies, and no others.
-    pub(super) fn of<'n>(
-        history: &'a History,
-        guarantees: &'a Guarantees,
-        anomalies: impl IntoIterator<Item = &'n Anomaly>,
-        budget: &Budget,
-    ) -> Result<Self, Exhausted> {
-        Ok(Self { raw: Raw::of(history, guarantees, anomalies, budget)? })
-    }
-
+impl Verifier<'_> {
     /// Checks one of them.
     ///
     /// # Errors
     /// If it does not follow from the history: says what is wrong.
-    pub(super) fn verify(&self, anomaly: &Anomaly) -> Result<(), Refused> {
-        let raw = &self.raw;
+    pub(super) fn verify(&self, anomaly: &Anomaly) -> Result<(), Rejection> {
         let witness =
-            anomaly.witness.iter().map(|&at| raw.event(at)).collect::<Option<Vec<Event<'_>>>>();
+            anomaly.witness.iter().map(|&at| self.event(at)).collect::<Option<Vec<Event<'_>>>>();
         let witness = witness.unwrap_or_default();
         let Some((first, rest)) = witness.split_first() else {
-            return Err(Refused::because(Why::NoWitness));
+            return Err(Rejection::NoWitness);
         };
         for edge in &anomaly.edges {
-            raw.edge(edge)?;
+            self.edge(edge)?;
         }
         let name = anomaly.name.as_str();
         match (name, &anomaly.edges[..], rest) {
             ("mutual-exclusion", [there, back], _) => {
-                let (second, release) = raw.cycle(there, back)?;
-                demand(release.f == "release" && second.grant().is_some(), Why::OtherThings)?;
-                raw.overlap(name, &witness)
+                let (second, release) = self.cycle(there, back)?;
+                require(
+                    release.f == "release" && second.grant().is_some(),
+                    Rejection::WrongEvents,
+                )?;
+                self.overlap(name, &witness)
             }
-            ("mutual-exclusion" | "lease-overlap", [], _) => raw.overlap(name, &witness),
+            ("mutual-exclusion" | "lease-overlap", [], _) => self.overlap(name, &witness),
             ("lost-acked-write", [there, back], _) => {
-                raw.cycle(there, back)?;
-                raw.lost_of(&witness)
+                self.cycle(there, back)?;
+                self.lost_of(&witness)
             }
             (_, [there, back], _) => {
-                let (before, after) = raw.cycle(there, back)?;
-                raw.contradiction(name, there, back, &before, &after)
+                let (before, after) = self.cycle(there, back)?;
+                self.contradiction(name, there, back, &before, &after)
             }
-            ("dual-leader", [], [second]) => raw.two_leaders(first, second),
-            ("duplicate-token", [], [second]) => raw.duplicate(first, second),
-            ("unissued-token", [], []) => raw.unissued(first),
-            ("overclaimed-lease", [], []) => raw.overclaimed(first),
-            ("lost-acked-write", [], _) => raw.lost_of(&witness),
-            ("duplicate-apply", ..) => raw.twice(&witness),
-            _ => Err(Refused::because(Why::UnknownShape)),
+            ("dual-leader", [], [second]) => self.two_leaders(first, second),
+            ("duplicate-token", [], [second]) => self.duplicate(first, second),
+            ("unissued-token", [], []) => self.unissued(first),
+            ("overclaimed-lease", [], []) => self.overclaimed(first),
+            ("lost-acked-write", [], _) => self.lost_of(&witness),
+            ("duplicate-apply", ..) => self.twice(&witness),
+            _ => Err(Rejection::UnknownShape),
         }
     }
 }
@@ -83,19 +73,27 @@ fn is_accepted(event: &Event<'_>) -> bool {
 /// Until which moment an accepted write took effect at the latest.
 fn latest_ns(event: &Event<'_>) -> u64 {
     match event.log {
-        Some(LogEvent::Write { at, .. }) => at.map_or(u64::MAX, |at| at.latest_ns()),
+        Some(LogEvent::Write { at, .. } | LogEvent::Granted { at, .. }) => {
+            at.map_or(u64::MAX, |at| at.latest_ns())
+        }
         _ => event.end_ns(),
     }
 }
 
-impl<'h> Raw<'h> {
+impl<'h> Verifier<'h> {
     /// Whether a step holds by itself.
-    fn edge(&self, edge: &Edge) -> Result<(), Refused> {
+    fn edge(&self, edge: &Edge) -> Result<(), Rejection> {
         let (from, to) = (self.event(edge.from), self.event(edge.to));
         let (Some(from), Some(to)) = (from, to) else {
-            return Err(Refused::because(Why::NoWitness));
+            return Err(Rejection::NoWitness);
         };
-        demand(from.resource == to.resource, Why::TwoResources)?;
+        let related = match from.is_write() == to.is_write()
+            || !from.is_lock_event() && !to.is_lock_event()
+        {
+            true => from.resource == to.resource,
+            false => self.lock_of(&from) == self.lock_of(&to),
+        };
+        require(related, Rejection::DifferentResources)?;
         let holds = match edge.kind {
             EdgeKind::RealTime => self.is_before(&from, &to),
             EdgeKind::ResourceOrder => match (&from.log, &to.log) {
@@ -117,14 +115,14 @@ impl<'h> Raw<'h> {
                 false
             }
         };
-        demand(holds, Why::NoStep)
+        require(holds, Rejection::FalseEdge)
     }
 
     /// The two ends of two steps that make a cycle.
-    fn cycle(&self, there: &Edge, back: &Edge) -> Result<(Event<'h>, Event<'h>), Refused> {
-        demand((there.from, there.to) == (back.to, back.from), Why::OtherSteps)?;
+    fn cycle(&self, there: &Edge, back: &Edge) -> Result<(Event<'h>, Event<'h>), Rejection> {
+        require((there.from, there.to) == (back.to, back.from), Rejection::WrongEdges)?;
         let ends = self.event(there.from).zip(self.event(there.to));
-        ends.ok_or(Refused::because(Why::NoWitness))
+        ends.ok_or(Rejection::NoWitness)
     }
 
     /// An anomaly in which one event came before another one, and so must not.
@@ -135,9 +133,9 @@ impl<'h> Raw<'h> {
         back: &Edge,
         before: &Event<'h>,
         after: &Event<'h>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Rejection> {
         use EdgeKind::{GrantUse, ReadWrite, RealTime, ResourceOrder, TokenOrder};
-        let logged = self.is_logged(before.resource);
+        let logged = self.is_logged(after.resource);
         // By where they are listed, whatever clients were told.
         let listed = name == "stale-token-accepted"
             && there.kind == ResourceOrder
@@ -149,11 +147,11 @@ impl<'h> Raw<'h> {
             _ => RealTime,
         };
         let reason = match name {
-            "stale-read-under-lease" => ReadWrite,
+            "stale-read" | "stale-read-under-lease" => ReadWrite,
             "lost-notification" | "use-after-release" => GrantUse,
             _ => TokenOrder,
         };
-        demand((there.kind, back.kind) == (order, reason), Why::OtherSteps)?;
+        require((there.kind, back.kind) == (order, reason), Rejection::WrongEdges)?;
         let is_acquire = |event: &Event<'_>| event.f == "acquire" && event.grant().is_some();
         let is_line = |event: &Event<'_>| event.log.is_some() && is_accepted(event);
         let is_noted = |event: &Event<'_>| matches!(event.log, Some(LogEvent::Granted { .. }));
@@ -162,13 +160,15 @@ impl<'h> Raw<'h> {
             "stale-token-accepted" if listed => self.has_token(before) && self.has_token(after),
             "stale-token-accepted" => is_accepted(before) && is_accepted(after),
             "stale-token-after-newer-grant" => {
-                (is_acquire(before) || is_noted(before)) && is_line(after)
+                (is_acquire(before) || is_noted(before))
+                    && is_accepted(after)
+                    && after.log.is_some() == logged
             }
             "token-grant-order" => is_acquire(before) && is_acquire(after),
             "dual-leader" | "dual-leader-effect" => {
                 before.served().is_some() && after.served().is_some()
             }
-            "stale-read-under-lease" => {
+            "stale-read" | "stale-read-under-lease" => {
                 before.call.is_some() && before.happened() && after.call.is_some()
             }
             "lost-notification" => {
@@ -178,32 +178,45 @@ impl<'h> Raw<'h> {
             "use-after-release" => {
                 before.f == "release" && before.happened() && after.f == "fenced-write"
             }
-            _ => return Err(Refused::because(Why::UnknownShape)),
+            _ => return Err(Rejection::UnknownShape),
         };
-        demand(is_of_it, Why::OtherThings)?;
+        require(is_of_it, Rejection::WrongEvents)?;
         match name {
             "dual-leader" | "dual-leader-effect" => {
                 let (Some(newer), Some(older)) = (before.served(), after.served()) else {
-                    return Err(Refused::because(Why::OtherThings));
+                    return Err(Rejection::WrongEvents);
                 };
-                demand(newer.epoch > older.epoch, Why::InOrder)?;
-                demand(newer.node != older.node, Why::OneNode)
+                require(newer.epoch > older.epoch, Rejection::InOrder)?;
+                require(newer.node != older.node, Rejection::SameNode)
             }
-            "stale-read-under-lease" => {
+            "stale-read" | "stale-read-under-lease" => {
+                let leased = self.guarantees.has_leader_leases() && after.served().is_some();
+                require(leased == (name == "stale-read-under-lease"), Rejection::LeaseMismatch)?;
                 let id = before.id().unwrap_or_default();
-                demand(self.lost(before.resource, id).is_err(), Why::Lost)
+                require(self.lost(before.resource, id).is_err(), Rejection::Lost)
             }
-            "lost-notification" => demand(after.happened(), Why::NotAccepted),
+            "lost-notification" => require(after.happened(), Rejection::NotAccepted),
             "stale-token-accepted" if !logged && !listed => {
                 let tries = self.of_id(after.resource, after.id().unwrap_or_default());
                 let mut tries = tries.iter().filter(|event| event.outcome() != Some(Outcome::Fail));
                 let begun = !tries.any(|event| Some(event.position) < before.complete());
-                demand(begun, Why::TriedBefore)?;
-                demand(self.has_token(before) && self.has_token(after), Why::TwoTokens)?;
-                demand(before.token() > after.token(), Why::InOrder)
+                require(begun, Rejection::TriedBefore)?;
+                require(
+                    self.has_token(before) && self.has_token(after),
+                    Rejection::DifferentTokens,
+                )?;
+                require(before.token() > after.token(), Rejection::InOrder)
+            }
+            "stale-token-after-newer-grant" if !logged => {
+                let granted_ns = latest_ns(before);
+                let tries = self.of_id(after.resource, after.id().unwrap_or_default());
+                let mut tries = tries.iter().filter(|event| event.outcome() != Some(Outcome::Fail));
+                require(tries.all(|event| event.begin_ns() > granted_ns), Rejection::TriedBefore)?;
+                require(self.has_token(after), Rejection::DifferentTokens)?;
+                require(before.token() > after.token(), Rejection::InOrder)
             }
             "use-after-release" => self.used(before, after, logged),
-            _ => demand(before.token() > after.token(), Why::InOrder),
+            _ => require(before.token() > after.token(), Rejection::InOrder),
         }
     }
 
@@ -241,15 +254,15 @@ impl<'h> Raw<'h> {
     }
 
     /// A write that began after its owner had released, and was accepted.
-    fn used(&self, release: &Event<'_>, write: &Event<'_>, logged: bool) -> Result<(), Refused> {
-        demand(release.process() == write.process(), Why::ReleasedByAnother)?;
+    fn used(&self, release: &Event<'_>, write: &Event<'_>, logged: bool) -> Result<(), Rejection> {
+        require(release.process() == write.process(), Rejection::ReleasedByAnother)?;
         let again = self.of_token(release).into_iter().any(|event| {
             event.f == "acquire"
                 && event.process() == write.process()
                 && event.complete().is_some_and(|complete| complete < write.position)
                 && event.complete() > release.complete()
         });
-        demand(!again, Why::Reacquired)?;
+        require(!again, Rejection::Reacquired)?;
         let id = write.id().unwrap_or_default();
         let of_id = self.of_id(write.resource, id);
         let mut accepted = of_id
@@ -259,11 +272,11 @@ impl<'h> Raw<'h> {
         // Without a log, its own answer tells, if no earlier try had been accepted.
         let first = accepted.next();
         let is_it = first.is_some_and(|first| logged || first.position == write.position);
-        demand(is_it, Why::NotAccepted)
+        require(is_it, Rejection::NotAccepted)
     }
 
-    fn two_leaders(&self, first: &Event<'h>, second: &Event<'h>) -> Result<(), Refused> {
-        demand(first.resource == second.resource, Why::TwoResources)?;
+    fn two_leaders(&self, first: &Event<'h>, second: &Event<'h>) -> Result<(), Rejection> {
+        require(first.resource == second.resource, Rejection::DifferentResources)?;
         let term = |event: &Event<'h>| match event.log {
             Some(LogEvent::Led { node, epoch, from_ns, to_ns, error_ns }) => {
                 let (from, to) = (from_ns.saturating_add(error_ns), to_ns.saturating_sub(error_ns));
@@ -272,23 +285,23 @@ impl<'h> Raw<'h> {
             _ => None,
         };
         if let (Some(a), Some(b)) = (term(first), term(second)) {
-            demand(a.0 != b.0, Why::OneNode)?;
-            return demand(a.1 == b.1 || a.2.max(b.2) < a.3.min(b.3), Why::ApartInTime);
+            require(a.0 != b.0, Rejection::SameNode)?;
+            return require(a.1 == b.1 || a.2.max(b.2) < a.3.min(b.3), Rejection::NoOverlap);
         }
         let (Some(a), Some(b)) = (first.served(), second.served()) else {
-            return Err(Refused::because(Why::OtherThings));
+            return Err(Rejection::WrongEvents);
         };
-        demand(a.node != b.node, Why::OneNode)?;
-        demand(a.epoch == b.epoch, Why::TwoEpochs)
+        require(a.node != b.node, Rejection::SameNode)?;
+        require(a.epoch == b.epoch, Rejection::DifferentEpochs)
     }
 
-    fn duplicate(&self, first: &Event<'_>, second: &Event<'_>) -> Result<(), Refused> {
+    fn duplicate(&self, first: &Event<'_>, second: &Event<'_>) -> Result<(), Rejection> {
         let grants = first.grant().zip(second.grant());
         let Some((a, b)) = grants.filter(|_| first.f == "acquire" && second.f == "acquire") else {
-            return Err(Refused::because(Why::OtherThings));
+            return Err(Rejection::WrongEvents);
         };
-        demand(first.resource == second.resource, Why::TwoResources)?;
-        demand(a.token == b.token, Why::TwoTokens)?;
+        require(first.resource == second.resource, Rejection::DifferentResources)?;
+        require(a.token == b.token, Rejection::DifferentTokens)?;
         let (first, second) =
             if first.complete() < second.complete() { (first, second) } else { (second, first) };
         let is_another = first.position != second.position;
@@ -304,24 +317,23 @@ impl<'h> Raw<'h> {
         let is_holder = first.process() == second.process()
             || self.succeeds(second.process(), first.process(), first.complete().unwrap_or(0));
         let reentered = is_holder && !released();
-        demand(is_another && !reentered, Why::Reentered)
+        require(is_another && !reentered, Rejection::Reentered)
     }
 
-    fn unissued(&self, accept: &Event<'_>) -> Result<(), Refused> {
+    fn unissued(&self, accept: &Event<'_>) -> Result<(), Rejection> {
         let logged = self.is_logged(accept.resource);
         let counts = |event: &Event<'_>| is_accepted(event) && event.log.is_some() == logged;
-        demand(counts(accept), Why::NotAccepted)?;
-        let events = self.whole(accept.resource);
+        require(counts(accept), Rejection::NotAccepted)?;
+        let lock = self.lock_of(accept).ok_or(Rejection::UnknownLock)?;
+        let events = self.whole(Some(lock));
         // By token: the earliest moment in which somebody may have been given it.
-        let mut issued: BTreeMap<i64, u64> = self.led().iter().map(|&epoch| (epoch, 0)).collect();
-        let mut told = false;
+        let mut issued: BTreeMap<i64, u64> = self.led.iter().map(|&epoch| (epoch, 0)).collect();
         for event in &events {
             let from = match (&event.log, event.f) {
                 (Some(LogEvent::Granted { .. }), _) => 0,
                 (None, "acquire") => event.begin_ns(),
                 _ => continue,
             };
-            told |= event.outcome() != Some(Outcome::Fail);
             if let Some(token) = event.token() {
                 issued.entry(token).and_modify(|first| *first = from.min(*first)).or_insert(from);
             }
@@ -331,10 +343,10 @@ impl<'h> Raw<'h> {
         for token in renewed.filter_map(Event::token) {
             issued.entry(token).or_insert(0);
         }
-        demand(told, Why::NobodyTells)?;
         let is_issued = |token: i64, by: u64| issued.get(&token).is_some_and(|&from| from <= by);
         let deadline = latest_ns(accept);
-        let unissued: BTreeSet<i64> = events
+        let unissued: BTreeSet<i64> = self
+            .whole(accept.resource)
             .iter()
             .filter(|event| counts(event) && latest_ns(event) <= deadline)
             .filter_map(|event| Some((event.token()?, latest_ns(event))))
@@ -347,6 +359,6 @@ impl<'h> Raw<'h> {
                 && event.begin_ns() <= deadline
         });
         let is_one = accept.token().is_some_and(|token| unissued.contains(&token));
-        demand(is_one && unissued.len() > lost.count(), Why::MayBeIssued)
+        require(is_one && unissued.len() > lost.count(), Rejection::MayBeIssued)
     }
 }

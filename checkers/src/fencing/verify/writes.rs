@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use deposed_history::fencing::{LogEvent, Seen, Served};
 
-use super::super::event::Event;
-use super::super::raw::Raw;
-use super::super::refusal::{Refused, Why, demand};
+use super::event::Event;
+use super::index::Verifier;
+use super::rejection::{Rejection, require};
 
 /// The epoch of whoever served a call.
 fn epoch_of(event: &Event<'_>) -> Option<i64> {
@@ -21,7 +21,7 @@ fn snapshot_of(event: &Event<'_>) -> Option<Option<i64>> {
     }
 }
 
-impl Raw<'_> {
+impl Verifier<'_> {
     /// Whether something with the last word, or a read if there is none, lists one write before another one.
     pub(super) fn is_listed(&self, from: &Event<'_>, to: &Event<'_>) -> bool {
         let (Some(first), Some(second)) = (from.id(), to.id()) else { return false };
@@ -64,34 +64,43 @@ impl Raw<'_> {
     }
 
     /// Whether the write among some witnesses is lost.
-    pub(super) fn lost_of(&self, witness: &[Event<'_>]) -> Result<(), Refused> {
+    pub(super) fn lost_of(&self, witness: &[Event<'_>]) -> Result<(), Rejection> {
         let mut writes = witness.iter().filter(|event| event.call.is_some());
         let write = writes.find_map(|event| Some((event.resource, event.id()?)));
-        let (resource, id) = write.ok_or(Refused::because(Why::NoWitness))?;
+        let (resource, id) = write.ok_or(Rejection::NoWitness)?;
         self.lost(resource, id)
     }
 
     /// Whether an acknowledged write is in nothing that has the last word.
-    pub(super) fn lost(&self, resource: Option<&str>, id: &str) -> Result<(), Refused> {
+    pub(super) fn lost(&self, resource: Option<&str>, id: &str) -> Result<(), Rejection> {
         let of_it = self.of_id(resource, id);
         let acknowledged = of_it.iter().filter(|event| event.call.is_some() && event.happened());
         let Some(write) = acknowledged.min_by_key(|event| event.complete()) else {
-            return Err(Refused::because(Why::NotAcknowledged));
+            return Err(Rejection::NotAcknowledged);
         };
         let events = self.observed(resource);
         let last = events.iter().filter_map(snapshot_of).max();
         if let Some(last) = last {
             let mut snapshots = events.iter().filter(|event| snapshot_of(event) == Some(last));
             let missed = snapshots.all(|snapshot| self.misses(snapshot, resource, id));
-            return demand(missed, Why::Survives);
+            return require(missed, Rejection::Survives);
+        }
+        let is_final = |read: &&Event<'_>| {
+            read.happened() && self.final_phase.is_some_and(|start| read.position > start)
+        };
+        let mut finals = events.iter().filter(is_final);
+        if finals.clone().any(|read| Some(read.position) > write.complete())
+            && finals.all(|read| self.misses(read, resource, id))
+        {
+            return Ok(());
         }
         if self.is_logged(resource) {
-            demand(self.tells_ids(resource), Why::NothingTells)?;
+            require(self.tells_ids(resource), Rejection::NoEvidence)?;
             let mut lines = of_it.iter().filter(|event| event.f == "resource-write");
-            return demand(!lines.any(Event::happened), Why::Survives);
+            return require(!lines.any(Event::happened), Rejection::Survives);
         }
         let (Some(of_write), Some(complete)) = (epoch_of(write), write.complete()) else {
-            return Err(Refused::because(Why::NothingTells));
+            return Err(Rejection::NoEvidence);
         };
         let mut later = events.iter().filter(|event| {
             event.f == "read"
@@ -104,13 +113,13 @@ impl Raw<'_> {
             (authoritative || self.guarantees.linearizable_reads)
                 && matches!(read.seen(), Some(Seen::Every(_)))
         };
-        demand(later.clone().any(tells), Why::NothingTells)?;
+        require(later.clone().any(tells), Rejection::NoEvidence)?;
         let has = |read: &Event<'_>| match read.seen() {
             Some(Seen::Every(ids)) => ids.contains(&id),
             Some(Seen::Last(last)) => last == Some(id),
             None => true,
         };
-        demand(!later.any(has), Why::Survives)
+        require(!later.any(has), Rejection::Survives)
     }
 
     /// Whether an observation certainly does not have a write.
@@ -123,22 +132,22 @@ impl Raw<'_> {
         }
     }
 
-    pub(super) fn twice(&self, witness: &[Event<'_>]) -> Result<(), Refused> {
+    pub(super) fn twice(&self, witness: &[Event<'_>]) -> Result<(), Rejection> {
         let accepted =
             witness.iter().filter(|e| e.f == "resource-write" && e.happened() && e.id().is_some());
         let lines: Vec<_> = accepted.collect();
         if let [first, second] = lines[..] {
             let same = (first.resource, first.id()) == (second.resource, second.id());
-            return demand(same && first.position != second.position, Why::Once);
+            return require(same && first.position != second.position, Rejection::AppliedOnce);
         }
         let repeats = |event: &&Event<'_>| match event.seen() {
             Some(Seen::Every(ids)) => ids.iter().collect::<BTreeSet<_>>().len() < ids.len(),
             _ => false,
         };
         let Some(seen) = witness.iter().find(repeats) else {
-            return Err(Refused::because(Why::Once));
+            return Err(Rejection::AppliedOnce);
         };
         let last = self.observed(seen.resource).iter().filter_map(snapshot_of).max();
-        demand(seen.call.is_some() || snapshot_of(seen) == last, Why::OldSnapshot)
+        require(seen.call.is_some() || snapshot_of(seen) == last, Rejection::OldSnapshot)
     }
 }

@@ -3,7 +3,6 @@
 use deposed_history::{History, OpType, Value};
 
 use super::{Event, FAIL, INFO, INVOKE, OK, call, check, fuzz, history, ints};
-use crate::invariants::planted::{Bug, plant};
 use crate::invariants::verify;
 use crate::random::Random;
 use crate::{
@@ -282,7 +281,7 @@ fn queue_oracle(events: &[Event]) -> Verdict {
     });
     if out_too_early || !taken(&lost, crashed("dequeue"), crashed("drain")) {
         Verdict::Invalid
-    } else if !missing.is_empty() || !events.iter().any(|(_, kind, ..)| *kind == OK) {
+    } else if !missing.is_empty() || ended("enqueue", &[OK]).is_empty() {
         Verdict::Unknown
     } else {
         Verdict::Valid
@@ -410,67 +409,5 @@ fn every_checker_agrees_with_its_definition() {
         // Nothing of that was said of too few histories to mean anything.
         let said = |verdict: &Verdict| verdicts[*verdict as usize];
         assert!(expected.iter().all(|verdict| said(verdict) > 50), "{number}: {verdicts:?}");
-    }
-}
-
-#[test]
-fn every_planted_bug_is_found() {
-    use Bug::*;
-    let bugs: [(Differs, &[Bug]); 5] = [
-        (
-            set_differs,
-            &[
-                AddsCountAtOnce,
-                SeenIsNotKnown,
-                FailedAddsCount,
-                StaleIsLost,
-                EarlyReadsCount,
-                UnexpectedIgnored,
-            ],
-        ),
-        (
-            counter_differs,
-            &[
-                AddsUnderWayIgnored,
-                CertainAddsIgnored,
-                OpenAddsEnd,
-                FailedIncrementsCount,
-                SignsIgnored,
-            ],
-        ),
-        (
-            queue_differs,
-            &[
-                UnexpectedIgnored,
-                CrashedDequeuesIgnored,
-                CrashedDrainsIgnored,
-                ToldIgnored,
-                CopiesIgnored,
-                LeftInsideIsLost,
-                DrainsIgnored,
-                DequeuesTakeAll,
-            ],
-        ),
-        (ids_differ, &[SecondIdIgnored, OpenIdsCount, NothingIsAnId, AllCallsGenerate]),
-        (
-            availability_differs,
-            &[
-                OnlyAnswersCount,
-                GoalIgnored,
-                GoalIsNotEnough,
-                NothingIsAvailable,
-                WindowsByAnswer,
-                IdleWindowsCount,
-            ],
-        ),
-    ];
-    for (differs, bugs) in bugs {
-        for &bug in bugs {
-            let mut random = Random::new(0xc0ff_ee00_dead_beef);
-            plant(Some(bug));
-            let found = (0..4000).any(|_| differs(&mut random).is_err());
-            plant(None);
-            assert!(found, "{bug:?}");
-        }
     }
 }

@@ -8,7 +8,6 @@ use deposed_history::{
 };
 
 use super::{fuzz, names};
-use crate::invariants::planted::{Bug, plant};
 use crate::random::Random;
 use crate::{Analysis, Anomaly, Budget, Checker, LeaseExpiry, Verdict};
 
@@ -311,37 +310,4 @@ fn leases_agree_with_their_definition() {
         }
     }
     assert!(violated > 300 && fine > 300, "{violated} {fine}");
-}
-
-#[test]
-fn every_planted_bug_of_leases_is_found() {
-    use Bug::*;
-    let bugs = [
-        LeasesAsAsked,
-        LeasesAreExact,
-        LeasesBeginWhenGiven,
-        LeasesBeginWhenAsked,
-        EndsAreExact,
-        AnswersAreLate,
-        FirstReadTells,
-        EarlyReadsLose,
-        ReadsUnderWayLose,
-        LastPutCounts,
-        OpenPutsIgnored,
-        FailedPutsCount,
-        ClockFaultsExtend,
-        SkippedFaultsExtend,
-        LateFaultsExtend,
-        FaultsExtendAlone,
-        OpenFaultsEnd,
-        HealingNeedsNoProof,
-    ];
-    let missed = bugs.into_iter().filter(|&bug| {
-        let mut random = Random::new(0xc0ff_ee00_dead_beef);
-        plant(Some(bug));
-        let found = (0..4000).any(|_| differs(&mut random).is_err());
-        plant(None);
-        !found
-    });
-    assert_eq!(missed.collect::<Vec<_>>(), []);
 }

@@ -1,5 +1,6 @@
 //! Small cases with known answers.
 
+use deposed_history::fencing::LogEvent;
 use deposed_history::{Header, History, Op, OpType, Process, Value, read_str};
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -331,9 +332,9 @@ fn calls_of_the_wrong_shape_leave_open_what_they_may_explain() {
     let added = open("op 2: no amounts can be added of \"x\"");
     assert_eq!(judge(bounds, &[one.clone(), odd.clone(), seven.clone()]), added);
     assert_eq!(judge(bounds, &[seven, odd.clone()]).0, Verdict::Invalid);
-    assert_eq!(judge(bounds, std::slice::from_ref(&one)).0, Verdict::Valid);
+    assert_eq!(judge(bounds, std::slice::from_ref(&one)).0, Verdict::Unknown);
     let frobnicated = call("frobnicate", 1.into(), 1.into());
-    assert_eq!(judge(bounds, &[frobnicated]), open("no add or read succeeded"));
+    assert_eq!(judge(bounds, &[frobnicated]), open("no read succeeded"));
     let untold = open("the read of op 4 tells no list of elements");
     assert_eq!(judge(set, &[one.clone(), read(ints(&[])), odd_read.clone()]), untold);
     // Of what came before, it is told whether it is fine.
@@ -373,8 +374,8 @@ fn a_history_in_which_anything_succeeded_is_not_vacuous() {
     let cases = [
         (set, "add", 1.into(), 1.into(), Some(unread)),
         (set, "read", nil(), ints(&[]), Some(unread)),
-        (&TotalQueue::default(), "dequeue", nil(), nil(), None),
-        (&CounterBounds, "add", 1.into(), 1.into(), None),
+        (&TotalQueue::default(), "dequeue", nil(), nil(), Some("no enqueue succeeded")),
+        (&CounterBounds, "add", 1.into(), 1.into(), Some("no read succeeded")),
         (&CounterBounds, "read", nil(), 0.into(), None),
         (&UniqueIds, "generate", nil(), 1.into(), None),
         (&LeaseExpiry { late_max_ns: 0 }, "put-leased", lease(), lease(), Some(unended)),
@@ -429,4 +430,35 @@ fn maps_have_no_order() {
 /// How many random histories.
 fn fuzz() -> u64 {
     rounds(4_000)
+}
+
+#[test]
+fn a_set_without_a_final_read_is_unknown() {
+    let add = |n: i64| call(0, "add", OK, n.into(), n.into());
+    let events = [add(1), call(0, "read", OK, Value::Nil, ints(&[1])), add(2)].concat();
+    assert_eq!(check(&SetFull::default(), &events[..4]).verdict, Verdict::Valid);
+    assert_eq!(check(&SetFull::default(), &events).verdict, Verdict::Unknown);
+    let mut ops: Vec<Op> = history(&events[..4]).ops().map(|op| op.to_op()).collect();
+    ops.push(LogEvent::FinalPhase.to_op());
+    let unread = History::from_ops(Header::default(), &ops);
+    assert_eq!(SetFull::default().check(&unread, &Budget::unlimited()).verdict, Verdict::Unknown);
+}
+
+#[test]
+fn waived_loss_is_counted_and_hides_no_violation() {
+    let waived = crate::Guarantees::NONE;
+    let cases: [(&dyn Checker, _, _); 2] =
+        [(&SetFull::new(&waived), "add", "read"), (&TotalQueue::new(&waived), "enqueue", "drain")];
+    for (checker, write, read) in cases {
+        for (seen, verdict) in [(&[0][..], Verdict::Valid), (&[0, 99], Verdict::Invalid)] {
+            let writes = (0..40).flat_map(|n: i64| call(0, write, OK, n.into(), n.into()));
+            let events: Vec<_> = writes.chain(call(0, read, OK, Value::Nil, ints(seen))).collect();
+            let Analysis { verdict: found, figures, .. } = check(checker, &events);
+            assert_eq!(
+                (found, figures.acknowledged_writes, figures.lost_writes[0]),
+                (verdict, 40, 2)
+            );
+            assert_eq!(figures.waived(), ["39 acknowledged writes lost; durability is waived"]);
+        }
+    }
 }

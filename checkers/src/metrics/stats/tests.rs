@@ -9,7 +9,7 @@ use deposed_history::{
 
 use serde_json::json;
 
-use super::{Bug, Stats, plant};
+use super::Stats;
 use crate::random::Random;
 use crate::{Analysis, Budget, Checker, Verdict};
 
@@ -259,16 +259,5 @@ fn counts_agree_with_their_definition() {
     let mut random = Random::new(0x5eed_1234_5678_9abc);
     for _ in 0..4000 {
         assert_eq!(differs(&mut random), None);
-    }
-}
-
-#[test]
-fn every_planted_bug_is_found() {
-    for &bug in Bug::ALL {
-        let mut random = Random::new(0xc0ff_ee00_dead_beef);
-        plant(Some(bug));
-        let found = (0..4000).any(|_| differs(&mut random).is_some());
-        plant(None);
-        assert!(found, "{bug:?}");
     }
 }

@@ -24,6 +24,14 @@ impl<'h> Event<'h> {
         self.history.op(call.complete()?).pair().map(|(_, answered)| answered)
     }
 
+    pub(super) fn is_write(&self) -> bool {
+        matches!(self.f, "fenced-write" | "append" | "resource-write")
+    }
+
+    pub(super) fn is_lock_event(&self) -> bool {
+        matches!(self.f, "acquire" | "renew" | "release" | "granted" | "expired" | "revoked")
+    }
+
     pub(super) fn outcome(&self) -> Option<Outcome> {
         self.call.map(|call| call.outcome())
     }
