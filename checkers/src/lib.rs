@@ -24,7 +24,6 @@ mod prefix;
 #[cfg(test)]
 mod random;
 mod registry;
-mod reservation;
 pub mod transactions;
 
 pub use analysis::{Analysis, Anomaly, Edge, EdgeKind, Undecided, Verdict};
@@ -40,6 +39,7 @@ pub use metrics::{Availability, Staleness, Stats};
 pub use registry::{MODELS, ModelOptions, NamedModel, checker};
 pub use transactions::{Bank, Consistency, ListAppend, LongFork, RwRegister};
 
+use budget::reservation;
 use deposed_history::History;
 
 /// Decides one property of a history.

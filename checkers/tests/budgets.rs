@@ -1,6 +1,8 @@
-//! Budgets hold, and say so; output does not depend on chance. Time is the thread's own processor
-//! time, and memory is that of the process as the kernel counts it, so that a busy machine changes
-//! nothing.
+//! Checkers respect their time and memory budgets, say so, and give deterministic results.
+//!
+//! Memory is the process's resident set. Time is simulated, unless `DEPOSED_FUZZ` is set: then it
+//! is the thread's CPU time and histories are larger, which also finds loops that never poll the
+//! clock.
 
 #[path = "../benches/histories/mod.rs"]
 mod histories;
@@ -12,7 +14,8 @@ mod simulator;
 mod strings;
 
 use std::fs;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use deposed_checkers::{
@@ -25,30 +28,39 @@ use histories::{Shape, registers};
 use simulator::{Isolation, Simulation};
 use strings::strings;
 
-/// One test at a time: memory is that of the whole process.
-fn alone() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
+fn is_soak() -> bool {
+    std::env::var_os("DEPOSED_FUZZ").is_some()
 }
 
-/// Calls that are all open at once while one looks, and finds what none of their orders explains.
-fn hard(calls: &[(&str, Value)], look: (&str, Value), info: bool) -> History {
+/// The full size in a soak run, and a tenth of it otherwise.
+fn scaled(size: usize) -> usize {
+    if is_soak() { size } else { size / 10 }
+}
+
+/// Serializes the tests, because memory is measured per process.
+fn exclusive() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A history in which all of `calls` are concurrent with one read.
+fn hard(calls: &[(&str, Value)], read: (&str, Value), info: bool) -> History {
     let op = |process: usize, kind, f: &str, value: &Value| {
         Op::new(kind, Process::Client(process as u32), f, value.clone())
     };
-    let looker = calls.len();
+    let reader = calls.len();
     let mut ops: Vec<Op> = (calls.iter().enumerate())
         .map(|(process, (f, value))| op(process, OpType::Invoke, f, value))
         .collect();
-    ops.push(op(looker, OpType::Invoke, look.0, &Value::Nil));
-    ops.push(op(looker, OpType::Ok, look.0, &look.1));
+    ops.push(op(reader, OpType::Invoke, read.0, &Value::Nil));
+    ops.push(op(reader, OpType::Ok, read.0, &read.1));
     let end = if info { OpType::Info } else { OpType::Ok };
     ops.extend(calls.iter().enumerate().map(|(process, (f, value))| op(process, end, f, value)));
     History::from_ops(Header::default(), &ops)
 }
 
-/// Compare-and-sets in circles, and a read of what one more writes, but from a value that needs it.
-/// Later reads see what the others write, so that they matter.
+/// Many concurrent cas operations, and a read of a value that only an unreachable cycle of cas
+/// operations writes. Later reads keep the other values relevant.
 fn hard_register() -> History {
     let cas = |from: i64, to: i64| ("cas", Value::List(vec![Value::Int(from), Value::Int(to)]));
     let mut calls = vec![("write", Value::Int(0)), ("write", Value::Int(0))];
@@ -64,14 +76,14 @@ fn hard_register() -> History {
     History::from_ops(Header::default(), &ops)
 }
 
-/// Even numbers, and an odd sum.
+/// Adds of even numbers and a read of an odd sum.
 fn hard_counter(info: bool) -> History {
     let calls: Vec<(&str, Value)> = (1..40).map(|i| ("add", Value::Int(1 << i))).collect();
     hard(&calls, ("read", Value::Int((1 << 39) + 1)), info)
 }
 
-/// Histories that no search is done with in any time.
-fn hard_ones() -> Vec<(&'static str, Box<dyn Checker>, History)> {
+/// Histories that no search finishes.
+fn hard_histories() -> Vec<(&'static str, Box<dyn Checker>, History)> {
     let linearizable = |kind| -> Box<dyn Checker> { Box::new(Linearizable::new(kind)) };
     let staleness: Box<dyn Checker> = Box::new(Staleness::default());
     vec![
@@ -82,39 +94,50 @@ fn hard_ones() -> Vec<(&'static str, Box<dyn Checker>, History)> {
     ]
 }
 
-/// What an undecided history is said to be, and nothing else of it.
+/// Asserts that an analysis is undecided for exactly one reason, and returns it.
 fn reason(analysis: &Analysis) -> &str {
     assert_eq!(analysis.verdict, Verdict::Unknown, "{analysis:?}");
     assert_eq!(analysis.undecided.len(), 1, "{analysis:?}");
     &analysis.undecided[0].reason
 }
 
-/// The processor time this thread has used.
+/// The CPU time that this thread has used.
 fn thread_time() -> Duration {
     let text = fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
     let nanos = text.split(' ').next().and_then(|nanos| nanos.parse().ok()).expect("a number");
     Duration::from_nanos(nanos)
 }
 
-/// The kernel's count is behind by a tick, at most.
+/// The resolution of the kernel's CPU accounting.
 const TICK: Duration = Duration::from_millis(10);
 
-/// Judges within some time, and tells how much it took.
-fn judge_in(time_max: Duration, checker: &dyn Checker, history: &History) -> (Analysis, Duration) {
-    let start = thread_time();
-    let budget = Budget::new(move || thread_time() - start, time_max, u64::MAX, 1);
-    let analysis = checker.check(history, &budget);
-    (analysis, thread_time() - start)
+/// The simulated time that passes with each poll of the clock.
+const POLL: Duration = Duration::from_micros(100);
+
+/// Runs a check with a time limit and returns the time it took.
+fn check_timed(
+    time_max: Duration,
+    checker: &dyn Checker,
+    history: &History,
+) -> (Analysis, Duration) {
+    let start = is_soak().then(thread_time);
+    let polls = Arc::new(AtomicU32::new(0));
+    let clock = move || match start {
+        Some(start) => thread_time() - start,
+        None => POLL * polls.fetch_add(1, Ordering::Relaxed),
+    };
+    let analysis = checker.check(history, &Budget::new(clock.clone(), time_max, u64::MAX, 1));
+    (analysis, clock())
 }
 
-/// How often it may take too long: now and then a busy machine is slow, but not every time.
+/// The attempts allowed, since CPU time is noisy on a busy machine.
 const TRIES: usize = 4;
 
-/// Judges, and makes sure that it took no longer than it may, by a tenth.
-fn judge_in_time(time_max: Duration, checker: &dyn Checker, history: &History) -> Analysis {
+/// Runs a check and asserts that it overran its time limit by at most a tenth.
+fn check_within_time(time_max: Duration, checker: &dyn Checker, history: &History) -> Analysis {
     let mut late = Vec::new();
     while late.len() < TRIES {
-        let (analysis, took) = judge_in(time_max, checker, history);
+        let (analysis, took) = check_timed(time_max, checker, history);
         if took < time_max.mul_f64(1.1) + TICK {
             return analysis;
         }
@@ -123,18 +146,17 @@ fn judge_in_time(time_max: Duration, checker: &dyn Checker, history: &History) -
     panic!("{} took {late:?} of {time_max:?}", checker.name());
 }
 
-/// A search ends within a tenth of its time after the time is up.
 #[test]
 fn time_limits_hold() {
-    let _alone = alone();
-    for (name, checker, history) in hard_ones() {
+    let _guard = exclusive();
+    for (name, checker, history) in hard_histories() {
         let time_max = Duration::from_millis(400);
-        let analysis = judge_in_time(time_max, &*checker, &history);
+        let analysis = check_within_time(time_max, &*checker, &history);
         assert_eq!(reason(&analysis), "the time budget of 400ms ran out", "{name}");
     }
 }
 
-/// The most memory that this process has had in memory, in bytes.
+/// The peak resident set size in bytes.
 fn peak() -> u64 {
     let status = fs::read_to_string("/proc/self/status").expect("Linux");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a line");
@@ -142,23 +164,23 @@ fn peak() -> u64 {
     kib << 10
 }
 
-/// What threads and the allocator take, whatever the budget.
+/// Memory that threads and the allocator use regardless of the budget.
 const OVERHEAD: u64 = 4 << 20;
 
-/// Judges a history, and makes sure that no more than the memory was taken, by a tenth, and all of it given
-/// back.
-fn judge_within(
+/// Runs a check and asserts that it overran its memory limit by at most a tenth and released every
+/// reservation.
+fn check_within_memory(
     memory_max: u64,
     threads: usize,
     checker: &dyn Checker,
     history: &History,
 ) -> Analysis {
-    // From here on the peak is that of what follows.
+    // Reset the peak.
     fs::write("/proc/self/clear_refs", "5").expect("Linux");
     let before = peak();
     let budget = Budget::new(|| Duration::ZERO, Duration::MAX, memory_max, threads);
     let analysis = checker.check(history, &budget);
-    // The kernel counts in batches: what looks like less than before is nothing.
+    // The kernel counts in batches, so the peak can appear to shrink.
     let took = peak().saturating_sub(before);
     let (name, most) = (checker.name(), memory_max + memory_max / 10 + OVERHEAD);
     assert!(took < most, "{name}: {took} of {memory_max} bytes on {threads} threads");
@@ -166,37 +188,36 @@ fn judge_within(
     analysis
 }
 
-/// What is said where the memory runs out.
+/// The reason reported when memory runs out.
 fn ran_out(memory_max: u64) -> String {
     format!("the memory budget of {} MiB ran out", memory_max >> 20)
 }
 
-/// A search takes no more than its memory, by a tenth, and does not give up long before.
 #[test]
 fn memory_limits_hold() {
-    let _alone = alone();
-    for (name, checker, history) in hard_ones() {
-        for (memory_max, threads) in [(48 << 20, 1), (96 << 20, 2)] {
-            let analysis = judge_within(memory_max, threads, &*checker, &history);
+    let _guard = exclusive();
+    for (name, checker, history) in hard_histories() {
+        for (memory_max, threads) in [(scaled(60 << 20) as u64, 1), (scaled(120 << 20) as u64, 2)] {
+            let analysis = check_within_memory(memory_max, threads, &*checker, &history);
             assert_eq!(reason(&analysis), ran_out(memory_max), "{name}");
         }
     }
 }
 
-/// The checker of lists, or of registers, at a level.
+/// The list-append or rw-register checker for a consistency level.
 fn transactions(append: bool, level: &str) -> Box<dyn Checker> {
     let consistency = Consistency::parse(level).expect("a level");
     if append { Box::new(ListAppend { consistency }) } else { Box::new(RwRegister { consistency }) }
 }
 
-/// Transactions of a store.
+/// A transactional history from a simulated store.
 fn simulated(isolation: Isolation, append: bool, invocations: usize) -> History {
+    let invocations = scaled(invocations);
     Simulation { isolation, append, invocations, ..Simulation::default() }.run()
 }
 
-/// Transactions under way in twos. The second appends to a key of its own, which the first sees; both append
-/// to one that nobody reads, and so not in the order in which they return. A last read comes too late for what it
-/// shows.
+/// Pairs of concurrent transactions whose serial order is the reverse of their completion order,
+/// with unobserved appends to a shared key. Ends with a stale read.
 fn returning_early(pairs: i64) -> History {
     let mop = |f: &str, key: i64, value| Value::List(vec![f.into(), Value::Int(key), value]);
     let ops = (0..pairs).flat_map(|pair| {
@@ -221,17 +242,16 @@ fn returning_early(pairs: i64) -> History {
     History::from_ops(Header::default(), &(0..).zip(ops.chain(late)).map(op).collect::<Vec<Op>>())
 }
 
-/// Transactions take no more than their memory either, whether it is enough or not.
 #[test]
 fn memory_limits_of_transactions_hold() {
-    let _alone = alone();
+    let _guard = exclusive();
     let invocations = 200_000;
     for (history, append, name) in [
         (simulated(Isolation::StrictSerializable, true, invocations), true, "strict-serializable"),
         (simulated(Isolation::Snapshot, true, invocations), true, "snapshot-isolation"),
         (simulated(Isolation::ReadCommitted, true, invocations), true, "read-committed"),
         (simulated(Isolation::ReadUncommitted, true, invocations), true, "read-committed"),
-        (returning_early(40_000), true, "serializable"),
+        (returning_early(scaled(40_000) as i64), true, "serializable"),
         (
             simulated(Isolation::StrictSerializable, false, invocations),
             false,
@@ -242,23 +262,22 @@ fn memory_limits_of_transactions_hold() {
     ] {
         let checker = transactions(append, name);
         let is_enough = |memory_max, threads| {
-            let analysis = judge_within(memory_max, threads, &*checker, &history);
+            let analysis = check_within_memory(memory_max, threads, &*checker, &history);
             let enough = analysis.verdict != Verdict::Unknown;
             assert!(enough || reason(&analysis).starts_with(&ran_out(memory_max)), "{analysis:?}");
             enough
         };
-        // What is not counted shows where there is just enough.
-        let (mut little, mut enough) = (1 << 20, 256 << 20);
+        // Unaccounted memory shows most clearly when the budget is barely sufficient.
+        let (mut little, mut enough) = (scaled(1 << 20) as u64, scaled(320 << 20) as u64);
         assert!(!is_enough(little, 2) && is_enough(enough, 2), "{name}");
-        while enough - little > enough / 16 {
+        while enough - little > enough / if is_soak() { 16 } else { 3 } {
             let between = little + (enough - little) / 2;
             if is_enough(between, 1) { enough = between } else { little = between }
         }
     }
 }
 
-/// One transaction writes very many keys, and then it is read very often; the last read comes too late for what it
-/// shows.
+/// One transaction that writes many keys, a read of each key, and a final stale read.
 fn large_write(append: bool) -> History {
     let mop = |f: &str, key: i64, value| Value::List(vec![f.into(), Value::Int(key), value]);
     let list = |mops: Vec<Value>| Value::List(mops);
@@ -273,11 +292,10 @@ fn large_write(append: bool) -> History {
     history_of([("txn", written.clone(), written)].into_iter().chain(reads).chain([late]))
 }
 
-/// Transactions are looked at no longer than they may be.
 #[test]
 fn time_limits_of_transactions_hold() {
-    let _alone = alone();
-    let time_max = Duration::from_millis(500);
+    let _guard = exclusive();
+    let time_max = Duration::from_millis(if is_soak() { 100 } else { 2 });
     for (history, append, name) in [
         (large_write(true), true, "monotonic-atomic-view"),
         (large_write(true), true, "read-atomic"),
@@ -288,26 +306,26 @@ fn time_limits_of_transactions_hold() {
         (simulated(Isolation::ReadCommitted, false, 100_000), false, "causal"),
         (simulated(Isolation::Snapshot, false, 200_000), false, "update-serializable"),
     ] {
-        let analysis = judge_in_time(time_max, &*transactions(append, name), &history);
-        let said = "the time budget of 500ms ran out";
-        assert!(reason(&analysis).starts_with(said), "{name}: {analysis:?}");
+        let analysis = check_within_time(time_max, &*transactions(append, name), &history);
+        let expected = format!("the time budget of {time_max:?} ran out");
+        assert!(reason(&analysis).contains(&expected), "{name}: {analysis:?}");
     }
 }
 
-/// Whatever a checker is at when the time is up, it soon ends, and mostly tells that a beginning is fine: the time
-/// is cut into parts, from a tenth of what it takes to all of it.
+/// Interrupts each checker at several fractions of the time it needs. It must stop promptly, and
+/// should report a valid prefix.
 #[test]
-fn time_limits_hold_wherever_they_end() {
-    let _alone = alone();
+fn time_limits_hold_in_every_phase() {
+    let _guard = exclusive();
     let unique =
-        Shape { calls: 300_000, processes: 20, keys: 0, values: None, cas: true, info: 50 };
+        Shape { calls: scaled(300_000), processes: 20, keys: 0, values: None, cas: true, info: 50 };
     let few = Shape { processes: 5, values: Some(5), info: 0, ..unique };
     let registers = |shape| registers(shape, 1);
     let cas_register = || Box::new(Linearizable::new(ModelKind::CasRegister));
     let of = |isolation, append| simulated(isolation, append, 200_000);
     let (strict, snapshots) = (Isolation::StrictSerializable, Isolation::Snapshot);
-    // Many clients write few registers: orders of versions are found as they come about.
-    let (invocations, processes, keys, append) = (200_000, 20, 5, false);
+    // High contention on few registers exercises the search for version orders.
+    let (invocations, processes, keys, append) = (scaled(200_000), 20, 5, false);
     let crowded = |isolation| {
         Simulation { isolation, append, invocations, processes, keys, ..Simulation::default() }
             .run()
@@ -315,7 +333,7 @@ fn time_limits_hold_wherever_they_end() {
     let cases: Vec<(Box<dyn Checker>, History)> = vec![
         (cas_register(), registers(unique)),
         (cas_register(), registers(few)),
-        (Box::new(Linearizable::new(ModelKind::Kv)), strings(200_000, 50, 1, 1)),
+        (Box::new(Linearizable::new(ModelKind::Kv)), strings(scaled(200_000), 50, 1, 1)),
         (Box::new(Staleness::default()), registers(unique)),
         (transactions(false, "strict-serializable"), of(strict, false)),
         (transactions(false, "snapshot-isolation"), of(strict, false)),
@@ -326,31 +344,32 @@ fn time_limits_hold_wherever_they_end() {
         (transactions(true, "strict-serializable"), of(snapshots, true)),
     ];
     for (checker, history) in cases {
-        let (whole, enough) = judge_in(Duration::MAX, &*checker, &history);
+        let (whole, enough) = check_timed(Duration::MAX, &*checker, &history);
         assert_ne!(whole.verdict, Verdict::Unknown, "{whole:?}");
-        let mut told = 0;
+        let mut reported = 0;
         for tenths in 1..=10 {
-            let analysis = judge_in_time(enough * tenths / 10, &*checker, &history);
+            let analysis = check_within_time(enough * tenths / 10, &*checker, &history);
             let fits = [Verdict::Unknown, whole.verdict].contains(&analysis.verdict);
             assert!(fits, "{analysis:?}");
-            let tells =
+            let has_prefix =
                 |open: &Undecided| open.known.as_ref().is_some_and(|k| k.contains(" before op "));
-            told += usize::from(analysis.undecided.iter().all(tells));
+            reported += usize::from(analysis.undecided.iter().all(has_prefix));
         }
-        assert!(told > 2, "{}: what is known of a beginning is told {told} times", checker.name());
+        assert!(reported > 2, "{}: a valid prefix was reported {reported} times", checker.name());
     }
 }
 
-/// Calls that succeed one after the other: what they do, ask for, and are told.
+/// A sequential history of successful `(function, argument, result)` operations.
 fn history_of(calls: impl Iterator<Item = (&'static str, Value, Value)>) -> History {
     let op = |kind, f, value| Op::new(kind, Process::Client(0), f, value);
-    let both = |(f, asked, told)| [op(OpType::Invoke, f, asked), op(OpType::Ok, f, told)];
+    let both =
+        |(f, argument, reported)| [op(OpType::Invoke, f, argument), op(OpType::Ok, f, reported)];
     let ops = (0..).zip(calls.flat_map(both)).map(|(index, op)| Op { index, time: index, ..op });
     History::from_ops(Header::default(), &ops.collect::<Vec<Op>>())
 }
 
-/// Objects whose state grows with every call, although its parts are not unique.
-fn growing_ones() -> Vec<(ModelKind, History)> {
+/// Objects whose state grows with every operation and that need a search.
+fn growing_histories() -> Vec<(ModelKind, History)> {
     let txn = |n: i64| Value::List(vec![Value::List(vec!["w".into(), n.into(), 1.into()])]);
     let writes = (0..100_000).map(|n| ("txn", txn(n), txn(n)));
     let few = || (0..100_000).map(|n| Value::Int(n % 50));
@@ -362,30 +381,30 @@ fn growing_ones() -> Vec<(ModelKind, History)> {
     ]
 }
 
-/// States share what they have in common, so there is enough memory for them; where there is not, no more is taken.
+/// These histories fit in memory only because states share structure.
 #[test]
-fn limits_hold_for_what_grows() {
-    let _alone = alone();
-    for (kind, history) in growing_ones() {
+fn limits_hold_for_growing_states() {
+    let _guard = exclusive();
+    for (kind, history) in growing_histories() {
         let checker = Linearizable::new(kind);
-        let analysis = judge_within(16 << 20, 1, &checker, &history);
+        let analysis = check_within_memory(16 << 20, 1, &checker, &history);
         assert_eq!(reason(&analysis), ran_out(16 << 20), "{kind:?}");
-        let analysis = judge_within(200 << 20, 1, &checker, &history);
+        let analysis = check_within_memory(200 << 20, 1, &checker, &history);
         assert_eq!(analysis.verdict, Verdict::Valid, "{analysis:?}");
-        let (_, enough) = judge_in(Duration::MAX, &checker, &history);
-        let analysis = judge_in_time(enough / 2, &checker, &history);
+        let (_, enough) = check_timed(Duration::MAX, &checker, &history);
+        let analysis = check_within_time(enough / 2, &checker, &history);
         assert!(reason(&analysis).starts_with("the time budget"), "{analysis:?}");
     }
 }
 
-/// Histories that are looked at from one end to the other, and how they are judged.
-fn long_ones() -> Vec<(Box<dyn Checker>, History)> {
+/// Long histories for the single-pass checkers.
+fn long_histories() -> Vec<(Box<dyn Checker>, History)> {
     let numbers = || (0..100_000).map(Value::Int);
     let list = |values: &[Value]| Value::List(values.to_vec());
     let up_to = |last: i64| Value::List((0..last).map(Value::Int).collect());
     let mop = |f: &str, key: i64, value| list(&[f.into(), Value::Int(key), value]);
     let added = |f| numbers().map(move |n| (f, n.clone(), n));
-    // Large ones have to be hashed.
+    // Large ids bypass the dense table and are hashed.
     let ids = (0..100_000).map(|n| ("generate", Value::Nil, Value::Int(n << 40)));
     let taken = numbers().map(|n| ("dequeue", Value::Nil, n));
     let sums = (1..100_000).map(|n| ("read", Value::Nil, Value::Int(n)));
@@ -421,35 +440,33 @@ fn long_ones() -> Vec<(Box<dyn Checker>, History)> {
     ]
 }
 
-/// What does not search keeps to its time and memory too, and says so.
 #[test]
-fn limits_hold_where_nothing_is_searched() {
-    let _alone = alone();
-    for (checker, history) in long_ones() {
+fn limits_hold_for_single_pass_checkers() {
+    let _guard = exclusive();
+    for (checker, history) in long_histories() {
         let name = checker.name();
         let mut verdicts = Vec::new();
         for memory_max in [1 << 10, 2 << 20, 8 << 20, 256 << 20] {
-            let analysis = judge_within(memory_max, 1, &*checker, &history);
+            let analysis = check_within_memory(memory_max, 1, &*checker, &history);
             if analysis.verdict == Verdict::Unknown && memory_max < 256 << 20 {
                 assert!(reason(&analysis).starts_with(&ran_out(memory_max)), "{analysis:?}");
             }
             verdicts.push(analysis.verdict);
         }
-        // A bank has one total, and others only count: they need no memory.
+        // These checkers use constant memory.
         let needs_none = ["bank", "stats", "availability"].contains(&name);
         let least = if needs_none { Verdict::Valid } else { Verdict::Unknown };
         assert_eq!((verdicts[0], verdicts[3]), (least, Verdict::Valid), "{name}");
 
         let time_max = Duration::from_millis(1);
-        let analysis = judge_in_time(time_max, &*checker, &history);
+        let analysis = check_within_time(time_max, &*checker, &history);
         assert!(reason(&analysis).starts_with("the time budget of 1ms ran out"), "{analysis:?}");
     }
 }
 
-/// However small a budget is, it is kept: large histories are not even begun with.
 #[test]
-fn tiny_budgets_are_kept() {
-    let _alone = alone();
+fn tiny_budgets_are_respected() {
+    let _guard = exclusive();
     let shape = Shape { calls: 200_000, processes: 20, keys: 0, values: None, cas: true, info: 50 };
     let history = registers(shape, 1);
     let checker = Linearizable::new(ModelKind::CasRegister);
@@ -465,10 +482,9 @@ fn tiny_budgets_are_kept() {
     }
 }
 
-/// What is fine is told of a history that was not decided: how far a search came.
 #[test]
-fn a_prefix_is_known_to_be_fine() {
-    let _alone = alone();
+fn an_undecided_search_reports_its_linearizable_prefix() {
+    let _guard = exclusive();
     let op = |kind, f, value| Op::new(kind, Process::Client(100), f, value);
     let mut ops = Vec::new();
     for _ in 0..50 {
@@ -484,14 +500,13 @@ fn a_prefix_is_known_to_be_fine() {
     assert_eq!(reason(&analysis), "the memory budget of 8 MiB ran out");
     let undecided = &analysis.undecided[0];
     assert_eq!(undecided.window, (141, history.len() as u32 - 1));
-    let known = "the 50 calls that returned before op 141 have a legal order";
+    let known = "the 50 operations that returned before op 141 have a legal order";
     assert_eq!(undecided.known.as_deref(), Some(known));
 }
 
-/// The same history has the same analysis, to the letter, however often and on however many threads.
 #[test]
-fn output_does_not_depend_on_chance() {
-    let _alone = alone();
+fn results_are_deterministic() {
+    let _guard = exclusive();
     let few = |calls, processes, keys| Shape {
         calls,
         processes,
@@ -530,7 +545,7 @@ fn output_does_not_depend_on_chance() {
         for other in &analyses[2..] {
             assert_eq!(*other, analyses[1]);
         }
-        // With one thread searches take turns instead of racing; the evidence is the same.
+        // With one thread the searches alternate instead of racing, but the evidence is the same.
         let evidence = |text: &str| {
             let analysis: Analysis = serde_json::from_str(text).expect("JSON");
             (analysis.verdict, analysis.summary, analysis.anomalies)
@@ -539,22 +554,15 @@ fn output_does_not_depend_on_chance() {
     }
 }
 
-/// How long a chain is: `DEPOSED_CHAIN`, or a million calls.
-fn chain_len() -> i64 {
-    let len = std::env::var("DEPOSED_CHAIN").ok().and_then(|n| n.parse().ok());
-    len.unwrap_or(1_000_000)
-}
-
 /// Runs on a stack of 2 MiB.
-fn on_a_small_stack(judge: impl FnOnce() -> Analysis + Send + 'static) -> Analysis {
-    let thread = std::thread::Builder::new().stack_size(2 << 20).spawn(judge);
+fn on_a_small_stack(check: impl FnOnce() -> Analysis + Send + 'static) -> Analysis {
+    let thread = std::thread::Builder::new().stack_size(2 << 20).spawn(check);
     thread.expect("a thread").join().expect("no panic")
 }
 
-/// A chain of compare-and-sets, each needing the one before, of any length.
 #[test]
 fn long_chains_need_no_stack() {
-    let _alone = alone();
+    let _guard = exclusive();
     let chain = |len: i64, values: i64| {
         let mut builder = deposed_history::HistoryBuilder::new(Header::default());
         for i in 0..len {
@@ -568,16 +576,16 @@ fn long_chains_need_no_stack() {
         builder.finish()
     };
     let unlimited = || Budget::new(|| Duration::ZERO, Duration::MAX, u64::MAX, 2);
-    // One chain of values.
+    // Unique values: the zone algorithm.
     let analysis = on_a_small_stack(move || {
-        let history = chain(chain_len(), i64::MAX);
+        let history = chain(scaled(1_000_000) as i64, i64::MAX);
         Linearizable::new(ModelKind::CasRegister).check(&history, &unlimited())
     });
     assert_eq!(analysis.verdict, Verdict::Valid);
     assert_eq!(analysis.details["without_search"], 1);
-    // One path through a search.
+    // Repeated values: the search.
     let analysis = on_a_small_stack(move || {
-        let history = chain(chain_len() / 4, 3);
+        let history = chain(scaled(1_000_000) as i64 / 4, 3);
         Linearizable::new(ModelKind::CasRegister).check(&history, &unlimited())
     });
     assert_eq!(analysis.verdict, Verdict::Valid);

@@ -45,7 +45,7 @@ fn a_register_is_judged_up_to_the_op() {
     let open = undecided(&analysis);
     assert_eq!(open.window, (4, 7));
     assert!(open.reason.starts_with("op 4: "), "{open:?}");
-    let known = "the 2 calls that returned before op 4 have a legal order";
+    let known = "the 2 operations that returned before op 4 have a legal order";
     assert_eq!(open.known.as_deref(), Some(known));
     // A violation before the op stands whatever the op is.
     let stale = [call("write", two.clone()), call("read", one)].concat();

@@ -1,16 +1,16 @@
-//! A model of one's own: a stack, with nothing but what [`Model`] requires.
+//! Checks a custom model, a stack, that implements only the required methods.
 
-use deposed_checkers::linearizable::{CallView, Malformed, Model};
+use deposed_checkers::linearizable::{CallView, Malformed, Model, Reductions};
 use deposed_checkers::{Budget, Checker, Linearizable, Verdict};
 use deposed_history::{Outcome, Value, read_str};
 
-/// `push`, `pop`. Of a `pop` that may not have happened it is not known what it took.
+/// A stack with `push` and `pop`.
 struct Stack;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum StackOp {
     Push(Value),
-    /// `None`: whatever was on top.
+    /// The popped value, or `None` if the pop is indeterminate.
     Pop(Option<Value>),
 }
 
@@ -59,7 +59,9 @@ impl Model for Stack {
     }
 }
 
-/// 1 and 2 are pushed at the same time, then 3; a pop crashes; then these come out.
+impl Reductions for Stack {}
+
+/// Pushes 1 and 2 concurrently, then 3; times out one pop; then pops `popped`.
 fn verdict(popped: &[i64]) -> Verdict {
     let mut text = String::from(
         "{:process 0, :type :invoke, :f :push, :value 1}\n\
@@ -82,7 +84,7 @@ fn verdict(popped: &[i64]) -> Verdict {
 }
 
 #[test]
-fn a_stack_is_judged_by_what_it_does() {
+fn a_custom_model_is_checked() {
     for possible in [&[3, 2, 1][..], &[3, 1, 2], &[2, 1], &[1, 2], &[3, 1], &[]] {
         assert_eq!(verdict(possible), Verdict::Valid, "{possible:?}");
     }

@@ -1,25 +1,25 @@
-//! Histories made by a simulated store that does one thing at a time: linearizable by construction.
+//! Generates linearizable register histories by simulating a single-copy store.
 
 use deposed_history::{Header, History, HistoryBuilder, Op, OpType, Process, Value};
 
 use crate::random::Random;
 
-/// What a history looks like.
+/// The parameters of a generated history.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shape {
     pub(crate) calls: usize,
     pub(crate) processes: usize,
-    /// Keys used at the same time; 0: a history without keys.
+    /// The number of keys; 0 for an unkeyed history.
     pub(crate) keys: usize,
-    /// Values are drawn from so many, or are all different.
+    /// The number of distinct values; `None` makes every value unique.
     pub(crate) values: Option<u64>,
-    /// Whether there are cas.
+    /// Whether to generate cas operations.
     pub(crate) cas: bool,
-    /// Indeterminate calls for every 10,000.
+    /// Indeterminate operations per 10,000.
     pub(crate) info: u64,
 }
 
-/// What a process is doing.
+/// The progress of a process's current operation.
 #[derive(Clone)]
 enum Stage {
     Idle,
@@ -36,7 +36,7 @@ struct Call {
     ok: bool,
 }
 
-/// A history of calls on registers.
+/// Generates a register history.
 pub(crate) fn registers(shape: Shape, seed: u64) -> History {
     let mut random = Random::new(seed);
     let keyed = shape.keys > 0;
@@ -64,7 +64,7 @@ pub(crate) fn registers(shape: Shape, seed: u64) -> History {
             let mut call = loose.swap_remove(0);
             execute(&mut state, &mut call);
         }
-        // Nobody rests: who is done begins again at once.
+        // A process invokes its next operation immediately, for maximum concurrency.
         let mut stage = std::mem::replace(&mut stages[who], Stage::Idle);
         if let Stage::Done(call) = stage {
             let kind = if call.ok { OpType::Ok } else { OpType::Fail };

@@ -1,11 +1,10 @@
-//! Histories of clients that append to strings, read them, and seldom put new ones in their place, as a
-//! test of a key-value store has them: each piece says who wrote it, so it is written once.
+//! Generates linearizable `kv` histories of unique appends, gets and occasional puts.
 
 use deposed_history::{Header, History, Op, OpType, Process, Value};
 
 use crate::random::Random;
 
-/// What a client is doing.
+/// The progress of a client's current operation.
 enum Stage {
     Idle,
     Waiting(Call),
@@ -18,7 +17,7 @@ struct Call {
     text: String,
 }
 
-/// A history of so many calls. Nobody rests: who is done begins again at once.
+/// Generates a history of `calls` operations.
 pub(crate) fn strings(calls: usize, clients: usize, keys: usize, seed: u64) -> History {
     let mut random = Random::new(seed);
     let mut store = vec![String::new(); keys];

@@ -1,37 +1,38 @@
-//! The checker: objects in parallel, and what is said of all of them together.
+//! The public checker: checks objects in parallel and combines their results.
 
 use deposed_history::{History, Outcome};
 
-use super::aspects::aspects;
-use super::by_zones::ByZones;
-use super::effort::hard_ones_last;
-use super::growing::growing;
-use super::judge::{ByOwner, BySearch, Judge, Judged, Method, Scope, exhausted_at};
-use super::matching::matching;
-use super::model::Model;
+use super::decide::{Decision, Method, ObjectChecker, exhausted_at};
 use super::models::{Counter, FifoQueue, Kv, List, MultiRegister, Mutex, Register, Semaphore, Set};
-use super::object::{Object, Objects, split, without_key};
-use super::strings::strings;
-use super::sums::sums;
-use super::unwritten::unwritten;
-use super::versions::without_versions;
+use super::object::{Object, Objects, Scope, split, without_key};
+use super::reductions::Reductions;
+use super::register::checker::RegisterChecker;
+use super::register::versions::without_versions;
+use super::search::effort::hard_ones_last;
+use super::search_checker::{LockChecker, SearchChecker};
+use super::shortcuts::counter_bounds;
+use super::shortcuts::grow_only;
+use super::shortcuts::kv;
+use super::shortcuts::multi_register;
+use super::shortcuts::queue_pairing;
+use super::shortcuts::unique_queue;
 use crate::analysis::counted;
+use crate::budget::Reservation;
 use crate::prefix::{PrefixViolation, with_prefix};
-use crate::reservation::Reservation;
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
 
-/// Violations that are listed; more are counted.
+/// The maximum number of violations listed; the rest are only counted.
 const ANOMALIES_MAX: usize = 32;
 
-/// Undecided objects that are listed.
+/// The maximum number of undecided objects listed.
 const UNDECIDED_MAX: usize = 32;
 
-/// The models that come with the product.
+/// The built-in models.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ModelKind {
-    /// `read`, `write`: [`Register`].
+    /// `parse_all`, `write`: [`Register`].
     Register,
-    /// `read`, `write`, `cas [from to]`: [`Register`].
+    /// `parse_all`, `write`, `cas [from to]`: [`Register`].
     CasRegister,
     /// `get`, `put`, `append` of strings by key: [`Kv`].
     Kv,
@@ -41,25 +42,25 @@ pub enum ModelKind {
     Mutex,
     /// `acquire`, `release` by the owner: [`Lock`](super::models::Lock).
     Lock,
-    /// The same, and the owner may acquire it several times.
+    /// Like `Lock`, but the owner may acquire it repeatedly.
     ReentrantLock,
     /// `enqueue`, `dequeue`: [`FifoQueue`].
     FifoQueue,
-    /// `add`, `read` of all elements: [`Set`].
+    /// `add`, `parse_all` of all elements: [`Set`].
     Set,
-    /// `add n`, `read`: [`Counter`].
+    /// `add n`, `parse_all`: [`Counter`].
     Counter,
-    /// `append`, `read` of all elements: [`List`].
+    /// `append`, `parse_all` of all elements: [`List`].
     List,
-    /// `acquire n`, `release n` of so many permits: [`Semaphore`].
+    /// `acquire n`, `release n`: [`Semaphore`].
     Semaphore {
-        /// How many there are.
+        /// The total number of permits.
         permits: u32,
     },
 }
 
 impl ModelKind {
-    /// Whether its histories always consist of `[key, value]` pairs.
+    /// Whether the model's values are always `[key, value]` pairs.
     const fn is_keyed(self) -> bool {
         matches!(self, Self::Kv)
     }
@@ -67,8 +68,8 @@ impl ModelKind {
 
 /// Decides whether a history is linearizable.
 pub struct Linearizable {
-    judge: Box<dyn Judge>,
-    keyed: bool,
+    pub(super) checker: Box<dyn ObjectChecker>,
+    pub(super) keyed: bool,
 }
 
 impl From<ModelKind> for Linearizable {
@@ -78,94 +79,84 @@ impl From<ModelKind> for Linearizable {
 }
 
 impl Linearizable {
-    /// Against one of the product's models.
+    /// Creates a checker for a built-in model.
     pub fn new(kind: ModelKind) -> Self {
-        let judge: Box<dyn Judge> = match kind {
-            ModelKind::Register => Box::new(ByZones(Register::new(false))),
-            ModelKind::CasRegister => Box::new(ByZones(Register::new(true))),
-            ModelKind::Kv => Box::new(BySearch::new(Kv).at_first(strings)),
+        let checker: Box<dyn ObjectChecker> = match kind {
+            ModelKind::Register => Box::new(RegisterChecker(Register::new(false))),
+            ModelKind::CasRegister => Box::new(RegisterChecker(Register::new(true))),
+            ModelKind::Kv => Box::new(SearchChecker::new(Kv).before_search(kv::check)),
             ModelKind::MultiRegister => return Self::multi_register(MultiRegister::default()),
-            ModelKind::Mutex => Box::new(BySearch::new(Mutex)),
-            ModelKind::Lock => Box::new(ByOwner { reentrant: false }),
-            ModelKind::ReentrantLock => Box::new(ByOwner { reentrant: true }),
+            ModelKind::Mutex => Box::new(SearchChecker::new(Mutex)),
+            ModelKind::Lock => Box::new(LockChecker { reentrant: false }),
+            ModelKind::ReentrantLock => Box::new(LockChecker { reentrant: true }),
             ModelKind::FifoQueue => Box::new(
-                BySearch::new(FifoQueue).at_first(|kept, _| aspects(kept)).if_hard(matching),
+                SearchChecker::new(FifoQueue)
+                    .before_search(unique_queue::check)
+                    .if_hard(queue_pairing::check),
             ),
-            ModelKind::Set => Box::new(BySearch::new(Set).at_first(growing)),
-            ModelKind::Counter => Box::new(BySearch::new(Counter).if_hard(|kept, _| sums(kept))),
-            ModelKind::List => Box::new(BySearch::new(List).at_first(growing)),
-            ModelKind::Semaphore { permits } => Box::new(BySearch::new(Semaphore { permits })),
+            ModelKind::Set => Box::new(SearchChecker::new(Set).before_search(grow_only::check)),
+            ModelKind::Counter => {
+                Box::new(SearchChecker::new(Counter).if_hard(counter_bounds::check))
+            }
+            ModelKind::List => Box::new(SearchChecker::new(List).before_search(grow_only::check)),
+            ModelKind::Semaphore { permits } => Box::new(SearchChecker::new(Semaphore { permits })),
         };
-        Self { judge, keyed: kind.is_keyed() }
+        Self { checker, keyed: kind.is_keyed() }
     }
 
-    /// Against a register that may begin with something else than nil.
+    /// Creates a checker for a register with a configurable initial value.
     pub fn register(register: Register) -> Self {
-        Self { judge: Box::new(ByZones(register)), keyed: false }
+        Self { checker: Box::new(RegisterChecker(register)), keyed: false }
     }
 
-    /// Against several registers that may begin with something else than nil.
+    /// Creates a checker for a multi-register with a configurable initial value.
     pub fn multi_register(model: MultiRegister) -> Self {
-        let judge =
-            BySearch::new(model).at_first(move |kept, budget| unwritten(model, kept, budget));
-        Self { judge: Box::new(judge), keyed: false }
+        let checker = SearchChecker::new(model)
+            .before_search(move |kept, budget| multi_register::check(model, kept, budget));
+        Self { checker: Box::new(checker), keyed: false }
     }
 
-    /// Against a model of your own.
-    pub fn with_model(model: impl Model + 'static) -> Self {
-        Self { judge: Box::new(BySearch::new(model)), keyed: false }
+    /// Creates a checker for a custom model.
+    pub fn with_model(model: impl Reductions + 'static) -> Self {
+        Self { checker: Box::new(SearchChecker::new(model)), keyed: false }
     }
 
-    /// With one algorithm alone.
-    #[cfg(test)]
-    pub(crate) fn judged_by(judge: Box<dyn Judge>) -> Self {
-        Self { judge, keyed: false }
-    }
-
-    /// Whether values are `[key, value]` pairs, one object for each key. A history whose header
-    /// says so is keyed in any case.
+    /// Treats values as `[key, value]` pairs, with one object per key. A history whose header says
+    /// it is keyed is always treated this way.
     #[must_use]
     pub fn keyed(mut self, keyed: bool) -> Self {
         self.keyed |= keyed;
         self
     }
 
-    /// Judges every object of a history.
-    ///
-    /// # Errors
-    /// If the budget runs out before the objects are told apart.
-    fn judge_all(
+    /// Checks every object. Fails if the budget runs out while splitting the history by key.
+    fn decide_all(
         &self,
         history: &History,
         keyed: bool,
         budget: &Budget,
-    ) -> Result<Judgements, Exhausted> {
-        if let Some(fine) = self.judge.screen(history, keyed, budget)? {
-            return Ok(Judgements { fine, ..Judgements::default() });
-        }
+    ) -> Result<Decisions, Exhausted> {
         let mut memory = Reservation::new(budget);
         let Objects { objects, keyless } = split(history, keyed, budget, &mut memory)?;
-        let judge = |at: usize, effort| {
+        let decide = |at: usize, effort| {
             if let Err(exhausted) = budget.check() {
                 return exhausted_at(0, exhausted);
             }
             let scope = Scope { history, keyed, calls: &objects[at].calls, budget };
-            self.judge.judge(scope, effort)
+            self.checker.decide(scope, effort)
         };
-        let is_hard = |judged: &Judged| matches!(judged, Judged::Undecided { again: true, .. });
-        let judged = hard_ones_last(budget.threads, objects.len(), judge, is_hard);
-        Ok(Judgements { fine: 0, objects, judged, keyless })
+        let is_hard =
+            |decision: &Decision| matches!(decision, Decision::Undecided { retry: true, .. });
+        let decision = hard_ones_last(budget.threads, objects.len(), decide, is_hard);
+        Ok(Decisions { objects, decision, keyless })
     }
 }
 
-/// The answers for all objects.
-#[derive(Default)]
-struct Judgements {
-    /// Objects that were found to be fine at first sight, and are not listed.
-    fine: usize,
+/// The results for all objects.
+struct Decisions {
     objects: Vec<Object>,
-    judged: Vec<Judged>,
-    /// Calls that belong to no object.
+    decision: Vec<Decision>,
+    /// Operations that lack a key.
     keyless: Vec<u32>,
 }
 
@@ -175,31 +166,30 @@ impl Checker for Linearizable {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let fine = "have a legal order";
-        let judge = |history: &History| {
-            with_prefix(history, fine, PrefixViolation::Final, budget, |history, budget| {
-                self.judge(history, budget)
+        let legal = "have a legal order";
+        let decide = |history: &History| {
+            with_prefix(history, legal, PrefixViolation::Final, budget, |history, budget| {
+                self.decide(history, budget)
             })
         };
-        if !self.judge.has_versions() {
-            return judge(history);
+        if !self.checker.has_versions() {
+            return decide(history);
         }
         let keyed = self.keyed || history.header().keyed;
-        let judged = without_versions(history, keyed, budget, judge);
-        judged.unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
+        let decision = without_versions(history, keyed, budget, decide);
+        decision.unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
     }
 }
 
 impl Linearizable {
-    fn judge(&self, history: &History, budget: &Budget) -> Analysis {
+    fn decide(&self, history: &History, budget: &Budget) -> Analysis {
         let keyed = self.keyed || history.header().keyed;
         let (mut report, mut objects_count) = (Report::default(), None);
-        match self.judge_all(history, keyed, budget) {
-            Ok(Judgements { fine, objects, judged, keyless }) => {
-                (report.linearizable, report.direct) = (fine as u64, fine as u64);
-                objects_count = keyed.then_some(fine + objects.len());
-                for (object, judged) in objects.iter().zip(judged) {
-                    report.add(history, object, judged);
+        match self.decide_all(history, keyed, budget) {
+            Ok(Decisions { objects, decision, keyless }) => {
+                objects_count = keyed.then_some(objects.len());
+                for (object, decision) in objects.iter().zip(decision) {
+                    report.add(history, object, decision);
                 }
                 report.undecided.extend(without_key(history, &keyless));
             }
@@ -217,19 +207,19 @@ impl Linearizable {
     }
 }
 
-/// Nothing was put to the test: no call succeeded. (If all of them certainly failed, that is an answer:
-/// nothing happened, and that is legal.)
+/// Reports a history in which no operation succeeded and so nothing was tested. A history in which
+/// every operation definitely failed is trivially linearizable instead.
 pub(crate) fn vacuous(history: &History) -> Option<Undecided> {
     let has = |outcome| history.calls().iter().any(|call| call.outcome() == outcome);
     let is_tested = has(Outcome::Ok) || has(Outcome::Fail) && !has(Outcome::Info);
     (!is_tested).then(|| Undecided::vacuous(history, "no operation succeeded"))
 }
 
-/// What was found of all objects.
+/// Accumulates per-object results into an [`Analysis`].
 #[derive(Default)]
 struct Report {
     anomalies: Vec<Anomaly>,
-    /// As many as are listed.
+    /// At most [`UNDECIDED_MAX`] objects.
     undecided: Vec<Undecided>,
     undecided_count: usize,
     linearizable: u64,
@@ -238,17 +228,17 @@ struct Report {
 }
 
 impl Report {
-    fn add(&mut self, history: &History, object: &Object, judged: Judged) {
+    fn add(&mut self, history: &History, object: &Object, decision: Decision) {
         let key = || object.key.as_ref().map(ToString::to_string);
-        match judged {
-            Judged::Linearizable(method) => {
+        match decision {
+            Decision::Linearizable(method) => {
                 self.linearizable += 1;
                 match method {
                     Method::Direct => self.direct += 1,
                     Method::Search => self.searched += 1,
                 }
             }
-            Judged::Violation(anomaly) => {
+            Decision::Violation(anomaly) => {
                 let key = key();
                 let summary = match &key {
                     Some(key) => format!("key {key}: {}", anomaly.summary),
@@ -256,7 +246,7 @@ impl Report {
                 };
                 self.anomalies.push(Anomaly { key, summary, ..*anomaly });
             }
-            Judged::Undecided { reached, why, .. } => {
+            Decision::Undecided { reached, why, .. } => {
                 self.undecided_count += 1;
                 if self.undecided.len() < UNDECIDED_MAX {
                     let reason = why.to_string();
@@ -266,14 +256,19 @@ impl Report {
         }
     }
 
-    fn finish(mut self, checker: &Linearizable, calls: usize, objects: Option<usize>) -> Analysis {
+    fn finish(
+        mut self,
+        linearizable: &Linearizable,
+        calls: usize,
+        objects: Option<usize>,
+    ) -> Analysis {
         let count = self.anomalies.len();
         self.anomalies.truncate(ANOMALIES_MAX);
         let undecided = self.undecided_count;
         if objects.is_some() && self.linearizable > 0 {
-            let fine = counted(self.linearizable as usize, "key");
+            let legal = counted(self.linearizable as usize, "key");
             for open in self.undecided.iter_mut().filter(|open| open.known.is_none()) {
-                open.known = Some(format!("the calls on {fine} have a legal order"));
+                open.known = Some(format!("the operations on {legal} have a legal order"));
             }
         }
         let on = objects.map_or_else(String::new, |keys| format!(" on {}", counted(keys, "key")));
@@ -288,12 +283,12 @@ impl Report {
                 format!("{} without a legal order, {m} not decided", counted(n, "key"))
             }
         };
-        let calls_made = counted(calls, "call");
-        let summary = format!("{calls_made}{on} as {}: {found}", checker.judge.model_name());
+        let calls_made = counted(calls, "operation");
+        let summary = format!("{calls_made}{on} as {}: {found}", linearizable.checker.model_name());
         let details = serde_json::json!({
             "calls": calls,
             "linearizable": self.linearizable,
-            "model": checker.judge.model_name(),
+            "model": linearizable.checker.model_name(),
             "objects": objects.unwrap_or(1),
             "searched": self.searched,
             "undecided": undecided,
@@ -303,7 +298,7 @@ impl Report {
         Analysis {
             anomaly_count: count as u64,
             details,
-            ..Analysis::from_findings(checker.name(), summary, self.anomalies, self.undecided)
+            ..Analysis::from_findings(linearizable.name(), summary, self.anomalies, self.undecided)
         }
     }
 }
@@ -321,13 +316,14 @@ fn undecided(
     // Times are positions + 1.
     let from = reached.checked_sub(1).map_or(first, |position| position.min(last));
     let begun = calls.take_while(|call| call.invoke < from);
-    let fine = begun.filter(|call| call.complete().is_some_and(|position| position < from)).count();
-    let known = (fine > 0).then(|| {
+    let legal =
+        begun.filter(|call| call.complete().is_some_and(|position| position < from)).count();
+    let known = (legal > 0).then(|| {
         format!(
             "the {} that returned before op {} {} a legal order",
-            counted(fine, "call"),
+            counted(legal, "operation"),
             history.op(from).index(),
-            if fine == 1 { "has" } else { "have" }
+            if legal == 1 { "has" } else { "have" }
         )
     });
     Undecided { key, window: (from, last), reason, known }

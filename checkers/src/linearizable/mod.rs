@@ -1,63 +1,47 @@
-//! Is there one order of all operations, respecting real time, that a single copy could have
-//! executed? Judged for each object on its own.
+//! The linearizability checker: does each object's history have a legal sequential order that
+//! respects real time?
 //!
-//! Semantics, the same everywhere: a `fail` did not happen; an `info` or a call without completion
-//! took effect at most once, at any time after its invocation; a cas that failed with
-//! [`PRECONDITION`](deposed_history::PRECONDITION) observed that the value was not the expected one;
-//! the value of an invocation counts, unless an `ok` carries another; the initial value is nil, or empty.
+//! An `ok` operation is *definite*: it took effect between its invocation and its return. An `info`
+//! or uncompleted operation is *optional*: it took effect at most once, at any time after its
+//! invocation. A `fail` had no effect, but a cas that failed with
+//! [`PRECONDITION`](deposed_history::PRECONDITION) observed a value other than the expected one.
 //!
-//! An object goes through the cheapest method that decides it: the zone algorithm where values are
-//! unique (`register`, [`strings`]), another [`shortcut`], else a search ([`dfs`]). A violation becomes a [`case`], is
-//! [minimised](minimise), [verified](verify) against the raw history, and explained ([`witness`]).
+//! The history is split by key, and each object goes through these steps until one decides it:
+//!
+//! 1. a model-specific algorithm (`register`, `shortcuts`);
+//! 2. a search of bounded size (`search`);
+//! 3. local refutation by projections and windows (`witness`);
+//! 4. a search for the rest of the budget.
+//!
+//! A violation is minimized (`witness`) and checked against the raw history (`verify`) before it is
+//! reported. To check an object of your own, implement [`Model`] and [`Reductions`].
 
-mod ahead;
-mod aspects;
-mod automaton;
-mod by_zones;
-mod case;
 mod checker;
-mod dfs;
-mod effort;
-mod enabled;
-mod growing;
-mod judge;
-mod limits;
-mod mask;
-mod matching;
-mod minimise;
+mod decide;
 mod model;
 pub mod models;
-mod naming;
-mod numbering;
 mod object;
-mod parsing;
-mod parts;
-mod planted;
-mod portfolio;
+mod reductions;
 mod register;
-mod shortcut;
-mod strings;
-mod sums;
-mod table;
+mod search;
+mod search_checker;
+mod shortcuts;
+mod subhistory;
 #[cfg(test)]
 mod tests;
-mod timeline;
-mod unwritten;
 mod verify;
-mod versions;
-mod visited;
 mod witness;
 
 pub(crate) use checker::vacuous;
-pub(crate) use effort::{Effort, hard_ones_last};
-pub(crate) use limits::GaveUp;
 pub(crate) use object::{Object, Objects, split, without_key};
-pub(crate) use register::{Between, Lagging, Least};
-
-pub(crate) use versions::without_versions;
+pub(crate) use register::read_lag::{Between, Lagging, Least};
+pub(crate) use register::versions::without_versions;
+pub(crate) use search::effort::{Effort, hard_ones_last};
+pub(crate) use search::limits::GaveUp;
 
 pub use checker::{Linearizable, ModelKind};
-pub use model::{CallView, Leads, Malformed, Model};
+pub use model::{CallView, Malformed, Model};
+pub use reductions::{Effect, Reductions};
 
-/// A time that never comes: the return of a call that may or may not have happened.
+/// The return time of an optional operation, later than every other time.
 const NEVER: u32 = u32::MAX;

@@ -1,46 +1,56 @@
-//! A history split by object: each object's calls are judged on their own (Horn & Kroening 2015:
-//! a history is linearizable if and only if that of each object is).
+//! Splits a history by key. Linearizability is local: a history is linearizable if and only if each
+//! object's history is (Herlihy and Wing, 1990).
 
 use deposed_history::{Call, History, Outcome, Value, Word};
 
+use crate::budget::Reservation;
 use crate::interner::Interner;
-use crate::reservation::Reservation;
 use crate::{Budget, Exhausted, Undecided};
 
-/// The calls on one object, in the order of their invocations.
+/// The operations on one object, sorted by invocation time.
 #[derive(Debug)]
 pub(crate) struct Object {
-    /// Its key, if the history has several objects.
+    /// The key, if the history is keyed.
     pub(crate) key: Option<Value>,
     /// Indices into [`History::calls`].
     pub(crate) calls: Vec<u32>,
-    /// The position of an event that none of the calls comes after.
+    /// An upper bound on the positions of the object's events.
     pub(crate) last: u32,
 }
 
 impl Object {
-    /// The only one of a history.
+    /// The single object of an unkeyed history.
     pub(crate) fn whole(history: &History, calls: Vec<u32>) -> Self {
         Self { key: None, calls, last: (history.len() as u32).saturating_sub(1) }
     }
 }
 
-/// The objects of a history, in the order of their first call.
+/// One object to check, with its history and budget.
+#[derive(Clone, Copy)]
+pub(crate) struct Scope<'a> {
+    pub(crate) history: &'a History,
+    pub(crate) keyed: bool,
+    /// The object's operations, as indices into [`History::calls`].
+    pub(crate) calls: &'a [u32],
+    pub(crate) budget: &'a Budget,
+}
+
+/// The objects of a history, in order of first use.
 #[derive(Debug)]
 pub(crate) struct Objects {
     pub(crate) objects: Vec<Object>,
-    /// Calls that matter and name no key, in a keyed history.
+    /// Operations of a keyed history that lack a key and did not fail.
     pub(crate) keyless: Vec<u32>,
 }
 
-/// Bytes a call takes when a history is split, as vectors grow.
-const BYTES_PER_CALL: usize = 2 * size_of::<u32>();
+/// Approximate memory per operation.
+const BYTES_PER_OP: usize = 2 * size_of::<u32>();
 
-/// Bytes an object takes besides, in tables that grow, and when it is judged.
+/// Approximate memory per object, including its result.
 const BYTES_PER_OBJECT: usize = 256;
 
-/// Splits a history. With `keyed`, values are `[key, value]` pairs. `memory` is to be held as long as the
-/// objects are.
+/// Splits a history into objects. If `keyed`, values are `[key, value]` pairs. Keep `memory` alive
+/// as long as the result.
 pub(crate) fn split(
     history: &History,
     keyed: bool,
@@ -48,7 +58,7 @@ pub(crate) fn split(
     memory: &mut Reservation,
 ) -> Result<Objects, Exhausted> {
     let calls = history.calls();
-    let bytes = calls.len() * BYTES_PER_CALL;
+    let bytes = calls.len() * BYTES_PER_OP;
     memory.hold(bytes as u64)?;
     if !keyed {
         let all = (0..calls.len() as u32).collect();
@@ -82,20 +92,20 @@ pub(crate) fn split(
     Ok(Objects { objects, keyless })
 }
 
-/// What is not decided because calls that matter name no key.
+/// Reports operations without a key as undecided.
 pub(crate) fn without_key(history: &History, keyless: &[u32]) -> Option<Undecided> {
     let invoke = history.calls()[*keyless.first()? as usize].invoke;
     let calls = keyless.iter().map(|&call| history.calls()[call as usize]);
     let last = calls.map(|call| call.complete().unwrap_or(call.invoke)).max()?;
     let reason = format!(
-        "{} calls have no [key value] pair as value, the first at op {}",
+        "{} operations have no [key value] pair as value, the first at op {}",
         keyless.len(),
         history.op(invoke).index()
     );
     Some(Undecided { key: None, window: (invoke, last), reason, known: None })
 }
 
-/// The key of a call: its invocation's, else its completion's.
+/// The key of the invocation, or else of the completion.
 fn key_of(history: &History, call: Call) -> Option<Word> {
     let of = |position| Some(history.word_pair(history.op(position).word())?.0);
     of(call.invoke).or_else(|| call.complete().and_then(of))

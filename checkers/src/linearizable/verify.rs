@@ -1,8 +1,8 @@
-//! Checks a witness against the raw history, and shares nothing with the searches that found it.
+//! Verifies a witness against the raw history, independently of the searches.
 //!
-//! Every `invalid` passes here before it is reported, in release builds too. Two things are checked:
-//! that each call of the history is in the witness or may be left out of it, and that what is in
-//! the witness has no legal order, by trying all of them.
+//! Every `invalid` verdict passes through here, in release builds too. The verifier checks that the
+//! witness is a sound weakening of the history, then enumerates its orders to confirm that none is
+//! legal. Rules W1 to W15 are proved in `PROOFS.md`.
 
 use std::iter::successors;
 
@@ -11,78 +11,86 @@ use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use super::NEVER;
-use super::case::{Begin, Case, Kept, about_parts};
-use super::model::{CallView, Leads, Model};
-use crate::reservation::Reservation;
+use super::model::CallView;
+use super::reductions::{Effect, Reductions};
+use super::subhistory::{Start, Subhistory, TimedOp, project_op};
+use crate::budget::Reservation;
 use crate::{Budget, Exhausted};
 
-/// Why a witness proves nothing.
+/// The reason a witness was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Flaw {
-    /// A call of the witness is not one of the history, or not a weaker form of it.
-    #[error("call {0} of the witness is not a weaker form of the history's")]
+pub(crate) enum VerifyError {
+    /// An operation of the witness is not a weakening of one in the history.
+    #[error("operation {0} of the witness is not a weaker form of the history's")]
     Altered(u32),
-    /// A call of the history is missing from the witness and matters.
-    #[error("call {0} of the history matters and is not in the witness")]
+    /// The witness omits an operation that could affect it.
+    #[error("operation {0} of the history is relevant but missing from the witness")]
     Missing(u32),
-    /// The witness has a legal order.
-    #[error("the calls of the witness have a legal order")]
+    /// The witness is linearizable.
+    #[error("the witness is linearizable")]
     Legal,
-    /// Checking took too long.
+    /// The budget ran out.
     #[error("{0}")]
     Exhausted(#[from] Exhausted),
 }
 
-/// The dead ends that all orders run into.
+/// Evidence that every order of a witness reaches a dead end.
 #[derive(Debug)]
 pub(crate) struct Refutation<State> {
-    /// A few of them, the shortest first.
+    /// The first few dead ends, shortest first.
     pub(crate) dead_ends: Vec<DeadEnd<State>>,
-    /// How many there are.
+    /// The total number of dead ends.
     pub(crate) count: usize,
-    /// The call that is stuck in the furthest, by its index in the witness.
+    /// The witness index of the operation that is stuck in the furthest dead end.
     pub(crate) stuck: usize,
 }
 
-/// Where an order does not go on.
+/// A partial linearization that cannot be completed.
 #[derive(Debug)]
 pub(crate) struct DeadEnd<State> {
-    /// The calls that took effect, by their indices in the witness.
+    /// The linearized operations, as witness indices.
     pub(crate) order: Vec<usize>,
-    /// The state they lead to.
+    /// The resulting state.
     pub(crate) state: State,
-    /// A call that cannot happen any more before it returned.
+    /// An operation that can no longer be linearized before it returns.
     pub(crate) stuck: usize,
-    /// Whether that is plain although other calls may still happen before it.
+    /// Whether it stays impossible regardless of the remaining operations.
     pub(crate) whatever_else: bool,
-    /// Calls that may happen next, and do not help.
+    /// Operations that could come next but would not enable it.
     pub(crate) nor_after: Vec<usize>,
 }
 
-/// How many calls are tried between looks at the clock.
-const CALLS_PER_LOOK: usize = 10_000;
+/// Operations tried between two polls of the clock.
+const OPS_PER_POLL: usize = 10_000;
 
-/// How many dead ends are kept.
+/// The number of dead ends kept for the explanation.
 const DEAD_ENDS_MAX: usize = 4;
 
-/// Checks that `case` proves that the calls of an object, by their indices, have no legal order.
-pub(crate) fn verify<M: Model>(
+/// Verifies that `subhistory` proves the operations at the indices `calls` non-linearizable.
+pub(crate) fn verify<M: Reductions>(
     model: &M,
     history: &History,
     calls: &[u32],
     keyed: bool,
-    case: &Case<M::Op>,
+    subhistory: &Subhistory<M::Op>,
     budget: &Budget,
-) -> Result<Refutation<M::State>, Flaw> {
-    let mut kept: FxHashMap<u32, &Kept<M::Op>> =
-        case.kept.iter().map(|kept| (kept.call, kept)).collect();
-    if kept.len() != case.kept.len() || !case.kept.is_sorted_by_key(|kept| kept.inv) {
-        return Err(Flaw::Altered(0));
+) -> Result<Refutation<M::State>, VerifyError> {
+    let mut kept: FxHashMap<u32, &TimedOp<M::Op>> =
+        subhistory.kept.iter().map(|kept| (kept.call, kept)).collect();
+    if kept.len() != subhistory.kept.len() || !subhistory.kept.is_sorted_by_key(|kept| kept.inv) {
+        return Err(VerifyError::Altered(0));
     }
-    let ops: Vec<&M::Op> = case.kept.iter().map(|kept| &kept.op).collect();
-    let begin = match case.begin {
-        Begin::Initially => 0,
-        Begin::Anyhow(time) => time,
+    let ops: Vec<&M::Op> = subhistory.kept.iter().map(|kept| &kept.op).collect();
+    let definite: Vec<&M::Op> =
+        subhistory.kept.iter().filter(|kept| !kept.is_optional()).map(|kept| &kept.op).collect();
+    let may_omit = |op: &M::Op| {
+        model.is_read_only(op)
+            || model.dispensable(op, &ops)
+            || subhistory.begin == Start::Initial && model.dispensable_given(op, &ops, &definite)
+    };
+    let begin = match subhistory.begin {
+        Start::Initial => 0,
+        Start::Unknown(time) => time,
     };
     for &index in calls {
         let call = history.calls()[index as usize];
@@ -91,52 +99,54 @@ pub(crate) fn verify<M: Model>(
             Some(position) if call.outcome() != Outcome::Info => position + 1,
             _ => NEVER,
         };
-        // What is outside of the witness's window may be missing from it, whatever it says.
-        if (inv > case.until || ret < begin) && !kept.contains_key(&index) {
+        // Operations outside the window may always be omitted (W1, W2).
+        if (inv > subhistory.until || ret < begin) && !kept.contains_key(&index) {
             continue;
         }
         let view = CallView::new(history, call, keyed);
         if call.outcome() == Outcome::Fail && !view.is_precondition() {
             continue;
         }
-        let Some(op) = model.parse(&view).map_err(|_| Flaw::Altered(index))? else { continue };
-        let Some(op) = about_parts(model, op, &case.parts) else { continue };
+        let Some(op) = model.parse(&view).map_err(|_| VerifyError::Altered(index))? else {
+            continue;
+        };
+        let Some(op) = project_op(model, op, &subhistory.parts) else { continue };
         if let Some(kept) = kept.remove(&index) {
             let same_op = kept.op == op || model.relaxed(&op).as_ref() == Some(&kept.op);
             let certain = !kept.is_optional();
             let same_time = kept.inv <= inv.max(begin) && (kept.inv >= begin) && kept.ret >= ret;
-            let certain_inside = !certain || inv >= begin && kept.ret <= case.until;
-            if !same_op || !same_time || !certain_inside || inv > case.until {
-                return Err(Flaw::Altered(index));
+            let certain_inside = !certain || inv >= begin && kept.ret <= subhistory.until;
+            if !same_op || !same_time || !certain_inside || inv > subhistory.until {
+                return Err(VerifyError::Altered(index));
             }
-        } else if !model.is_pure(&op) && !model.dispensable(&op, &ops) {
-            return Err(Flaw::Missing(index));
+        } else if !may_omit(&op) {
+            return Err(VerifyError::Missing(index));
         }
     }
     if let Some(&index) = kept.keys().min() {
-        return Err(Flaw::Altered(index));
+        return Err(VerifyError::Altered(index));
     }
-    let start = match case.begin {
-        Begin::Initially => model.init(),
-        Begin::Anyhow(_) => model.anything().ok_or(Flaw::Altered(0))?,
+    let start = match subhistory.begin {
+        Start::Initial => model.init(),
+        Start::Unknown(_) => model.unknown_state().ok_or(VerifyError::Altered(0))?,
     };
-    refute(model, start, &case.kept, budget)
+    refute(model, start, &subhistory.kept, budget)
 }
 
-/// One way to get somewhere.
+/// A partial linearization.
 struct Node<State> {
-    /// The node before and the call that took effect.
+    /// The parent node and the operation linearized after it.
     from: Option<(usize, usize)>,
     event: usize,
-    taken: Calls,
+    taken: OpSet,
     state: State,
 }
 
-/// A set of calls, by their indices in the witness: few witnesses have more than 128.
+/// A bit set of witness indices, stored inline up to 128.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Calls(SmallVec<[u64; 2]>);
+struct OpSet(SmallVec<[u64; 2]>);
 
-impl Calls {
+impl OpSet {
     fn none_of(calls: usize) -> Self {
         Self(SmallVec::from_elem(0, calls.div_ceil(64)))
     }
@@ -159,31 +169,31 @@ impl Calls {
         Self(self.0.iter().zip(&others.0).map(|(a, b)| a & !b).collect())
     }
 
-    fn are_all_in(&self, others: &Self) -> bool {
+    fn is_subset(&self, others: &Self) -> bool {
         self.0.iter().zip(&others.0).all(|(a, b)| a & !b == 0)
     }
 }
 
-/// The calls of a witness in the order of their events.
-struct Timeline<'a, M: Model> {
+/// The events of a witness in time order.
+struct Timeline<'a, M: Reductions> {
     model: &'a M,
-    kept: &'a [Kept<M::Op>],
-    /// Time, call, and whether it returns then.
+    kept: &'a [TimedOp<M::Op>],
+    /// The time, the operation, and whether the event is a return.
     events: Vec<(u32, usize, bool)>,
-    /// The calls that may or may not have happened.
-    optional: Calls,
-    /// Of each call the one that does the same and returns next before it, or else was invoked before it.
+    /// The optional operations.
+    optional: OpSet,
+    /// For each operation, the previous equal one by return time, then by invocation time.
     twin: Vec<Option<usize>>,
-    /// Whether no call leads back to a state that another one left.
+    /// Whether every operation is read-only or only grows the state.
     only_grows: bool,
-    /// Whether states that nobody can see any more are interchangeable.
-    forgets: bool,
+    /// Whether unobservable states may be merged (W12).
+    merges_states: bool,
 }
 
-impl<'a, M: Model> Timeline<'a, M> {
-    fn of(model: &'a M, kept: &'a [Kept<M::Op>]) -> Self {
+impl<'a, M: Reductions> Timeline<'a, M> {
+    fn of(model: &'a M, kept: &'a [TimedOp<M::Op>]) -> Self {
         let mut events = Vec::new();
-        let mut optional = Calls::none_of(kept.len());
+        let mut optional = OpSet::none_of(kept.len());
         for (index, call) in kept.iter().enumerate() {
             events.push((call.inv, index, false));
             if call.is_optional() {
@@ -200,41 +210,41 @@ impl<'a, M: Model> Timeline<'a, M> {
             twin[index] = last.insert(&kept[index].op, index);
         }
         events.sort_unstable();
-        let grows = |call: &Kept<M::Op>| {
-            matches!(model.leads_to(&call.op), Leads::Further | Leads::Nowhere)
+        let grows = |call: &TimedOp<M::Op>| {
+            matches!(model.effect(&call.op), Effect::Grows | Effect::ReadOnly)
         };
         let only_grows = kept.iter().all(grows);
-        let anywhere = |call: &Kept<M::Op>| matches!(model.leads_to(&call.op), Leads::Anywhere);
-        let forgets = model.is_total() && !kept.iter().any(anywhere);
-        Self { model, kept, events, optional, twin, only_grows, forgets }
+        let anywhere = |call: &TimedOp<M::Op>| matches!(model.effect(&call.op), Effect::Arbitrary);
+        let merges_states = model.is_total() && !kept.iter().any(anywhere);
+        Self { model, kept, events, optional, twin, only_grows, merges_states }
     }
 
-    /// The first event from one on that is the return of a call that has not taken effect.
-    fn stop(&self, event: usize, taken: &Calls) -> usize {
+    /// The first return, from `event` on, of an operation that is not yet linearized.
+    fn stop(&self, event: usize, taken: &OpSet) -> usize {
         let is_past = |(_, index, returns): &&(u32, usize, bool)| !returns || taken.has(*index);
         event + self.events[event..].iter().take_while(is_past).count()
     }
 
-    /// A call that has to happen from an event on, and cannot after this state (W11, W13).
-    fn ruled_out(&self, event: usize, taken: &Calls, state: &M::State) -> Option<usize> {
+    /// Finds a remaining definite operation that `state` makes impossible (W11, W13).
+    fn ruled_out(&self, event: usize, taken: &OpSet, state: &M::State) -> Option<usize> {
         let rules_out = |index: usize| self.model.rules_out(state, &self.kept[index].op);
-        self.to_come(event, taken).find(|&index| {
-            self.only_grows && rules_out(index) || self.is_out_of_reach(index, taken, state)
+        self.remaining(event, taken).find(|&index| {
+            self.only_grows && rules_out(index) || self.is_unreachable(index, taken, state)
         })
     }
 
-    /// Whether a call cannot happen after this state, whatever else does before it returns (W13).
-    fn is_out_of_reach(&self, index: usize, taken: &Calls, state: &M::State) -> bool {
-        let Kept { op, ret, .. } = &self.kept[index];
+    /// Whether no combination of the remaining operations can enable the one at `index` (W13).
+    fn is_unreachable(&self, index: usize, taken: &OpSet, state: &M::State) -> bool {
+        let TimedOp { op, ret, .. } = &self.kept[index];
         let before = (0..self.kept.len()).take_while(|&other| self.kept[other].inv < *ret);
         let mut others = before
             .filter(|&other| other != index && !taken.has(other))
             .map(|other| &self.kept[other].op);
-        self.model.is_out_of_reach(state, op, &mut others)
+        self.model.is_unreachable(state, op, &mut others)
     }
 
-    /// Whether the call `due` cannot happen, nor any other that happened, nor help what may have happened.
-    fn is_stuck(&self, event: usize, due: usize, taken: &Calls, state: &M::State) -> bool {
+    /// Whether no definite operation can come next, and no single optional one enables `due`.
+    fn is_stuck(&self, event: usize, due: usize, taken: &OpSet, state: &M::State) -> bool {
         let after = |state: &M::State, index: usize| self.model.step(state, &self.kept[index].op);
         let mut others = self.candidates(event, due, taken).into_iter();
         after(state, due).is_none()
@@ -245,21 +255,22 @@ impl<'a, M: Model> Timeline<'a, M> {
             })
     }
 
-    /// Whether nobody can see a state any more (W12).
-    fn is_forgotten(&self, event: usize, taken: &Calls, state: &M::State) -> bool {
+    /// Whether no remaining read can observe `state` (W12).
+    fn is_unobservable(&self, event: usize, taken: &OpSet, state: &M::State) -> bool {
         let op = |index: usize| &self.kept[index].op;
-        let mut looks = self.to_come(event, taken).filter(|&index| self.model.is_pure(op(index)));
-        self.forgets && looks.all(|index| self.model.rules_out(state, op(index)))
+        let mut reads =
+            self.remaining(event, taken).filter(|&index| self.model.is_read_only(op(index)));
+        self.merges_states && reads.all(|index| self.model.rules_out(state, op(index)))
     }
 
-    /// The calls that have to happen from an event on.
-    fn to_come(&self, event: usize, taken: &Calls) -> impl Iterator<Item = usize> {
+    /// The definite operations that are not yet linearized.
+    fn remaining(&self, event: usize, taken: &OpSet) -> impl Iterator<Item = usize> {
         let returns = self.events[event..].iter().filter(|(_, _, returns)| *returns);
         returns.map(|&(_, index, _)| index).filter(|&index| !taken.has(index))
     }
 
-    /// The calls that may take effect next, where the call `due` returns at an event (W8, W10).
-    fn candidates(&self, event: usize, due: usize, taken: &Calls) -> Vec<usize> {
+    /// The operations to try next when `due` returns at `event` (W8, W10).
+    fn candidates(&self, event: usize, due: usize, taken: &OpSet) -> Vec<usize> {
         let open: Vec<usize> = self.events[..event]
             .iter()
             .filter(|&&(_, index, returns)| !returns && !taken.has(index))
@@ -278,54 +289,53 @@ impl<'a, M: Model> Timeline<'a, M> {
     }
 }
 
-/// Calls with operations that stand for theirs (W14).
-fn anonymous<M: Model>(model: &M, kept: &[Kept<M::Op>]) -> Vec<Kept<M::Op>> {
+/// Replaces operations by their canonical forms (W14).
+fn canonical<M: Reductions>(model: &M, kept: &[TimedOp<M::Op>]) -> Vec<TimedOp<M::Op>> {
     let ops: Vec<&M::Op> = kept.iter().map(|kept| &kept.op).collect();
-    let anonymous = |kept: &Kept<M::Op>| {
-        let op = model.anonymous(&kept.op, &ops).unwrap_or_else(|| kept.op.clone());
-        Kept { op, ..*kept }
+    let canonical = |kept: &TimedOp<M::Op>| {
+        let op = model.canonical(&kept.op, &ops).unwrap_or_else(|| kept.op.clone());
+        TimedOp { op, ..*kept }
     };
-    kept.iter().map(anonymous).collect()
+    kept.iter().map(canonical).collect()
 }
 
-/// Tries all orders, but for those of which others come as far (PROOFS.md, W7 to W14). Errs with
-/// [`Flaw::Legal`] if one is legal.
-fn refute<M: Model>(
+/// Enumerates all orders that are not dominated (W7 to W14). Fails with [`VerifyError::Legal`] if
+/// one is a linearization.
+fn refute<M: Reductions>(
     model: &M,
     start: M::State,
-    named: &[Kept<M::Op>],
+    named: &[TimedOp<M::Op>],
     budget: &Budget,
-) -> Result<Refutation<M::State>, Flaw> {
-    let kept = &anonymous(model, named)[..];
+) -> Result<Refutation<M::State>, VerifyError> {
+    let kept = &canonical(model, named)[..];
     let timeline = Timeline::of(model, kept);
-    // By the calls that happened, and the state: the others that were used.
-    let mut seen: FxHashMap<(Calls, M::State), Vec<Calls>> = FxHashMap::default();
+    // Maps (definite operations, state) to the sets of optional operations used to get there.
+    let mut seen: FxHashMap<(OpSet, M::State), Vec<OpSet>> = FxHashMap::default();
     let mut nodes = vec![Node {
         from: None,
         event: 0,
-        taken: Calls::none_of(kept.len()),
+        taken: OpSet::none_of(kept.len()),
         state: start.clone(),
     }];
-    // The nodes that do not go on, the call that is stuck there, and others that may happen next; the shortest
-    // orders first.
+    // Each dead end is a node, its stuck operation, and the operations that could come next.
     let mut dead_ends: Vec<(usize, usize, Vec<usize>)> = Vec::new();
     let mut memory = Reservation::new(budget);
-    // A node, and what is remembered of it, each with a set of calls.
-    let set = size_of::<Calls>() + kept.len().div_ceil(64) * size_of::<u64>();
+    // Both a node and its entry in `seen` hold operation sets.
+    let set = size_of::<OpSet>() + kept.len().div_ceil(64) * size_of::<u64>();
     let node_bytes = 3 * (set + size_of::<Node<M::State>>());
-    let nodes_per_look = (CALLS_PER_LOOK / kept.len().max(1)).max(1);
+    let nodes_per_poll = (OPS_PER_POLL / kept.len().max(1)).max(1);
     let mut states = 0;
-    // Stands for all that nobody can see any more.
-    let mut forgotten: Option<M::State> = None;
-    // In the order in which they are found, so that those who used fewer calls come first.
+    // The representative of all unobservable states.
+    let mut unobservable: Option<M::State> = None;
+    // Breadth first, so that dominating nodes are found before the ones they dominate.
     for at in 0.. {
         let Some(Node { event, taken, state, .. }) = nodes.get(at) else { break };
-        if at.is_multiple_of(nodes_per_look) {
+        if at.is_multiple_of(nodes_per_poll) {
             budget.check()?;
             memory.hold((nodes.len() * node_bytes + states) as u64)?;
         }
         let event = timeline.stop(*event, taken);
-        let Some(&(_, due, _)) = timeline.events.get(event) else { return Err(Flaw::Legal) };
+        let Some(&(_, due, _)) = timeline.events.get(event) else { return Err(VerifyError::Legal) };
         if let Some(lost) = timeline.ruled_out(event, taken, state) {
             dead_ends.push((at, lost, Vec::new()));
             continue;
@@ -334,17 +344,18 @@ fn refute<M: Model>(
         for index in timeline.candidates(event, due, taken) {
             let Some(mut state) = model.step(state, &kept[index].op) else { continue };
             let taken = taken.with(index);
-            if timeline.is_forgotten(event, &taken, &state) {
-                // That one may have been found where less was still to come.
-                let known = forgotten.filter(|known| timeline.is_forgotten(event, &taken, known));
+            if timeline.is_unobservable(event, &taken, &state) {
+                // The representative may come from a later point, where fewer reads remained.
+                let known =
+                    unobservable.filter(|known| timeline.is_unobservable(event, &taken, known));
                 state = known.unwrap_or(state);
-                forgotten = Some(state.clone());
+                unobservable = Some(state.clone());
             }
             let used = taken.and(&timeline.optional);
             let ways = seen.entry((taken.without(&used), state.clone())).or_default();
-            // Whoever used fewer of the optional calls can do all that this one can (W7).
-            if !ways.iter().any(|fewer| fewer.are_all_in(&used)) {
-                states += 2 * model.bytes_inside(&state, &kept[index].op);
+            // A node that used a subset of the optional operations dominates this one (W7).
+            if !ways.iter().any(|fewer| fewer.is_subset(&used)) {
+                states += 2 * model.state_bytes(&state, &kept[index].op);
                 ways.push(used);
                 next.push(Node { from: Some((at, index)), event, taken, state });
             }
@@ -363,7 +374,7 @@ fn refute<M: Model>(
         let step = |state: M::State, &index: &usize| model.step(&state, &named[index].op);
         let state = order.iter().try_fold(start.clone(), step);
         let state = state.unwrap_or_else(|| nodes[at].state.clone());
-        let whatever_else = timeline.is_out_of_reach(stuck, &nodes[at].taken, &state)
+        let whatever_else = timeline.is_unreachable(stuck, &nodes[at].taken, &state)
             || timeline.only_grows && model.rules_out(&state, &named[stuck].op);
         DeadEnd { order, state, stuck, whatever_else, nor_after }
     };

@@ -1,4 +1,4 @@
-//! Things that grow: sets, lists and counters.
+//! The set and list models.
 
 use std::sync::Arc;
 
@@ -6,51 +6,52 @@ use deposed_history::{Outcome, Value, ValueRef};
 
 use super::elements::Elements;
 use super::sequence::Sequence;
-use crate::linearizable::model::{CallView, Leads, Malformed, Model};
+use crate::linearizable::model::{CallView, Malformed, Model};
+use crate::linearizable::reductions::{Effect, Reductions};
 
 /// A set: `add v`, `read` of all its elements. Initially empty.
 #[derive(Debug, Clone, Copy)]
 pub struct Set;
 
-/// What a call on a set says.
+/// An operation on a [`Set`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum SetOp {
-    /// This is an element from now on.
+    /// Adds an element.
     Add(Value),
-    /// These were the elements, each once and in order.
+    /// A read that returned these elements, sorted and deduplicated.
     Read(Arc<[Value]>),
 }
 
-/// The elements of a set, in order.
+/// The known elements of a [`Set`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct SetState {
     elements: Elements,
-    /// Whether there are no others.
-    whole: bool,
+    /// False if the set may contain other, unknown elements.
+    complete: bool,
 }
 
 impl SetState {
-    fn whole(elements: &Arc<[Value]>) -> Self {
-        Self { elements: Elements::new(elements), whole: true }
+    fn complete(elements: &Arc<[Value]>) -> Self {
+        Self { elements: Elements::new(elements), complete: true }
     }
 }
 
-/// Those values that are among some, which are in order.
+/// Keeps the values that occur in the sorted slice `parts`.
 fn only(values: &[Value], parts: &[Value]) -> Arc<[Value]> {
     values.iter().filter(|value| parts.binary_search(value).is_ok()).cloned().collect()
 }
 
-/// Bytes that values take.
+/// The approximate size of `values` in bytes.
 fn bytes(values: &[Value]) -> usize {
-    values.iter().map(inside).sum()
+    values.iter().map(value_bytes).sum()
 }
 
-/// Bytes that an element takes.
-fn inside(value: &Value) -> usize {
+/// The approximate size of `value` in bytes.
+fn value_bytes(value: &Value) -> usize {
     let own = match value {
         Value::Str(text) | Value::Keyword(text) => text.len(),
-        Value::List(items) => items.iter().map(inside).sum(),
-        Value::Map(pairs) => pairs.iter().map(|(k, v)| inside(k) + inside(v)).sum(),
+        Value::List(items) => items.iter().map(value_bytes).sum(),
+        Value::Map(pairs) => pairs.iter().map(|(k, v)| value_bytes(k) + value_bytes(v)).sum(),
         _ => 0,
     };
     size_of::<Value>() + own
@@ -83,7 +84,7 @@ impl Model for Set {
     }
 
     fn init(&self) -> SetState {
-        SetState::whole(&[].into())
+        SetState::complete(&[].into())
     }
 
     fn step(&self, state: &SetState, op: &SetOp) -> Option<SetState> {
@@ -94,20 +95,20 @@ impl Model for Set {
                 Some(state)
             }
             SetOp::Read(elements) => {
-                let fits = state.elements.are_among(elements);
-                match state.whole {
+                let fits = state.elements.is_subset(elements);
+                match state.complete {
                     true => (fits && elements.len() == state.elements.len()).then(|| state.clone()),
-                    false => fits.then(|| SetState::whole(elements)),
+                    false => fits.then(|| SetState::complete(elements)),
                 }
             }
         }
     }
 
-    fn bytes_inside(&self, state: &SetState, _op: &SetOp) -> usize {
+    fn state_bytes(&self, state: &SetState, _op: &SetOp) -> usize {
         state.elements.bytes()
     }
 
-    fn bytes_of(&self, op: &SetOp) -> usize {
+    fn op_bytes(&self, op: &SetOp) -> usize {
         match op {
             SetOp::Add(_) => 0,
             SetOp::Read(elements) => bytes(elements),
@@ -123,32 +124,30 @@ impl Model for Set {
 
     fn describe_state(&self, state: &SetState) -> String {
         let elements = joined(state.elements.to_vec().into_iter());
-        if state.whole {
+        if state.complete {
             format!("the set is {{{elements}}}")
         } else {
             format!("the set has at least {{{elements}}}")
         }
     }
+}
 
-    fn is_pure(&self, op: &SetOp) -> bool {
-        matches!(op, SetOp::Read(_))
-    }
-
+impl Reductions for Set {
     fn requires(&self, op: &SetOp) -> Option<SetState> {
         match op {
-            SetOp::Read(elements) => Some(SetState::whole(elements)),
+            SetOp::Read(elements) => Some(SetState::complete(elements)),
             SetOp::Add(_) => None,
         }
     }
 
-    fn leads_to(&self, op: &SetOp) -> Leads<SetState> {
-        if self.is_pure(op) { Leads::Nowhere } else { Leads::Further }
+    fn effect(&self, op: &SetOp) -> Effect<SetState> {
+        if matches!(op, SetOp::Read(_)) { Effect::ReadOnly } else { Effect::Grows }
     }
 
-    /// Elements stay.
+    /// Elements are never removed.
     fn rules_out(&self, state: &SetState, op: &SetOp) -> bool {
         match op {
-            SetOp::Read(elements) => !state.elements.are_among(elements),
+            SetOp::Read(elements) => !state.elements.is_subset(elements),
             SetOp::Add(_) => false,
         }
     }
@@ -162,8 +161,8 @@ impl Model for Set {
         }
     }
 
-    fn anything(&self) -> Option<SetState> {
-        Some(SetState { whole: false, ..self.init() })
+    fn unknown_state(&self) -> Option<SetState> {
+        Some(SetState { complete: false, ..self.init() })
     }
 
     fn commute(&self, one: &SetOp, other: &SetOp) -> bool {
@@ -177,14 +176,14 @@ impl Model for Set {
         }
     }
 
-    fn about(&self, op: &SetOp, parts: &[Value]) -> Option<SetOp> {
+    fn project(&self, op: &SetOp, parts: &[Value]) -> Option<SetOp> {
         match op {
             SetOp::Add(v) => parts.binary_search(v).is_ok().then(|| op.clone()),
             SetOp::Read(elements) => Some(SetOp::Read(only(elements, parts))),
         }
     }
 
-    /// An element matters to reads that saw it.
+    /// An add affects only the reads that contain its element.
     fn dispensable(&self, op: &SetOp, kept: &[&SetOp]) -> bool {
         match op {
             SetOp::Read(_) => true,
@@ -199,26 +198,26 @@ impl Model for Set {
 #[derive(Debug, Clone, Copy)]
 pub struct List;
 
-/// What a call on a list says.
+/// An operation on a [`List`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum ListOp {
-    /// This is the last element from now on.
+    /// Appends an element.
     Append(Value),
-    /// This was the list.
+    /// A read that returned this list.
     Read(Arc<[Value]>),
 }
 
-/// A list, or what is known of its end.
+/// The contents of a [`List`], or a known suffix of them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ListState {
     items: Sequence,
-    /// Whether `items` is all of it.
-    whole: bool,
+    /// False if unknown elements may precede `items`.
+    complete: bool,
 }
 
 impl ListState {
-    fn whole(items: &Arc<[Value]>) -> Self {
-        Self { items: Sequence::new(items), whole: true }
+    fn complete(items: &Arc<[Value]>) -> Self {
+        Self { items: Sequence::new(items), complete: true }
     }
 }
 
@@ -240,7 +239,7 @@ impl Model for List {
     }
 
     fn init(&self) -> ListState {
-        ListState::whole(&[].into())
+        ListState::complete(&[].into())
     }
 
     fn step(&self, state: &ListState, op: &ListOp) -> Option<ListState> {
@@ -251,20 +250,20 @@ impl Model for List {
                 Some(state)
             }
             ListOp::Read(items) => {
-                if state.whole {
+                if state.complete {
                     return state.items.is(items).then(|| state.clone());
                 }
                 let unknown = items.len().checked_sub(state.items.len())?;
-                state.items.is(&items[unknown..]).then(|| ListState::whole(items))
+                state.items.is(&items[unknown..]).then(|| ListState::complete(items))
             }
         }
     }
 
-    fn bytes_inside(&self, state: &ListState, _op: &ListOp) -> usize {
+    fn state_bytes(&self, state: &ListState, _op: &ListOp) -> usize {
         state.items.bytes(false)
     }
 
-    fn bytes_of(&self, op: &ListOp) -> usize {
+    fn op_bytes(&self, op: &ListOp) -> usize {
         match op {
             ListOp::Append(_) => 0,
             ListOp::Read(items) => bytes(items),
@@ -280,36 +279,34 @@ impl Model for List {
 
     fn describe_state(&self, state: &ListState) -> String {
         let items = joined(state.items.to_vec().iter());
-        match (state.items.is_empty(), state.whole) {
+        match (state.items.is_empty(), state.complete) {
             (true, false) => "the list could be anything".into(),
             (_, true) => format!("the list is [{items}]"),
             (_, false) => format!("the list ends with [{items}]"),
         }
     }
+}
 
-    fn is_pure(&self, op: &ListOp) -> bool {
-        matches!(op, ListOp::Read(_))
-    }
-
+impl Reductions for List {
     fn requires(&self, op: &ListOp) -> Option<ListState> {
         match op {
-            ListOp::Read(items) => Some(ListState::whole(items)),
+            ListOp::Read(items) => Some(ListState::complete(items)),
             ListOp::Append(_) => None,
         }
     }
 
-    fn leads_to(&self, op: &ListOp) -> Leads<ListState> {
-        if self.is_pure(op) { Leads::Nowhere } else { Leads::Further }
+    fn effect(&self, op: &ListOp) -> Effect<ListState> {
+        if matches!(op, ListOp::Read(_)) { Effect::ReadOnly } else { Effect::Grows }
     }
 
-    /// Elements stay where they are.
+    /// Elements are never removed or reordered.
     fn rules_out(&self, state: &ListState, op: &ListOp) -> bool {
         match op {
             ListOp::Read(items) => {
                 let known = state.items.len();
                 let begins = items.get(..known).is_some_and(|items| state.items.is(items));
                 let is_within = || items.windows(known).any(|some| state.items.is(some));
-                !(begins || !state.whole && is_within())
+                !(begins || !state.complete && is_within())
             }
             ListOp::Append(_) => false,
         }
@@ -317,15 +314,15 @@ impl Model for List {
 
     fn rules_out_since(&self, state: &ListState, last: &ListOp, op: &ListOp) -> bool {
         match (last, op) {
-            (ListOp::Append(v), ListOp::Read(items)) if state.whole => {
+            (ListOp::Append(v), ListOp::Read(items)) if state.complete => {
                 items.get(state.items.len() - 1) != Some(v)
             }
             _ => self.rules_out(state, op),
         }
     }
 
-    fn anything(&self) -> Option<ListState> {
-        Some(ListState { whole: false, ..self.init() })
+    fn unknown_state(&self) -> Option<ListState> {
+        Some(ListState { complete: false, ..self.init() })
     }
 
     fn each_part(&self, op: &ListOp, visit: &mut dyn FnMut(&Value)) {
@@ -335,14 +332,14 @@ impl Model for List {
         }
     }
 
-    fn about(&self, op: &ListOp, parts: &[Value]) -> Option<ListOp> {
+    fn project(&self, op: &ListOp, parts: &[Value]) -> Option<ListOp> {
         match op {
             ListOp::Append(v) => parts.binary_search(v).is_ok().then(|| op.clone()),
             ListOp::Read(items) => Some(ListOp::Read(only(items, parts))),
         }
     }
 
-    /// An element matters to reads that saw it.
+    /// An append affects only the reads that contain its element.
     fn dispensable(&self, op: &ListOp, kept: &[&ListOp]) -> bool {
         match op {
             ListOp::Read(_) => true,
@@ -353,127 +350,8 @@ impl Model for List {
     }
 }
 
-/// A number: `add n` (n may be negative), `read`. Initially 0.
-#[derive(Debug, Clone, Copy)]
-pub struct Counter;
-
-/// What a call on a counter says.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum CounterOp {
-    /// It is more by this from now on.
-    Add(i64),
-    /// It was this.
-    Read(i64),
-}
-
-impl Model for Counter {
-    /// `None`: any number. As many adds as a history can hold stay within 128 bits.
-    type State = Option<i128>;
-    type Op = CounterOp;
-
-    fn name(&self) -> &str {
-        "counter"
-    }
-
-    fn parse(&self, call: &CallView<'_>) -> Result<Option<CounterOp>, Malformed> {
-        match (call.f(), call.outcome()) {
-            ("read", Outcome::Ok) => match call.owned() {
-                Value::Nil => Ok(Some(CounterOp::Read(0))),
-                Value::Int(n) => Ok(Some(CounterOp::Read(n))),
-                _ => Err(call.bad_value("a whole number")),
-            },
-            ("read", _) | ("add", Outcome::Fail) => Ok(None),
-            ("add", _) => match call.value().as_int() {
-                Some(n) => Ok(Some(CounterOp::Add(n))),
-                None => Err(call.bad_value("a whole number")),
-            },
-            _ => Err(call.unknown_function(self.name(), "add, read")),
-        }
-    }
-
-    fn init(&self) -> Option<i128> {
-        Some(0)
-    }
-
-    fn step(&self, state: &Option<i128>, op: &CounterOp) -> Option<Option<i128>> {
-        match (*op, *state) {
-            (CounterOp::Add(n), state) => Some(state.map(|value| value + i128::from(n))),
-            (CounterOp::Read(n), Some(value)) if i128::from(n) != value => None,
-            (CounterOp::Read(n), _) => Some(Some(i128::from(n))),
-        }
-    }
-
-    fn describe(&self, op: &CounterOp) -> String {
-        match op {
-            CounterOp::Add(n) => format!("added {n}"),
-            CounterOp::Read(n) => format!("read {n}"),
-        }
-    }
-
-    fn describe_state(&self, state: &Option<i128>) -> String {
-        match state {
-            Some(value) => format!("the counter is {value}"),
-            None => "the counter could be anything".into(),
-        }
-    }
-
-    fn is_pure(&self, op: &CounterOp) -> bool {
-        matches!(op, CounterOp::Read(_) | CounterOp::Add(0))
-    }
-
-    fn requires(&self, op: &CounterOp) -> Option<Option<i128>> {
-        match op {
-            CounterOp::Read(n) => Some(Some(i128::from(*n))),
-            CounterOp::Add(_) => None,
-        }
-    }
-
-    fn leads_to(&self, op: &CounterOp) -> Leads<Option<i128>> {
-        match op {
-            CounterOp::Add(n) if *n > 0 => Leads::Further,
-            CounterOp::Add(n) if *n < 0 => Leads::Anywhere,
-            CounterOp::Add(_) | CounterOp::Read(_) => Leads::Nowhere,
-        }
-    }
-
-    /// It grows.
-    fn rules_out(&self, state: &Option<i128>, op: &CounterOp) -> bool {
-        matches!((state, op), (Some(value), CounterOp::Read(n)) if *value > i128::from(*n))
-    }
-
-    /// The least and the most that it can become.
-    fn is_out_of_reach(
-        &self,
-        state: &Option<i128>,
-        op: &CounterOp,
-        others: &mut dyn Iterator<Item = &CounterOp>,
-    ) -> bool {
-        let (Some(value), CounterOp::Read(seen)) = (*state, *op) else { return false };
-        let (mut least, mut most) = (value, value);
-        for other in others {
-            if let CounterOp::Add(amount) = *other {
-                least += i128::from(amount.min(0));
-                most += i128::from(amount.max(0));
-            }
-        }
-        !(least..=most).contains(&i128::from(seen))
-    }
-
-    fn anything(&self) -> Option<Option<i128>> {
-        Some(None)
-    }
-
-    fn commute(&self, one: &CounterOp, other: &CounterOp) -> bool {
-        matches!((one, other), (CounterOp::Add(_), CounterOp::Add(_)))
-    }
-
-    fn dispensable(&self, op: &CounterOp, kept: &[&CounterOp]) -> bool {
-        self.is_pure(op) || !kept.iter().any(|k| matches!(k, CounterOp::Read(_)))
-    }
-}
-
-/// The list that a read returned; nil is empty. It is made in one piece, and no other: pieces that come and go next to
-/// those that stay, each longer than the last, leave holes that nothing fits in.
+/// The elements that a read returned; nil counts as empty. An exact-size iterator avoids a
+/// temporary vector, which would fragment the heap as reads grow.
 fn elements(call: &CallView<'_>) -> Result<Arc<[Value]>, Malformed> {
     match call.value() {
         ValueRef::Nil => Ok([].into()),

@@ -1,4 +1,4 @@
-//! The elements of a set, as a state of which a search meets as many as there are calls.
+//! A persistent set with an incremental hash, for set states.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -8,25 +8,25 @@ use rpds::RedBlackTreeSetSync;
 
 use super::sharing::{hash, tree_bytes};
 
-/// Elements, each once. Those that were made from others share with them what both have.
+/// A set of values that shares structure with the set it was derived from.
 #[derive(Debug, Clone)]
 pub(super) struct Elements {
-    /// In order, as somebody read them.
+    /// The sorted result of a read.
     read: Arc<[Value]>,
-    /// Those that have come since.
+    /// The elements added since that read.
     added: RedBlackTreeSetSync<Value>,
-    /// The sum of theirs.
+    /// The sum of the elements' hashes.
     hash: u64,
 }
 
-/// Whether all of `some`, which are in order, are among `all`, which are too.
-fn are_among<'a>(mut some: impl Iterator<Item = &'a Value>, all: &[Value]) -> bool {
+/// Whether `some` is a subset of `all`. Both must be sorted.
+fn is_subset<'a>(mut some: impl Iterator<Item = &'a Value>, all: &[Value]) -> bool {
     let mut all = all.iter();
     some.all(|one| all.any(|other| other == one))
 }
 
 impl Elements {
-    /// Elements that are in order.
+    /// Creates a set from sorted, distinct elements.
     pub(super) fn new(elements: &Arc<[Value]>) -> Self {
         Self {
             read: Arc::clone(elements),
@@ -50,21 +50,21 @@ impl Elements {
         }
     }
 
-    /// Whether all are among some others, which are in order.
-    pub(super) fn are_among(&self, others: &[Value]) -> bool {
+    /// Whether this is a subset of the sorted slice `others`.
+    pub(super) fn is_subset(&self, others: &[Value]) -> bool {
         self.len() <= others.len()
-            && are_among(self.read.iter(), others)
-            && are_among(self.added.iter(), others)
+            && is_subset(self.read.iter(), others)
+            && is_subset(self.added.iter(), others)
     }
 
-    /// In order.
+    /// The elements in sorted order.
     pub(super) fn to_vec(&self) -> Vec<&Value> {
         let mut all: Vec<&Value> = self.read.iter().chain(&self.added).collect();
         all.sort_unstable();
         all
     }
 
-    /// Bytes that these do not share with those that they were made from by one more.
+    /// The approximate bytes allocated by the last insertion.
     pub(super) fn bytes(&self) -> usize {
         tree_bytes::<Value>(self.added.size())
     }

@@ -1,38 +1,39 @@
-//! One key of a store of strings.
+//! The model of one key in a string key-value store.
 
 use std::sync::Arc;
 
 use deposed_history::{Outcome, ValueRef};
 
-use crate::linearizable::model::{CallView, Leads, Malformed, Model};
+use crate::linearizable::model::{CallView, Malformed, Model};
+use crate::linearizable::reductions::{Effect, Reductions};
 
 /// A string: `get`, `put s`, `append s` (also `read` and `write`). Initially empty; nil is empty.
 /// Histories of a store are keyed: each key is an object of its own.
 #[derive(Debug, Clone, Copy)]
 pub struct Kv;
 
-/// What a call on a key says.
+/// An operation on a [`Kv`] key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum KvOp {
-    /// The string was this.
+    /// A get that returned this string.
     Get(Arc<str>),
-    /// The string is this from now on.
+    /// Replaces the string.
     Put(Arc<str>),
-    /// The string goes on with this from now on.
+    /// Appends to the string.
     Append(Arc<str>),
 }
 
-/// A string, or what is known of its end.
+/// The value of a [`Kv`] key, or a known suffix of it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct KvState {
     text: Arc<str>,
-    /// Whether `text` is all of it.
-    whole: bool,
+    /// False if unknown text may precede `text`.
+    complete: bool,
 }
 
 impl KvState {
-    fn whole(text: &Arc<str>) -> Self {
-        Self { text: Arc::clone(text), whole: true }
+    fn complete(text: &Arc<str>) -> Self {
+        Self { text: Arc::clone(text), complete: true }
     }
 }
 
@@ -64,25 +65,26 @@ impl Model for Kv {
     }
 
     fn init(&self) -> KvState {
-        KvState { text: "".into(), whole: true }
+        KvState { text: "".into(), complete: true }
     }
 
     fn step(&self, state: &KvState, op: &KvOp) -> Option<KvState> {
         match op {
-            KvOp::Get(v) if state.whole => (*v == state.text).then(|| state.clone()),
-            KvOp::Get(v) => v.ends_with(&*state.text).then(|| KvState::whole(v)),
-            KvOp::Put(v) => Some(KvState::whole(v)),
-            KvOp::Append(v) => {
-                Some(KvState { text: format!("{}{v}", state.text).into(), whole: state.whole })
-            }
+            KvOp::Get(v) if state.complete => (*v == state.text).then(|| state.clone()),
+            KvOp::Get(v) => v.ends_with(&*state.text).then(|| KvState::complete(v)),
+            KvOp::Put(v) => Some(KvState::complete(v)),
+            KvOp::Append(v) => Some(KvState {
+                text: format!("{}{v}", state.text).into(),
+                complete: state.complete,
+            }),
         }
     }
 
-    fn bytes_inside(&self, state: &KvState, _op: &KvOp) -> usize {
+    fn state_bytes(&self, state: &KvState, _op: &KvOp) -> usize {
         state.text.len()
     }
 
-    fn bytes_of(&self, op: &KvOp) -> usize {
+    fn op_bytes(&self, op: &KvOp) -> usize {
         let (KvOp::Get(text) | KvOp::Put(text) | KvOp::Append(text)) = op;
         text.len()
     }
@@ -97,34 +99,32 @@ impl Model for Kv {
 
     fn describe_state(&self, state: &KvState) -> String {
         match state {
-            KvState { text, whole: true } => format!("the value is {text:?}"),
-            KvState { text, whole: false } => format!("the value ends with {text:?}"),
+            KvState { text, complete: true } => format!("the value is {text:?}"),
+            KvState { text, complete: false } => format!("the value ends with {text:?}"),
         }
     }
+}
 
-    fn is_pure(&self, op: &KvOp) -> bool {
-        matches!(op, KvOp::Get(_))
-    }
-
+impl Reductions for Kv {
     fn requires(&self, op: &KvOp) -> Option<KvState> {
         match op {
-            KvOp::Get(v) => Some(KvState::whole(v)),
+            KvOp::Get(v) => Some(KvState::complete(v)),
             _ => None,
         }
     }
 
-    fn leads_to(&self, op: &KvOp) -> Leads<KvState> {
+    fn effect(&self, op: &KvOp) -> Effect<KvState> {
         match op {
-            KvOp::Get(_) => Leads::Nowhere,
-            KvOp::Put(v) => Leads::To(KvState::whole(v)),
-            KvOp::Append(_) => Leads::Further,
+            KvOp::Get(_) => Effect::ReadOnly,
+            KvOp::Put(v) => Effect::Sets(KvState::complete(v)),
+            KvOp::Append(_) => Effect::Grows,
         }
     }
 
-    /// Appends keep what is there.
+    /// Appends preserve the existing text.
     fn rules_out(&self, state: &KvState, op: &KvOp) -> bool {
         match op {
-            KvOp::Get(v) if state.whole => !v.starts_with(&*state.text),
+            KvOp::Get(v) if state.complete => !v.starts_with(&*state.text),
             KvOp::Get(v) => !v.contains(&*state.text),
             _ => false,
         }
@@ -132,7 +132,7 @@ impl Model for Kv {
 
     fn rules_out_since(&self, state: &KvState, last: &KvOp, op: &KvOp) -> bool {
         match (last, op) {
-            (KvOp::Append(end), KvOp::Get(v)) if state.whole => {
+            (KvOp::Append(end), KvOp::Get(v)) if state.complete => {
                 !v.get(..state.text.len()).is_some_and(|begin| begin.ends_with(&**end))
             }
             _ => self.rules_out(state, op),
@@ -147,11 +147,11 @@ impl Model for Kv {
         !matches!(op, KvOp::Append(_))
     }
 
-    fn anything(&self) -> Option<KvState> {
-        Some(KvState { text: "".into(), whole: false })
+    fn unknown_state(&self) -> Option<KvState> {
+        Some(KvState { text: "".into(), complete: false })
     }
 
-    /// A put matters only to gets of what begins with it; an append only to gets that contain it.
+    /// A put affects only gets that start with its text, and an append only gets that contain it.
     fn dispensable(&self, op: &KvOp, kept: &[&KvOp]) -> bool {
         let seen =
             |test: &dyn Fn(&str) -> bool| kept.iter().any(|k| matches!(k, KvOp::Get(v) if test(v)));

@@ -1,43 +1,44 @@
-//! Mutual exclusion with owners.
+//! The model of a lock with an owner.
 
 use std::fmt;
 
 use deposed_history::{Outcome, Value, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::linearizable::model::{CallView, Leads, Malformed, Model};
-use crate::linearizable::planted::{Bug, planted};
+use crate::linearizable::model::{CallView, Malformed, Model};
+use crate::linearizable::reductions::{Effect, Reductions};
 
-/// A lock that knows its owner: only the owner releases it. Initially free.
+/// A lock that only its owner may release. Initially free.
 ///
-/// Who acquires it can release it by the name that the acquire was made with, by the one that it returned, and
-/// without a name, by the same process. An acquire that did not return may have been told a name: one that its process
-/// was told another time, or one that was used before anybody else is known to have been told it.
+/// A release may identify the owner by the acquire's argument, by the acquire's result, or, without
+/// a value, by coming from the same process. An indeterminate acquire may have been given any name
+/// that its process received at another time, or any name that was released before a known acquire
+/// returned it.
 ///
-/// Where all answers are maps that say who the `client` is, as those of Hazelcast's locks do in Jepsen, that is the only
-/// name: what calls are made with tells them apart.
+/// If every result is a map with a `client` field, as in Jepsen's Hazelcast tests, that field alone
+/// names the owner and arguments are ignored.
 #[derive(Debug, Clone)]
 pub struct Lock {
-    /// Whether all answers say who the client is.
+    /// Whether every result has a `client` field.
     by_client: bool,
-    /// Whether the owner may acquire it again, and then has to release it as often.
+    /// Whether the owner may acquire the lock repeatedly, releasing it once per acquire.
     reentrant: bool,
-    /// By whom it is released, and acquired again.
-    asked: FxHashSet<Owner>,
-    /// The names each process was told.
-    told: FxHashMap<u32, Vec<Owner>>,
-    /// Names in releases that no acquire before them is known to have had.
-    strange: Vec<Owner>,
-    /// Whether each owner goes by one name.
-    is_plain: bool,
+    /// The owners named by releases and by reentrant acquires.
+    referenced: FxHashSet<Owner>,
+    /// The names that acquires returned to each process.
+    returned: FxHashMap<u32, Vec<Owner>>,
+    /// Names that were released without an earlier acquire known to have used them.
+    unmatched: Vec<Owner>,
+    /// Whether every owner has exactly one name.
+    has_single_names: bool,
 }
 
-/// Whom a call on a lock is for.
+/// The identity under which a lock is acquired or released.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Owner {
-    /// The client process, where the call gives no name.
+    /// The client process, if the operation has no value.
     Process(u32),
-    /// The value that the call was made with, or returned.
+    /// The operation's argument or result.
     Name(Value),
 }
 
@@ -56,30 +57,30 @@ impl fmt::Display for Owner {
     }
 }
 
-/// What a call on a lock says.
+/// An operation on a [`Lock`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum LockOp {
-    /// It is held by this owner from now on, once more than before, and can be released under these names.
+    /// An acquire by this owner, with the names under which it may be released.
     Acquire(Owner, Vec<Owner>),
-    /// It was held by this owner, and is once less from now on.
+    /// A release by this owner.
     Release(Owner),
 }
 
-/// Who holds a lock.
+/// The state of a [`Lock`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum LockState {
-    /// Nobody.
+    /// The lock is free.
     Free,
-    /// One owner, by the names that it goes by, so many times.
+    /// The lock is held: the owner's names and the hold count.
     Held(Vec<Owner>, u32),
-    /// This owner, at least once.
-    HeldSomehow(Owner),
-    /// Anybody or nobody.
+    /// The lock is held by this owner, with an unknown hold count.
+    HeldAtLeastOnce(Owner),
+    /// The lock may be free or held by anyone.
     Unknown,
 }
 
 impl Lock {
-    /// The lock of some calls.
+    /// Builds the model from the owner names that occur in a lock's operations.
     pub fn of<'h, Calls: Iterator<Item = CallView<'h>>>(
         reentrant: bool,
         calls: impl Fn() -> Calls,
@@ -89,69 +90,72 @@ impl Lock {
             by_client: answered().next().is_some()
                 && answered().all(|call| client(&call).is_some()),
             reentrant,
-            asked: FxHashSet::default(),
-            told: FxHashMap::default(),
-            strange: Vec::new(),
-            is_plain: true,
+            referenced: FxHashSet::default(),
+            returned: FxHashMap::default(),
+            unmatched: Vec::new(),
+            has_single_names: true,
         };
         let all = |f| calls().filter(move |call| call.f() == f && call.outcome() != Outcome::Fail);
-        let mut asked: FxHashSet<Owner> = all("release").map(|call| lock.owner(&call)).collect();
+        let mut referenced: FxHashSet<Owner> =
+            all("release").map(|call| lock.owner(&call)).collect();
         if reentrant {
-            asked.extend(all("acquire").map(|call| lock.owner(&call)));
+            referenced.extend(all("acquire").map(|call| lock.owner(&call)));
         }
-        let mut told: FxHashMap<u32, Vec<Owner>> = FxHashMap::default();
-        let (mut known, mut strange) = (FxHashSet::default(), FxHashSet::default());
+        let mut returned: FxHashMap<u32, Vec<Owner>> = FxHashMap::default();
+        let (mut known, mut unmatched) = (FxHashSet::default(), FxHashSet::default());
         for call in calls().filter(|call| call.outcome() != Outcome::Fail) {
-            let (owner, name) = (lock.owner(&call), lock.told_name(&call));
+            let (owner, name) = (lock.owner(&call), lock.result_name(&call));
             if call.f() == "acquire" {
                 known.extend([Some(owner), name.clone()].into_iter().flatten());
-                let name = name.filter(|name| asked.contains(name));
-                let of_process = told.entry(call.process()).or_default();
+                let name = name.filter(|name| referenced.contains(name));
+                let of_process = returned.entry(call.process()).or_default();
                 of_process.extend(name.filter(|name| !of_process.contains(name)));
             } else if !known.contains(&owner) {
-                strange.insert(owner);
+                unmatched.insert(owner);
             }
         }
-        let mut strange: Vec<Owner> =
-            strange.into_iter().filter(|owner| matches!(owner, Owner::Name(_))).collect();
-        strange.sort_unstable();
-        (lock.asked, lock.told, lock.strange) = (asked, told, strange);
-        lock.is_plain = all("acquire").all(|call| lock.names(&call).len() == 1);
+        let mut unmatched: Vec<Owner> =
+            unmatched.into_iter().filter(|owner| matches!(owner, Owner::Name(_))).collect();
+        unmatched.sort_unstable();
+        (lock.referenced, lock.returned, lock.unmatched) = (referenced, returned, unmatched);
+        lock.has_single_names = all("acquire").all(|call| lock.names(&call).len() == 1);
         lock
     }
 
-    /// What the model is called.
+    /// The model's name.
     pub(crate) const fn name_of(reentrant: bool) -> &'static str {
         if reentrant { "reentrant-lock" } else { "lock" }
     }
 
-    /// Whom a call says that it is for.
+    /// The owner on whose behalf an operation was invoked.
     fn owner(&self, call: &CallView<'_>) -> Owner {
-        self.asked_name(call).unwrap_or(Owner::Process(call.process()))
+        self.argument_name(call).unwrap_or(Owner::Process(call.process()))
     }
 
-    /// The name that a call was made with.
-    fn asked_name(&self, call: &CallView<'_>) -> Option<Owner> {
+    /// The name in an operation's argument.
+    fn argument_name(&self, call: &CallView<'_>) -> Option<Owner> {
         if self.by_client { client(call) } else { Owner::named(call.argument()) }
     }
 
-    /// The name that a call returned, or else the one it was made with.
-    fn told_name(&self, call: &CallView<'_>) -> Option<Owner> {
+    /// The name in an operation's result, or else in its argument.
+    fn result_name(&self, call: &CallView<'_>) -> Option<Owner> {
         if self.by_client { client(call) } else { Owner::named(call.value()) }
     }
 
-    /// The names by which who acquired it may release it, or acquire it again, as far as anybody does; one at least.
+    /// The names by which other operations may refer to the owner of `acquire`; never empty.
     fn names(&self, acquire: &CallView<'_>) -> Vec<Owner> {
         let mut names = vec![Owner::Process(acquire.process())];
-        match self.asked_name(acquire) {
+        match self.argument_name(acquire) {
             None if acquire.outcome() == Outcome::Info => {
-                names.extend(self.told.get(&acquire.process()).into_iter().flatten().cloned());
-                names.extend(self.strange.iter().cloned());
+                names.extend(self.returned.get(&acquire.process()).into_iter().flatten().cloned());
+                names.extend(self.unmatched.iter().cloned());
             }
-            asked => names.extend([asked, self.told_name(acquire)].into_iter().flatten()),
+            referenced => {
+                names.extend([referenced, self.result_name(acquire)].into_iter().flatten())
+            }
         }
-        names.retain(|name| self.asked.contains(name));
-        if names.is_empty() || planted(Bug::NamesForgotten) {
+        names.retain(|name| self.referenced.contains(name));
+        if names.is_empty() {
             names = vec![self.owner(acquire)];
         }
         names.sort_unstable();
@@ -160,7 +164,7 @@ impl Lock {
     }
 }
 
-/// Who the client is, if the answer to a call is a map that says so.
+/// The `client` field of an operation's result.
 fn client(call: &CallView<'_>) -> Option<Owner> {
     call.value().as_map().and_then(|answer| answer.get("client")).and_then(Owner::named)
 }
@@ -187,7 +191,7 @@ impl Model for Lock {
     }
 
     fn step(&self, state: &LockState, op: &LockOp) -> Option<LockState> {
-        use LockState::{Free, Held, HeldSomehow, Unknown};
+        use LockState::{Free, Held, HeldAtLeastOnce, Unknown};
         match (op, state) {
             (LockOp::Acquire(_, names), Free) => Some(Held(names.clone(), 1)),
             (LockOp::Acquire(who, more), Held(names, times))
@@ -198,28 +202,30 @@ impl Model for Lock {
                 names.dedup();
                 Some(Held(names, times + 1))
             }
-            (LockOp::Acquire(who, _), HeldSomehow(owner)) if owner == who => Some(state.clone()),
+            (LockOp::Acquire(who, _), HeldAtLeastOnce(owner)) if owner == who => {
+                Some(state.clone())
+            }
             (LockOp::Acquire(_, names), Unknown) if !self.reentrant => Some(Held(names.clone(), 1)),
-            // Under which other names it was acquired before is not known.
-            (LockOp::Acquire(..), Unknown) if !self.is_plain => Some(Unknown),
-            (LockOp::Acquire(who, _), Unknown) => Some(HeldSomehow(who.clone())),
+            // The owner may already hold it under other names.
+            (LockOp::Acquire(..), Unknown) if !self.has_single_names => Some(Unknown),
+            (LockOp::Acquire(who, _), Unknown) => Some(HeldAtLeastOnce(who.clone())),
             (LockOp::Release(who), Held(names, times)) if names.contains(who) => {
                 Some(if *times == 1 { Free } else { Held(names.clone(), times - 1) })
             }
-            (LockOp::Release(who), HeldSomehow(owner)) if owner == who => Some(Unknown),
+            (LockOp::Release(who), HeldAtLeastOnce(owner)) if owner == who => Some(Unknown),
             (LockOp::Release(_), Unknown) => Some(if self.reentrant { Unknown } else { Free }),
             _ => None,
         }
     }
 
-    fn bytes_inside(&self, state: &LockState, _op: &LockOp) -> usize {
+    fn state_bytes(&self, state: &LockState, _op: &LockOp) -> usize {
         match state {
             LockState::Held(names, _) => size_of_val(&names[..]),
             _ => 0,
         }
     }
 
-    fn bytes_of(&self, op: &LockOp) -> usize {
+    fn op_bytes(&self, op: &LockOp) -> usize {
         match op {
             LockOp::Acquire(_, names) => size_of_val(&names[..]),
             LockOp::Release(_) => 0,
@@ -246,40 +252,44 @@ impl Model for Lock {
             LockState::Held(names, times) => {
                 format!("{} holds the lock {times} times", known_as(names))
             }
-            LockState::HeldSomehow(owner) => format!("{owner} holds the lock"),
+            LockState::HeldAtLeastOnce(owner) => format!("{owner} holds the lock"),
             LockState::Unknown => "the lock could be held or free".into(),
         }
     }
+}
 
+impl Reductions for Lock {
     fn requires(&self, op: &LockOp) -> Option<LockState> {
         match op {
             _ if self.reentrant => None,
             LockOp::Acquire(..) => Some(LockState::Free),
-            LockOp::Release(who) if self.is_plain => Some(LockState::Held(vec![who.clone()], 1)),
+            LockOp::Release(who) if self.has_single_names => {
+                Some(LockState::Held(vec![who.clone()], 1))
+            }
             LockOp::Release(_) => None,
         }
     }
 
-    fn leads_to(&self, op: &LockOp) -> Leads<LockState> {
+    fn effect(&self, op: &LockOp) -> Effect<LockState> {
         match op {
-            _ if self.reentrant => Leads::Anywhere,
-            LockOp::Acquire(_, names) => Leads::To(LockState::Held(names.clone(), 1)),
-            LockOp::Release(_) => Leads::To(LockState::Free),
+            _ if self.reentrant => Effect::Arbitrary,
+            LockOp::Acquire(_, names) => Effect::Sets(LockState::Held(names.clone(), 1)),
+            LockOp::Release(_) => Effect::Sets(LockState::Free),
         }
     }
 
     fn is_exact(&self, op: &LockOp) -> bool {
-        !self.reentrant && (self.is_plain || matches!(op, LockOp::Acquire(..)))
+        !self.reentrant && (self.has_single_names || matches!(op, LockOp::Acquire(..)))
     }
 
     fn fork_name(&self, op: &LockOp) -> Option<&'static str> {
         Some(if matches!(op, LockOp::Acquire(..)) { "held-twice" } else { "released-twice" })
     }
 
-    /// That somebody acquires it matters if the same one releases it, and the other way round; and if the same one
-    /// acquires it again, who then goes by the names of both.
+    /// Acquires and releases by the same owner affect each other. So do two reentrant acquires,
+    /// because the owner then has the names of both.
     fn dispensable(&self, op: &LockOp, kept: &[&LockOp]) -> bool {
-        let names_add_up = self.reentrant && !self.is_plain && !planted(Bug::AcquiresApart);
+        let names_add_up = self.reentrant && !self.has_single_names;
         let matter = |one: &LockOp, other: &LockOp| match (one, other) {
             (LockOp::Acquire(_, names), LockOp::Release(who)) => names.contains(who),
             (LockOp::Acquire(_, names), LockOp::Acquire(_, others)) => {
@@ -290,7 +300,7 @@ impl Model for Lock {
         !kept.iter().any(|kept| matter(op, kept) || matter(kept, op))
     }
 
-    fn anything(&self) -> Option<LockState> {
+    fn unknown_state(&self) -> Option<LockState> {
         Some(LockState::Unknown)
     }
 }

@@ -1,6 +1,7 @@
-//! The objects that come with the product.
+//! The built-in models.
 
 mod collection;
+mod counter;
 mod elements;
 mod kv;
 mod lock;
@@ -12,11 +13,12 @@ mod semaphore;
 mod sequence;
 mod sharing;
 
-pub use collection::{Counter, CounterOp, List, ListOp, ListState, Set, SetOp, SetState};
+pub use collection::{List, ListOp, ListState, Set, SetOp, SetState};
+pub use counter::{Counter, CounterOp};
 pub use kv::{Kv, KvOp, KvState};
 pub use lock::{Lock, LockOp, LockState, Owner};
 pub use multi_register::{Access, MultiRegister, MultiRegisterOp, MultiRegisterState};
 pub use mutex::{Mutex, MutexOp};
 pub use queue::{FifoQueue, QueueOp, QueueState};
 pub use register::{Register, RegisterOp};
-pub use semaphore::{Semaphore, SemaphoreOp, Taken};
+pub use semaphore::{PermitsInUse, Semaphore, SemaphoreOp};

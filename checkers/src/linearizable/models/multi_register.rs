@@ -1,4 +1,4 @@
-//! Several registers that are read and written together.
+//! The model of several registers accessed in transactions.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -7,32 +7,33 @@ use deposed_history::{Outcome, Value, ValueRef};
 use rpds::RedBlackTreeMapSync;
 
 use super::sharing::{hash, tree_bytes};
-use crate::linearizable::model::{CallView, Leads, Malformed, Model};
+use crate::linearizable::model::{CallView, Malformed, Model};
+use crate::linearizable::reductions::{Effect, Reductions};
 
 /// Registers by name: `txn [[f register value] ...]` with `f` one of `r`, `read`, `w`, `write`.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct MultiRegister {
-    /// What each begins with instead of nil.
+    /// The initial value of every register; nil if `None`.
     pub initial: Option<u32>,
 }
 
 impl MultiRegister {
-    /// The value of a register that nobody has written.
+    /// The initial value of every register.
     pub(crate) fn unwritten(self) -> Value {
         self.initial.map(i64::from).into()
     }
 }
 
-/// What one call says, in order.
+/// A transaction on a [`MultiRegister`]: its accesses in order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct MultiRegisterOp(pub Arc<[Access]>);
 
 /// One access to one register.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Access {
-    /// The register's value was this.
+    /// A register and the value read from it.
     Read(Value, Value),
-    /// The register's value is this from now on.
+    /// A register and the value written to it.
     Write(Value, Value),
 }
 
@@ -47,14 +48,14 @@ impl Access {
     }
 }
 
-/// The registers that are not as in the beginning, or what is known of them.
+/// The known values of a [`MultiRegister`].
 #[derive(Debug, Clone)]
 pub struct MultiRegisterState {
     known: RedBlackTreeMapSync<Value, Value>,
-    /// The sum of those of all that is known.
+    /// The sum of the hashes of the entries of `known`.
     hash: u64,
-    /// Whether registers that are not in `known` are as in the beginning.
-    whole: bool,
+    /// Whether absent registers have the initial value rather than an unknown one.
+    complete: bool,
 }
 
 impl MultiRegisterOp {
@@ -62,7 +63,7 @@ impl MultiRegisterOp {
         !self.0.iter().any(Access::is_write)
     }
 
-    /// What is left of it if only some accesses are looked at; `None` if nothing is.
+    /// Filters the accesses. Returns `None` if none remain.
     fn only(&self, matter: impl Fn(&Access) -> bool) -> Option<Self> {
         let left: Arc<[Access]> = self.0.iter().filter(|access| matter(access)).cloned().collect();
         (!left.is_empty()).then_some(Self(left))
@@ -102,7 +103,7 @@ impl Model for MultiRegister {
     }
 
     fn init(&self) -> MultiRegisterState {
-        MultiRegisterState::nothing(true)
+        MultiRegisterState::empty(true)
     }
 
     fn step(&self, state: &MultiRegisterState, op: &MultiRegisterOp) -> Option<MultiRegisterState> {
@@ -115,7 +116,7 @@ impl Model for MultiRegister {
                 Access::Read(register, value) => match state.known.get(register) {
                     Some(known) if known == value => {}
                     Some(_) => return None,
-                    None if !state.whole => state.set(register, value, &initial),
+                    None if !state.complete => state.set(register, value, &initial),
                     None if *value == initial => {}
                     None => return None,
                 },
@@ -124,11 +125,11 @@ impl Model for MultiRegister {
         Some(state)
     }
 
-    fn bytes_inside(&self, state: &MultiRegisterState, op: &MultiRegisterOp) -> usize {
+    fn state_bytes(&self, state: &MultiRegisterState, op: &MultiRegisterOp) -> usize {
         op.0.len() * tree_bytes::<(Value, Value)>(state.known.size())
     }
 
-    fn bytes_of(&self, op: &MultiRegisterOp) -> usize {
+    fn op_bytes(&self, op: &MultiRegisterOp) -> usize {
         op.0.len() * size_of::<Access>()
     }
 
@@ -146,32 +147,30 @@ impl Model for MultiRegister {
     fn describe_state(&self, state: &MultiRegisterState) -> String {
         let known: Vec<String> =
             state.known.iter().map(|(register, value)| format!("{register} = {value}")).collect();
-        match (known.is_empty(), state.whole) {
+        match (known.is_empty(), state.complete) {
             (true, true) => format!("all registers are {}", self.unwritten()),
             (true, false) => "the registers could be anything".into(),
             (false, _) => format!("the registers are {}", known.join(", ")),
         }
     }
+}
 
-    fn is_pure(&self, op: &MultiRegisterOp) -> bool {
-        op.is_read_only()
+impl Reductions for MultiRegister {
+    fn effect(&self, op: &MultiRegisterOp) -> Effect<MultiRegisterState> {
+        if op.is_read_only() { Effect::ReadOnly } else { Effect::Arbitrary }
     }
 
-    fn leads_to(&self, op: &MultiRegisterOp) -> Leads<MultiRegisterState> {
-        if op.is_read_only() { Leads::Nowhere } else { Leads::Anywhere }
+    fn unknown_state(&self) -> Option<MultiRegisterState> {
+        Some(MultiRegisterState::empty(false))
     }
 
-    fn anything(&self) -> Option<MultiRegisterState> {
-        Some(MultiRegisterState::nothing(false))
-    }
-
-    /// What is about different registers, and what only looks.
+    /// Transactions commute if both are read-only or their registers are disjoint.
     fn commute(&self, one: &MultiRegisterOp, other: &MultiRegisterOp) -> bool {
         let meet = |a: &Access| other.0.iter().any(|b| a.register() == b.register());
         one.is_read_only() && other.is_read_only() || !one.0.iter().any(meet)
     }
 
-    /// The writes alone.
+    /// Drops the reads.
     fn relaxed(&self, op: &MultiRegisterOp) -> Option<MultiRegisterOp> {
         op.only(Access::is_write).filter(|writes| writes != op)
     }
@@ -180,11 +179,11 @@ impl Model for MultiRegister {
         op.0.iter().for_each(|access| visit(access.register()));
     }
 
-    fn about(&self, op: &MultiRegisterOp, parts: &[Value]) -> Option<MultiRegisterOp> {
+    fn project(&self, op: &MultiRegisterOp, parts: &[Value]) -> Option<MultiRegisterOp> {
         op.only(|access| parts.binary_search(access.register()).is_ok())
     }
 
-    /// Writes matter only to reads of what they wrote.
+    /// A write affects only reads of its value.
     fn dispensable(&self, op: &MultiRegisterOp, kept: &[&MultiRegisterOp]) -> bool {
         op.0.iter().all(|access| match access {
             Access::Read(..) => true,
@@ -198,16 +197,16 @@ impl Model for MultiRegister {
 }
 
 impl MultiRegisterState {
-    fn nothing(whole: bool) -> Self {
-        Self { known: RedBlackTreeMapSync::new_sync(), hash: 0, whole }
+    fn empty(complete: bool) -> Self {
+        Self { known: RedBlackTreeMapSync::new_sync(), hash: 0, complete }
     }
 
-    /// Registers that have the `initial` value are left out of whole states, so that equal states look equal.
+    /// Sets a register. Complete states omit initial values, so that equal states compare equal.
     fn set(&mut self, register: &Value, value: &Value, initial: &Value) {
         if let Some(old) = self.known.get(register) {
             self.hash = self.hash.wrapping_sub(hash(&(register, old)));
         }
-        if self.whole && value == initial {
+        if self.complete && value == initial {
             self.known.remove_mut(register);
         } else {
             self.known.insert_mut(register.clone(), value.clone());
@@ -219,7 +218,7 @@ impl MultiRegisterState {
 impl PartialEq for MultiRegisterState {
     fn eq(&self, other: &Self) -> bool {
         let is_same = || self.known.ptr_eq(&other.known) || self.known.iter().eq(&other.known);
-        self.hash == other.hash && self.whole == other.whole && is_same()
+        self.hash == other.hash && self.complete == other.complete && is_same()
     }
 }
 

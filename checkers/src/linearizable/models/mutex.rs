@@ -1,19 +1,20 @@
-//! Mutual exclusion without owners.
+//! The model of a mutex without an owner.
 
 use deposed_history::Outcome;
 
-use crate::linearizable::model::{CallView, Leads, Malformed, Model};
+use crate::linearizable::model::{CallView, Malformed, Model};
+use crate::linearizable::reductions::{Effect, Reductions};
 
-/// A mutex as Knossos knows it: `acquire` and `release`; anyone may release. Initially free.
+/// A mutex: `acquire` and `release`, where any process may release. Initially free.
 #[derive(Debug, Clone, Copy)]
 pub struct Mutex;
 
-/// What a call on a mutex says.
+/// An operation on a [`Mutex`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum MutexOp {
-    /// It was free and is held from now on.
+    /// Acquires the free mutex.
     Acquire,
-    /// It was held and is free from now on.
+    /// Releases the held mutex.
     Release,
 }
 
@@ -60,13 +61,15 @@ impl Model for Mutex {
             None => "the mutex could be held or free".into(),
         }
     }
+}
 
+impl Reductions for Mutex {
     fn requires(&self, op: &MutexOp) -> Option<Held> {
         Some(Some(*op == MutexOp::Release))
     }
 
-    fn leads_to(&self, op: &MutexOp) -> Leads<Held> {
-        Leads::To(Some(*op == MutexOp::Acquire))
+    fn effect(&self, op: &MutexOp) -> Effect<Held> {
+        Effect::Sets(Some(*op == MutexOp::Acquire))
     }
 
     fn is_exact(&self, _op: &MutexOp) -> bool {
@@ -77,12 +80,12 @@ impl Model for Mutex {
         Some(if *op == MutexOp::Acquire { "held-twice" } else { "released-twice" })
     }
 
-    /// Who acquires it matters to those who release it, and the other way round.
+    /// Acquires enable only releases, and vice versa.
     fn dispensable(&self, op: &MutexOp, kept: &[&MutexOp]) -> bool {
         kept.iter().all(|kept| *kept == op)
     }
 
-    fn anything(&self) -> Option<Held> {
+    fn unknown_state(&self) -> Option<Held> {
         Some(None)
     }
 }

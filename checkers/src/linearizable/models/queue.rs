@@ -1,33 +1,35 @@
-//! A queue: first in, first out.
+//! The FIFO queue model.
 
 use deposed_history::{Outcome, Value};
+use rustc_hash::FxHashMap;
 
 use super::sequence::Sequence;
-use crate::linearizable::model::{CallView, Leads, Malformed, Model};
+use crate::linearizable::model::{CallView, Malformed, Model};
+use crate::linearizable::reductions::{Effect, Reductions};
 
 /// A queue: `enqueue v`, `dequeue` that returns the oldest value, or nil if there is none.
 #[derive(Debug, Clone, Copy)]
 pub struct FifoQueue;
 
-/// What a call on a queue says.
+/// An operation on a [`FifoQueue`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum QueueOp {
-    /// This is the youngest from now on.
+    /// Enqueues a value.
     Enqueue(Value),
-    /// This was the oldest and is gone.
+    /// A dequeue that returned this value.
     Dequeue(Value),
-    /// The oldest, if there was one, is gone.
-    DequeueSomething,
-    /// There was none.
-    FindEmpty,
+    /// An indeterminate dequeue, which removes the oldest value if there is one.
+    DequeueUnknown,
+    /// A dequeue that found the queue empty.
+    DequeueEmpty,
 }
 
-/// What a queue holds, oldest first.
+/// The contents of a [`FifoQueue`], oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct QueueState {
     items: Sequence,
-    /// Whether there is nothing before `items`.
-    whole: bool,
+    /// False if unknown values may precede `items`.
+    complete: bool,
 }
 
 impl Model for FifoQueue {
@@ -41,12 +43,12 @@ impl Model for FifoQueue {
     fn parse(&self, call: &CallView<'_>) -> Result<Option<QueueOp>, Malformed> {
         match (call.f(), call.outcome()) {
             ("enqueue" | "dequeue", Outcome::Fail) => Ok(None),
-            // Who dequeues nothing found the queue empty.
+            // Nil is reserved for the result of an empty dequeue.
             ("enqueue", _) if call.value().is_nil() => Err(call.bad_value("a value")),
             ("enqueue", _) => Ok(Some(QueueOp::Enqueue(call.owned()))),
-            ("dequeue", Outcome::Info) => Ok(Some(QueueOp::DequeueSomething)),
+            ("dequeue", Outcome::Info) => Ok(Some(QueueOp::DequeueUnknown)),
             ("dequeue", Outcome::Ok) => Ok(Some(match call.owned() {
-                Value::Nil => QueueOp::FindEmpty,
+                Value::Nil => QueueOp::DequeueEmpty,
                 value => QueueOp::Dequeue(value),
             })),
             _ => Err(call.unknown_function(self.name(), "enqueue, dequeue")),
@@ -54,7 +56,7 @@ impl Model for FifoQueue {
     }
 
     fn init(&self) -> QueueState {
-        QueueState { items: Sequence::new(&[].into()), whole: true }
+        QueueState { items: Sequence::new(&[].into()), complete: true }
     }
 
     fn step(&self, before: &QueueState, op: &QueueOp) -> Option<QueueState> {
@@ -63,21 +65,21 @@ impl Model for FifoQueue {
             QueueOp::Enqueue(v) => state.items.push(v),
             QueueOp::Dequeue(v) => match state.items.pop() {
                 Some(first) if first == *v => {}
-                // It came from before the items that are known.
-                _ if !state.whole => return Some(before.clone()),
+                // The value came from the unknown front of the queue.
+                _ if !state.complete => return Some(before.clone()),
                 _ => return None,
             },
-            // From a queue of which only the end is known, any of these may be gone by now.
-            QueueOp::DequeueSomething => {
+            // The unknown front may be empty, so a known item may be the one removed.
+            QueueOp::DequeueUnknown => {
                 state.items.pop();
             }
-            QueueOp::FindEmpty if state.items.is_empty() => state.whole = true,
-            QueueOp::FindEmpty => return None,
+            QueueOp::DequeueEmpty if state.items.is_empty() => state.complete = true,
+            QueueOp::DequeueEmpty => return None,
         }
         Some(state)
     }
 
-    fn bytes_inside(&self, state: &QueueState, op: &QueueOp) -> usize {
+    fn state_bytes(&self, state: &QueueState, op: &QueueOp) -> usize {
         state.items.bytes(!matches!(op, QueueOp::Enqueue(_)))
     }
 
@@ -85,76 +87,95 @@ impl Model for FifoQueue {
         match op {
             QueueOp::Enqueue(v) => format!("enqueued {v}"),
             QueueOp::Dequeue(v) => format!("dequeued {v}"),
-            QueueOp::DequeueSomething => "tried to dequeue".into(),
-            QueueOp::FindEmpty => "found the queue empty".into(),
+            QueueOp::DequeueUnknown => "tried to dequeue".into(),
+            QueueOp::DequeueEmpty => "found the queue empty".into(),
         }
     }
 
     fn describe_state(&self, state: &QueueState) -> String {
         let items: Vec<String> = state.items.to_vec().iter().map(ToString::to_string).collect();
-        match (items.is_empty(), state.whole) {
+        match (items.is_empty(), state.complete) {
             (true, true) => "the queue is empty".into(),
             (true, false) => "the queue could hold anything".into(),
             (false, true) => format!("the queue holds {}", items.join(", ")),
             (false, false) => format!("the queue ends with {}", items.join(", ")),
         }
     }
+}
 
-    fn is_pure(&self, op: &QueueOp) -> bool {
-        *op == QueueOp::FindEmpty
-    }
-
+impl Reductions for FifoQueue {
     fn requires(&self, op: &QueueOp) -> Option<QueueState> {
-        (*op == QueueOp::FindEmpty).then(|| self.init())
+        (*op == QueueOp::DequeueEmpty).then(|| self.init())
     }
 
-    fn leads_to(&self, op: &QueueOp) -> Leads<QueueState> {
-        if *op == QueueOp::FindEmpty { Leads::Nowhere } else { Leads::Anywhere }
+    fn effect(&self, op: &QueueOp) -> Effect<QueueState> {
+        if *op == QueueOp::DequeueEmpty { Effect::ReadOnly } else { Effect::Arbitrary }
     }
 
-    /// Nobody asks for the name of a value that is not known to have come out: nil, which is none.
-    fn anonymous(&self, op: &QueueOp, kept: &[&QueueOp]) -> Option<QueueOp> {
+    /// Values that are never dequeued are interchangeable, so they all become nil.
+    fn canonical(&self, op: &QueueOp, kept: &[&QueueOp]) -> Option<QueueOp> {
         let QueueOp::Enqueue(v) = op else { return None };
         let came_out = kept.iter().any(|k| matches!(k, QueueOp::Dequeue(u) if u == v));
         (!came_out).then_some(QueueOp::Enqueue(Value::Nil))
     }
 
-    fn anything(&self) -> Option<QueueState> {
-        Some(QueueState { items: Sequence::new(&[].into()), whole: false })
+    fn unknown_state(&self) -> Option<QueueState> {
+        Some(QueueState { items: Sequence::new(&[].into()), complete: false })
     }
 
     fn each_part(&self, op: &QueueOp, visit: &mut dyn FnMut(&Value)) {
         match op {
             QueueOp::Enqueue(v) | QueueOp::Dequeue(v) => visit(v),
-            QueueOp::DequeueSomething | QueueOp::FindEmpty => {}
+            QueueOp::DequeueUnknown | QueueOp::DequeueEmpty => {}
         }
     }
 
-    /// What is left of the values is in the same order. A dequeue that may have taken any of them, and may not
-    /// have happened, may have taken none.
-    fn about(&self, op: &QueueOp, parts: &[Value]) -> Option<QueueOp> {
+    /// Indeterminate dequeues stay in every projection. They are optional, which covers the case
+    /// that they removed another value.
+    fn project(&self, op: &QueueOp, parts: &[Value]) -> Option<QueueOp> {
         match op {
             QueueOp::Enqueue(v) | QueueOp::Dequeue(v) if parts.binary_search(v).is_err() => None,
             _ => Some(op.clone()),
         }
     }
 
-    /// A value matters to those who got it, and can go with all who know of it. A dequeue that got
-    /// it without telling goes too.
+    /// A value can be dropped together with all operations on it, including an indeterminate
+    /// dequeue that removed it.
     fn dispensable(&self, op: &QueueOp, kept: &[&QueueOp]) -> bool {
         match op {
             QueueOp::Enqueue(v) => !kept.iter().any(|k| matches!(k, QueueOp::Dequeue(u) if u == v)),
-            QueueOp::FindEmpty => true,
+            QueueOp::DequeueEmpty => true,
             QueueOp::Dequeue(v) => {
                 let knows =
                     |k: &QueueOp| matches!(k, QueueOp::Enqueue(u) | QueueOp::Dequeue(u) if u == v);
                 !kept.iter().any(|k| knows(k))
             }
-            QueueOp::DequeueSomething => {
+            QueueOp::DequeueUnknown => {
                 let enqueued = kept.iter().any(|k| matches!(k, QueueOp::Enqueue(_)));
-                let noticed = |k: &QueueOp| matches!(k, QueueOp::Dequeue(_) | QueueOp::FindEmpty);
+                let noticed =
+                    |k: &QueueOp| matches!(k, QueueOp::Dequeue(_) | QueueOp::DequeueEmpty);
                 !enqueued || !kept.iter().any(|k| noticed(k))
             }
         }
+    }
+
+    /// An indeterminate dequeue removed none of the kept values if definite dequeues account for
+    /// every copy of them.
+    fn dispensable_given(&self, op: &QueueOp, kept: &[&QueueOp], definite: &[&QueueOp]) -> bool {
+        if *op != QueueOp::DequeueUnknown {
+            return false;
+        }
+        let mut surplus: FxHashMap<&Value, i64> = FxHashMap::default();
+        for op in kept {
+            if let QueueOp::Enqueue(value) = op {
+                *surplus.entry(value).or_default() += 1;
+            }
+        }
+        for op in definite {
+            if let QueueOp::Dequeue(value) = op {
+                *surplus.entry(value).or_default() -= 1;
+            }
+        }
+        surplus.values().all(|&copies| copies <= 0)
     }
 }

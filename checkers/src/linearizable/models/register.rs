@@ -1,53 +1,54 @@
-//! One value that can be read, written and, perhaps, compared and set.
+//! The register and compare-and-set register models.
 
 use deposed_history::{Outcome, Value};
 
-use crate::linearizable::model::{CallView, Leads, Malformed, Model};
+use crate::linearizable::model::{CallView, Malformed, Model};
+use crate::linearizable::reductions::{Effect, Reductions};
 
 /// A register: `read`, `write v`, and with `cas` also `cas [from to]`. Initially nil, unless a number is given.
 ///
 /// A cas that failed with the error `precondition` is an observation: the value was not `from`.
 #[derive(Debug, Clone, Copy)]
 pub struct Register {
-    /// Whether it can be compared and set.
+    /// Whether `cas` is supported.
     pub cas: bool,
-    /// What it begins with instead of nil.
+    /// The initial value; nil if `None`.
     pub initial: Option<u32>,
 }
 
-/// What a call on a register says.
+/// An operation on a [`Register`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum RegisterOp {
-    /// The value was this.
+    /// A read that returned this value.
     Read(Value),
-    /// The value is this from now on.
+    /// Writes this value.
     Write(Value),
-    /// The value was the first and is the second from now on.
+    /// Replaces the first value by the second.
     Cas(Value, Value),
-    /// The value was not this: a cas that found its comparison false.
-    Miss(Value),
+    /// A cas that failed because the register did not hold this value.
+    FailedCas(Value),
 }
 
 impl Register {
-    /// One that begins with nil.
+    /// Creates a register that is initially nil.
     pub const fn new(cas: bool) -> Self {
         Self { cas, initial: None }
     }
 }
 
 impl RegisterOp {
-    /// Whether it can happen at `value`, if it depends on the value at all.
+    /// Whether the operation depends on the register's value and `value` allows it.
     fn observes(&self, value: &Value) -> bool {
         match self {
             Self::Read(v) | Self::Cas(v, _) => v == value,
-            Self::Miss(v) => v != value,
+            Self::FailedCas(v) => v != value,
             Self::Write(_) => false,
         }
     }
 }
 
 impl Model for Register {
-    /// `None`: any value.
+    /// `None` is the unknown state.
     type State = Option<Value>;
     type Op = RegisterOp;
 
@@ -68,7 +69,7 @@ impl Model for Register {
                     return Err(call.bad_value("[expected new]"));
                 };
                 Ok(Some(match outcome {
-                    Outcome::Fail => RegisterOp::Miss(from.to_value()),
+                    Outcome::Fail => RegisterOp::FailedCas(from.to_value()),
                     _ => RegisterOp::Cas(from.to_value(), to.to_value()),
                 }))
             }
@@ -87,7 +88,7 @@ impl Model for Register {
             RegisterOp::Read(v) => fits(v).then(|| Some(v.clone())),
             RegisterOp::Write(v) => Some(Some(v.clone())),
             RegisterOp::Cas(from, to) => fits(from).then(|| Some(to.clone())),
-            RegisterOp::Miss(v) => (state.as_ref() != Some(v)).then(|| state.clone()),
+            RegisterOp::FailedCas(v) => (state.as_ref() != Some(v)).then(|| state.clone()),
         }
     }
 
@@ -96,7 +97,7 @@ impl Model for Register {
             RegisterOp::Read(v) => format!("read {v}"),
             RegisterOp::Write(v) => format!("wrote {v}"),
             RegisterOp::Cas(from, to) => format!("changed {from} to {to}"),
-            RegisterOp::Miss(v) => format!("found the value not to be {v}"),
+            RegisterOp::FailedCas(v) => format!("found the value not to be {v}"),
         }
     }
 
@@ -106,10 +107,12 @@ impl Model for Register {
             None => "the value could be anything".into(),
         }
     }
+}
 
-    fn is_pure(&self, op: &RegisterOp) -> bool {
+impl Reductions for Register {
+    fn is_read_only(&self, op: &RegisterOp) -> bool {
         match op {
-            RegisterOp::Read(_) | RegisterOp::Miss(_) => true,
+            RegisterOp::Read(_) | RegisterOp::FailedCas(_) => true,
             RegisterOp::Cas(from, to) => from == to,
             RegisterOp::Write(_) => false,
         }
@@ -122,22 +125,22 @@ impl Model for Register {
         }
     }
 
-    fn leads_to(&self, op: &RegisterOp) -> Leads<Option<Value>> {
+    fn effect(&self, op: &RegisterOp) -> Effect<Option<Value>> {
         match op {
-            RegisterOp::Write(v) | RegisterOp::Cas(_, v) => Leads::To(Some(v.clone())),
-            _ => Leads::Nowhere,
+            RegisterOp::Write(v) | RegisterOp::Cas(_, v) => Effect::Sets(Some(v.clone())),
+            _ => Effect::ReadOnly,
         }
     }
 
     fn is_exact(&self, op: &RegisterOp) -> bool {
-        !matches!(op, RegisterOp::Miss(_))
+        !matches!(op, RegisterOp::FailedCas(_))
     }
 
     fn fork_name(&self, op: &RegisterOp) -> Option<&'static str> {
         matches!(op, RegisterOp::Cas(..)).then_some("lost-update")
     }
 
-    fn anything(&self) -> Option<Option<Value>> {
+    fn unknown_state(&self) -> Option<Option<Value>> {
         Some(None)
     }
 

@@ -1,38 +1,40 @@
-//! Several permits at a time.
+//! The counting semaphore model.
 
 use deposed_history::{Outcome, Value};
 
 use crate::analysis::counted;
 use crate::linearizable::model::{CallView, Malformed, Model};
+use crate::linearizable::reductions::Reductions;
 
-/// Permits that are taken and given back: `acquire n`, `release n` (1 where there is no value, or a name of the call).
-/// Initially none is taken; more cannot be given back than were taken.
+/// A semaphore: `acquire n`, `release n`, where n defaults to 1 if the value is nil or a
+/// non-numeric string. Initially all permits are free. Releasing more than were acquired is
+/// illegal.
 #[derive(Debug, Clone, Copy)]
 pub struct Semaphore {
-    /// How many there are.
+    /// The total number of permits.
     pub permits: u32,
 }
 
-/// What a call on a semaphore says.
+/// An operation on a [`Semaphore`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SemaphoreOp {
-    /// So many more are taken.
+    /// Acquires this many permits.
     Acquire(u32),
-    /// So many are given back.
+    /// Releases this many permits.
     Release(u32),
 }
 
-/// How many permits are taken.
+/// Bounds on the number of permits in use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Taken {
-    /// At least so many.
+pub struct PermitsInUse {
+    /// The lower bound.
     pub least: u32,
-    /// At most so many.
+    /// The upper bound.
     pub most: u32,
 }
 
 impl Model for Semaphore {
-    type State = Taken;
+    type State = PermitsInUse;
     type Op = SemaphoreOp;
 
     fn name(&self) -> &str {
@@ -56,19 +58,19 @@ impl Model for Semaphore {
         }
     }
 
-    fn init(&self) -> Taken {
-        Taken { least: 0, most: 0 }
+    fn init(&self) -> PermitsInUse {
+        PermitsInUse { least: 0, most: 0 }
     }
 
-    fn step(&self, state: &Taken, op: &SemaphoreOp) -> Option<Taken> {
-        let Taken { least, most } = *state;
+    fn step(&self, state: &PermitsInUse, op: &SemaphoreOp) -> Option<PermitsInUse> {
+        let PermitsInUse { least, most } = *state;
         match *op {
             SemaphoreOp::Acquire(n) => {
                 let least = least.checked_add(n).filter(|least| *least <= self.permits)?;
-                Some(Taken { least, most: most.saturating_add(n).min(self.permits) })
+                Some(PermitsInUse { least, most: most.saturating_add(n).min(self.permits) })
             }
             SemaphoreOp::Release(n) => {
-                Some(Taken { least: least.saturating_sub(n), most: most.checked_sub(n)? })
+                Some(PermitsInUse { least: least.saturating_sub(n), most: most.checked_sub(n)? })
             }
         }
     }
@@ -80,23 +82,25 @@ impl Model for Semaphore {
         }
     }
 
-    fn describe_state(&self, state: &Taken) -> String {
+    fn describe_state(&self, state: &PermitsInUse) -> String {
         let Self { permits } = self;
         match *state {
-            Taken { least, most } if least == most => {
+            PermitsInUse { least, most } if least == most => {
                 format!("{least} of {permits} permits are taken")
             }
-            Taken { least, most } => {
+            PermitsInUse { least, most } => {
                 format!("between {least} and {most} of {permits} permits are taken")
             }
         }
     }
+}
 
-    fn anything(&self) -> Option<Taken> {
-        Some(Taken { least: 0, most: self.permits })
+impl Reductions for Semaphore {
+    fn unknown_state(&self) -> Option<PermitsInUse> {
+        Some(PermitsInUse { least: 0, most: self.permits })
     }
 
-    /// What is taken matters to those who give back, or find nothing left; and the other way round.
+    /// Acquires enable only releases, and vice versa.
     fn dispensable(&self, op: &SemaphoreOp, kept: &[&SemaphoreOp]) -> bool {
         let is_release = |op: &SemaphoreOp| matches!(op, SemaphoreOp::Release(_));
         kept.iter().all(|kept| is_release(kept) == is_release(op))

@@ -1,4 +1,4 @@
-//! The items of a list or a queue, as a state of which a search meets as many as there are calls.
+//! A persistent sequence with an incremental hash, for list and queue states.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -8,24 +8,24 @@ use rpds::ListSync;
 
 use super::sharing::{hash, list_bytes};
 
-/// Items in order. One that was made from another shares with it what both have.
+/// A sequence of values that shares structure with the sequence it was derived from.
 #[derive(Debug, Clone)]
 pub(super) struct Sequence {
-    /// The first ones, of which so many have been taken.
+    /// The oldest items, of which the first `taken` have been removed.
     front: Arc<[Value]>,
     taken: usize,
-    /// The others, the last one first, before some that were moved to the front.
+    /// The newer items, newest first. Only the first `back_len` belong to the sequence.
     back: ListSync<Value>,
     back_len: usize,
-    /// Of all, by the place of each (Karp & Rabin 1987): it follows from that of the sequence before.
+    /// A rolling hash of the items (Karp and Rabin, 1987).
     hash: u64,
 }
 
-/// How many items are moved to the front at once: all would be too many where only the next is taken before another
-/// order is tried.
+/// The number of items moved from `back` to `front` at once. Moving all would be wasteful, because
+/// the search may backtrack after one pop.
 const MOVED: usize = 256;
 
-/// An odd number without a pattern.
+/// The base of the rolling hash; it must be odd.
 const BASE: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Sequence {
@@ -47,7 +47,7 @@ impl Sequence {
         self.back.iter().take(self.back_len).chain(self.front[self.taken..].iter().rev())
     }
 
-    /// Whether these are the items.
+    /// Whether the sequence equals `items`.
     pub(super) fn is(&self, items: &[Value]) -> bool {
         self.len() == items.len() && self.latest_first().eq(items.iter().rev())
     }
@@ -58,7 +58,7 @@ impl Sequence {
         self.hash = after(self.hash, item);
     }
 
-    /// Takes the first one away, if there is one.
+    /// Removes and returns the oldest item.
     pub(super) fn pop(&mut self) -> Option<Value> {
         if self.taken == self.front.len() {
             let stay = self.back_len.saturating_sub(MOVED);
@@ -80,14 +80,14 @@ impl Sequence {
         items
     }
 
-    /// Bytes that it does not share with the sequence that it was made from by one item more, or less if one was taken.
+    /// The approximate bytes allocated by the last push, or by the last pop if `one_taken`.
     pub(super) fn bytes(&self, one_taken: bool) -> usize {
         let new_front = if one_taken && self.taken == 1 { size_of_val(&*self.front) } else { 0 };
         new_front + list_bytes::<Value>()
     }
 }
 
-/// The hash of a sequence that goes on with an item.
+/// Extends a rolling hash by one item.
 fn after(before: u64, item: &Value) -> u64 {
     before.wrapping_mul(BASE).wrapping_add(hash(item))
 }
@@ -112,7 +112,6 @@ impl Hash for Sequence {
 mod tests {
     use super::*;
 
-    /// Sequences are what a vector would be, however they came about.
     #[test]
     fn sequences_are_equal_where_their_items_are() {
         let mut random = crate::random::Random::new(7);

@@ -1,93 +1,71 @@
-//! Breadth-first search over the events of a register, with writes that cost nothing.
+//! Breadth-first search over a register's events.
 //!
-//! Most writes are overwritten before anyone looks. So a write that has to return need not take
-//! effect explicitly: since its invocation some other write took effect, just before which it can
-//! have happened unseen, or the value was its own anyway. Such a write is *absorbed*. Only the
-//! configurations of the current event are in memory, and of these only those that no other one
-//! can do better than ([`Layer`]). The first event that no configuration gets past ends the
-//! shortest prefix without a legal order.
-//!
-//! An illegal answer is confirmed by others before it becomes a verdict; a legal one needs no confirmation.
-//! (The measure of how far reads lag, which is no verdict, takes both.)
+//! Most writes are overwritten before anything reads them. A write is *absorbed* if, since its
+//! invocation, another write took effect or the register already held its value: it can then be
+//! linearized unobserved, without branching. Only the undominated configurations of the current
+//! event are kept ([`Layer`]). The first event that none survives ends the shortest
+//! non-linearizable prefix.
 
+use super::automaton::RegisterAutomaton;
 use super::layer::Layer;
-use super::search::RegisterAutomaton;
-use super::{F, RegisterCall};
+use super::{CompactOp, F};
 use crate::Budget;
-use crate::linearizable::NEVER;
-use crate::linearizable::automaton::{Automaton as _, Entry};
-use crate::linearizable::dfs::{Found, Searched};
-use crate::linearizable::limits::{GaveUp, Limits, Pace};
-use crate::linearizable::mask::Mask;
-use crate::linearizable::planted::{Bug, planted};
-use crate::linearizable::timeline::Timeline;
-use crate::linearizable::visited::{Key, Visited};
-use crate::reservation::ReservedVec;
+use crate::budget::ReservedVec;
+use crate::linearizable::search::automaton::{Automaton as _, Entry};
+use crate::linearizable::search::dfs::{SearchOutcome, SearchResult};
+use crate::linearizable::search::limits::{GaveUp, LimitTracker, Limits};
+use crate::linearizable::search::slot_set::SlotSet;
+use crate::linearizable::search::timeline::Timeline;
+use crate::linearizable::search::visited::Visited;
 
-/// Searches breadth first for a legal order.
+/// Searches breadth first for a linearization.
 pub(crate) fn frontier(
     register: &RegisterAutomaton,
     entries: &[Entry],
     limits: Limits<'_>,
-) -> Searched {
+) -> SearchResult {
     let timeline = match Timeline::new(entries, limits.budget) {
         Ok(timeline) => timeline,
-        Err(exhausted) => return Searched::gave_up(GaveUp::Budget(exhausted)),
+        Err(exhausted) => return SearchResult::gave_up(GaveUp::Budget(exhausted)),
     };
     match timeline.slots {
         0..=64 => Frontier::<1>::new(register, entries, &timeline, limits).run(),
         65..=128 => Frontier::<2>::new(register, entries, &timeline, limits).run(),
         129..=512 => Frontier::<8>::new(register, entries, &timeline, limits).run(),
-        slots => Searched::gave_up(GaveUp::TooManyOpen(slots)),
+        slots => SearchResult::gave_up(GaveUp::TooManyPending(slots)),
     }
 }
 
-/// What has been done so far, as far as it matters for what is to come.
+/// A node of the search: the register's value and the status of the pending operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Configuration<const N: usize> {
     pub(super) value: u32,
-    /// Open calls that took effect: reads and failed cas that saw what they needed, cas, and
-    /// writes whose value was current at some time.
-    pub(super) done: Mask<N>,
-    /// Open writes that happened have a place where nobody would have noticed.
-    pub(super) absorbed: Mask<N>,
+    /// The pending operations that are already linearized.
+    pub(super) done: SlotSet<N>,
+    /// The pending definite writes that can be linearized unobserved.
+    pub(super) absorbed: SlotSet<N>,
 }
 
-impl<const N: usize> Key for Configuration<N> {
-    const FREE: Self = Self { value: NEVER, done: Mask::EMPTY, absorbed: Mask::EMPTY };
-
-    #[inline]
-    fn is_free(&self) -> bool {
-        self.value == NEVER
-    }
-
-    #[inline]
-    fn hash(&self) -> u64 {
-        let absorbed = self.absorbed.hash_with(0, 0);
-        self.done.hash_with(self.value, absorbed as u32)
-    }
-}
-
-/// Classes of open calls, as sets of slots.
+/// The slots of pending operations, grouped by their role in dominance.
 #[derive(Clone, Copy)]
 pub(super) struct Classes<const N: usize> {
-    /// Cas that happened: done or not, that makes a difference.
-    pub(super) cas: Mask<N>,
-    /// Reads and failed cas: the more are done, the better.
-    pub(super) looks: Mask<N>,
-    /// Writes that happened.
-    pub(super) writes: Mask<N>,
+    /// Definite cas operations. Comparable configurations must agree on them.
+    pub(super) cas: SlotSet<N>,
+    /// Reads and failed cas operations. Having linearized more of them is better.
+    pub(super) reads: SlotSet<N>,
+    /// Definite writes.
+    pub(super) writes: SlotSet<N>,
 }
 
-/// Calls on each value that have not been invoked yet.
+/// Per-value counts of operations not yet invoked.
 struct Future {
-    /// Reads and cas that happened, and need the value.
+    /// Definite reads and cas operations that require the value.
     observers: Vec<u32>,
-    /// Calls that lead to the value.
+    /// Operations that write the value.
     writers: Vec<u32>,
-    /// Optional cas from the value.
+    /// Optional cas operations that expect the value.
     optional_cas: Vec<u32>,
-    /// Failed cas that expected the value.
+    /// Failed cas operations that expected the value.
     misses: Vec<u32>,
 }
 
@@ -106,20 +84,20 @@ impl Future {
         future
     }
 
-    fn count(&mut self, call: RegisterCall, by: i32) {
+    fn count(&mut self, call: CompactOp, by: i32) {
         let add = |counts: &mut Vec<u32>, value: u32| {
             let count = &mut counts[value as usize];
             *count = count.wrapping_add_signed(by);
         };
-        match call.f() {
-            F::Read => add(&mut self.observers, call.a),
-            F::Miss => add(&mut self.misses, call.a),
-            F::Write => add(&mut self.writers, call.a),
+        match call.f {
+            F::Read => add(&mut self.observers, call.value),
+            F::FailedCas => add(&mut self.misses, call.value),
+            F::Write => add(&mut self.writers, call.value),
             F::Cas => {
                 let from =
                     if call.is_optional() { &mut self.optional_cas } else { &mut self.observers };
-                add(from, call.a);
-                add(&mut self.writers, call.b());
+                add(from, call.value);
+                add(&mut self.writers, call.new);
             }
         }
     }
@@ -130,8 +108,8 @@ struct Frontier<'a, const N: usize> {
     entries: &'a [Entry],
     timeline: &'a Timeline,
     budget: &'a Budget,
-    pace: Pace<'a>,
-    /// Open calls by the time of their return, optional ones last in the order of invocation.
+    pace: LimitTracker<'a>,
+    /// The pending operations by return time, followed by optional ones by invocation time.
     open: Vec<u32>,
     classes: Classes<N>,
     future: Future,
@@ -146,28 +124,28 @@ impl<'a, const N: usize> Frontier<'a, N> {
         timeline: &'a Timeline,
         limits: Limits<'a>,
     ) -> Self {
-        let empty = Mask::EMPTY;
+        let empty = SlotSet::EMPTY;
         Self {
             register,
             entries,
             timeline,
             budget: limits.budget,
-            pace: Pace::new(limits),
+            pace: LimitTracker::new(limits),
             open: Vec::new(),
-            classes: Classes { cas: empty, looks: empty, writes: empty },
+            classes: Classes { cas: empty, reads: empty, writes: empty },
             future: Future::new(register, entries),
             layer: ReservedVec::new(limits.budget),
             nodes: 0,
         }
     }
 
-    fn run(mut self) -> Searched {
-        let start = Configuration { value: 0, done: Mask::EMPTY, absorbed: Mask::EMPTY };
+    fn run(mut self) -> SearchResult {
+        let start = Configuration { value: 0, done: SlotSet::EMPTY, absorbed: SlotSet::EMPTY };
         if let Err(exhausted) = self.layer.push(start) {
             let why = GaveUp::Budget(exhausted);
-            return Searched { found: Found::GaveUp { reached: 0, why }, nodes: 0 };
+            return SearchResult { outcome: SearchOutcome::GaveUp { reached: 0, why }, nodes: 0 };
         }
-        let mut found = Found::Legal;
+        let mut outcome = SearchOutcome::Legal;
         for event in &self.timeline.events {
             let entry = event.entry();
             if !event.is_return() {
@@ -176,24 +154,22 @@ impl<'a, const N: usize> Frontier<'a, N> {
             }
             let reached = self.entries[entry as usize].ret;
             if let Err(why) = self.finish(entry) {
-                found = Found::GaveUp { reached, why };
+                outcome = SearchOutcome::GaveUp { reached, why };
                 break;
             }
             if self.layer.is_empty() {
-                found = Found::Illegal { reached };
+                outcome = SearchOutcome::Illegal { reached };
                 break;
             }
         }
-        Searched { found, nodes: self.nodes }
+        SearchResult { outcome, nodes: self.nodes }
     }
 
-    #[inline]
-    fn call(&self, entry: u32) -> RegisterCall {
+    fn call(&self, entry: u32) -> CompactOp {
         self.register.call(self.entries[entry as usize])
     }
 
-    /// Whether two entries do the same.
-    #[inline]
+    /// Whether two entries are equal operations.
     fn same(&self, one: u32, other: u32) -> bool {
         self.entries[one as usize].kind == self.entries[other as usize].kind
     }
@@ -205,8 +181,8 @@ impl<'a, const N: usize> Frontier<'a, N> {
     fn invoke(&mut self, entry: u32) {
         let (call, slot) = (self.call(entry), self.slot(entry));
         self.future.count(call, -1);
-        match call.f() {
-            F::Read | F::Miss => self.classes.looks.set(slot),
+        match call.f {
+            F::Read | F::FailedCas => self.classes.reads.set(slot),
             F::Write if !call.is_optional() => self.classes.writes.set(slot),
             F::Cas if !call.is_optional() => self.classes.cas.set(slot),
             F::Write | F::Cas => {}
@@ -214,25 +190,24 @@ impl<'a, const N: usize> Frontier<'a, N> {
         let at = self.open.partition_point(|other| self.call(*other).ret <= call.ret);
         self.open.insert(at, entry);
         for configuration in self.layer.iter_mut() {
-            let same = configuration.value == call.a;
-            match call.f() {
+            let same = configuration.value == call.value;
+            match call.f {
                 F::Read if same => configuration.done.set(slot),
-                F::Miss if !same => configuration.done.set(slot),
-                F::Write if same && !planted(Bug::NotAbsorbedAtOnce) => {
+                F::FailedCas if !same => configuration.done.set(slot),
+                F::Write if same => {
                     configuration.absorbed.set(slot);
                 }
-                F::Write if planted(Bug::AbsorbedForEver) => configuration.absorbed.set(slot),
                 _ => {}
             }
         }
     }
 
-    /// Lets a call return in every configuration.
+    /// Processes the return of `entry` in every configuration.
     fn finish(&mut self, entry: u32) -> Result<(), GaveUp> {
         let slot = self.slot(entry);
         let mut classes = self.classes;
         classes.cas.clear(slot);
-        classes.looks.clear(slot);
+        classes.reads.clear(slot);
         classes.writes.clear(slot);
         if self.layer.iter().all(|configuration| configuration.done.has(slot)) {
             for configuration in self.layer.iter_mut() {
@@ -249,14 +224,14 @@ impl<'a, const N: usize> Frontier<'a, N> {
             drop(seen);
             self.layer = layer;
             self.layer.clear();
-            out.pour_into(&mut self.layer).map_err(GaveUp::Budget)?;
+            out.drain_into(&mut self.layer).map_err(GaveUp::Budget)?;
         }
         self.classes = classes;
         self.open.retain(|other| *other != entry);
         Ok(())
     }
 
-    /// Finds the ways in which `entry` can have happened before it returns.
+    /// Adds to `out` every way to extend `configuration` until `entry` is linearized.
     fn continue_from(
         &mut self,
         configuration: &Configuration<N>,
@@ -265,14 +240,14 @@ impl<'a, const N: usize> Frontier<'a, N> {
         seen: &mut Visited<Configuration<N>, ()>,
     ) -> Result<(), GaveUp> {
         let slot = self.slot(entry);
-        let is_write = self.call(entry).f() == F::Write;
+        let is_write = self.call(entry).f == F::Write;
         if configuration.done.has(slot) {
             return self.put(out, *configuration);
         }
         if is_write && configuration.absorbed.has(slot) {
             let needed = self.is_awaited(configuration, entry);
-            // Otherwise whoever awaits it would wait in vain.
-            if !needed || self.has_other_writer(configuration, self.call(entry).a, entry) {
+            // Absorbing the last write of a value would strand the operations that require it.
+            if !needed || self.has_other_writer(configuration, self.call(entry).value, entry) {
                 self.put(out, *configuration)?;
             }
             if !needed && !self.is_explicit_useful(configuration, entry) {
@@ -283,7 +258,7 @@ impl<'a, const N: usize> Frontier<'a, N> {
         while let Some(from) = pending.pop() {
             for at in 0..self.open.len() {
                 if self.pace.work(self.open.len()) {
-                    self.pace.look()?;
+                    self.pace.poll()?;
                 }
                 let Some(step) = self.step(&from, at, entry) else { continue };
                 self.nodes += 1;
@@ -307,12 +282,13 @@ impl<'a, const N: usize> Frontier<'a, N> {
     /// Puts a configuration into the next layer.
     fn put(&mut self, out: &mut Layer<N>, new: Configuration<N>) -> Result<(), GaveUp> {
         let compared = out.insert(new).map_err(GaveUp::Budget)?;
-        if self.pace.work(4 * compared) { self.pace.look() } else { Ok(()) }
+        if self.pace.work(4 * compared) { self.pace.poll() } else { Ok(()) }
     }
 
-    /// Whether a call that happened needs the value of a write, which is not the current one.
+    /// Whether a definite operation requires the value of `write` and the register does not hold
+    /// it.
     fn is_awaited(&self, configuration: &Configuration<N>, write: u32) -> bool {
-        let value = self.call(write).a;
+        let value = self.call(write).value;
         configuration.value != value
             && (self.future.observers[value as usize] > 0
                 || self.undone(configuration).any(|other| {
@@ -325,29 +301,25 @@ impl<'a, const N: usize> Frontier<'a, N> {
         self.future.writers[value as usize] > 0
             || self
                 .undone(configuration)
-                .any(|other| other != except && self.call(other).product() == Some(value))
+                .any(|other| other != except && self.call(other).written() == Some(value))
     }
 
-    /// Whether a write that could be absorbed, and that nobody awaits, may be of use as the current
-    /// value all the same: to an optional cas, to let other writes be absorbed, or to a failed cas that
-    /// could not be while the value is what it is, or what it may become before the write.
+    /// Whether linearizing an absorbable write explicitly could still help: by enabling an optional
+    /// cas, absorbing other writes, or justifying a failed cas.
     fn is_explicit_useful(&self, configuration: &Configuration<N>, write: u32) -> bool {
-        let value = self.call(write).a;
-        if planted(Bug::ExplicitUseless) {
-            return false;
-        }
+        let value = self.call(write).value;
         let is_missed = |value: u32| self.future.misses[value as usize] > 0;
         configuration.value == value
             || self.future.optional_cas[value as usize] > 0
             || is_missed(configuration.value)
             || self.undone(configuration).filter(|other| *other != write).any(|other| {
                 let call = self.call(other);
-                if call.product().is_some_and(is_missed) && !planted(Bug::MissesOfTheMoment) {
+                if call.written().is_some_and(is_missed) {
                     return true;
                 }
-                match call.f() {
-                    F::Miss => true,
-                    F::Cas => call.is_optional() && call.a == value,
+                match call.f {
+                    F::FailedCas => true,
+                    F::Cas => call.is_optional() && call.value == value,
                     F::Write => {
                         !call.is_optional() && !configuration.absorbed.has(self.slot(other))
                     }
@@ -356,29 +328,29 @@ impl<'a, const N: usize> Frontier<'a, N> {
             })
     }
 
-    /// Open calls that have not taken effect.
+    /// The pending operations that are not yet linearized.
     fn undone<'s>(&'s self, configuration: &'s Configuration<N>) -> impl Iterator<Item = u32> + 's {
         self.open.iter().copied().filter(|open| !configuration.done.has(self.slot(*open)))
     }
 
-    /// What follows when the open call at `at` takes effect now, unless that is pointless.
+    /// Linearizes the pending operation at index `at`. Returns `None` if that is illegal or pruned.
     fn step(&self, from: &Configuration<N>, at: usize, returning: u32) -> Option<Step<N>> {
         let entry = self.open[at];
         let (call, slot) = (self.call(entry), self.slot(entry));
         if from.done.has(slot) {
             return None;
         }
-        let value = match call.f() {
-            F::Write => call.a,
-            F::Cas if call.a == from.value => call.b(),
+        let value = match call.f {
+            F::Write => call.value,
+            F::Cas if call.value == from.value => call.new,
             _ => return None,
         };
-        let write = call.f() == F::Write;
+        let write = call.f == F::Write;
         if value == from.value {
-            // It changes nothing, but other writes can hide behind it.
+            // Rewriting the current value is useful only if it absorbs other writes.
             let mut hiding = self.classes.writes.without(&from.done).without(&from.absorbed);
             hiding.clear(slot);
-            let hides = !hiding.is_empty() && !planted(Bug::NothingHides);
+            let hides = !hiding.is_empty();
             if call.is_optional() || entry != returning && !hides {
                 return None;
             }
@@ -400,24 +372,24 @@ impl<'a, const N: usize> Frontier<'a, N> {
             if to.done.has(slot) {
                 continue;
             }
-            match that.f() {
-                F::Read if that.a == value => {
+            match that.f {
+                F::Read if that.value == value => {
                     to.done.set(slot);
                     useful = true;
                 }
-                F::Miss if that.a != value => {
+                F::FailedCas if that.value != value => {
                     to.done.set(slot);
                     useful = true;
                 }
-                F::Cas if that.a == value => useful = true,
-                F::Write if that.a == value && !that.is_optional() => to.absorbed.set(slot),
+                F::Cas if that.value == value => useful = true,
+                F::Write if that.value == value && !that.is_optional() => to.absorbed.set(slot),
                 _ => {}
             }
         }
         Some(Step { to, write, optional: write && call.is_optional(), useful })
     }
 
-    /// Whether `entry` leaves the current value for good while a call that happened needs it.
+    /// Whether `entry` irreversibly overwrites a value that a definite operation still requires.
     fn strands(&self, from: &Configuration<N>, entry: u32) -> bool {
         let value = from.value;
         let needed = self.future.observers[value as usize] > 0
@@ -432,10 +404,10 @@ impl<'a, const N: usize> Frontier<'a, N> {
 /// A step from one configuration to another.
 struct Step<const N: usize> {
     to: Configuration<N>,
-    /// It was a write.
+    /// Whether the operation is a write.
     write: bool,
-    /// It was an optional write.
+    /// Whether the operation is an optional write.
     optional: bool,
-    /// Somebody saw the new value, or can change it by cas.
+    /// Whether a pending operation observes the new value.
     useful: bool,
 }

@@ -1,46 +1,30 @@
-//! The configurations that a register can be in after a return.
+//! One layer of the breadth-first register search.
 
 use super::frontier::{Classes, Configuration};
-use crate::linearizable::NEVER;
-use crate::linearizable::mask::Mask;
-use crate::linearizable::planted::{Bug, planted};
-use crate::linearizable::visited::{Head, Key, Lists, Visited};
-use crate::reservation::ReservedVec;
+use crate::budget::ReservedVec;
+use crate::linearizable::search::slot_set::SlotSet;
+use crate::linearizable::search::visited::{Head, Lists, Visited};
 use crate::{Budget, Exhausted};
 
-/// The configurations after a return, without those that another one is at least as good as.
+/// The undominated configurations after a return.
 pub(super) struct Layer<const N: usize> {
-    /// The slot of the call that returned.
+    /// The slot of the operation that returned.
     slot: u32,
     classes: Classes<N>,
-    /// Where the configurations of the same value and the same cas are in `heads`.
+    /// Maps each group to its index in `heads`.
     groups: Visited<Group<N>, u32>,
-    /// Of each group, in the order in which they came up.
+    /// The list of each group, in insertion order.
     heads: ReservedVec<Head>,
     configurations: Lists<Configuration<N>>,
-    /// How many configurations there are.
+    /// The total number of configurations.
     len: usize,
 }
 
-/// Configurations are compared with those of the same value and the same cas.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The part on which two configurations must agree for one to dominate the other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Group<const N: usize> {
     value: u32,
-    cas: Mask<N>,
-}
-
-impl<const N: usize> Key for Group<N> {
-    const FREE: Self = Self { value: NEVER, cas: Mask::EMPTY };
-
-    #[inline]
-    fn is_free(&self) -> bool {
-        self.value == NEVER
-    }
-
-    #[inline]
-    fn hash(&self) -> u64 {
-        self.cas.hash_with(self.value, 0)
-    }
+    cas: SlotSet<N>,
 }
 
 impl<const N: usize> Layer<N> {
@@ -55,7 +39,7 @@ impl<const N: usize> Layer<N> {
         }
     }
 
-    /// Takes a configuration in, unless another one is as good. Says how many it was compared with.
+    /// Inserts a configuration unless it is dominated. Returns the number of comparisons made.
     pub(super) fn insert(&mut self, mut new: Configuration<N>) -> Result<usize, Exhausted> {
         new.done.clear(self.slot);
         new.absorbed = new.absorbed.and(&self.classes.writes);
@@ -70,18 +54,18 @@ impl<const N: usize> Layer<N> {
         let mut compared = 1;
         for old in self.configurations.iter(*head) {
             compared += 1;
-            if is_as_good(old, &new, &classes) {
+            if dominates(old, &new, &classes) {
                 return Ok(compared);
             }
         }
-        let removed = self.configurations.retain(head, |old| !is_as_good(&new, old, &classes));
+        let removed = self.configurations.retain(head, |old| !dominates(&new, old, &classes));
         self.configurations.push(head, new)?;
         self.len = self.len + 1 - removed;
         Ok(compared * 2)
     }
 
-    /// Appends all configurations.
-    pub(super) fn pour_into(
+    /// Appends all configurations to `layer`.
+    pub(super) fn drain_into(
         self,
         layer: &mut ReservedVec<Configuration<N>>,
     ) -> Result<(), Exhausted> {
@@ -93,17 +77,16 @@ impl<const N: usize> Layer<N> {
     }
 }
 
-/// Whether `one` can do whatever `other` can, when they agree in value and cas: it used no other
-/// writes and optional calls, has seen at least as much, and has no write to do that `other` is
-/// free of.
-fn is_as_good<const N: usize>(
+/// Whether `one` dominates `other` within a group: it has used no additional writes or optional
+/// operations, has satisfied at least the same reads, and owes no additional writes.
+fn dominates<const N: usize>(
     one: &Configuration<N>,
     other: &Configuration<N>,
     classes: &Classes<N>,
 ) -> bool {
-    let used = |c: &Configuration<N>| c.done.without(&classes.cas).without(&classes.looks);
+    let used = |c: &Configuration<N>| c.done.without(&classes.cas).without(&classes.reads);
     let owed = |c: &Configuration<N>| classes.writes.without(&c.done).without(&c.absorbed);
-    used(one).within(&used(other))
-        && (other.done.and(&classes.looks).within(&one.done) || planted(Bug::LooksForgotten))
-        && (owed(one).within(&owed(other)) || planted(Bug::DebtsForgotten))
+    used(one).is_subset(&used(other))
+        && other.done.and(&classes.reads).is_subset(&one.done)
+        && owed(one).is_subset(&owed(other))
 }

@@ -1,25 +1,23 @@
-//! Registers and cas-registers: what most histories are about, so they have a compact form, the
-//! zone algorithm and a search of their own.
+//! Specialized algorithms for registers, the most common model: the zone algorithm for unique
+//! values, a portfolio of searches for repeated ones, and the measurement of read lag.
 
-mod call;
+mod automaton;
+pub(super) mod checker;
 mod compact;
+mod explain;
 mod frontier;
-mod lagging;
 mod layer;
+mod operation;
+mod portfolio;
 mod proof;
-mod renumbering;
-mod search;
+pub(super) mod read_lag;
 mod shorten;
-mod weaker;
+pub(super) mod versions;
 mod zone;
 
-pub(crate) use call::{Deed, F, RegisterCall};
-pub(crate) use compact::{Compact, Pieces, Registers, compact, load};
-pub(crate) use frontier::frontier;
-pub(crate) use lagging::{Between, Lagging, Least};
-pub(crate) use proof::{Conclusion, Proof, prove};
-pub(crate) use renumbering::Renumbering;
-pub(crate) use search::{RegisterAutomaton, searchable};
-pub(crate) use shorten::shorten;
-pub(crate) use weaker::RegisterKinds;
-pub(crate) use zone::{Zone, zone};
+pub(super) use automaton::{RegisterAutomaton, searchable};
+pub(super) use compact::{Compact, compact};
+pub(super) use frontier::frontier;
+pub(super) use operation::{CompactOp, F};
+pub(super) use proof::{Proof, prove};
+pub(super) use zone::{Zone, zone};

@@ -1,27 +1,28 @@
-//! From a violation of the zones to the few calls that prove it, and the argument in steps.
+//! Builds a small witness and an ordering argument from a zone violation.
 
 use std::collections::BTreeMap;
 
 use super::zone::{Values, Violation};
-use super::{Compact, F, RegisterCall};
+use super::{Compact, CompactOp, F};
 use crate::Budget;
 use crate::EdgeKind;
+use crate::graph::has_cycle;
 use crate::linearizable::NEVER;
 
 const NONE: u32 = u32::MAX;
 
-/// The calls that cannot be ordered and why not. Numbers are indices into [`Compact::calls`].
+/// A proof of non-linearizability. Operations are indices into [`Compact::calls`].
 #[derive(Debug)]
 pub(crate) struct Proof {
     /// The anomaly's name.
     pub(crate) name: &'static str,
-    /// The calls, in order of invocation, and whether the comparison of a cas does not matter.
+    /// The operations by invocation time, each with whether it is a cas relaxed to a write.
     pub(crate) kept: Vec<(u32, bool)>,
-    /// What is known of their order; together it is impossible.
+    /// Ordering constraints that cannot all hold.
     pub(crate) steps: Vec<Step>,
-    /// Why it is impossible.
+    /// The contradiction that they lead to.
     pub(crate) conclusion: Conclusion,
-    /// Calls that were invoked later do not matter.
+    /// The end time of the witness.
     pub(crate) until: u32,
 }
 
@@ -33,29 +34,29 @@ pub(crate) struct Step {
     pub(crate) kind: EdgeKind,
 }
 
-/// How the argument ends. Values are those of the register.
+/// The contradiction that ends a proof.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Conclusion {
-    /// Nobody can have written what the call saw.
+    /// The observed value was never written.
     Unwritten { observer: u32, value: u32 },
-    /// Nobody had begun to write what the call saw when it returned.
-    Unbegun { observer: u32, value: u32 },
-    /// It was seen before its only writer began.
+    /// No write of the observed value was invoked before the observer returned.
+    NotYetWritten { observer: u32, value: u32 },
+    /// The observer returned before the value's only writer was invoked.
     Future { observer: u32, writer: u32 },
-    /// Two calls changed the one value that was current only once.
+    /// Two cas operations replaced a value that was written only once.
     Fork { first: u32, second: u32, value: u32 },
-    /// Each cas of a ring needs the value that another one wrote.
+    /// The cas operations depend on each other in a cycle.
     Cycle,
-    /// The second value came after the first, but had been seen before the call that saw the first.
+    /// Operation `earlier` saw a value although its successor `after` had already been seen.
     Backwards { earlier: u32, after: u32 },
     /// `value` was current before `other` and again after it, but was written only once.
-    Again { call: u32, value: u32, other: u32 },
+    Reappeared { call: u32, value: u32, other: u32 },
 }
 
-/// The proof of a violation that [`zone`](super::zone) found in `register`.
+/// Proves a violation that the zone algorithm found in `register`.
 pub(crate) fn prove(register: &Compact, violation: &Violation, budget: &Budget) -> Option<Proof> {
-    if let Violation::Unbegun { observer } = *violation {
-        return Some(prove_unbegun(register, observer));
+    if let Violation::NotYetWritten { observer } = *violation {
+        return Some(prove_not_yet_written(register, observer));
     }
     let mut values = Values::assign(register, budget).ok()??;
     values.link(register);
@@ -63,15 +64,19 @@ pub(crate) fn prove(register: &Compact, violation: &Violation, budget: &Budget) 
     let (name, conclusion) = prover.argue(violation)?;
     prover.close();
     let Prover { kept, steps, .. } = prover;
+    // Ordering constraints prove a violation only if they form a cycle.
+    if !steps.is_empty() && !has_cycle(steps.iter().map(|step| (step.from, step.to))) {
+        return None;
+    }
     Some(Proof { name, kept: kept.into_iter().collect(), steps, conclusion, until: NEVER })
 }
 
-/// One call proves that it saw what nobody had begun to write.
-fn prove_unbegun(register: &Compact, observer: u32) -> Proof {
+/// Proves a violation of lemma Z6, whose witness is the observer alone.
+fn prove_not_yet_written(register: &Compact, observer: u32) -> Proof {
     let call = register.calls[observer as usize];
-    let value = call.a;
-    let (name, conclusion) = if register.calls.iter().any(|call| call.product() == Some(value)) {
-        ("future-read", Conclusion::Unbegun { observer, value })
+    let value = call.value;
+    let (name, conclusion) = if register.calls.iter().any(|call| call.written() == Some(value)) {
+        ("future-read", Conclusion::NotYetWritten { observer, value })
     } else {
         ("read-of-unwritten-value", Conclusion::Unwritten { observer, value })
     };
@@ -81,12 +86,12 @@ fn prove_unbegun(register: &Compact, observer: u32) -> Proof {
 struct Prover<'a> {
     register: &'a Compact,
     values: Values,
-    /// Calls to keep; `true`: what a cas found does not matter.
+    /// The witness so far; `true` marks a cas that is relaxed to a write.
     kept: BTreeMap<u32, bool>,
     steps: Vec<Step>,
 }
 
-/// A call of a chain, and how far down the chain its value stands.
+/// An operation of a chain. `block` is the position of its value in the chain.
 #[derive(Debug, Clone, Copy)]
 struct Member {
     call: u32,
@@ -95,7 +100,7 @@ struct Member {
     ret: u32,
 }
 
-/// Stands for the initial value where a call is expected.
+/// The implicit write of the initial value.
 const INITIAL: Member = Member { call: NONE, block: 0, inv: 0, ret: 0 };
 
 impl Prover<'_> {
@@ -103,10 +108,10 @@ impl Prover<'_> {
         Some(match *violation {
             Violation::Unwritten { observer } => {
                 self.keep(observer);
-                let value = self.call(observer).a;
+                let value = self.call(observer).value;
                 ("read-of-unwritten-value", Conclusion::Unwritten { observer, value })
             }
-            Violation::Unbegun { .. } => return None,
+            Violation::NotYetWritten { .. } => return None,
             Violation::Future { observer, writer } => {
                 self.keep(observer);
                 self.keep_writer(writer);
@@ -115,7 +120,7 @@ impl Prover<'_> {
                 ("future-read", Conclusion::Future { observer, writer })
             }
             Violation::Fork { first, second } => {
-                let value = self.call(first).a;
+                let value = self.call(first).value;
                 self.keep(first);
                 self.keep(second);
                 let writer = self.values.writer(value);
@@ -151,7 +156,7 @@ impl Prover<'_> {
         })
     }
 
-    /// Two values of one chain, seen in the wrong order.
+    /// Proves that two values of one chain were observed in the wrong order.
     fn backwards(&mut self, earlier: u32, later: u32) -> (&'static str, Conclusion) {
         let (value, after) = (self.value_of(earlier), self.value_of(later));
         self.keep(earlier);
@@ -179,11 +184,11 @@ impl Prover<'_> {
             self.step(from, later, EdgeKind::WriteRead);
         }
         self.step(later, earlier, EdgeKind::RealTime);
-        let name = if self.call(earlier).f() == F::Read { "stale-read" } else { "future-read" };
+        let name = if self.call(earlier).f == F::Read { "stale-read" } else { "future-read" };
         (name, Conclusion::Backwards { earlier, after })
     }
 
-    /// Two chains, each of which would have to come wholly before the other (lemma Z4).
+    /// Proves that each of two chains must precede the other (Z4).
     fn overlap(&mut self, one: u32, other: u32) -> Option<(&'static str, Conclusion)> {
         let (ones, others) = (self.members(one), self.members(other));
         let ((a1, a2), (b1, b2), (a, b)) = match (between(&ones, &others), between(&others, &ones))
@@ -210,16 +215,16 @@ impl Prover<'_> {
         self.step(b2.call, a2.call, EdgeKind::RealTime);
         let target = if replaced == NONE { b2.call } else { replaced };
         self.step(a2.call, target, EdgeKind::ReadWrite);
-        let name = match self.call(a2.call).f() {
+        let name = match self.call(a2.call).f {
             F::Read => "stale-read",
             F::Cas => "lost-update",
-            F::Write | F::Miss => "not-linearizable",
+            F::Write | F::FailedCas => "not-linearizable",
         };
         let (value, other) = (self.seen_by(a2.call), self.value_of(b2.call));
-        Some((name, Conclusion::Again { call: a2.call, value, other }))
+        Some((name, Conclusion::Reappeared { call: a2.call, value, other }))
     }
 
-    /// The calls of a chain, by the first value of it.
+    /// The operations of the chain that starts with the value `head`.
     fn members(&self, head: u32) -> Vec<Member> {
         let mut block_of = BTreeMap::new();
         let mut value = head;
@@ -230,7 +235,7 @@ impl Prover<'_> {
         let mut members = if head == 0 { vec![INITIAL] } else { Vec::new() };
         for (index, call) in self.register.calls.iter().enumerate() {
             let index = index as u32;
-            if call.f() == F::Miss || !self.values.counts(index, call) {
+            if call.f == F::FailedCas || !self.values.counts(index, call) {
                 continue;
             }
             if let Some(&block) = block_of.get(&self.value_of(index)) {
@@ -240,7 +245,7 @@ impl Prover<'_> {
         members
     }
 
-    /// Keeps two calls of a chain and what ties their values together.
+    /// Keeps two operations of a chain and the cas operations that link their values.
     fn keep_stretch(&mut self, head: u32, one: Member, other: Member) {
         for member in [one, other] {
             if member.call != NONE {
@@ -258,24 +263,24 @@ impl Prover<'_> {
         }
     }
 
-    /// The writer of the value that stands `block` steps down a chain.
+    /// The writer of the value at position `block` of a chain.
     fn block_writer(&self, head: u32, block: u32) -> u32 {
         let value = (0..block).fold(head, |value, _| self.values.next(value));
         self.values.writer(value)
     }
 
-    /// The value to whose cluster a call belongs: what it left behind, or saw and left alone.
+    /// The value whose cluster contains an operation: the one it wrote, or else the one it read.
     fn value_of(&self, index: u32) -> u32 {
         let call = self.call(index);
-        call.product().unwrap_or(call.a)
+        call.written().unwrap_or(call.value)
     }
 
-    /// The value that a call saw, or else wrote.
+    /// The value that an operation observed, or else the one it wrote.
     fn seen_by(&self, index: u32) -> u32 {
-        self.call(index).a
+        self.call(index).value
     }
 
-    fn call(&self, index: u32) -> &RegisterCall {
+    fn call(&self, index: u32) -> &CompactOp {
         &self.register.calls[index as usize]
     }
 
@@ -283,9 +288,9 @@ impl Prover<'_> {
         self.kept.insert(index, false);
     }
 
-    /// Keeps the writer of a value for the value's sake alone.
+    /// Keeps an operation only for the value it writes, so a cas may be relaxed.
     fn keep_writer(&mut self, index: u32) {
-        let relaxed = self.call(index).f() == F::Cas;
+        let relaxed = self.call(index).f == F::Cas;
         self.kept.entry(index).or_insert(relaxed);
     }
 
@@ -293,8 +298,8 @@ impl Prover<'_> {
         self.steps.push(Step { from, to, kind });
     }
 
-    /// Adds what the kept calls rest on: the writers of what they saw, and for calls that may not
-    /// have happened the observers because of which they must have (lemma Z1).
+    /// Adds the writer of every observed value, and for each optional writer an observer that shows
+    /// it took effect (Z1).
     fn close(&mut self) {
         let witnesses = self.witnesses();
         let mut pending: Vec<u32> = self.kept.keys().copied().collect();
@@ -307,7 +312,7 @@ impl Prover<'_> {
                     pending.push(writer);
                 }
             }
-            if let (true, Some(v)) = (call.is_optional(), call.product()) {
+            if let (true, Some(v)) = (call.is_optional(), call.written()) {
                 let witness = witnesses[v as usize];
                 if witness != NONE && self.kept.get(&witness) != Some(&false) {
                     self.keep(witness);
@@ -317,8 +322,7 @@ impl Prover<'_> {
         }
     }
 
-    /// For each value an observer because of which its optional writer must have happened: one that
-    /// happened, or that must have for the same reason.
+    /// For each value, an observer that is definite or is itself shown to have taken effect.
     fn witnesses(&self) -> Vec<u32> {
         let mut witnesses = vec![NONE; self.register.values as usize];
         let mut pending = Vec::new();
@@ -345,8 +349,7 @@ impl Prover<'_> {
     }
 }
 
-/// A call of `inner` that begins after some call of `outer` returned and returns before another one
-/// of `outer` begins: the writer of its value, if that will do.
+/// Finds an operation of `inner` that lies strictly between two operations of `outer` in real time.
 fn between(outer: &[Member], inner: &[Member]) -> Option<Member> {
     let first = outer.iter().map(|m| m.ret).min()?;
     let last = outer.iter().map(|m| m.inv).max()?;
@@ -361,12 +364,12 @@ fn soonest(members: &[Member]) -> Option<Member> {
     members.iter().copied().filter(|m| m.call != NONE).min_by_key(|m| m.ret)
 }
 
-/// A call that returned before `begin` was invoked and one invoked after `end` returned, as near to
-/// each other in the chain as there are.
+/// Finds a member that precedes `begin` and one that follows `end` in real time, as close together
+/// in the chain as possible.
 fn around(members: &[Member], begin: Member, end: Member) -> Option<(Member, Member)> {
     let mut before: Vec<Member> = members.iter().copied().filter(|m| m.ret < begin.inv).collect();
     let after = members.iter().filter(|m| m.call != NONE && m.inv > end.ret);
-    // In order of blocks, the first member of a block (its writer, or the initial value) first.
+    // The stable sort keeps the earliest member of each block first.
     before.sort_by_key(|m| m.block);
     after
         .filter_map(|&a| {

@@ -1,31 +1,39 @@
-//! Proofs of the zones without the calls that they can do without.
+//! Removes unnecessary operations from zone proofs.
+
+use indexmap::IndexSet;
 
 use super::zone::Violation;
-use super::{Compact, Deed, F, Proof, RegisterCall, Renumbering, Zone, prove, zone};
+use super::{Compact, CompactOp, F, Proof, Zone, prove, zone};
 use crate::Budget;
 
-/// Proofs of more calls are left as they are: to try them costs more than the square of their number.
-const CALLS_MAX: usize = 40;
+/// The largest proof that is shortened; the cost is more than quadratic.
+const OPS_MAX: usize = 40;
 
-/// A proof that needs fewer calls, with the register that has no others; `None` if all are needed.
+/// Returns a smaller proof and the history it refers to, or `None` if nothing can be removed.
 pub(crate) fn shorten(
     register: &Compact,
     proof: &Proof,
     budget: &Budget,
 ) -> Option<(Compact, Proof)> {
-    if proof.kept.len() > CALLS_MAX {
+    if proof.kept.len() > OPS_MAX {
         return None;
     }
-    let mut calls: Vec<RegisterCall> =
+    let mut calls: Vec<CompactOp> =
         proof.kept.iter().map(|&(index, _)| register.calls[index as usize]).collect();
-    // What a cas found says more than a read in its place, if it is there.
-    let found: Vec<u32> = calls.iter().filter_map(RegisterCall::product).chain([0]).collect();
+    // Relax each cas whose expected value has no writer in the proof.
+    let found: Vec<u32> = calls.iter().filter_map(CompactOp::written).chain([0]).collect();
     for call in &mut calls {
         if call.observed().is_some_and(|value| !found.contains(&value)) {
-            *call = without_comparison(*call);
+            *call = call.relaxed();
         }
     }
-    let whole = Renumbering::new().dense(vec![calls]);
+    // Renumber the values, so that each attempt is independent of the size of the history.
+    let mut values = IndexSet::from([0]);
+    for call in &mut calls {
+        [call.value, call.new] =
+            [call.value, call.new].map(|value| values.insert_full(value).0 as u32);
+    }
+    let whole = Compact { calls, values: values.len() as u32 };
     let (mut least, mut violation) = without_one(&whole, budget)?;
     while let Some(less) = without_one(&least, budget) {
         (least, violation) = less;
@@ -34,8 +42,8 @@ pub(crate) fn shorten(
     Some((least, proof))
 }
 
-/// What is left without some call, if it still has no legal order. Who saw comes after whom was seen, so the last
-/// calls are tried first.
+/// Removes one operation so that a violation remains. Later operations are tried first, since
+/// observers must go before their writers.
 fn without_one(register: &Compact, budget: &Budget) -> Option<(Compact, Violation)> {
     (0..register.calls.len()).rev().find_map(|at| {
         let less = without(register, at)?;
@@ -46,25 +54,17 @@ fn without_one(register: &Compact, budget: &Budget) -> Option<(Compact, Violatio
     })
 }
 
-/// The same without a call, if no read saw what it left behind (PROOFS.md, W3 to W6). A cas that did may have found
-/// anything.
+/// Removes an operation unless a read observed its value, and relaxes any cas that did
+/// (`PROOFS.md`, W3 to W6).
 fn without(register: &Compact, at: usize) -> Option<Compact> {
     let mut calls = register.calls.clone();
-    if let Some(gone) = calls.remove(at).product() {
+    if let Some(gone) = calls.remove(at).written() {
         for call in calls.iter_mut().filter(|call| call.observed() == Some(gone)) {
-            if call.f() == F::Read {
+            if call.f == F::Read {
                 return None;
             }
-            *call = without_comparison(*call);
+            *call = call.relaxed();
         }
     }
     Some(Compact { calls, values: register.values })
-}
-
-/// A cas as the write that it is at least.
-fn without_comparison(call: RegisterCall) -> RegisterCall {
-    match call.f() {
-        F::Cas => RegisterCall::new(call.inv, call.ret, Deed::new(F::Write, call.b(), 0)),
-        F::Read | F::Write | F::Miss => call,
-    }
 }

@@ -1,5 +1,5 @@
-//! The smallest histories, all of them, against brute force: up to three calls of two clients, every
-//! order of events, every way to end. Four calls if `DEPOSED_FUZZ` is set.
+//! Compares the checker with the oracle on every history of two clients and up to three operations
+//! (four if `DEPOSED_FUZZ` is set).
 
 use super::oracle::{End, Spec, TestCall, history, is_linearizable, show};
 use super::other_models::{
@@ -7,24 +7,24 @@ use super::other_models::{
     QueueOp, QueueSpec, SetOp, SetSpec, Txn,
 };
 use super::registers::{RegisterOp, RegisterSpec};
-use super::{alone, product};
+use super::{SingleSearch, built_in, checker_of};
 use crate::{Budget, Checker, ModelKind, Verdict};
 
-/// Clients that are busy at the same time, at most.
+/// The number of concurrent clients.
 const CLIENTS: usize = 2;
 
 fn calls_max() -> usize {
     if std::env::var_os("DEPOSED_FUZZ").is_some() { 4 } else { 3 }
 }
 
-/// Compares a checker with the oracle on all histories of calls that a process may make.
+/// Enumerates histories and compares checkers with the oracle on each.
 struct Exhaustive<'a, S: Spec> {
     spec: &'a S,
     calls_of: &'a dyn Fn(u32) -> Vec<(S::Op, End)>,
     checkers: Vec<Box<dyn Checker>>,
     size: usize,
     calls: Vec<TestCall<S::Op>>,
-    /// Of each client the number of its process, and the call it waits for.
+    /// Each client's process number and pending operation.
     clients: [(u32, Option<usize>); CLIENTS],
     time: usize,
     legal: u64,
@@ -32,13 +32,13 @@ struct Exhaustive<'a, S: Spec> {
 }
 
 impl<S: Spec> Exhaustive<'_, S> {
-    /// Goes on in every way from what has happened so far.
-    fn go_on(&mut self) {
+    /// Explores every extension of the current history.
+    fn explore(&mut self) {
         if self.calls.len() == self.size && self.clients.iter().all(|client| client.1.is_none()) {
             self.compare();
             return;
         }
-        // Clients are alike: the first call is the first client's.
+        // By symmetry, the first client goes first.
         let clients = if self.calls.is_empty() { 1 } else { CLIENTS };
         for client in 0..clients {
             match self.clients[client] {
@@ -53,14 +53,14 @@ impl<S: Spec> Exhaustive<'_, S> {
         let before = self.clients[client];
         for (op, end) in (self.calls_of)(process) {
             let at = self.calls.len();
-            // When nobody knows whether it happened, nobody cares when that was said.
+            // The position of an info completion is irrelevant, so only one is tried.
             let lost = end == End::Info;
             let (inv, ret) = (self.time, if lost { self.time + 1 } else { usize::MAX });
             self.calls.push(TestCall { process, op, inv, ret, end });
             let next = process + CLIENTS as u32;
             self.clients[client] = if lost { (next, None) } else { (process, Some(at)) };
             self.time += 2;
-            self.go_on();
+            self.explore();
             self.time -= 2;
             self.clients[client] = before;
             self.calls.pop();
@@ -72,7 +72,7 @@ impl<S: Spec> Exhaustive<'_, S> {
         self.calls[at].ret = self.time;
         self.clients[client].1 = None;
         self.time += 2;
-        self.go_on();
+        self.explore();
         self.time -= 2;
         self.clients[client] = before;
         self.calls[at].ret = usize::MAX;
@@ -111,21 +111,20 @@ fn exhaust<S: Spec>(
     };
     for size in 1..=calls_max() {
         all.size = size;
-        all.go_on();
+        all.explore();
     }
     assert!(all.legal > 100 && all.illegal > 100, "{} legal, {} illegal", all.legal, all.illegal);
 }
 
-fn by_product(kind: ModelKind) -> Vec<Box<dyn Checker>> {
-    product(kind).into_iter().map(|(_, checker)| checker).collect()
+fn built_in_checkers(kind: ModelKind) -> Vec<Box<dyn Checker>> {
+    built_in(kind).into_iter().map(|(_, checker)| checker).collect()
 }
 
-/// Registers, by zones where they apply and by each search alone.
 #[test]
 fn registers() {
     let spec = RegisterSpec { cas: true, values: Some(2), observes: true };
-    let mut checkers = by_product(ModelKind::CasRegister);
-    checkers.extend([alone(false), alone(true)]);
+    let mut checkers = built_in_checkers(ModelKind::CasRegister);
+    checkers.extend([checker_of(SingleSearch::DepthFirst), checker_of(SingleSearch::BreadthFirst)]);
     exhaust(&spec, checkers, |_| {
         vec![
             (RegisterOp::Read(None), End::Ok),
@@ -141,11 +140,10 @@ fn registers() {
     });
 }
 
-/// Strings.
 #[test]
 fn kv() {
     let text = |text: &str| text.to_owned();
-    exhaust(&KvSpec { unique: false, puts: true }, by_product(ModelKind::Kv), |_| {
+    exhaust(&KvSpec { unique: false, puts: true }, built_in_checkers(ModelKind::Kv), |_| {
         vec![
             (KvOp::Get(text("")), End::Ok),
             (KvOp::Get(text("a")), End::Ok),
@@ -160,11 +158,10 @@ fn kv() {
     });
 }
 
-/// Two registers together.
 #[test]
 fn multi_registers() {
     let txn = |accesses: &[(bool, usize, Option<i64>)]| Txn(accesses.to_vec());
-    exhaust(&MultiSpec { initial: None }, by_product(ModelKind::MultiRegister), |_| {
+    exhaust(&MultiSpec { initial: None }, built_in_checkers(ModelKind::MultiRegister), |_| {
         vec![
             (txn(&[(false, 0, None), (false, 1, None)]), End::Ok),
             (txn(&[(false, 0, Some(1)), (false, 1, None)]), End::Ok),
@@ -178,9 +175,8 @@ fn multi_registers() {
     });
 }
 
-/// Everything that is held.
 #[test]
-fn holds() {
+fn locks_and_semaphores() {
     for (kind, model) in [
         (Kind::Mutex, ModelKind::Mutex),
         (Kind::Lock, ModelKind::Lock),
@@ -188,7 +184,7 @@ fn holds() {
         (Kind::Reentrant, ModelKind::ReentrantLock),
         (Kind::Semaphore, ModelKind::Semaphore { permits: 2 }),
     ] {
-        exhaust(&HoldSpec(kind), by_product(model), |owner| {
+        exhaust(&HoldSpec(kind), built_in_checkers(model), |owner| {
             let mut calls = Vec::new();
             for acquire in [true, false] {
                 for end in [End::Ok, End::Info, End::Fail] {
@@ -203,11 +199,10 @@ fn holds() {
     }
 }
 
-/// Queues, also with values that repeat.
 #[test]
 fn queues() {
-    let spec = QueueSpec { unique: false, both: true };
-    exhaust(&spec, by_product(ModelKind::FifoQueue), |_| {
+    let spec = QueueSpec { unique: false, narrow: true };
+    exhaust(&spec, built_in_checkers(ModelKind::FifoQueue), |_| {
         vec![
             (QueueOp::Enqueue(1), End::Ok),
             (QueueOp::Enqueue(2), End::Ok),
@@ -221,11 +216,10 @@ fn queues() {
     });
 }
 
-/// Sets.
 #[test]
 fn sets() {
     let read = |elements: &[i64]| (SetOp::Read(elements.iter().copied().collect()), End::Ok);
-    exhaust(&SetSpec { unique: false }, by_product(ModelKind::Set), |_| {
+    exhaust(&SetSpec { unique: false }, built_in_checkers(ModelKind::Set), |_| {
         vec![
             (SetOp::Add(1), End::Ok),
             (SetOp::Add(2), End::Ok),
@@ -239,11 +233,10 @@ fn sets() {
     });
 }
 
-/// Lists.
 #[test]
 fn lists() {
     let read = |elements: &[i64]| (ListOp::Read(elements.to_vec()), End::Ok);
-    exhaust(&ListSpec { unique: false }, by_product(ModelKind::List), |_| {
+    exhaust(&ListSpec { unique: false }, built_in_checkers(ModelKind::List), |_| {
         vec![
             (ListOp::Append(1), End::Ok),
             (ListOp::Append(2), End::Ok),
@@ -257,10 +250,9 @@ fn lists() {
     });
 }
 
-/// Counters.
 #[test]
 fn counters() {
-    exhaust(&CounterSpec { down: true }, by_product(ModelKind::Counter), |_| {
+    exhaust(&CounterSpec { down: true }, built_in_checkers(ModelKind::Counter), |_| {
         vec![
             (CounterOp::Add(1), End::Ok),
             (CounterOp::Add(1), End::Info),

@@ -1,15 +1,14 @@
-//! Locks of clients that acquire them under their name, go on as another process, and release them with or without
-//! saying who they are.
+//! Oracle tests for locks whose named clients outlive their processes and may release anonymously.
 
 use std::collections::BTreeSet;
 
+use super::built_in;
 use super::oracle::{End, Spec, fuzz};
-use super::product;
 use crate::ModelKind;
 use crate::random::Random;
 use deposed_history::Value;
 
-/// One that may be acquired again.
+/// A reentrant lock with named clients.
 pub(super) struct ClientSpec;
 
 #[derive(Debug, Clone)]
@@ -27,7 +26,7 @@ impl ByClient {
 
 impl Spec for ClientSpec {
     type Op = ByClient;
-    /// By whom it is held, and how often.
+    /// The holder's names and the hold count.
     type State = (BTreeSet<String>, u32);
 
     fn init(&self) -> (BTreeSet<String>, u32) {
@@ -77,5 +76,5 @@ impl Spec for ClientSpec {
 
 #[test]
 fn reentrant_locks_of_named_clients_agree_with_brute_force() {
-    fuzz("reentrant, named", &ClientSpec, &product(ModelKind::ReentrantLock), 9);
+    fuzz("reentrant, named", &ClientSpec, &built_in(ModelKind::ReentrantLock), 9);
 }

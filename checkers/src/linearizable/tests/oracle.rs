@@ -1,12 +1,12 @@
-//! Small random histories and the answer by brute force: every order is tried.
+//! Random histories and a brute-force oracle that tries every order.
 //!
-//! What a call does is written here once more, on purpose: nothing is shared with the checkers.
+//! The specifications deliberately share no code with the models under test.
 
 use crate::random::{self, Random};
 use crate::{Analysis, Budget, Checker, Verdict};
 use deposed_history::{Header, History, Op, OpType, PRECONDITION, Process, Value};
 
-/// How a call ends.
+/// The outcome of a test operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
     Ok,
@@ -18,7 +18,7 @@ pub(crate) enum End {
     Open,
 }
 
-/// One call of a test history.
+/// An operation of a test history.
 #[derive(Debug, Clone)]
 pub(crate) struct TestCall<O> {
     pub(crate) process: u32,
@@ -28,36 +28,36 @@ pub(crate) struct TestCall<O> {
     pub(crate) end: End,
 }
 
-/// An object as the oracle knows it.
+/// A sequential specification for the oracle.
 pub(crate) trait Spec {
     type Op: Clone + std::fmt::Debug;
     type State: Clone + PartialEq;
 
     fn init(&self) -> Self::State;
 
-    /// Some operation, its result still open.
+    /// Generates an operation without a result.
     fn random(&self, random: &mut Random, serial: i64, process: u32) -> Self::Op;
 
-    /// Executes an operation and fills in its result. `false`: refused, nothing happened.
+    /// Executes an operation and fills in its result. Returns false if it was rejected.
     fn execute(&self, state: &mut Self::State, op: &mut Self::Op) -> bool;
 
-    /// Whether the operation, with its result, can happen; and then does.
+    /// Applies an operation and returns whether its recorded result is legal.
     fn replay(&self, state: &mut Self::State, op: &Self::Op, process: u32, end: End) -> bool;
 
     /// Changes a result, so that it may be wrong.
     fn corrupt(&self, op: &mut Self::Op, random: &mut Random);
 
-    /// How a refused operation ends.
+    /// The outcome to record for a rejected operation.
     fn refusal(&self, random: &mut Random) -> End {
         let _ = random;
         End::Fail
     }
 
-    /// `f`, the value of the invocation, the value of an ok.
+    /// The function name, the invocation's value and the `ok` value.
     fn events(&self, op: &Self::Op) -> (&'static str, Value, Value);
 }
 
-/// A random history: an execution on a single copy, then perhaps something wrong in it.
+/// Generates a linearizable history, then usually corrupts one or two results.
 pub(crate) fn random_calls<S: Spec>(
     spec: &S,
     random: &mut Random,
@@ -78,7 +78,7 @@ pub(crate) fn random_calls<S: Spec>(
     calls
 }
 
-/// A random history of so many processes: an execution on a single copy.
+/// Generates a linearizable history by simulating `processes` clients.
 pub(crate) fn executed<S: Spec>(
     spec: &S,
     random: &mut Random,
@@ -88,19 +88,19 @@ pub(crate) fn executed<S: Spec>(
 ) -> Vec<TestCall<S::Op>> {
     let mut calls: Vec<TestCall<S::Op>> = Vec::new();
     let mut state = spec.init();
-    // Of each process: the open call and whether it has been executed.
+    // Each process's pending operation and whether it has been executed.
     let mut open: Vec<Option<(usize, bool)>> = vec![None; processes];
     let mut ids: Vec<u32> = (0..processes as u32).collect();
-    // Calls whose client gave up, and that may still happen.
-    let mut loose: Vec<usize> = Vec::new();
+    // Timed-out operations that may still take effect.
+    let mut timed_out: Vec<usize> = Vec::new();
     let mut time = 0;
     let mut refused = vec![false; size];
     while calls.len() < size || open.iter().any(Option::is_some) {
-        if let Some(&at) = loose.first()
+        if let Some(&at) = timed_out.first()
             && random.chance(30)
         {
             let _ = spec.execute(&mut state, &mut calls[at].op);
-            loose.remove(0);
+            timed_out.remove(0);
         }
         let who = random.below(processes as u64) as usize;
         match open[who] {
@@ -123,7 +123,7 @@ pub(crate) fn executed<S: Spec>(
                     calls[at].ret = time;
                     time += 1;
                     if random.chance(60) {
-                        loose.push(at);
+                        timed_out.push(at);
                     }
                     ids[who] += processes as u32;
                     open[who] = None;
@@ -143,7 +143,7 @@ pub(crate) fn executed<S: Spec>(
     calls
 }
 
-/// The history that a recorder would have written.
+/// Converts test operations to a [`History`].
 pub(crate) fn history<S: Spec>(spec: &S, calls: &[TestCall<S::Op>]) -> History {
     let mut events: Vec<(usize, Op)> = Vec::new();
     for call in calls {
@@ -154,7 +154,7 @@ pub(crate) fn history<S: Spec>(spec: &S, calls: &[TestCall<S::Op>]) -> History {
             End::Ok => op(OpType::Ok, output),
             End::Fail => op(OpType::Fail, input),
             End::Precondition => Op { error: PRECONDITION.into(), ..op(OpType::Fail, input) },
-            // Some clients end with what they did not get done, some with why.
+            // Some clients put the error in the value of an info completion.
             End::Info if call.process % 2 == 0 => {
                 op(OpType::Info, Value::Keyword("timed-out".into()))
             }
@@ -172,7 +172,7 @@ pub(crate) fn history<S: Spec>(spec: &S, calls: &[TestCall<S::Op>]) -> History {
     History::from_ops(Header::default(), &ops)
 }
 
-/// Whether some order of the calls is legal, by trying them all.
+/// Decides linearizability by trying every order.
 pub(crate) fn is_linearizable<S: Spec>(spec: &S, calls: &[TestCall<S::Op>]) -> bool {
     let calls: Vec<&TestCall<S::Op>> = calls.iter().filter(|call| call.end != End::Fail).collect();
     try_orders(spec, &calls, 0, &spec.init(), &mut Vec::new())
@@ -213,7 +213,7 @@ fn try_orders<S: Spec>(
     false
 }
 
-/// How many random histories.
+/// The number of random histories per test.
 pub(crate) fn rounds() -> u64 {
     random::rounds(2_000)
 }
@@ -254,7 +254,7 @@ pub(crate) fn fuzz<S: Spec>(
     assert!(legal > least && illegal > least, "{name}: {legal} legal, {illegal} illegal");
 }
 
-/// Every violation has a witness in the history, in order.
+/// Asserts that each anomaly has a sorted witness within the history and a conclusion.
 fn well_formed(analysis: &Analysis, history: &History) {
     for anomaly in &analysis.anomalies {
         assert!(!anomaly.witness.is_empty() && anomaly.witness.is_sorted());
@@ -263,7 +263,7 @@ fn well_formed(analysis: &Analysis, history: &History) {
     }
 }
 
-/// A history to read.
+/// Formats a history for failure messages.
 pub(crate) fn show(history: &History) -> String {
     history
         .ops()

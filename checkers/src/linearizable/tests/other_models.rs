@@ -1,4 +1,4 @@
-//! Every other model against brute force.
+//! Oracle specifications and tests for all models except registers.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -8,7 +8,7 @@ use crate::random::Random;
 use crate::{Budget, Checker, Linearizable, ModelKind, Verdict};
 use deposed_history::Value;
 
-pub(super) fn product(kind: ModelKind) -> Vec<(&'static str, Box<dyn Checker>)> {
+pub(super) fn built_in(kind: ModelKind) -> Vec<(&'static str, Box<dyn Checker>)> {
     vec![("product", Box::new(Linearizable::new(kind)) as Box<dyn Checker>)]
 }
 
@@ -165,27 +165,25 @@ impl Spec for MultiSpec {
     }
 }
 
-/// Registers that are read and written together.
 #[test]
 fn multi_registers_agree_with_brute_force() {
-    fuzz("multi-register", &MultiSpec { initial: None }, &product(ModelKind::MultiRegister), 7);
+    fuzz("multi-register", &MultiSpec { initial: None }, &built_in(ModelKind::MultiRegister), 7);
 }
 
-/// The same where they begin with a number, which is also written, as nil is.
 #[test]
 fn multi_registers_that_begin_with_a_number_agree_with_brute_force() {
     let checker = Linearizable::multi_register(MultiRegister { initial: Some(1) });
     fuzz("multi-register:1", &MultiSpec { initial: Some(1) }, &[("product", Box::new(checker))], 7);
 }
 
-/// Everything that is acquired and released.
+/// The variants of locks and semaphores.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Kind {
     Mutex,
     Lock,
-    /// A lock that tells its owner another name than the one it was asked for.
+    /// A lock whose acquire returns a name that differs from its argument.
     Named,
-    /// A lock that tells its owner a new name each time, by which it can be released.
+    /// A lock whose acquire returns a fresh token for the release.
     Token,
     Reentrant,
     Semaphore,
@@ -198,13 +196,13 @@ pub(super) struct Hold {
     pub(super) acquire: bool,
     pub(super) count: u32,
     pub(super) owner: u32,
-    /// The name that an acquire is told, or that a release gives; 0 for none.
+    /// The token returned by an acquire or passed to a release; 0 for none.
     pub(super) token: i64,
 }
 
 impl Spec for HoldSpec {
     type Op = Hold;
-    /// The owner, how often, and the last token.
+    /// The owner, the hold count and the last token.
     type State = (u32, u32, i64);
 
     fn init(&self) -> (u32, u32, i64) {
@@ -254,15 +252,15 @@ impl Spec for HoldSpec {
 
     fn events(&self, op: &Hold) -> (&'static str, Value, Value) {
         let f = if op.acquire { "acquire" } else { "release" };
-        let [asked, told] =
+        let [argument, returned] =
             ["asked", "told"].map(|word| Value::str(format!("{word} {}", op.owner)));
         let value = match self.0 {
             Kind::Semaphore if op.count > 1 => Value::Int(i64::from(op.count)),
-            Kind::Named if op.acquire => return (f, asked, told),
+            Kind::Named if op.acquire => return (f, argument, returned),
             Kind::Token if op.acquire => return (f, Value::Nil, Value::Int(op.token)),
             Kind::Token if op.token != 0 => Value::Int(op.token),
-            Kind::Named if op.owner % 3 == 1 => asked,
-            Kind::Named if op.owner % 3 == 2 => told,
+            Kind::Named if op.owner % 3 == 1 => argument,
+            Kind::Named if op.owner % 3 == 2 => returned,
             _ => Value::Nil,
         };
         (f, value.clone(), value)
@@ -272,23 +270,21 @@ impl Spec for HoldSpec {
 /// A mutex that anyone may release.
 #[test]
 fn mutexes_agree_with_brute_force() {
-    fuzz("mutex", &HoldSpec(Kind::Mutex), &product(ModelKind::Mutex), 9);
+    fuzz("mutex", &HoldSpec(Kind::Mutex), &built_in(ModelKind::Mutex), 9);
 }
 
 /// A lock that only its owner may release.
 #[test]
 fn locks_agree_with_brute_force() {
-    fuzz("lock", &HoldSpec(Kind::Lock), &product(ModelKind::Lock), 9);
+    fuzz("lock", &HoldSpec(Kind::Lock), &built_in(ModelKind::Lock), 9);
 }
 
-/// A lock whose owner goes by several names.
 #[test]
 fn locks_of_owners_with_several_names_agree_with_brute_force() {
-    fuzz("lock", &HoldSpec(Kind::Named), &product(ModelKind::Lock), 9);
+    fuzz("lock", &HoldSpec(Kind::Named), &built_in(ModelKind::Lock), 9);
 }
 
-/// A lock that is released by the token that came with it. What came with an acquire that did not return is not
-/// known, so there are none.
+/// No operation is indeterminate here, because the checker could not know its token.
 #[test]
 fn locks_with_tokens_agree_with_brute_force() {
     let spec = HoldSpec(Kind::Token);
@@ -311,21 +307,21 @@ fn locks_with_tokens_agree_with_brute_force() {
 /// A lock that its owner may acquire again.
 #[test]
 fn reentrant_locks_agree_with_brute_force() {
-    fuzz("reentrant", &HoldSpec(Kind::Reentrant), &product(ModelKind::ReentrantLock), 9);
+    fuzz("reentrant", &HoldSpec(Kind::Reentrant), &built_in(ModelKind::ReentrantLock), 9);
 }
 
 /// A semaphore of two permits.
 #[test]
 fn semaphores_agree_with_brute_force() {
     let kind = ModelKind::Semaphore { permits: 2 };
-    fuzz("semaphore", &HoldSpec(Kind::Semaphore), &product(kind), 9);
+    fuzz("semaphore", &HoldSpec(Kind::Semaphore), &built_in(kind), 9);
 }
 
-/// A queue, of unique values or of few.
+/// A queue with unique or repeating values.
 pub(crate) struct QueueSpec {
     pub(crate) unique: bool,
-    /// Whether dequeues can be indeterminate in such a history.
-    pub(crate) both: bool,
+    /// Whether corrupted results are drawn from a narrower range.
+    pub(crate) narrow: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -373,7 +369,7 @@ impl Spec for QueueSpec {
 
     fn corrupt(&self, op: &mut QueueOp, random: &mut Random) {
         if let QueueOp::Dequeue(v) = op {
-            let other = random.below(if self.both { 4 } else { 7 }) as i64;
+            let other = random.below(if self.narrow { 4 } else { 7 }) as i64;
             let emptied = self.unique && random.chance(30);
             *v = Some(other).filter(|v| *v > 0 && !emptied);
         }
@@ -390,15 +386,15 @@ impl Spec for QueueSpec {
 /// Every value enqueued once.
 #[test]
 fn unique_queues_agree_with_brute_force() {
-    let spec = QueueSpec { unique: true, both: false };
-    fuzz("queue, unique", &spec, &product(ModelKind::FifoQueue), 9);
+    let spec = QueueSpec { unique: true, narrow: false };
+    fuzz("queue, unique", &spec, &built_in(ModelKind::FifoQueue), 9);
 }
 
 /// Values that repeat.
 #[test]
 fn small_queues_agree_with_brute_force() {
-    let spec = QueueSpec { unique: false, both: true };
-    fuzz("queue, small", &spec, &product(ModelKind::FifoQueue), 9);
+    let spec = QueueSpec { unique: false, narrow: true };
+    fuzz("queue, small", &spec, &built_in(ModelKind::FifoQueue), 9);
 }
 
 /// A set that is read as a whole.
@@ -467,13 +463,13 @@ impl Spec for SetSpec {
 /// Every element added once.
 #[test]
 fn unique_sets_agree_with_brute_force() {
-    fuzz("set, unique", &SetSpec { unique: true }, &product(ModelKind::Set), 9);
+    fuzz("set, unique", &SetSpec { unique: true }, &built_in(ModelKind::Set), 9);
 }
 
 /// Elements added again and again.
 #[test]
 fn small_sets_agree_with_brute_force() {
-    fuzz("set, small", &SetSpec { unique: false }, &product(ModelKind::Set), 9);
+    fuzz("set, small", &SetSpec { unique: false }, &built_in(ModelKind::Set), 9);
 }
 
 /// A list that is read as a whole.
@@ -542,13 +538,13 @@ impl Spec for ListSpec {
 /// Every element appended once.
 #[test]
 fn unique_lists_agree_with_brute_force() {
-    fuzz("list, unique", &ListSpec { unique: true }, &product(ModelKind::List), 9);
+    fuzz("list, unique", &ListSpec { unique: true }, &built_in(ModelKind::List), 9);
 }
 
 /// Elements appended again and again.
 #[test]
 fn small_lists_agree_with_brute_force() {
-    fuzz("list, small", &ListSpec { unique: false }, &product(ModelKind::List), 9);
+    fuzz("list, small", &ListSpec { unique: false }, &built_in(ModelKind::List), 9);
 }
 
 /// A number that goes up, or up and down.
@@ -613,11 +609,11 @@ impl Spec for CounterSpec {
 /// A counter that only grows.
 #[test]
 fn growing_counters_agree_with_brute_force() {
-    fuzz("counter, growing", &CounterSpec { down: false }, &product(ModelKind::Counter), 9);
+    fuzz("counter, growing", &CounterSpec { down: false }, &built_in(ModelKind::Counter), 9);
 }
 
 /// A counter that goes up and down.
 #[test]
 fn counters_agree_with_brute_force() {
-    fuzz("counter", &CounterSpec { down: true }, &product(ModelKind::Counter), 9);
+    fuzz("counter", &CounterSpec { down: true }, &built_in(ModelKind::Counter), 9);
 }

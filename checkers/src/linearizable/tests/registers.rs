@@ -1,4 +1,4 @@
-//! Registers against brute force.
+//! The oracle specification and tests for registers.
 
 use super::oracle::{End, Spec, fuzz};
 use crate::linearizable::models::Register;
@@ -15,9 +15,9 @@ pub(crate) enum RegisterOp {
 
 pub(crate) struct RegisterSpec {
     pub(crate) cas: bool,
-    /// Values are drawn from so many, or are all different.
+    /// The number of distinct values; `None` makes every value unique.
     pub(crate) values: Option<u64>,
-    /// Whether a refused cas says so.
+    /// Whether a failed cas may report a precondition error.
     pub(crate) observes: bool,
 }
 
@@ -66,7 +66,7 @@ impl Spec for RegisterSpec {
 
     fn replay(&self, state: &mut Option<i64>, op: &RegisterOp, _process: u32, end: End) -> bool {
         match op {
-            // An indeterminate read saw nobody knows what.
+            // An indeterminate read constrains nothing.
             RegisterOp::Read(v) => end != End::Ok || v == state,
             RegisterOp::Write(v) => {
                 *state = *v;
@@ -101,7 +101,7 @@ impl Spec for RegisterSpec {
         let value = |v: &Option<i64>| v.map_or(Value::Nil, Value::Int);
         match op {
             RegisterOp::Read(v) => ("read", Value::Nil, value(v)),
-            // A completion without a value: the invocation's counts.
+            // The completion has no value, so the invocation's applies.
             RegisterOp::Write(v) => ("write", value(v), Value::Nil),
             RegisterOp::Cas(from, to) => {
                 let pair = Value::List(vec![value(from), value(to)]);
@@ -133,7 +133,6 @@ fn unique_cas_registers_agree_with_brute_force() {
     fuzz("unique cas-register", &spec, &checkers(true), 9);
 }
 
-/// Unique values with cas that observe when they fail.
 #[test]
 fn unique_cas_registers_with_misses_agree_with_brute_force() {
     let spec = RegisterSpec { cas: true, values: None, observes: true };
@@ -147,14 +146,12 @@ fn small_registers_agree_with_brute_force() {
     fuzz("small register", &spec, &checkers(false), 9);
 }
 
-/// Few values with cas.
 #[test]
 fn small_cas_registers_agree_with_brute_force() {
     let spec = RegisterSpec { cas: true, values: Some(3), observes: false };
     fuzz("small cas-register", &spec, &checkers(true), 9);
 }
 
-/// Few values with cas that observe when they fail.
 #[test]
 fn small_cas_registers_with_misses_agree_with_brute_force() {
     let spec = RegisterSpec { cas: true, values: Some(3), observes: true };

@@ -1,0 +1,382 @@
+//! Histories with too many indeterminate or concurrent operations for exhaustive search, which must
+//! still be decided on a small budget.
+
+use deposed_history::{Header, History, Op, OpType, Process, Value};
+
+use super::oracle::{End, executed, history};
+use super::other_models::{KvOp, KvSpec};
+use crate::random::Random;
+use crate::{Checker, Linearizable, ModelKind, Verdict};
+
+/// Enough indeterminate operations that their subsets cannot be enumerated.
+const CRASHED: i64 = 40;
+
+fn verdict(model: ModelKind, ops: &[Op]) -> Verdict {
+    verdict_on(model, &History::from_ops(Header::default(), ops))
+}
+
+fn verdict_on(model: ModelKind, history: &History) -> Verdict {
+    let analysis = Linearizable::new(model).check(history, &super::small_budget(20_000));
+    println!("{model:?}: {} {:?}", analysis.summary, analysis.undecided);
+    analysis.verdict
+}
+
+/// Sequential operations, each by a new process. A result of `None` means indeterminate.
+fn calls(calls: impl IntoIterator<Item = (&'static str, Value, Option<Value>)>) -> Vec<Op> {
+    let op = |kind, process, f, value| Op::new(kind, Process::Client(process), f, value);
+    let calls = (0..).zip(calls).flat_map(|(process, (f, value, result))| {
+        let (kind, result) = match result {
+            Some(result) => (OpType::Ok, result),
+            None => (OpType::Info, value.clone()),
+        };
+        [op(OpType::Invoke, process, f, value), op(kind, process, f, result)]
+    });
+    calls.collect()
+}
+
+fn crashed(f: &'static str, value: impl Fn(i64) -> Value) -> Vec<Op> {
+    calls((0..CRASHED).map(|at| (f, value(at), None)))
+}
+
+/// Concatenates two histories, renumbering the processes of the second.
+fn then(mut before: Vec<Op>, after: Vec<Op>) -> Vec<Op> {
+    before.extend(after.into_iter().map(|op| {
+        let process = op.process.client().map_or(0, |id| id + 1000);
+        Op { process: Process::Client(process), ..op }
+    }));
+    before
+}
+
+const NIL: Value = Value::Nil;
+
+fn done(f: &'static str, value: impl Into<Value>) -> (&'static str, Value, Option<Value>) {
+    let value = value.into();
+    (f, value.clone(), Some(value))
+}
+
+fn read(value: impl Into<Value>) -> (&'static str, Value, Option<Value>) {
+    ("read", NIL, Some(value.into()))
+}
+
+/// Any of the writes may have changed the value between two reads, but none can have changed it back.
+#[test]
+fn a_wrongly_failed_cas() {
+    let refused = |process: u32| {
+        let cas = |kind| Op::new(kind, Process::Client(process), "cas", Value::pair(7, 8));
+        let error = Value::str(deposed_history::PRECONDITION);
+        vec![cas(OpType::Invoke), Op { error, ..cas(OpType::Fail) }]
+    };
+    let writes = crashed("write", |at| Value::Int(100 + at));
+    let before = then(writes, calls([done("write", 7), read(7)]));
+    let illegal = [before.clone(), refused(3000), then(Vec::new(), calls([read(7)]))].concat();
+    assert_eq!(verdict(ModelKind::CasRegister, &illegal), Verdict::Invalid);
+    assert_eq!(verdict(ModelKind::CasRegister, &[before, refused(3000)].concat()), Verdict::Valid);
+}
+
+/// Each indeterminate release permits one more acquire.
+#[test]
+fn too_many_mutex_acquires() {
+    let acquired = |count| {
+        let acquires = (0..count).map(|_| done("acquire", NIL)).collect::<Vec<_>>();
+        then(crashed("release", |_| NIL), calls(acquires))
+    };
+    assert_eq!(verdict(ModelKind::Mutex, &acquired(1)), Verdict::Valid);
+    assert_eq!(verdict(ModelKind::Mutex, &acquired(2 + CRASHED)), Verdict::Invalid);
+}
+
+#[test]
+fn a_counter_that_counted_too_much() {
+    let counted = |count: i64| then(crashed("add", |_| Value::Int(1)), calls([read(count)]));
+    assert_eq!(verdict(ModelKind::Counter, &counted(CRASHED)), Verdict::Valid);
+    assert_eq!(verdict(ModelKind::Counter, &counted(CRASHED + 1)), Verdict::Invalid);
+}
+
+#[test]
+fn a_counter_that_no_adds_explain() {
+    let amounts = |at: i64| at * at + 1;
+    let read = |value: i64| {
+        let added = calls([done("add", 1000), done("add", -3), read(value)]);
+        verdict(ModelKind::Counter, &then(crashed("add", |at| Value::Int(amounts(at))), added))
+    };
+    let most = 997 + (0..CRASHED).map(amounts).sum::<i64>();
+    assert_eq!(read(most), Verdict::Valid);
+    assert_eq!(read(most + 1), Verdict::Invalid);
+    assert_eq!(read(997), Verdict::Valid);
+    assert_eq!(read(996), Verdict::Invalid);
+}
+
+#[test]
+fn a_counter_does_not_overflow() {
+    let adds = [done("add", i64::MAX), done("add", i64::MAX), done("add", -i64::MAX)];
+    let read = |value: i64| calls(adds.iter().cloned().chain([read(value)]).collect::<Vec<_>>());
+    assert_eq!(verdict(ModelKind::Counter, &read(i64::MAX)), Verdict::Valid);
+    assert_eq!(verdict(ModelKind::Counter, &read(i64::MIN)), Verdict::Invalid);
+}
+
+/// An indeterminate dequeue may remove any value but cannot reorder the others.
+#[test]
+fn a_queue_out_of_order() {
+    let lost = then(crashed("enqueue", Value::Int), calls([("dequeue", NIL, None)]));
+    let taken = |order: [i64; 2]| {
+        let dequeued = |value: i64| ("dequeue", NIL, Some(Value::Int(value)));
+        let ops = calls([done("enqueue", 1000), done("enqueue", 1001)]);
+        let ops = [ops, then(Vec::new(), calls(order.map(dequeued)))].concat();
+        then(lost.clone(), then(Vec::new(), ops))
+    };
+    assert_eq!(verdict(ModelKind::FifoQueue, &taken([1000, 1001])), Verdict::Valid);
+    assert_eq!(verdict(ModelKind::FifoQueue, &taken([1001, 1000])), Verdict::Invalid);
+}
+
+/// Each indeterminate dequeue removes at most one value.
+#[test]
+fn a_queue_that_was_emptied_too_soon() {
+    let all = |kind| {
+        let op = |at: u32| Op::new(kind, Process::Client(at), "enqueue", i64::from(at).into());
+        (0..24).map(op).collect::<Vec<Op>>()
+    };
+    let found = |lost: usize, results: &[Value]| {
+        let lost = (0..lost).map(|_| ("dequeue", NIL, None));
+        let results = results.iter().map(|result| ("dequeue", NIL, Some(result.clone())));
+        let dequeues = calls(lost.chain(results).collect::<Vec<_>>());
+        let before = [all(OpType::Invoke), all(OpType::Ok)].concat();
+        verdict(ModelKind::FifoQueue, &then(before, dequeues))
+    };
+    for (lost, expected) in [(1, Verdict::Invalid), (22, Verdict::Invalid), (23, Verdict::Valid)] {
+        assert_eq!(found(lost, &[Value::Int(23), NIL]), expected, "{lost} lost");
+    }
+    assert_eq!(found(1, &[Value::Int(7), Value::Int(3)]), Verdict::Valid);
+}
+
+/// An enqueued nil would be indistinguishable from an empty dequeue.
+#[test]
+fn enqueueing_nil_is_malformed() {
+    let ops = calls([done("enqueue", NIL), ("dequeue", NIL, Some(NIL))]);
+    assert_eq!(verdict(ModelKind::FifoQueue, &ops), Verdict::Unknown);
+}
+
+#[test]
+fn stale_reads_after_writes_that_crashed() {
+    let txn = |f: &str, register: &str, value: i64| {
+        Value::List(vec![Value::List(vec![Value::str(f), Value::str(register), value.into()])])
+    };
+    let writes = crashed("txn", |at| txn("w", ["x", "y"][at as usize % 2], 100 + at));
+    let seen = |values: [i64; 2]| {
+        let written = [1, 2].map(|value| done("txn", txn("w", "x", value)));
+        let read = values.map(|value| done("txn", txn("r", "x", value)));
+        then(writes.clone(), calls(written.into_iter().chain(read).collect::<Vec<_>>()))
+    };
+    assert_eq!(verdict(ModelKind::MultiRegister, &seen([2, 2])), Verdict::Valid);
+    assert_eq!(verdict(ModelKind::MultiRegister, &seen([2, 1])), Verdict::Invalid);
+
+    let at_k = |value: &str| Value::pair("k", value);
+    let puts = crashed("put", |at| at_k(&format!("p{at}")));
+    let got = |value: &str| {
+        let ops = [done("put", at_k("a")), done("append", at_k("b")), done("get", at_k(value))];
+        then(puts.clone(), calls(ops))
+    };
+    assert_eq!(verdict(ModelKind::Kv, &got("ab")), Verdict::Valid);
+    assert_eq!(verdict(ModelKind::Kv, &got("a")), Verdict::Invalid);
+}
+
+#[test]
+fn a_read_of_an_unwritten_value() {
+    let op = |kind, at: u32| {
+        let (from, to) = (i64::from(at % 5), i64::from(at * 7 % 4));
+        let (f, value) = if at.is_multiple_of(2) {
+            ("write", from.into())
+        } else {
+            ("cas", Value::pair(from, to))
+        };
+        Op::new(kind, Process::Client(at), f, value)
+    };
+    let all = |kind| (0..36).map(|at| op(kind, at)).collect::<Vec<Op>>();
+    let seen = |value: i64, after: &[Op]| {
+        let read = then(Vec::new(), calls([read(value)]));
+        let ops = [all(OpType::Invoke), read, after.to_vec(), all(OpType::Ok)].concat();
+        verdict(ModelKind::CasRegister, &ops)
+    };
+    let written = then(Vec::new(), then(Vec::new(), calls([done("write", 9), done("write", 9)])));
+    assert_eq!(seen(9, &[]), Verdict::Invalid);
+    assert_eq!(seen(9, &written), Verdict::Invalid);
+}
+
+#[test]
+fn violations_among_many_concurrent_operations() {
+    let op = |kind, process, f, value| Op::new(kind, Process::Client(process), f, value);
+    let at_once = |f: &'static str, values: &[Value]| -> Vec<Op> {
+        let ends = [OpType::Invoke, OpType::Ok]
+            .map(|kind| (0..).zip(values).map(move |(at, value)| op(kind, at, f, value.clone())));
+        ends.into_iter().flatten().collect()
+    };
+    let ints = |numbers: &[i64]| Value::List(numbers.iter().map(|&n| n.into()).collect());
+    let numbers: Vec<i64> = (1..=24).collect();
+    let values: Vec<Value> = numbers.iter().map(|&n| n.into()).collect();
+    let check = |model, f, values: &[Value], seen: Value| {
+        verdict(model, &then(at_once(f, values), calls([("read", NIL, Some(seen))])))
+    };
+    let (fewer, more, twice) =
+        (&numbers[1..], [&numbers[..], &[99]].concat(), [&numbers[..], &[1]].concat());
+    for (model, f) in [(ModelKind::Set, "add"), (ModelKind::List, "append")] {
+        assert_eq!(check(model, f, &values, ints(&numbers)), Verdict::Valid);
+        assert_eq!(check(model, f, &values, ints(fewer)), Verdict::Invalid);
+        assert_eq!(check(model, f, &values, ints(&more)), Verdict::Invalid);
+    }
+    assert_eq!(check(ModelKind::List, "append", &values, ints(&twice)), Verdict::Invalid);
+    let sum: i64 = numbers.iter().sum();
+    assert_eq!(check(ModelKind::Counter, "add", &values, sum.into()), Verdict::Valid);
+    assert_eq!(check(ModelKind::Counter, "add", &values, (sum - 1).into()), Verdict::Invalid);
+    let write = |n: &i64| {
+        let write = [Value::str("w"), Value::str(format!("r{n}")), Value::Int(*n)];
+        Value::List(vec![Value::List(write.into())])
+    };
+    let writes: Vec<Value> = numbers.iter().map(write).collect();
+    let read = |value: i64| {
+        let read = [Value::str("r"), Value::str("r3"), Value::Int(value)];
+        let read = Value::List(vec![Value::List(read.into())]);
+        then(at_once("txn", &writes), calls([("txn", read.clone(), Some(read))]))
+    };
+    assert_eq!(verdict(ModelKind::MultiRegister, &read(3)), Verdict::Valid);
+    assert_eq!(verdict(ModelKind::MultiRegister, &read(4)), Verdict::Invalid);
+}
+
+/// An acquire may return a name, which the release may or may not repeat.
+#[test]
+fn lock_owners_named_by_acquire_results() {
+    let check = |calls: &[(u32, &'static str, Value, Option<Value>)]| {
+        let op = |kind, process, f, value| Op::new(kind, Process::Client(process), f, value);
+        let ops = calls.iter().flat_map(|(process, f, argument, returned)| {
+            let kind = if returned.is_some() { OpType::Ok } else { OpType::Info };
+            let returned = returned.clone().unwrap_or(NIL);
+            [op(OpType::Invoke, *process, *f, argument.clone()), op(kind, *process, *f, returned)]
+        });
+        [ModelKind::Lock, ModelKind::ReentrantLock]
+            .map(|kind| verdict(kind, &ops.clone().collect::<Vec<Op>>()))
+    };
+    let name = |name| Value::str(format!("lock/{name}"));
+    let acquire = |process, returned| (process, "acquire", NIL, Some(name(returned)));
+    let release = |process, argument| (process, "release", argument, Some(NIL));
+    let [valid, invalid] = [Verdict::Valid, Verdict::Invalid].map(|verdict| [verdict; 2]);
+    assert_eq!(check(&[acquire(0, "a"), release(0, name("a")), acquire(1, "b")]), valid);
+    assert_eq!(check(&[acquire(0, "a"), release(7, name("a")), acquire(1, "b")]), valid);
+    assert_eq!(check(&[acquire(0, "a"), release(0, NIL), acquire(1, "b")]), valid);
+    assert_eq!(check(&[acquire(0, "a"), acquire(1, "b"), release(0, name("a"))]), invalid);
+    let released = [acquire(0, "a"), release(0, name("a"))];
+    let other = [acquire(1, "b"), release(0, name("a"))];
+    assert_eq!(check(&[released.clone(), other].concat()), invalid);
+    // A name belongs to one acquire, unless another returns it too.
+    let again = [acquire(0, "c"), release(0, name("a"))];
+    assert_eq!(check(&[released.clone(), again].concat()), invalid);
+    let others = [acquire(1, "a"), release(0, NIL)];
+    assert_eq!(check(&[released.clone(), others].concat()), invalid);
+    let shared = [acquire(0, "a"), acquire(1, "a"), release(1, name("a"))];
+    assert_eq!(check(&shared), invalid);
+    let twice = [acquire(0, "a"), (0, "acquire", name("a"), Some(name("a")))];
+    assert_eq!(check(&twice), [Verdict::Invalid, Verdict::Valid]);
+    // An indeterminate acquire may have been given a name that we never saw.
+    let lost = (0, "acquire", NIL, None);
+    assert_eq!(check(&[lost.clone(), release(1, name("c"))]), valid);
+    assert_eq!(check(&[&released[..], &[lost.clone(), release(1, name("a"))]].concat()), valid);
+    assert_eq!(
+        check(&[acquire(1, "b"), lost, release(1, name("b")), release(1, name("b"))]),
+        invalid
+    );
+}
+
+#[test]
+fn reads_that_contradict_each_other_among_many_writes() {
+    let check =
+        |model, f: &'static str, values: &[Value], reads: [(&'static str, Value, Value); 2]| {
+            let all = |kind| {
+                let op = |(at, value): (u32, &Value)| {
+                    Op::new(kind, Process::Client(at), f, value.clone())
+                };
+                (0..).zip(values).map(op).collect::<Vec<Op>>()
+            };
+            let reads = reads.map(|(f, argument, seen)| (f, argument, Some(seen)));
+            let reads = then(Vec::new(), calls(reads));
+            verdict(model, &[all(OpType::Invoke), reads, all(OpType::Ok)].concat())
+        };
+    let added: Vec<Value> = (1..=20).map(Value::Int).collect();
+    let without = |one: i64| {
+        let seen = added.iter().filter(|&value| *value != Value::Int(one)).cloned();
+        ("read", NIL, Value::List(seen.collect()))
+    };
+    let all = ("read", NIL, Value::List(added.clone()));
+    assert_eq!(check(ModelKind::Set, "add", &added, [without(1), all]), Verdict::Valid);
+    assert_eq!(check(ModelKind::Set, "add", &added, [without(1), without(2)]), Verdict::Invalid);
+    let mop = |f, key, value| Value::List(vec![Value::str(f), Value::str(key), value]);
+    let write = |n| Value::List(vec![mop("w", if n % 2 == 0 { "x" } else { "y" }, Value::Int(n))]);
+    let writes: Vec<Value> = (1..=16).map(write).collect();
+    let read = |x: Value, y: Value| {
+        let argument = Value::List(vec![mop("r", "x", NIL), mop("r", "y", NIL)]);
+        ("txn", argument, Value::List(vec![mop("r", "x", x), mop("r", "y", y)]))
+    };
+    let crossed = [read(Value::Int(2), NIL), read(NIL, Value::Int(1))];
+    assert_eq!(check(ModelKind::MultiRegister, "txn", &writes, crossed), Verdict::Invalid);
+}
+
+/// Most reachable strings are unobservable and must be merged.
+#[test]
+fn strings_that_are_replaced_and_appended_to_at_once() {
+    let appended: Vec<(&str, String)> = ('a'..='h').map(|c| ("append", c.to_string())).collect();
+    let writes = [&[("put", "Y".to_owned()), ("put", "Z".to_owned())], &appended[..]].concat();
+    let all = |kind| {
+        let op = |(process, (f, text)): (u32, &(&str, String))| {
+            Op::new(kind, Process::Client(process), f, Value::pair("k", text.as_str()))
+        };
+        (0..).zip(&writes).map(op).collect::<Vec<Op>>()
+    };
+    let got = |texts: [&str; 2]| {
+        let get = |text| ("get", Value::pair("k", NIL), Some(Value::pair("k", text)));
+        let gets = then(Vec::new(), calls(texts.map(get)));
+        verdict(ModelKind::Kv, &[all(OpType::Invoke), gets, all(OpType::Ok)].concat())
+    };
+    assert_eq!(got(["Za", "Yb"]), Verdict::Valid);
+    assert_eq!(got(["Za", "Ya"]), Verdict::Invalid);
+}
+
+#[test]
+fn strings_among_many_concurrent_writes() {
+    let spec = KvSpec { unique: true, puts: true };
+    for info in [0, 1] {
+        let mut calls = executed(&spec, &mut Random::new(info), 50, 3000, info);
+        assert_eq!(verdict_on(ModelKind::Kv, &history(&spec, &calls)), Verdict::Valid);
+        let saw = |at: &usize| {
+            matches!(&calls[*at].op, KvOp::Get(text) if !text.is_empty())
+                && calls[*at].end == End::Ok
+        };
+        let gets: Vec<usize> = (0..calls.len()).filter(saw).collect();
+        let (early, late) = (gets[gets.len() / 3], gets[gets.len() / 2]);
+        calls[late].op = calls[early].op.clone();
+        assert_eq!(verdict_on(ModelKind::Kv, &history(&spec, &calls)), Verdict::Invalid);
+    }
+}
+
+#[test]
+fn a_set_that_is_read_over_and_over() {
+    let all = |count: i64| Value::List((0..count).map(Value::Int).collect());
+    let ops = |last: i64| {
+        let each = (0..500).flat_map(|at| [done("add", at), read(all(at + 1))]);
+        calls(each.chain([read(all(last))]).collect::<Vec<_>>())
+    };
+    assert_eq!(verdict(ModelKind::Set, &ops(500)), Verdict::Valid);
+    assert_eq!(verdict(ModelKind::Set, &ops(499)), Verdict::Invalid);
+    assert_eq!(verdict(ModelKind::List, &ops(500)[..1000]), Verdict::Unknown);
+}
+
+/// Each cas has a value only in its completion, so cutting the history at the malformed operation
+/// cascades back to the start.
+#[test]
+fn cascading_prefix_cuts_do_not_overflow_the_stack() -> std::io::Result<()> {
+    let op = |kind, process, f, value| Op::new(kind, Process::Client(process), f, value);
+    let mut ops = vec![op(OpType::Invoke, 0, "cas", NIL)];
+    for at in 1..30_000 {
+        ops.push(op(OpType::Invoke, at % 2, "cas", NIL));
+        ops.push(op(OpType::Ok, (at + 1) % 2, "cas", Value::pair(1, 1)));
+    }
+    ops.push(op(OpType::Invoke, 2, "nonsense", NIL));
+    let check = move || verdict(ModelKind::CasRegister, &ops);
+    let thread = std::thread::Builder::new().stack_size(1 << 20).spawn(check)?;
+    assert_eq!(thread.join().ok(), Some(Verdict::Unknown));
+    Ok(())
+}

@@ -1,0 +1,129 @@
+//! Tests of refutation by windows and projections, and of the witnesses it produces.
+
+use deposed_history::History;
+
+use super::oracle::{
+    End, Spec, TestCall, executed, history, is_linearizable, random_calls, rounds, show,
+};
+use super::other_models::{
+    CounterSpec, HoldSpec, Kind, KvSpec, MultiSpec, QueueOp, QueueSpec, SetSpec,
+};
+use super::{NEVER, RegisterSpec, SPECS, TestOp};
+use crate::linearizable::decide::{Encoded, refute_window};
+use crate::linearizable::models::{Counter, FifoQueue, Kv, MultiRegister, Mutex, Register, Set};
+use crate::linearizable::object::Scope;
+use crate::linearizable::reductions::Reductions;
+use crate::linearizable::search::model_automaton::ModelAutomaton;
+use crate::linearizable::subhistory::{Start, Subhistory, TimedOp, parse};
+use crate::linearizable::verify::{VerifyError, verify};
+use crate::linearizable::witness::projection::project;
+use crate::linearizable::witness::window::find_illegal_window;
+use crate::random::Random;
+use crate::{Budget, Checker, Linearizable, ModelKind, Verdict};
+
+fn parse_all<M: Reductions>(
+    model: &M,
+    history: &History,
+    keyed: bool,
+) -> (Vec<u32>, Vec<TimedOp<M::Op>>) {
+    let calls: Vec<u32> = (0..history.calls().len() as u32).collect();
+    let ops = calls.iter().filter_map(|&at| parse(model, history, at, keyed).unwrap()).collect();
+    (calls, ops)
+}
+
+/// Asserts that windows refute only non-linearizable histories, and that the verifier agrees.
+fn fuzz_windows<M: Reductions>(model: &M, spec: &impl Spec, keyed: bool) {
+    let budget = &Budget::unlimited();
+    let mut refuted = 0;
+    for round in 0..rounds() / 4 {
+        let generated = random_calls(spec, &mut Random::new(round), 10, round % 3 * 20);
+        let history = &history(spec, &generated);
+        let (calls, ops) = parse_all(model, history, keyed);
+        let mut automaton = ModelAutomaton::new(model);
+        let entries = project(model, &ops, &[], &mut automaton);
+        let mut automaton = automaton.with_weaker();
+        if find_illegal_window(&mut automaton, &entries, budget).unwrap().is_some() {
+            assert!(!is_linearizable(spec, &generated), "{}", show(history));
+            let scope = Scope { history, keyed, calls: &calls, budget };
+            let encoded = Encoded { automaton, entries, parts: Vec::new() };
+            assert!(refute_window(model, scope, encoded).is_some(), "{}", show(history));
+            refuted += 1;
+        }
+    }
+    assert!(refuted > rounds() / 400, "{}: {refuted} refuted", model.name());
+}
+
+#[test]
+fn windows_agree_with_brute_force() {
+    for spec in &SPECS {
+        fuzz_windows(&Register::new(true), spec, false);
+    }
+    fuzz_windows(&FifoQueue, &QueueSpec { unique: false, narrow: true }, false);
+    fuzz_windows(&Counter, &CounterSpec { down: true }, false);
+    fuzz_windows(&Set, &SetSpec { unique: false }, false);
+    fuzz_windows(&Mutex, &HoldSpec(Kind::Mutex), false);
+    fuzz_windows(&MultiRegister::default(), &MultiSpec { initial: None }, false);
+    fuzz_windows(&Kv, &KvSpec { unique: false, puts: true }, true);
+}
+
+/// Appends successful, sequential operations to a history.
+fn append<O: Clone>(calls: &mut Vec<TestCall<O>>, ops: &[O]) {
+    for op in ops {
+        let inv = 2 * calls.len();
+        calls.push(TestCall { process: 99_999, op: op.clone(), inv, ret: inv + 1, end: End::Ok });
+    }
+}
+
+/// The witness size for a violation that follows 400 operations, 20% of them indeterminate.
+fn late_witness<S: Spec>(kind: ModelKind, spec: &S, violation: &[S::Op]) -> usize {
+    let mut calls = executed(spec, &mut Random::new(1), 5, 400, 20);
+    append(&mut calls, violation);
+    let analysis =
+        Linearizable::new(kind).check(&history(spec, &calls), &super::small_budget(60_000));
+    assert_eq!(analysis.verdict, Verdict::Invalid, "{analysis:#?}");
+    analysis.anomalies[0].witness.len()
+}
+
+#[test]
+fn late_register_violations_have_small_witnesses() {
+    use TestOp::{Cas, Read, Write};
+    let spec = RegisterSpec { cas: true, values: Some(5), observes: true };
+    let (one, seven) = (Some(1), Some(7));
+    let witness = |ops: &[TestOp]| late_witness(ModelKind::CasRegister, &spec, ops);
+    assert_eq!(witness(&[Write(seven), Write(one), Read(seven)]), 2);
+    assert_eq!(witness(&[Write(seven), Cas(seven, one), Cas(seven, one)]), 2);
+}
+
+#[test]
+fn late_queue_violations_have_small_witnesses() {
+    use QueueOp::{Dequeue, Enqueue};
+    let reordered = [Enqueue(-1), Enqueue(-2), Dequeue(Some(-2)), Dequeue(Some(-1))];
+    for unique in [true, false] {
+        let spec = QueueSpec { unique, narrow: true };
+        assert_eq!(late_witness(ModelKind::FifoQueue, &spec, &reordered), 4);
+    }
+    // No value is unique here, so only the general projection applies.
+    let spec = QueueSpec { unique: false, narrow: true };
+    let twice = [reordered.clone(), reordered].concat();
+    assert_eq!(late_witness(ModelKind::FifoQueue, &spec, &twice), 4);
+}
+
+/// Rule W15 must not apply when an indeterminate dequeue may have removed a kept value.
+#[test]
+fn the_verifier_requires_indeterminate_dequeues_that_could_matter() {
+    use QueueOp::{Dequeue, Enqueue};
+    let mut calls =
+        vec![TestCall { process: 0, op: Dequeue(None), inv: 0, ret: 1, end: End::Info }];
+    append(&mut calls, &[Enqueue(1), Enqueue(2), Dequeue(Some(2)), Dequeue(Some(1))]);
+    let history = history(&QueueSpec { unique: true, narrow: true }, &calls);
+    let (calls, ops) = parse_all(&FifoQueue, &history, false);
+    let error = |begin, last_return| {
+        let mut kept = ops[1..].to_vec();
+        kept[3].ret = last_return;
+        let subhistory = Subhistory { begin, until: NEVER, parts: Vec::new(), kept };
+        verify(&FifoQueue, &history, &calls, false, &subhistory, &Budget::unlimited()).err()
+    };
+    assert_eq!(error(Start::Initial, 10), None);
+    assert_eq!(error(Start::Initial, NEVER), Some(VerifyError::Missing(0)));
+    assert_eq!(error(Start::Unknown(3), 10), Some(VerifyError::Missing(0)));
+}
