@@ -1,7 +1,7 @@
-//! How long it takes to read and to judge transactions.
-//! `cargo bench -p deposed-checkers --bench transactions`
+//! Benchmarks for parsing and checking transactions: `cargo bench -p deposed-checkers --bench
+//! transactions`.
 //!
-//! `DEPOSED_BENCH_LARGE=1` adds the histories of 10 million invocations.
+//! `DEPOSED_BENCH_LARGE=1` adds histories of 10 million invocations.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -16,11 +16,11 @@ mod random;
 #[path = "../tests/simulator/mod.rs"]
 mod simulator;
 
-/// No check may take longer, or more memory.
+/// The budget of each check.
 const TIME_MAX: Duration = Duration::from_secs(120);
 const MEMORY_MAX: u64 = 8 << 30;
 
-/// What is simulated, at which level it is judged, and what the answer is.
+/// A simulated store, the level to check, and the expected verdict.
 struct Case {
     isolation: Isolation,
     append: bool,
@@ -62,7 +62,7 @@ impl Case {
         format!("{workload}, {isolation:?} store, {info_percent} % info")
     }
 
-    /// The file of a history with so many invocations.
+    /// A simulated history, serialized as JSON Lines.
     fn file(&self, invocations: usize) -> Vec<u8> {
         let &Self { isolation, append, info_percent, .. } = self;
         let simulation =

@@ -57,6 +57,20 @@ fn rows() -> Vec<Row> {
         let run = move || Simulation { isolation, append, invocations, ..Default::default() }.run();
         Row { level: Some(level), ..row(model, name, run) }
     };
+    let replicated = |isolation, level| {
+        let simulation = Simulation {
+            isolation,
+            append: false,
+            invocations: 10_000,
+            writes_per_key: usize::MAX,
+            lag_max: 5,
+            ..Default::default()
+        };
+        Row {
+            level: Some(level),
+            ..row("rw-register", "reads lag by up to 5 commits", move || simulation.run())
+        }
+    };
     let strict = "strict-serializable";
     vec![
         register("unique values, 20 clients, 0.5% info", unique),
@@ -80,6 +94,8 @@ fn rows() -> Vec<Row> {
         store("list-append", "snapshot store", Snapshot, "snapshot-isolation", 100_000),
         invalid(store("list-append", "snapshot store", Snapshot, strict, 100_000)),
         store("rw-register", "serializable store", StrictSerializable, strict, 100_000),
+        replicated(StrictSerializable, "serializable"),
+        replicated(Snapshot, "snapshot-isolation"),
     ]
 }
 

@@ -19,7 +19,6 @@ pub mod linearizable;
 mod log_patterns;
 mod metrics;
 mod parallel;
-mod plantable;
 mod prefix;
 #[cfg(test)]
 mod random;
@@ -32,12 +31,12 @@ pub use distribution::Distribution;
 pub use fencing::{FENCING_NAMES, Fencing};
 pub use figures::{DualLeaderWindow, Figures, Occurrences};
 pub use guarantees::Guarantees;
-pub use invariants::{CounterBounds, LeaseExpiry, SetFull, TotalQueue, UniqueIds};
+pub use invariants::{Bank, CounterBounds, LeaseExpiry, SetFull, TotalQueue, UniqueIds};
 pub use linearizable::{Linearizable, ModelKind};
 pub use log_patterns::{LogMatch, LogPatterns};
 pub use metrics::{Availability, Staleness, Stats};
 pub use registry::{MODELS, ModelOptions, NamedModel, checker};
-pub use transactions::{Bank, Consistency, ListAppend, LongFork, RwRegister};
+pub use transactions::{Consistency, ListAppend, LongFork, RwRegister};
 
 use budget::reservation;
 use deposed_history::History;

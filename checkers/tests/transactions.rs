@@ -1,13 +1,13 @@
 //! Transactional checkers against small cases with known answers.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "tests should panic on unexpected errors")]
 
 use deposed_checkers::{
     Analysis, Bank, Budget, Checker, Consistency, ListAppend, LongFork, RwRegister, Verdict,
 };
 use deposed_history::{History, read_str};
 
-/// Events written as `process type [micro-operations in EDN]`, one a line.
+/// Parses one `process type [micro-operations in EDN]` event per line.
 fn history(events: &str) -> History {
     let edn: String = events
         .lines()
@@ -23,8 +23,8 @@ fn history(events: &str) -> History {
     read_str(&edn).unwrap().history
 }
 
-/// Judges lists.
-fn judge(level: &str, events: &str) -> Analysis {
+/// Runs the list-append checker.
+fn analyze(level: &str, events: &str) -> Analysis {
     let consistency = Consistency::parse(level).unwrap();
     ListAppend { consistency }.check(&history(events), &Budget::unlimited())
 }
@@ -38,9 +38,9 @@ fn types(analysis: &Analysis) -> Vec<&str> {
         .collect()
 }
 
-/// Judges at a level and compares the types of all anomalies found, and the verdict with them.
+/// Asserts the anomaly types found at a level, and that the verdict matches them.
 fn expect(level: &str, events: &str, expected: &[&str]) -> Analysis {
-    let analysis = judge(level, events);
+    let analysis = analyze(level, events);
     assert_eq!(types(&analysis), expected, "{:#?}", analysis);
     let level = Consistency::parse(level).unwrap();
     let invalid = expected.iter().any(|name| level.is_ruled_out_by(name));
@@ -60,7 +60,7 @@ fn write_skew_rules_out_serializability_but_not_snapshot_isolation() {
     assert_eq!(analysis.anomalies[0].witness, [0, 1]);
     assert_eq!(analysis.anomalies[0].edges.len(), 2);
     let last = analysis.anomalies[0].sentences.last().unwrap();
-    assert!(last.starts_with("However T2 < T1, because T2 read :y without the 1"), "{last}");
+    assert!(last.starts_with("However T2 < T1, because T2 read key :y without the 1"), "{last}");
     let analysis = expect("snapshot-isolation", events, &["G2-item"]);
     assert_eq!(analysis.verdict, Verdict::Valid);
 }
@@ -78,7 +78,7 @@ fn a_stale_read_rules_out_strict_serializability_only() {
 }
 
 #[test]
-fn a_session_that_misses_its_own_write_is_named_so_whatever_is_demanded() {
+fn a_missed_own_write_is_a_process_cycle_at_stronger_levels_too() {
     let events = "
         0 invoke [[:append :x 1]]
         0 ok [[:append :x 1]]
@@ -95,7 +95,7 @@ fn a_session_that_misses_its_own_write_is_named_so_whatever_is_demanded() {
 }
 
 #[test]
-fn reading_what_failed_is_g1a() {
+fn an_aborted_read_is_g1a() {
     let events = "
         0 invoke [[:append :x 1]]
         0 fail [[:append :x 1]]
@@ -116,10 +116,10 @@ fn an_indeterminate_append_counts_once_it_was_seen() {
         1 invoke [[:r :x nil] [:r :y nil]]
         1 ok [[:r :x [1]] [:r :y nil]]";
     let analysis = expect("serializable", events, &["G-single-item"]);
-    let told = analysis.anomalies[0].sentences.join(" ");
-    assert!(told.contains("must have happened"), "{told}");
-    // Whoever is spoken of has a name.
-    assert!(!told.contains("the transaction of op"), "{told}");
+    let text = analysis.anomalies[0].sentences.join(" ");
+    assert!(text.contains("must have happened"), "{text}");
+    // Every transaction mentioned has been introduced.
+    assert!(!text.contains("the transaction of op"), "{text}");
     let unseen = "
         0 invoke [[:append :x 1] [:append :y 1]]
         0 info [[:append :x 1] [:append :y 1]]
@@ -172,7 +172,7 @@ fn intermediate_internal_future_duplicate_and_garbage_reads() {
 }
 
 #[test]
-fn lists_that_cannot_have_grown_into_each_other() {
+fn divergent_reads_are_an_incompatible_order() {
     expect(
         "read-committed",
         "
@@ -222,14 +222,14 @@ fn a_value_written_twice_leaves_its_reads_open() {
         0 ok [[:append :x 1]]
         1 invoke [[:append :x 1]]
         1 ok [[:append :x 1]]";
-    let analysis = judge("serializable", events);
+    let analysis = analyze("serializable", events);
     assert_eq!(analysis.verdict, Verdict::Unknown);
     assert!(analysis.undecided[0].reason.contains("write each value once"), "{analysis:?}");
 }
 
 #[test]
 fn no_transaction_at_all_proves_nothing() {
-    let analysis = judge("serializable", "");
+    let analysis = analyze("serializable", "");
     assert_eq!(analysis.verdict, Verdict::Unknown);
     assert!(analysis.undecided[0].reason.starts_with("vacuous"));
 }
@@ -237,15 +237,15 @@ fn no_transaction_at_all_proves_nothing() {
 mod registers {
     use super::*;
 
-    /// As [`super::judge`], of registers.
-    fn judge(level: &str, events: &str) -> Analysis {
+    /// Runs the rw-register checker.
+    fn analyze(level: &str, events: &str) -> Analysis {
         let consistency = Consistency::parse(level).unwrap();
         RwRegister { consistency }.check(&history(events), &Budget::unlimited())
     }
 
     #[test]
-    fn a_value_that_nobody_wrote() {
-        let analysis = judge(
+    fn an_unwritten_value_is_a_garbage_read() {
+        let analysis = analyze(
             "read-uncommitted",
             "
             0 invoke [[:r :x nil]]
@@ -255,10 +255,10 @@ mod registers {
         assert_eq!(analysis.verdict, Verdict::Invalid);
     }
 
-    /// Of a value that was written twice it is not known which of its versions was read.
+    /// A value written twice does not identify a version.
     #[test]
-    fn updates_of_a_value_that_came_back() {
-        let analysis = judge(
+    fn updates_of_a_repeated_value_are_not_lost_updates() {
+        let analysis = analyze(
             "strict-serializable",
             "0 invoke [[:w :x 1]]
             0 ok [[:w :x 1]]
@@ -272,10 +272,8 @@ mod registers {
         assert_eq!(analysis.verdict, Verdict::Unknown, "{analysis:#?}");
     }
 
-    /// Whatever was seen after an operation that the model does not know, that may explain; what was seen
-    /// before is a violation all the same.
     #[test]
-    fn what_an_unknown_operation_may_explain() {
+    fn an_unknown_operation_excuses_only_later_anomalies() {
         let stale = "0 invoke [[:w :y 1]]
             0 ok [[:w :y 1]]
             0 invoke [[:r :y nil]]
@@ -287,20 +285,21 @@ mod registers {
             0 ok [[:del :x nil]]
             0 invoke [[:r :x nil]]
             0 ok [[:r :x nil]]";
-        let alone = judge("strict-serializable", deleted);
+        let alone = analyze("strict-serializable", deleted);
         assert_eq!(alone.verdict, Verdict::Unknown, "{alone:#?}");
         let reasons: Vec<&str> = alone.undecided.iter().map(|open| &*open.reason).collect();
         assert!(reasons.iter().any(|why| why.contains("may explain")), "{reasons:?}");
-        let both = judge("strict-serializable", &format!("{stale}{deleted}"));
+        let both = analyze("strict-serializable", &format!("{stale}{deleted}"));
         assert_eq!(both.verdict, Verdict::Invalid, "{both:#?}");
-        // In the order in which sentences introduce them.
+        // The witness is in the order of the explanation.
         assert_eq!(both.anomalies[0].witness, [2, 0]);
     }
 
-    /// What the model does not know may have written it, and another model may know it.
+    /// An unknown micro-operation may have written the value, and the message suggests another
+    /// model.
     #[test]
     fn a_value_that_some_other_operation_may_have_written() {
-        let analysis = judge(
+        let analysis = analyze(
             "strict-serializable",
             "0 invoke [[:append :x 1]]
             0 ok [[:append :x 1]]
@@ -309,7 +308,7 @@ mod registers {
         );
         assert_eq!(analysis.verdict, Verdict::Unknown, "{analysis:#?}");
         let reason = &analysis.undecided[0].reason;
-        assert!(reason.contains("the model list-append knows it"), "{reason}");
+        assert!(reason.contains("try the list-append model"), "{reason}");
         assert!(
             analysis.undecided[1].reason.contains("may explain what was found: garbage-read"),
             "{analysis:#?}"
@@ -317,8 +316,8 @@ mod registers {
     }
 
     #[test]
-    fn information_that_flows_in_a_circle() {
-        let analysis = judge(
+    fn circular_information_flow_is_g1c() {
+        let analysis = analyze(
             "read-committed",
             "
             0 invoke [[:w :x 1] [:r :y nil]]
@@ -330,7 +329,7 @@ mod registers {
         assert_eq!(analysis.anomalies[0].witness, [0, 1]);
     }
 
-    /// The order of the writes is not known, but two readers each need another one.
+    /// No cycle is certain, but real time leaves no order in which the read is current.
     #[test]
     fn readers_that_need_different_orders_of_writes() {
         let events = "
@@ -340,19 +339,21 @@ mod registers {
             1 ok [[:w :x 2]]
             2 invoke [[:r :x nil]]
             2 ok [[:r :x 1]]";
-        let analysis = judge("strict-serializable", events);
+        let analysis = analyze("strict-serializable", events);
         assert_eq!(types(&analysis), ["PL-SS-cycle-exists"]);
         let anomaly = &analysis.anomalies[0];
         assert_eq!(anomaly.witness, [0, 2, 4]);
-        assert!(anomaly.sentences.iter().any(|s| s.contains("T1 < T3, because T3 read 1 of :x")));
+        assert!(
+            anomaly.sentences.iter().any(|s| s.contains("T1 < T3, because T3 read 1 from key :x"))
+        );
         assert!(anomaly.sentences.last().unwrap().contains("all were tried"));
-        assert_eq!(judge("serializable", events).verdict, Verdict::Valid);
+        assert_eq!(analyze("serializable", events).verdict, Verdict::Valid);
     }
 
     #[test]
-    fn versions_are_not_cyclic_where_they_are_not() {
+    fn failed_writes_do_not_create_version_cycles() {
         // Linearizable key by key, with failed transactions in between.
-        let analysis = judge(
+        let analysis = analyze(
             "strict-serializable",
             "
             0 invoke [[:w :x 1] [:w :x 2]]
@@ -391,7 +392,7 @@ fn a_bank_keeps_its_total() {
 
 #[test]
 fn two_reads_fork_if_each_saw_what_the_other_missed() {
-    let judge = |last: &str| {
+    let analyze = |last: &str| {
         let events = format!(
             "0 invoke [[:w 0 1]]
              1 invoke [[:w 1 1]]
@@ -404,9 +405,9 @@ fn two_reads_fork_if_each_saw_what_the_other_missed() {
         );
         LongFork.check(&history(&events), &Budget::unlimited())
     };
-    let forked = judge("[[:r 1 1] [:r 0 nil]]");
+    let forked = analyze("[[:r 1 1] [:r 0 nil]]");
     assert_eq!(forked.verdict, Verdict::Invalid);
     assert_eq!(forked.anomalies[0].witness, [0, 1, 2, 3]);
-    assert_eq!(judge("[[:r 1 1] [:r 0 1]]").verdict, Verdict::Valid);
-    assert_eq!(judge("[[:r 1 nil] [:r 0 nil]]").verdict, Verdict::Valid);
+    assert_eq!(analyze("[[:r 1 1] [:r 0 1]]").verdict, Verdict::Valid);
+    assert_eq!(analyze("[[:r 1 nil] [:r 0 nil]]").verdict, Verdict::Valid);
 }

@@ -1,5 +1,18 @@
 //! Graphs and graph algorithms shared by the checkers.
+//!
+//! Dependency graphs can have millions of edges, so they use a compact representation ([`Graph`])
+//! that is charged to the budget. It implements petgraph's visit traits, and paths and cycles in
+//! it are found by petgraph's search. Witnesses are ordinary petgraph graphs.
 
+mod csr;
+mod paths;
+pub(crate) mod reachability;
+mod relation;
+mod scc;
+mod visit;
 mod witness;
 
+pub(crate) use csr::{Edges, Graph, Stop};
+pub(crate) use paths::Path;
+pub(crate) use relation::{Rel, Rels};
 pub(crate) use witness::has_cycle;

@@ -6,6 +6,7 @@
 //! - [`UniqueIds`]: no id is handed out twice.
 //! - [`LeaseExpiry`]: what is under a lease goes with it, not earlier, not much later.
 
+mod bank;
 mod by_value;
 mod counter_bounds;
 mod lease_expiry;
@@ -16,6 +17,7 @@ mod total_queue;
 mod unique_ids;
 mod verify;
 
+pub use bank::Bank;
 pub use counter_bounds::CounterBounds;
 pub use lease_expiry::LeaseExpiry;
 pub use set_full::SetFull;

@@ -1,43 +1,40 @@
-//! Long forks: reads that saw single writes in orders that contradict each other.
+//! The long-fork checker: readers must not observe independent writes in contradictory orders.
 //!
-//! Each key is written once, so a read of a group of keys tells which of them were written before it, and
-//! which after. Under snapshot isolation all of that fits one order of the writes; parallel snapshot
-//! isolation allows a fork. Groups may be of any size and overlap: writes and reads are nodes of one graph,
-//! in which a write leads to the reads that saw it, and a read to the writes that it missed. If it has no
-//! cycle, any order along its edges explains every read; a cycle is a fork, of two reads if those share
-//! two keys, or of more.
+//! Snapshot isolation forbids long forks, while parallel snapshot isolation allows them. Each key
+//! is written once. The checker builds a graph with edges from each write to the reads that saw it,
+//! and from each read to the writes it missed. A cycle is a fork; without one, any topological
+//! order explains all reads.
 
 use deposed_history::{History, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::json;
 
-use super::cycles::{self, Cycle, Cycles};
-use super::explain::Speaker;
-use super::graph::{Graph, Rel, Stop};
-use super::planted::{Bug, planted};
+use super::dependencies::cycles::{self, Cycle, Cycles};
+use super::witness::explain::Explainer;
+use crate::budget::{Reservation, ReservedVec};
+use crate::graph::{Graph, Rel, Stop};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::reservation::{Reservation, ReservedVec};
 use crate::{Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Undecided};
 
-/// Open questions that are told.
-const TOLD_MAX: usize = 8;
+/// The maximum number of reasons reported for an undecided history.
+const SHOWN_MAX: usize = 8;
 
-/// Judges transactions that write one key, `[["w", key, value]]`, or read a group of keys,
-/// `[["r", key, value], ...]`, as Jepsen's `long-fork` does.
+/// Checks transactions that write one key, `[["w", key, value]]`, or read a group of keys, `[["r",
+/// key, value], ...]`, as in Jepsen's `long-fork` workload.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LongFork;
 
-/// What an edge begins or ends at.
+/// A node of the graph.
 enum Node<'h> {
     /// The write of a key.
     Write {
         key: ValueRef<'h>,
-        /// Who wrote it, if anybody is known to have tried.
+        /// The writer's invocation position, if known.
         writer: Option<u32>,
-        /// What was written, as far as anybody has said.
+        /// The value written, if known.
         value: Option<ValueRef<'h>>,
     },
-    /// A read, by its invocation.
+    /// A read, identified by its invocation position.
     Read(u32),
 }
 
@@ -47,14 +44,18 @@ impl Checker for LongFork {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        with_prefix(history, "fork nowhere", PrefixViolation::Final, budget, |history, budget| {
-            self.judge(history, budget)
-        })
+        with_prefix(
+            history,
+            "contain no long fork",
+            PrefixViolation::Final,
+            budget,
+            |history, budget| self.analyze(history, budget),
+        )
     }
 }
 
 impl LongFork {
-    fn judge(&self, history: &History, budget: &Budget) -> Checked {
+    fn analyze(&self, history: &History, budget: &Budget) -> Checked {
         let mut reads = Reads::new(history, budget);
         let cycles = reads.collect().and_then(|()| reads.cycles());
         let Reads { nodes, keys, reads, removed, mut undecided, .. } = reads;
@@ -84,21 +85,21 @@ impl LongFork {
     }
 }
 
-/// Bytes a call takes besides its edges.
+/// The memory used per operation, excluding edges.
 const BYTES_PER_CALL: u64 = 2 * (size_of::<Node<'_>>() + size_of::<(ValueRef<'_>, u32)>()) as u64;
 
-/// The graph, as far as the history was read.
+/// The graph under construction.
 struct Reads<'h, 'b> {
     history: &'h History,
     budget: &'b Budget,
     nodes: Vec<Node<'h>>,
     edges: ReservedVec<(u32, u32, Rel)>,
-    /// Of all else.
+    /// The reservation for `nodes` and `keys`.
     memory: Reservation,
     /// The node of each key.
     keys: FxHashMap<ValueRef<'h>, u32>,
     reads: u64,
-    /// The first call that may have removed what a key held.
+    /// The first operation that may have deleted a value.
     removed: Option<u32>,
     undecided: Vec<Undecided>,
 }
@@ -132,14 +133,14 @@ impl<'h, 'b> Reads<'h, 'b> {
                 self.removed = Some(call.invoke);
             }
             if let Some(mops) = all(value, "r") {
-                if is_ok || planted(Bug::UnfinishedReadsJudged) {
+                if is_ok {
                     self.read(call.invoke, &mops)?;
                 }
             } else if let Some(&[(key, value)]) = all(value, "w").as_deref() {
-                if call.outcome() != Outcome::Fail || planted(Bug::ForkFailedWrites) {
+                if call.outcome() != Outcome::Fail {
                     self.write(call.invoke, key, value);
                 }
-            } else if !planted(Bug::ForkOddIgnored) {
+            } else {
                 let index = self.index(call.invoke);
                 self.open(
                     call.invoke,
@@ -153,7 +154,7 @@ impl<'h, 'b> Reads<'h, 'b> {
     /// The cycles of the graph.
     fn cycles(&mut self) -> Result<Cycles, Stop> {
         let nodes = self.nodes.len();
-        let graph = Graph::of(nodes, self.budget, |edges| {
+        let graph = Graph::build(self.budget, |edges| {
             edges.extend(self.edges.iter().copied());
             nodes as u32
         })?;
@@ -171,14 +172,10 @@ impl<'h, 'b> Reads<'h, 'b> {
         for &(key, value) in mops {
             let write = self.node_of(key);
             if value.is_nil() {
-                if !planted(Bug::ForkMissedIgnored) {
-                    self.edges.push((read, write, Rel::RW))?;
-                }
+                self.edges.push((read, write, Rel::RW))?;
             } else {
                 self.see(invoke, write, value);
-                if !planted(Bug::ForkSeenIgnored) {
-                    self.edges.push((write, read, Rel::WR))?;
-                }
+                self.edges.push((write, read, Rel::WR))?;
             }
         }
         Ok(())
@@ -189,7 +186,6 @@ impl<'h, 'b> Reads<'h, 'b> {
         self.see(invoke, node, value);
         if let Node::Write { writer, .. } = &mut self.nodes[node as usize]
             && let Some(before) = writer.replace(invoke)
-            && !planted(Bug::ForkTwiceIgnored)
         {
             let (before, index) = (self.index(before), self.index(invoke));
             self.open(
@@ -208,11 +204,11 @@ impl<'h, 'b> Reads<'h, 'b> {
         })
     }
 
-    /// An op has written a value, or seen it.
+    /// Records that an operation wrote or read a value, which must be the key's only one.
     fn see(&mut self, invoke: u32, write: u32, seen: ValueRef<'h>) {
         if let Node::Write { key, value, .. } = &mut self.nodes[write as usize] {
             let (key, value) = (*key, *value.get_or_insert(seen));
-            if value != seen && !planted(Bug::ForkValuesIgnored) {
+            if value != seen {
                 let index = self.index(invoke);
                 self.open(invoke, format!(
                     "op {index} says that key {key} is {seen}, another one that it is {value}: each \
@@ -226,15 +222,15 @@ impl<'h, 'b> Reads<'h, 'b> {
         self.history.op(position).index()
     }
 
-    /// Nothing is decided from a call on.
+    /// Marks the history as undecided from an operation onwards.
     fn open(&mut self, invoke: u32, reason: String) {
-        if self.undecided.len() < TOLD_MAX {
+        if self.undecided.len() < SHOWN_MAX {
             self.undecided.push(Undecided::since(self.history, invoke, reason));
         }
     }
 }
 
-/// Whether a transaction may leave a key without a value: by writing nil, or doing what is neither a read nor a write.
+/// Whether a transaction may delete a value, by writing nil or through an unknown micro-operation.
 fn may_remove(txn: ValueRef<'_>) -> bool {
     let keeps = |mop: ValueRef<'_>| {
         let parts = mop.as_list();
@@ -258,7 +254,7 @@ fn all<'h>(txn: ValueRef<'h>, f: &str) -> Option<Vec<(ValueRef<'h>, ValueRef<'h>
     txn.as_list()?.iter().map(of).collect::<Option<Vec<_>>>().filter(|mops| !mops.is_empty())
 }
 
-/// Tells a cycle, in which writes and reads take turns.
+/// Explains a cycle of alternating writes and reads.
 fn fork(history: &History, nodes: &[Node<'_>], cycle: &Cycle) -> Anomaly {
     let length = cycle.steps.len();
     let node = |at: usize| &nodes[cycle.steps[at % length].0 as usize];
@@ -272,20 +268,21 @@ fn fork(history: &History, nodes: &[Node<'_>], cycle: &Cycle) -> Anomaly {
     });
     let mut witness: Vec<u32> = calls.collect();
     witness.sort_unstable();
-    let speaker = Speaker::of(history, &witness);
-    let mut sentences: Vec<String> = witness.iter().map(|&txn| speaker.introduction(txn)).collect();
+    let explainer = Explainer::of(history, &witness);
+    let mut sentences: Vec<String> =
+        witness.iter().map(|&txn| explainer.introduction(txn)).collect();
     let (mut readers, mut written, mut edges) = (Vec::new(), Vec::new(), Vec::new());
     for at in 0..length {
         let &Node::Read(invoke) = node(at) else { continue };
-        let (op, reader) = (history.op(invoke), speaker.name(invoke));
+        let (op, reader) = (history.op(invoke), explainer.name(invoke));
         let (seen, missed) = (key(at + length - 1), key(at + 1));
         if let &Node::Write { writer: Some(from), .. } = node(at + length - 1) {
-            let because = format!("{reader} saw {seen}, which {} wrote", speaker.name(from));
+            let because = format!("{reader} saw {seen}, which {} wrote", explainer.name(from));
             edges.push(Edge { from, to: invoke, kind: EdgeKind::WriteRead, because });
         }
         if let &Node::Write { writer: Some(to), .. } = node(at + 1) {
             let because =
-                format!("{reader} did not see {missed}, which {} wrote", speaker.name(to));
+                format!("{reader} did not see {missed}, which {} wrote", explainer.name(to));
             edges.push(Edge { from: invoke, to, kind: EdgeKind::ReadWrite, because });
         }
         sentences.push(format!(
@@ -309,7 +306,7 @@ fn fork(history: &History, nodes: &[Node<'_>], cycle: &Cycle) -> Anomaly {
     }
 }
 
-/// Whether no order of writes explains the reads of a witness, looked at once more.
+/// Verifies, independently of the graph, that no order of writes explains a witness's reads.
 pub(super) fn is_fork(history: &History, anomaly: &Anomaly) -> bool {
     let calls = anomaly.witness.iter().map(|&at| {
         let call = history.call_at(at)?;
@@ -329,7 +326,7 @@ pub(super) fn is_fork(history: &History, anomaly: &Anomaly) -> bool {
             let saw_another = read.iter().any(|&(other, seen)| seen && left.contains(&other));
             saw_another && read.contains(&(key, false))
         };
-        // What no read missed that saw another one of them can have been written before all of them.
+        // A key can be written first unless some read missed it and saw another remaining key.
         let first =
             left.iter().copied().find(|&key| !reads.iter().any(|read| contradicts(read, key)));
         let Some(first) = first else { return !left.is_empty() };

@@ -1,4 +1,4 @@
-//! From what was found to what is said: the verdict for a level, and everything else as details.
+//! Assembling the verdict, summary and details from the verified findings.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -6,58 +6,56 @@ use std::fmt::Display;
 use deposed_history::{History, Outcome};
 use serde_json::json;
 
-use super::certificate::{Certificate, Found};
-use super::explain;
-use super::graph::Stop;
-use super::level::{self, Consistency};
+use super::levels::{self, Consistency};
 use super::txns::{Ambiguous, Txns};
-use super::verify::{Refused, Workload, verify};
+use super::verify::{Rejection, Workload, verify};
+use super::witness::certificate::{Certificate, Findings};
+use super::witness::explain;
 use crate::analysis::{CHECKER_BUG, counted};
+use crate::graph::Stop;
 use crate::prefix::{Checked, PrefixViolation};
 use crate::{Analysis, Anomaly, Budget, Undecided};
 
-/// The share of the time that is for judging; the rest is for verifying what was found.
-pub(crate) const SHARE_OF_JUDGING: f64 = 0.95;
-
-/// Something that was not decided.
+/// A reason why the history is undecided.
 #[derive(Debug)]
-pub(crate) struct Open {
+pub(crate) struct OpenQuestion {
     pub(crate) reason: String,
-    /// The position from which on the history is not decided.
+    /// The position at which the undecided part begins.
     pub(crate) since: u32,
-    /// What is known of it nevertheless.
+    /// A partial result, if there is one.
     pub(crate) known: Option<String>,
 }
 
-impl Open {
-    /// Nothing of a history is decided.
+impl OpenQuestion {
+    /// Leaves the whole history undecided.
     pub(crate) const fn all(reason: String) -> Self {
         Self { reason, since: 0, known: None }
     }
 
-    /// Transactions are against a level that says nothing of several operations at once.
-    pub(crate) fn of_operations(level: impl Display) -> Self {
+    /// The case in which multi-operation transactions violate a level defined only for single
+    /// operations.
+    pub(crate) fn single_object_level(level: impl Display) -> Self {
         Self::all(format!(
             "no order explains all transactions as if each were one operation, but {level} is defined for \
-             operations on single objects: {level} does not say that those of a transaction stay together"
+             operations on single objects: {level} does not require transactions to be atomic"
         ))
     }
 }
 
-/// What a violation in a beginning of a history is worth: it may be a read of what is only written later, and not
-/// all levels forbid that.
-pub(crate) fn early(consistency: Consistency) -> PrefixViolation {
+/// Whether a violation in a prefix is final. At levels that allow reading a later write, the rest
+/// of the history may explain it.
+pub(crate) fn prefix_violation(consistency: Consistency) -> PrefixViolation {
     let forbids = Consistency::parse("strong-read-committed");
     let stands = forbids.is_ok_and(|forbids| consistency.implies(forbids));
     if stands { PrefixViolation::Final } else { PrefixViolation::Provisional }
 }
 
-/// Collects what a checker has to say.
+/// A builder for a transaction checker's analysis.
 pub(crate) struct Report {
     checker: String,
     consistency: Consistency,
     workload: Workload,
-    undecided: Vec<Open>,
+    undecided: Vec<OpenQuestion>,
 }
 
 impl Report {
@@ -65,43 +63,47 @@ impl Report {
         Self { checker: checker.into(), consistency, workload, undecided: Vec::new() }
     }
 
-    /// Notes something that was not decided.
-    pub(crate) fn undecided(&mut self, open: Open) {
+    /// Records a reason why the history is undecided.
+    pub(crate) fn undecided(&mut self, open: OpenQuestion) {
         self.undecided.push(open);
     }
 
-    /// Notes that nothing was decided from the event at a position on.
+    /// Records that the history is undecided from position `since`.
     fn open_since(&mut self, since: u32, reason: String) {
-        self.undecided(Open { reason, since, known: None });
+        self.undecided(OpenQuestion { reason, since, known: None });
     }
 
-    /// What is said of a history that was not even read to its end.
+    /// The analysis of a history that could not be decoded within the limits.
     pub(crate) fn unread(self, history: &History, stop: Stop) -> Checked {
-        let reason = format!("{stop} while its transactions were read");
-        let summary = format!("{} calls, {} not decided", history.calls().len(), self.consistency);
-        let undecided = undecided(history, Open::all(reason));
+        let reason = format!("{stop} while decoding transactions");
+        let summary =
+            format!("{} operations, {} not decided", history.calls().len(), self.consistency);
+        let undecided = undecided(history, OpenQuestion::all(reason));
         Analysis::from_findings(&self.checker, summary, vec![], vec![undecided]).into()
     }
 
-    /// Judges. An anomaly is shown only if its certificate was verified against the raw history.
+    /// Verifies the certificates against the raw history, and reports only those that pass.
     pub(crate) fn conclude(
         mut self,
         txns: &Txns<'_>,
-        found: Found<'_>,
+        found: Findings<'_>,
         budget: &Budget,
     ) -> Checked {
         let history = txns.history;
         let is_searched = self.undecided.is_empty();
-        self.note_oddities(txns);
-        let Found { shown, counts } = found;
+        self.note_malformed_input(txns);
+        let Findings { shown, counts } = found;
         let mut certificates: Vec<Certificate<'_>> = shown.into_values().flatten().collect();
-        certificates.sort_by_key(|certificate| level::severity(certificate.name));
+        certificates.sort_by_key(|certificate| levels::severity(certificate.name));
         let dirty_reads = self.consistency.allows_dirty_reads();
-        let verified = verify(history, self.workload, dirty_reads, &certificates, budget);
+        // The search may have used all the time, so verification gets the grace period.
+        let verified = verify(history, self.workload, dirty_reads, &certificates, &budget.late());
         let verified = verified.unwrap_or_else(|stop| {
-            // Where there was no time for the search, that was said.
+            // An unfinished search has already reported the budget.
             if is_searched {
-                self.undecided(Open::all(format!("{stop} before what was found was verified")));
+                self.undecided(OpenQuestion::all(format!(
+                    "{stop} before the anomalies were verified"
+                )));
             }
             Vec::new()
         });
@@ -112,39 +114,48 @@ impl Report {
                     let anomaly = explain::anomaly(history, certificate);
                     proven.entry(certificate.name).or_default().push(anomaly);
                 }
-                // What was not understood may have been part of it.
-                Err(_) if txns.oddity_count > 0 => {}
-                Err(Refused::NotFinished(why)) => {
-                    self.undecided(Open::all(format!(
+                // A malformed transaction, which is already reported, may explain the rejection.
+                Err(_) if txns.malformed_count > 0 => {}
+                Err(Rejection::NotFinished(why)) => {
+                    self.undecided(OpenQuestion::all(format!(
                         "a {} was found, but {why}",
                         certificate.name
                     )));
                 }
                 Err(refused) => {
-                    // Without the last of its transactions it would not be one.
+                    // The prefix before the witness's last transaction is unaffected.
                     let last = certificate.proof.txns().into_iter().max().unwrap_or_default();
-                    self.open_since(last, format!(
-                        "a {} that was found did not stand up to its verification ({refused}): {CHECKER_BUG}",
-                        certificate.name
-                    ));
+                    self.open_since(
+                        last,
+                        format!(
+                            "a {} witness failed verification ({refused}): {CHECKER_BUG}",
+                            certificate.name
+                        ),
+                    );
                 }
             }
         }
         let counts: BTreeMap<&str, u64> =
             counts.into_iter().filter(|(name, _)| proven.contains_key(name)).collect();
-        let unknown = txns.oddities.iter().map(|oddity| oddity.position).min();
-        Checked { analysis: self.say(txns, &counts, proven), unknown }
+        let unknown = txns.malformed.iter().map(|malformed| malformed.position).min();
+        Checked { analysis: self.analysis(txns, &counts, proven), unknown }
     }
 
-    fn note_oddities(&mut self, txns: &Txns<'_>) {
-        for oddity in &txns.oddities {
-            let index = txns.history.op(oddity.position).index();
-            let reason = format!("op {index} is no transaction of this workload: {}", oddity.what);
-            self.open_since(oddity.position, reason);
+    fn note_malformed_input(&mut self, txns: &Txns<'_>) {
+        for malformed in &txns.malformed {
+            let index = txns.history.op(malformed.position).index();
+            let reason = format!(
+                "op {index} is not a valid transaction for this model: {}",
+                malformed.problem
+            );
+            self.open_since(malformed.position, reason);
         }
-        if txns.oddity_count > txns.oddities.len() as u64 {
-            let last = txns.oddities.last().map_or(0, |oddity| oddity.position);
-            self.open_since(last, format!("{} such ops in all", txns.oddity_count));
+        if txns.malformed_count > txns.malformed.len() as u64 {
+            let last = txns.malformed.last().map_or(0, |malformed| malformed.position);
+            self.open_since(
+                last,
+                format!("{} malformed transactions in total", txns.malformed_count),
+            );
         }
         if let Some((Ambiguous { key, value, writers: (one, other) }, count)) = txns.ambiguous {
             let index = |txn| txns.history.op(txns.invoke(txn)).index();
@@ -153,30 +164,30 @@ impl Report {
                 (one, other) => format!("ops {one} and {other} both write"),
             };
             self.open_since(txns.invoke(other), format!(
-                "{writers} {} to {}{}, so its reads tell nothing ({}): write each value once per key",
-                txns.value_text(value),
-                txns.key_text(key),
+                "{writers} {} to {}{}, so reads of it are ambiguous ({}): write each value once per key",
+                txns.original_value(value),
+                txns.key_value(key),
                 if one == other { " twice" } else { "" },
                 counted(count as usize, "such value"),
             ));
         }
     }
 
-    fn say(
+    fn analysis(
         self,
         txns: &Txns<'_>,
         counts: &BTreeMap<&str, u64>,
         proven: BTreeMap<&'static str, Vec<Anomaly>>,
     ) -> Analysis {
-        let boundary = level::boundary(counts.keys().copied());
+        let boundary = levels::boundary(counts.keys().copied());
         let is_ruled_out = |name: &&str| self.consistency.is_ruled_out_by(name);
         let mut ruling: Vec<&str> = counts.keys().copied().filter(is_ruled_out).collect();
-        ruling.sort_by_key(|name| level::severity(name));
+        ruling.sort_by_key(|name| levels::severity(name));
         let count: u64 = ruling.iter().map(|name| counts[name]).sum();
         let mut anomalies = Vec::new();
         let mut others = Vec::new();
         let mut proven: Vec<(&str, Vec<Anomaly>)> = proven.into_iter().collect();
-        proven.sort_by_key(|(name, _)| level::severity(name));
+        proven.sort_by_key(|(name, _)| levels::severity(name));
         for (name, of_name) in proven {
             if ruling.contains(&name) { anomalies.extend(of_name) } else { others.extend(of_name) }
         }
@@ -219,7 +230,7 @@ impl Report {
     }
 }
 
-fn undecided(history: &History, open: Open) -> Undecided {
-    let Open { reason, since, known } = open;
+fn undecided(history: &History, open: OpenQuestion) -> Undecided {
+    let OpenQuestion { reason, since, known } = open;
     Undecided { known, ..Undecided::since(history, since, reason) }
 }

@@ -1,11 +1,10 @@
-//! A store that keeps transactions apart as much as it is told to, and clients that use it: where
-//! histories of a known isolation come from.
+//! A simulated transactional store and its clients, for generating histories with known isolation.
 
 use deposed_history::{Header, History, HistoryBuilder, Op, OpType, Process, Value};
 
 use crate::random::Random;
 
-/// How far transactions are kept apart.
+/// The store's isolation level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Isolation {
     /// Snapshots; a transaction fails if anything it read or wrote has changed since.
@@ -15,11 +14,11 @@ pub(crate) enum Isolation {
     /// Each read sees what is committed by then; a transaction fails if a key was written by
     /// others since it wrote it.
     ReadCommitted,
-    /// Everything is seen at once, and stays if its transaction fails.
+    /// Writes are visible immediately and are not rolled back.
     ReadUncommitted,
 }
 
-/// What is simulated.
+/// The parameters of a simulation.
 #[derive(Debug, Clone)]
 pub(crate) struct Simulation {
     pub(crate) isolation: Isolation,
@@ -32,9 +31,12 @@ pub(crate) struct Simulation {
     pub(crate) keys: usize,
     pub(crate) writes_per_key: usize,
     pub(crate) mops_max: usize,
-    /// Transactions in a hundred that fail, and that end without an answer, for no reason.
+    /// The percentages of transactions that randomly fail or end as indeterminate.
     pub(crate) fail_percent: u64,
     pub(crate) info_percent: u64,
+    /// The maximum number of commits by which a read-only transaction's snapshot lags. If it is not
+    /// 0, clients also learn of commits late, so completion order differs from commit order.
+    pub(crate) lag_max: u64,
 }
 
 impl Default for Simulation {
@@ -50,6 +52,7 @@ impl Default for Simulation {
             mops_max: 4,
             fail_percent: 2,
             info_percent: 1,
+            lag_max: 0,
         }
     }
 }
@@ -61,19 +64,21 @@ struct Mop {
     write: Option<i64>,
 }
 
-/// A transaction under way.
+/// A transaction in progress.
 #[derive(Debug)]
 struct Running {
     mops: Vec<Mop>,
     /// The time of its snapshot.
     snapshot: u64,
+    /// The outcome, once the store has decided it.
+    outcome: Option<OpType>,
     done: Vec<Value>,
     reads: Vec<usize>,
-    /// Keys, values, and when.
+    /// The key, value and time of each write.
     writes: Vec<(usize, i64, u64)>,
 }
 
-/// What was written to a key, and when it was committed.
+/// A key's values with their commit times.
 #[derive(Debug, Default)]
 struct Stored {
     versions: Vec<(i64, u64)>,
@@ -89,7 +94,7 @@ struct Store {
 }
 
 impl Simulation {
-    /// Runs it.
+    /// Runs the simulation and returns its history.
     pub(crate) fn run(&self) -> History {
         let mut store = Store {
             simulation: self.clone(),
@@ -119,19 +124,29 @@ impl Simulation {
                 if left > 0 {
                     left -= 1;
                     let txn = store.begin();
-                    push(OpType::Invoke, *process, store.asked(&txn.mops));
+                    push(OpType::Invoke, *process, store.requested(&txn.mops));
                     *running = Some(txn);
                 }
                 continue;
             };
+            if self.lag_max > 0 && txn.outcome.is_none() {
+                // A serializable primary executes the transaction atomically, so that few abort.
+                if self.isolation == Isolation::StrictSerializable && !store.uses_replica(&txn.mops)
+                {
+                    txn.snapshot = store.time;
+                }
+                (0..txn.mops.len()).for_each(|_| store.step(txn));
+                txn.outcome = Some(store.end(txn));
+                continue;
+            }
             if txn.done.len() < txn.mops.len() {
                 store.step(txn);
                 continue;
             }
             let Some(txn) = running.take() else { continue };
-            let kind = store.end(&txn);
+            let kind = txn.outcome.unwrap_or_else(|| store.end(&txn));
             let value =
-                if kind == OpType::Ok { Value::List(txn.done) } else { store.asked(&txn.mops) };
+                if kind == OpType::Ok { Value::List(txn.done) } else { store.requested(&txn.mops) };
             push(kind, *process, value);
             if kind == OpType::Info {
                 *process += self.processes;
@@ -146,12 +161,22 @@ impl Store {
         if self.simulation.append { "append" } else { "w" }
     }
 
+    fn uses_replica(&self, mops: &[Mop]) -> bool {
+        self.simulation.lag_max > 0 && mops.iter().all(|mop| mop.write.is_none())
+    }
+
     fn begin(&mut self) -> Running {
         let count = 1 + self.random.below(self.simulation.mops_max as u64) as usize;
-        let mops = (0..count).map(|_| self.mop()).collect();
+        let mops: Vec<Mop> = (0..count).map(|_| self.mop()).collect();
+        let lag = if self.uses_replica(&mops) {
+            self.random.below(self.simulation.lag_max + 1)
+        } else {
+            0
+        };
         Running {
             mops,
-            snapshot: self.time,
+            snapshot: self.time.saturating_sub(lag),
+            outcome: None,
             done: Vec::new(),
             reads: Vec::new(),
             writes: Vec::new(),
@@ -173,7 +198,7 @@ impl Store {
         Mop { key, write: Some(value) }
     }
 
-    fn asked(&self, mops: &[Mop]) -> Value {
+    fn requested(&self, mops: &[Mop]) -> Value {
         let mop = |mop: &Mop| match mop.write {
             Some(value) => {
                 Value::List(vec![self.word().into(), (mop.key as i64).into(), value.into()])
@@ -183,7 +208,7 @@ impl Store {
         Value::List(mops.iter().map(mop).collect())
     }
 
-    /// Does the next micro-operation.
+    /// Executes the next micro-operation.
     fn step(&mut self, txn: &mut Running) {
         let mop = txn.mops[txn.done.len()];
         let Some(value) = mop.write else {
@@ -217,7 +242,7 @@ impl Store {
         }
     }
 
-    /// Commits it if it can be, and says what its client is told.
+    /// Tries to commit, and returns the outcome that the client sees.
     fn end(&mut self, txn: &Running) -> OpType {
         let changed = |key: usize, since: u64| {
             self.keys[key].versions.last().is_some_and(|&(_, time)| time > since)
@@ -231,7 +256,9 @@ impl Store {
             Isolation::ReadCommitted => txn.writes.iter().any(|&(key, _, time)| changed(key, time)),
             Isolation::ReadUncommitted => false,
         };
-        if conflict || self.random.chance(self.simulation.fail_percent) {
+        if conflict && !self.uses_replica(&txn.mops)
+            || self.random.chance(self.simulation.fail_percent)
+        {
             return OpType::Fail;
         }
         let lost = self.random.chance(self.simulation.info_percent);

@@ -1,23 +1,21 @@
-//! What the version orders say of the order of transactions.
+//! The data dependencies implied by the version orders of lists.
 //!
-//! Per key: the writer of a version precedes the writer of the next (ww) and those who read it (wr),
-//! and who read it precedes the writer of the next (rw). A committed append that nobody saw comes
-//! after the longest read: its *tail*. Appends by transactions that failed, or are not known, are
-//! passed over: a version order is transitive.
+//! A version's writer precedes the next writer (ww) and the version's readers (wr), which precede
+//! the next writer (rw). Committed appends that no read observed form the key's *tail*, after the
+//! longest read. Elements without a known, committed writer are skipped.
 
 use std::ops::Range;
 
-use super::super::fan::join;
-use super::super::graph::{Edges, Rel};
-use super::super::order::Times;
-use super::super::planted::{Bug, planted};
-use super::super::txns::Txns;
 use super::versions::Versions;
+use crate::budget::ReservedVec;
+use crate::graph::{Edges, Rel};
 use crate::interner::NONE;
-use crate::reservation::ReservedVec;
+use crate::transactions::dependencies::anti_dependencies::join;
+use crate::transactions::dependencies::timing::Times;
+use crate::transactions::txns::Txns;
 use crate::{Budget, Exhausted};
 
-/// A committed append that nobody saw.
+/// A committed append that no read observed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Unseen {
     key: u32,
@@ -25,18 +23,19 @@ pub(crate) struct Unseen {
     pub(crate) value: u32,
 }
 
-/// What the edges of the data come from, besides the versions.
+/// Indexes used to derive dependency edges from the version orders.
 #[derive(Debug)]
-pub(crate) struct Data {
-    /// Versions next to each other of which the writer is not known, by their places in the orders of all keys.
+pub(crate) struct DataDependencies {
+    /// Runs of versions without a known writer, as ranges in the concatenated version orders.
     gaps: ReservedVec<Range<usize>>,
-    /// By key, and then by their transaction.
+    /// The unobserved appends, sorted by key and writer.
     tails: ReservedVec<Unseen>,
-    /// Readers of whole orders that have a tail: (key, reader), without repetition.
+    /// Distinct `(key, reader)` pairs for reads of the last observed version of a key that has a
+    /// tail.
     whole: ReservedVec<(u32, u32)>,
 }
 
-impl Data {
+impl DataDependencies {
     pub(crate) fn of(
         txns: &Txns<'_>,
         versions: &Versions,
@@ -61,19 +60,19 @@ impl Data {
         for txn in budget.pace(txns.committed()) {
             let txn = txn?;
             for mop in txns.writes(txn) {
-                let seen = versions.is_seen(mop.what) || planted(Bug::TailForgotten);
-                if !seen && txns.writer(mop.what).is_some() {
-                    tails.push(Unseen { key: mop.key(), writer: txn, value: mop.what })?;
+                let seen = versions.is_seen(mop.data);
+                if !seen && txns.writer(mop.data).is_some() {
+                    tails.push(Unseen { key: mop.key(), writer: txn, value: mop.data })?;
                 }
             }
         }
         tails.sort_by(|a, b| (a.key, a.writer, a.value).cmp(&(b.key, b.writer, b.value)))?;
         let mut data = Self { gaps, tails, whole: ReservedVec::new(budget) };
-        data.find_readers_of_whole(txns, versions, budget)?;
+        data.find_longest_readers(txns, versions, budget)?;
         Ok(data)
     }
 
-    fn find_readers_of_whole(
+    fn find_longest_readers(
         &mut self,
         txns: &Txns<'_>,
         versions: &Versions,
@@ -86,7 +85,7 @@ impl Data {
         for txn in budget.pace(txns.committed()) {
             let txn = txn?;
             for mop in txns.reads(txn).filter(|mop| has_tail[mop.key() as usize]) {
-                if self.next_after_read(txns, versions, mop.key(), mop.what) == Some(None) {
+                if self.next_after_read(txns, versions, mop.key(), mop.data) == Some(None) {
                     self.whole.push((mop.key(), txn))?;
                 }
             }
@@ -96,15 +95,13 @@ impl Data {
         Ok(())
     }
 
-    /// Whether some key has several writers that nobody saw: then edges of a guess say in which order.
+    /// Whether some key has several unobserved writers, whose order must be guessed.
     pub(crate) fn has_guesses(&self) -> bool {
         let differ = |a: Unseen, b: Unseen| a.key == b.key && a.writer != b.writer;
         self.tails.windows(2).any(|pair| differ(pair[0], pair[1]))
     }
 
-    /// The first version whose writer is known after the first `length` elements of a key's order: its
-    /// writer, and its value.
-    #[inline(always)]
+    /// The writer and value of the first element after `length` whose writer is known.
     fn next(
         &self,
         txns: &Txns<'_>,
@@ -123,7 +120,7 @@ impl Data {
         Some((txns.writer(value)?, value))
     }
 
-    /// Committed appends to a key that nobody saw.
+    /// The committed but unobserved appends to a key.
     pub(crate) fn tail(&self, key: u32) -> &[Unseen] {
         let from = self.tails.partition_point(|unseen| unseen.key < key);
         let to = self.tails.partition_point(|unseen| unseen.key <= key);
@@ -141,69 +138,66 @@ impl Data {
         order.iter().rev().find_map(|&value| Some((txns.writer(value)?, value)))
     }
 
-    /// How far a read got in its key's order: the place of its last element, if that has one.
-    #[inline]
-    fn length(versions: &Versions, key: u32, what: u32) -> Option<u32> {
-        match Versions::stray(what) {
-            None => Some(what),
-            Some(_) => match versions.seen(key, what).last() {
+    /// The position of a read's last element in the version order, if it has one.
+    fn length(versions: &Versions, key: u32, data: u32) -> Option<u32> {
+        match Versions::divergent(data) {
+            None => Some(data),
+            Some(_) => match versions.seen(key, data).last() {
                 Some(&last) => Some(versions.place(last)).filter(|&place| place > 0),
                 None => Some(0),
             },
         }
     }
 
-    /// What was written next after the version that a read saw: `Some(None)` if nothing that is
-    /// known, `None` if the read is a stray whose version has no place, or saw what came next too.
-    #[inline(always)]
+    /// The writer and value that follow the version a read observed, or `Some(None)` if no known
+    /// one does. Returns `None` for a divergent read that has no well-defined successor.
     pub(crate) fn next_after_read(
         &self,
         txns: &Txns<'_>,
         versions: &Versions,
         key: u32,
-        what: u32,
+        data: u32,
     ) -> Option<Option<(u32, u32)>> {
-        let length = Self::length(versions, key, what)?;
+        let length = Self::length(versions, key, data)?;
         let next = self.next(txns, versions, key, length);
-        let saw =
-            |value| Versions::stray(what).is_some() && versions.seen(key, what).contains(&value);
+        let saw = |value| {
+            Versions::divergent(data).is_some() && versions.seen(key, data).contains(&value)
+        };
         next.is_none_or(|(_, value)| !saw(value)).then_some(next)
     }
 
-    /// Adds all edges. Auxiliary nodes come after the transactions; returns how many nodes there are.
+    /// Adds all data dependencies and returns the node count, including auxiliary nodes.
     pub(crate) fn add_edges(&self, txns: &Txns<'_>, versions: &Versions, edges: &mut Edges) -> u32 {
         for key in 0..txns.key_count() as u32 {
-            if edges.is_over() {
+            if edges.should_stop() {
                 break;
             }
             let mut before = NONE;
             for length in 1..=versions.order(key).len() as u32 {
                 let Some(writer) = written_first(txns, versions, key, length) else { continue };
-                if ![NONE, writer].contains(&before) && !planted(Bug::NoWriteWrite) {
+                if ![NONE, writer].contains(&before) {
                     edges.push(before, writer, Rel::WW);
                 }
                 before = writer;
             }
         }
         for txn in txns.committed() {
-            if edges.is_over() {
+            if edges.should_stop() {
                 break;
             }
             for mop in txns.reads(txn) {
                 let key = mop.key();
-                let writer = match Versions::stray(mop.what) {
-                    None => written_first(txns, versions, key, mop.what),
-                    Some(_) => versions.seen(key, mop.what).last().and_then(|&v| txns.writer(v)),
+                let writer = match Versions::divergent(mop.data) {
+                    None => written_first(txns, versions, key, mop.data),
+                    Some(_) => versions.seen(key, mop.data).last().and_then(|&v| txns.writer(v)),
                 };
                 if let Some(writer) = writer
                     && writer != txn
-                    && !planted(Bug::NoWriteRead)
                 {
                     edges.push(writer, txn, Rel::WR);
                 }
-                if let Some(Some((writer, _))) = self.next_after_read(txns, versions, key, mop.what)
+                if let Some(Some((writer, _))) = self.next_after_read(txns, versions, key, mop.data)
                     && writer != txn
-                    && !planted(Bug::NoReadWrite)
                 {
                     edges.push(txn, writer, Rel::RW);
                 }
@@ -215,7 +209,7 @@ impl Data {
     fn add_tails(&self, txns: &Txns<'_>, versions: &Versions, edges: &mut Edges) -> u32 {
         let mut nodes = txns.len() as u32;
         for tail in self.tails.chunk_by(|one, other| one.key == other.key) {
-            if edges.is_over() {
+            if edges.should_stop() {
                 break;
             }
             let key = tail[0].key;
@@ -238,15 +232,14 @@ impl Data {
     }
 }
 
-/// Who wrote the version of the first `length` elements of a key's order, if that is known. A value that occurs
-/// twice there was written for its first place.
-#[inline(always)]
+/// The writer of the element at 1-based position `length`, if it is known and this is the element's
+/// first occurrence.
 fn written_first(txns: &Txns<'_>, versions: &Versions, key: u32, length: u32) -> Option<u32> {
     let &value = versions.order(key).get((length as usize).checked_sub(1)?)?;
     txns.writer(value).filter(|_| versions.place(value) == length)
 }
 
-/// Orders writers of which nobody knows the order by when they ended, for one that did not: began.
+/// Adds guessed edges that order unobserved writers by completion time.
 fn guess(txns: &Txns<'_>, writers: &mut [u32], edges: &mut Edges) {
     writers.sort_by_key(|&writer| txns.end(writer));
     for pair in writers.windows(2) {

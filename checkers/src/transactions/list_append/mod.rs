@@ -1,53 +1,50 @@
-//! Transactions of appends to lists and reads of them.
+//! The list-append checker.
 //!
-//! What is read shows the order of everything appended before it, so the version orders are known,
-//! and with them nearly all dependencies.
+//! A read of a list reveals the order of all earlier appends, so nearly all dependencies can be
+//! inferred directly (Kingsbury & Alvaro, "Elle", VLDB 2020).
 
+mod atomic_view;
+mod causal;
 mod edges;
 mod reasons;
-mod retried;
+mod retries;
 mod scan;
-mod serial;
 mod sessions;
-mod unseen;
-mod vanished;
 mod versions;
-mod weak;
+mod weak_levels;
 
 use std::cell::LazyCell;
 
 use deposed_history::History;
 
-use super::certificate::Found;
-use super::completeness::{CURSOR, Decided, Reason, Subject, deny_serial};
-use super::cycles;
-use super::decode::Reads;
-use super::events::Layers;
-use super::facts::{Facts, Read};
-use super::graph::{Graph, Rel, Rels, Stop};
-use super::isolation::Isolation;
-use super::level::{Consistency, OrderKind};
-use super::order::add_order;
-use super::planted::{Bug, may_run, planted};
-use super::prove::{add_cycles, add_happened, cycle_proof};
-use super::report::{Open, Report, SHARE_OF_JUDGING, early};
-use super::sessions::Guarantee;
-use super::txns::{Reading, Txns};
+use super::dependencies::cycles;
+use super::dependencies::events::Events;
+use super::dependencies::facts::{Facts, Read};
+use super::dependencies::timing::{OrderKind, add_order};
+use super::levels::Consistency;
+use super::levels::decision::{CURSOR, Decider, ExactLevel, Reason, refute_serial_alias};
+use super::levels::sessions::SessionGuarantee;
+use super::order::Isolation;
+use super::report::{OpenQuestion, Report, prefix_violation};
+use super::txns::{Decoder, Txns};
 use super::verify::Workload;
+use super::witness::build::{add_commit_evidence, add_cycles, cycle_proof};
+use super::witness::certificate::Findings;
+use crate::graph::{Graph, Rel, Rels, Stop};
 use crate::interner::NONE;
 use crate::parallel::both;
 use crate::prefix::{Checked, with_prefix};
 use crate::{Analysis, Budget, Checker, Exhausted};
-use edges::Data;
-use retried::unless_retried;
+use edges::DataDependencies;
+use retries::unless_retried;
 use versions::{Longest, Versions};
-use weak::{Known, Weak};
+use weak_levels::{ListAnalysis, WeakLevel};
 
-/// Judges transactions whose micro-operations are `["append", key, element]` and
-/// `["r", key, elements]`. Each element is appended to a key at most once.
+/// Checks transactions of `["append", key, element]` and `["r", key, elements]` micro-operations.
+/// Each element must be appended to a key at most once.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ListAppend {
-    /// The level the history has to have.
+    /// The level that the history must satisfy.
     pub consistency: Consistency,
 }
 
@@ -57,67 +54,69 @@ impl Checker for ListAppend {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let fine = format!("keep to {}", self.consistency);
-        with_prefix(history, fine, early(self.consistency), budget, |history, budget| {
-            let mut judged = self.judge_whole(history, budget);
-            if self.consistency.allows_dirty_reads() {
-                judged.analysis = unless_retried(judged.analysis, history, budget);
-            }
-            judged
-        })
+        let property = format!("satisfy {}", self.consistency);
+        with_prefix(
+            history,
+            property,
+            prefix_violation(self.consistency),
+            budget,
+            |history, budget| {
+                let mut checked = self.analyze(history, budget);
+                if self.consistency.allows_dirty_reads() {
+                    checked.analysis = unless_retried(checked.analysis, history, budget);
+                }
+                checked
+            },
+        )
     }
 }
 
 impl ListAppend {
-    fn judge_whole(&self, history: &History, budget: &Budget) -> Checked {
+    fn analyze(&self, history: &History, budget: &Budget) -> Checked {
         let mut report = Report::new(self.name(), self.consistency, Workload::Append);
         match self.read(history, budget) {
             Ok((txns, versions)) => {
-                let mut found = Found::default();
-                let share = budget.share(SHARE_OF_JUDGING);
-                if let Err(stop) = self.judge(&txns, &versions, &share, &mut found, &mut report) {
-                    report.undecided(Open::all(format!(
+                let mut found = Findings::default();
+
+                if let Err(stop) = self.decide(&txns, &versions, budget, &mut found, &mut report) {
+                    report.undecided(OpenQuestion::all(format!(
                         "{stop} before {} was decided",
                         self.consistency
                     )));
                 }
                 for certificate in found.shown.values_mut().flatten() {
                     let reader_of = |mop: &_| reasons::reader_of(&txns, &versions, mop);
-                    add_happened(&txns, certificate, reader_of);
+                    add_commit_evidence(&txns, certificate, reader_of);
                 }
                 report.conclude(&txns, found, budget)
             }
             Err(stop) => report.unread(history, stop),
         }
     }
-}
 
-impl ListAppend {
     fn read<'h>(
         &self,
         history: &'h History,
         budget: &Budget,
     ) -> Result<(Txns<'h>, Versions), Stop> {
-        let keep = |reading: &mut Reading<'h>, _, seen| versions::length(&reading.txns, seen);
-        let (reading, parts) = Reading::of::<Longest<'h>>(history, budget, keep)?;
+        let mut longest = Longest::new(budget);
+        let decoder = Decoder::of(history, "append", budget, |_, key, seen| {
+            longest.record(key, history.view(seen))
+        })?;
         let dirty_reads = self.consistency.allows_dirty_reads();
-        let longest = Longest::of(parts);
-        let _longest = budget.hold(longest.bytes() as u64)?;
-        Versions::of(reading, &longest, dirty_reads, budget)
+
+        Versions::of(decoder, &longest, dirty_reads, budget)
     }
 
-    fn judge<'h>(
+    fn decide<'h>(
         &self,
         txns: &Txns<'h>,
         versions: &Versions,
         budget: &Budget,
-        found: &mut Found<'h>,
+        found: &mut Findings<'h>,
         report: &mut Report,
     ) -> Result<(), Stop> {
-        if may_run() && serial::is_serial(txns, versions, budget)? {
-            return Ok(());
-        }
-        let order = Decided::order(self.consistency);
+        let order = ExactLevel::order(self.consistency);
         let (dependencies, scanned) = both(
             budget.threads,
             || Dependencies::of(txns, versions, order, budget),
@@ -129,64 +128,69 @@ impl ListAppend {
         let reason = |from, rel, to| reasons::reason(txns, versions, data, (from, rel, to));
         add_cycles(txns, cycles, &reason, found);
         scanned?;
-        if found.rules_out(self.consistency) || deny_serial(self.consistency, txns.history, found) {
+        if found.rules_out(self.consistency)
+            || refute_serial_alias(self.consistency, txns.history, found)
+        {
             return Ok(());
         }
-        if self.consistency.allows_dirty_reads()
-            && !versions.strays.is_empty()
-            && !planted(Bug::DisagreementIgnored)
-        {
-            report.undecided(Open::all(format!(
-                "reads disagree about the order of appends: that does not rule {} out, which allows \
-                 reads of what was not committed, but leaves open what was committed in which order",
+        if self.consistency.allows_dirty_reads() && !versions.divergent_reads.is_empty() {
+            report.undecided(OpenQuestion::all(format!(
+                "reads disagree about the order of appends: {} allows that, because reads may see \
+                 uncommitted data, but the committed order is then unknown",
                 self.consistency
             )));
             return Ok(());
         }
-        let known = Known { txns, versions, data, graph, budget };
-        if self.see(&known, found, &reason)? {
+        // A strictly serializable history satisfies every level, and that takes only linear time
+        // to establish (PROOFS.md, S20).
+        let respects_real_time = || -> Result<bool, Stop> {
+            let graph = Dependencies::of(txns, versions, OrderKind::RealTime, budget)?.graph;
+            Ok(graph.components(Rels::DATA.with(Rel::ORDER), budget)?.is_acyclic())
+        };
+        if found.counts.is_empty() && (order == OrderKind::RealTime || respects_real_time()?) {
             return Ok(());
         }
-        let graph_decides = |level: &Decided| known.decides(level, order);
+        let known = ListAnalysis { txns, versions, data, graph, budget };
+        if self.decide_by_visibility(&known, found, &reason)? {
+            return Ok(());
+        }
+        let graph_decides = |level: &ExactLevel| known.decides(level, order);
         let facts = || Ok(facts(txns, versions, data, budget)?);
         let facts = LazyCell::new(Box::new(facts) as _);
-        let subject = Subject {
+        let decider = Decider {
             txns,
             facts,
             graph_decides: &graph_decides,
-            // Reads of lists show the order of versions, so a cycle would have shown it.
+            // The version order is known, so cycle detection has found any G-single.
             find_single: &|_, _| Ok(None),
             reason: &reason,
         };
-        // What a transaction reads that contradicts itself need not be a version.
+        // An internally inconsistent read need not correspond to any version.
         let has_versions =
             !["internal", "future-read"].iter().any(|name| found.counts.contains_key(name));
         let open = if self.consistency.is(CURSOR.level) && has_versions {
-            subject.decide(CURSOR, budget, found)?
+            decider.decide(CURSOR, budget, found)?
         } else {
-            subject.complete(self.consistency, budget, found)?
+            decider.complete(self.consistency, budget, found)?
         };
         if let Some(open) = open {
-            let causes = Guarantee::pipelined(self.consistency);
-            if !causes.map_or(Ok(false), |causes| known.find_unseen(causes, found))? {
+            let causes = SessionGuarantee::pipelined(self.consistency);
+            if !causes.map_or(Ok(false), |causes| known.find_causal_violation(causes, found))? {
                 report.undecided(open);
             }
         }
         Ok(())
     }
-}
 
-impl ListAppend {
-    /// Decides a level by what transactions see; returns whether it can: else stronger levels have to be
-    /// looked at.
-    fn see<'h>(
+    /// Tries to decide a level that is defined by visibility, and returns whether it succeeded.
+    fn decide_by_visibility<'h>(
         &self,
-        known: &Known<'_, 'h>,
-        found: &mut Found<'h>,
+        known: &ListAnalysis<'_, 'h>,
+        found: &mut Findings<'h>,
         reason: &Reason<'_, 'h>,
     ) -> Result<bool, Stop> {
         let (txns, guessed) = (known.txns, known.data.has_guesses());
-        let single = |found: &Found<'h>| {
+        let single = |found: &Findings<'h>| {
             found.shown.get("G-single-item").and_then(|shown| Some(shown.first()?.proof.clone()))
         };
         let is = |names: &[&str]| names.iter().any(|name| self.consistency.is(name));
@@ -194,18 +198,18 @@ impl ListAppend {
             Consistency::parse("read-atomic").is_ok_and(|level| !level.is_ruled_out_by(name))
         };
         let atomic = found.counts.keys().all(atomic);
-        known.find_broken(&Guarantee::promised_by(self.consistency), found)?;
+        known.find_session_violations(&SessionGuarantee::promised_by(self.consistency), found)?;
         if found.rules_out(self.consistency) {
             return Ok(true);
         }
-        if let Some(rules) = Guarantee::rules(self.consistency)
-            && (atomic || planted(Bug::BrokenReadsTrusted))
-            && known.keeps(rules)?
+        if let Some(rules) = SessionGuarantee::rules(self.consistency)
+            && (atomic)
+            && known.satisfies_sessions(rules)?
         {
             return Ok(true);
         }
-        match Weak::of(self.consistency) {
-            Some((Weak::ParallelSnapshot, anomaly)) => match single(found) {
+        match WeakLevel::of(self.consistency) {
+            Some((WeakLevel::ParallelSnapshot, anomaly)) => match single(found) {
                 Some(proof) => found.add(anomaly, || proof),
                 None if known.is_parallel_snapshot(guessed)? => {}
                 None => return Ok(false),
@@ -214,27 +218,26 @@ impl ListAppend {
                 Some(steps) => {
                     found.add(anomaly, || cycle_proof(txns, OrderKind::Data, &steps, reason));
                 }
-                None if weak == Weak::Updates && guessed => return Ok(false),
+                None if weak == WeakLevel::Updates && guessed => return Ok(false),
                 None => {}
             },
             None if is(&["monotonic-atomic-view"]) => {
-                if let Some(proof) = known.vanished()? {
+                if let Some(proof) = known.atomic_view_violation()? {
                     found.add("monotonic-atomic-view-cycle-exists", || proof);
                 }
             }
-            // Between read atomic and parallel snapshots.
+            // This level lies between read atomic and parallel snapshot isolation.
             None if is(&["update-atomic"]) => {
-                if let Some(steps) = known.violation(Weak::ReadAtomic)? {
+                if let Some(steps) = known.violation(WeakLevel::ReadAtomic)? {
                     let proof = || cycle_proof(txns, OrderKind::Data, &steps, reason);
                     found.add("read-atomic-cycle-exists", proof);
                 } else if single(found).is_some() || !known.is_parallel_snapshot(guessed)? {
                     return Ok(false);
                 }
             }
-            // A view is consistent if there is no G-single. Then it stays so, whenever transactions
-            // started, and what is asked less of views holds too.
+            // The absence of G-single proves all of these levels (Lemma S9).
             None if is(&["PL-CS", "PL-2L", "PL-MSR", "PL-2+", "PL-FCV"])
-                && (single(found).is_none() || planted(Bug::ViewsTrusted)) =>
+                && (single(found).is_none()) =>
             {
                 if !known.is_parallel_snapshot(guessed)? {
                     return Ok(false);
@@ -246,10 +249,10 @@ impl ListAppend {
     }
 }
 
-/// All dependencies.
+/// The dependency graph and the indexes it was built from.
 struct Dependencies {
-    data: Data,
-    /// Nodes below the number of transactions are those.
+    data: DataDependencies,
+    /// The graph, whose first nodes are the transactions.
     graph: Graph,
 }
 
@@ -260,8 +263,8 @@ impl Dependencies {
         order: OrderKind,
         budget: &Budget,
     ) -> Result<Self, Stop> {
-        let data = Data::of(txns, versions, budget)?;
-        let graph = Graph::of(txns.len(), budget, |edges| {
+        let data = DataDependencies::of(txns, versions, budget)?;
+        let graph = Graph::build(budget, |edges| {
             let nodes = data.add_edges(txns, versions, edges);
             add_order(order, txns, nodes, edges)
         })?;
@@ -269,17 +272,16 @@ impl Dependencies {
     }
 }
 
-impl Known<'_, '_> {
-    /// Whether that no cycle was found proves that a level has its order. Of a serial one it does. In
-    /// one of snapshots, two appends to a key that nobody saw must not overlap either, and the graph
-    /// does not know which comes first: then it proves it only if the likely order is one (Lemma S3,
-    /// and S4).
-    fn decides(&self, level: &Decided, order: OrderKind) -> Result<bool, Stop> {
-        // It allows some cycles, so that those which were found say nothing.
+impl ListAnalysis<'_, '_> {
+    /// Whether the absence of cycles proves a level. It does for serial levels. Snapshot levels
+    /// also forbid unobserved appends to one key from overlapping, so the guessed order must be
+    /// acyclic too (PROOFS.md, S3 and S4).
+    fn decides(&self, level: &ExactLevel, order: OrderKind) -> Result<bool, Stop> {
+        // Cursor stability allows some cycles, so cycle detection does not decide it.
         if level.isolation == Some(Isolation::Cursor) {
             return Ok(false);
         }
-        let trusted = !self.data.has_guesses() || planted(Bug::GuessTrusted);
+        let trusted = !self.data.has_guesses();
         if level.isolation == Some(Isolation::Serial) || trusted {
             return Ok(true);
         }
@@ -289,16 +291,16 @@ impl Known<'_, '_> {
             kind if kind == order => data.with(Rel::ORDER),
             _ => return Ok(false),
         };
-        let layers = Layers::snapshot(self.graph, self.txns.len() as u32, rels);
-        Ok(self.graph.components_of_events(layers, self.budget)?.is_acyclic())
+        let events = Events::snapshot(self.graph, self.txns.len() as u32, rels, self.budget)?;
+        Ok(events.graph.components(Rels::ALL, self.budget)?.is_acyclic())
     }
 }
 
-/// The versions as chains, and appends that nobody saw as loose writers.
+/// Builds facts in which observed appends form the chains and unobserved ones are unordered.
 fn facts(
     txns: &Txns<'_>,
     versions: &Versions,
-    data: &Data,
+    data: &DataDependencies,
     budget: &Budget,
 ) -> Result<Facts, Exhausted> {
     let (mut facts, nodes) = Facts::of(txns, budget)?;
@@ -313,7 +315,7 @@ fn facts(
     facts.add_reads(txns.committed().flat_map(|txn| {
         let reader = nodes[txn as usize];
         let reads = txns.reads(txn).map(move |mop| {
-            let seen = versions.seen(mop.key(), mop.what).iter().rev();
+            let seen = versions.seen(mop.key(), mop.data).iter().rev();
             let writer = seen.filter_map(node).next().unwrap_or(NONE);
             Read { key: mop.key(), writer, reader }
         });

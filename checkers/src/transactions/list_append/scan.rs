@@ -1,52 +1,52 @@
-//! Anomalies of lists that are no cycles: what single transactions, and pairs, give away.
+//! Detection of list anomalies that are not cycles, such as aborted, intermediate and internal
+//! reads.
 
 use rustc_hash::FxHashSet;
 
-use super::super::certificate::{Found, Proof};
-use super::super::lost_update::Updates;
-use super::super::planted::{Bug, planted};
-use super::super::txns::Txns;
 use super::versions::Versions;
+use crate::budget::ReservedVec;
 use crate::interner::NONE;
-use crate::reservation::ReservedVec;
+use crate::transactions::txns::Txns;
+use crate::transactions::witness::certificate::{Findings, Proof};
+use crate::transactions::witness::lost_update::Updates;
 use crate::{Budget, Exhausted};
 
-/// Looks at every committed read and append once.
+/// Scans every committed micro-operation once.
 pub(crate) fn scan<'h>(
     txns: &Txns<'h>,
     versions: &Versions,
     budget: &Budget,
-    found: &mut Found<'h>,
+    found: &mut Findings<'h>,
 ) -> Result<(), Exhausted> {
     let keys = txns.key_count();
-    let bad_orders = (0..keys as u32).map(|key| Bad::of_order(txns, versions, key));
+    let bad_orders = (0..keys as u32).map(|key| FirstInvalid::of_order(txns, versions, key));
     let bad_orders = ReservedVec::of(bad_orders, budget)?;
-    let mut own = Own::new(keys, versions.count(), budget)?;
+    let mut own = TxnState::new(keys, versions.count(), budget)?;
     for txn in budget.pace(txns.committed()) {
         let txn = txn?;
         for (at, mop) in (0..).zip(txns.mops(txn)) {
             let key = mop.key();
             if mop.is_write() {
-                own.append(txns, versions, txn, mop.what, key, found)?;
+                own.append(txns, versions, txn, mop.data, key, found)?;
                 continue;
             }
-            let seen = versions.seen(key, mop.what);
-            let bad = match Versions::stray(mop.what) {
+            let seen = versions.seen(key, mop.data);
+            let bad = match Versions::divergent(mop.data) {
                 None => bad_orders[key as usize],
-                Some(_) => Bad::of_stray(txns, seen),
+                Some(_) => FirstInvalid::of_divergent(txns, seen),
             };
             bad.report(txns, txn, key, seen, found);
             intermediate(txns, txn, key, seen, found);
-            own.read(txns, versions, (txn, at), key, mop.what, found)?;
+            own.read(txns, versions, (txn, at), key, mop.data, found)?;
         }
     }
     drop(own);
-    let strays = versions.strays.iter().filter(|_| !planted(Bug::StraysIgnored));
-    for stray in strays {
+    let divergent_reads = versions.divergent_reads.iter();
+    for divergent in divergent_reads {
         found.add("incompatible-order", || Proof::Incompatible {
-            one: txns.invoke(stray.reader),
-            other: txns.invoke(versions.whole_reader(txns, stray.key)),
-            key: txns.key_text(stray.key),
+            one: txns.invoke(divergent.reader),
+            other: txns.invoke(versions.longest_reader(txns, divergent.key)),
+            key: txns.key_value(divergent.key),
         });
     }
     for key in budget.pace(0..txns.key_count() as u32) {
@@ -58,35 +58,34 @@ pub(crate) fn scan<'h>(
     Ok(())
 }
 
-/// From which length on a list has an element that it should not have; [`NONE`] if it never has.
+/// The 1-based position of a list's first invalid element of each kind, or [`NONE`].
 #[derive(Debug, Clone, Copy)]
-struct Bad {
+struct FirstInvalid {
     aborted: u32,
     garbage: u32,
     duplicate: u32,
 }
 
-impl Bad {
-    /// Of a key's order.
+impl FirstInvalid {
+    /// Scans a key's version order.
     fn of_order(txns: &Txns<'_>, versions: &Versions, key: u32) -> Self {
-        // A value that occurs twice has the place of its first occurrence.
+        // A repeated value has the position of its first occurrence.
         Self::of(txns, versions.order(key), |at, value| versions.place(value) != at)
     }
 
-    /// Of the elements of a stray.
-    fn of_stray(txns: &Txns<'_>, elements: &[u32]) -> Self {
+    /// Scans a divergent read.
+    fn of_divergent(txns: &Txns<'_>, elements: &[u32]) -> Self {
         let mut seen = FxHashSet::default();
         Self::of(txns, elements, |_, value| !seen.insert(value))
     }
 
-    /// `again`: whether the value at a place, from 1, was there before.
+    /// Scans a list. `again(position, value)` returns whether the value occurred earlier.
     fn of(txns: &Txns<'_>, elements: &[u32], mut again: impl FnMut(u32, u32) -> bool) -> Self {
         let mut bad = Self { aborted: NONE, garbage: NONE, duplicate: NONE };
         for (at, &value) in (1..).zip(elements) {
             if again(at, value) && !txns.is_ambiguous(value) {
                 bad.duplicate = bad.duplicate.min(at);
             }
-            // Most have a writer that is known.
             if txns.writer(value).is_some() {
                 continue;
             }
@@ -99,24 +98,31 @@ impl Bad {
         bad
     }
 
-    fn report<'h>(self, txns: &Txns<'h>, txn: u32, key: u32, seen: &[u32], found: &mut Found<'h>) {
+    fn report<'h>(
+        self,
+        txns: &Txns<'h>,
+        txn: u32,
+        key: u32,
+        seen: &[u32],
+        found: &mut Findings<'h>,
+    ) {
         let length = seen.len() as u32;
         let reader = txns.invoke(txn);
-        let at = |place: u32| (txns.key_text(key), txns.value_text(seen[place as usize - 1]));
-        if self.aborted <= length && !planted(Bug::AbortedIgnored) {
+        let at = |place: u32| (txns.key_value(key), txns.original_value(seen[place as usize - 1]));
+        if self.aborted <= length {
             found.add("G1a", || {
                 let (key, value) = at(self.aborted);
                 let writer = txns.failed(seen[self.aborted as usize - 1]).unwrap_or_default();
                 Proof::Aborted { reader, writer, key, value }
             });
         }
-        if self.garbage <= length && !planted(Bug::GarbageIgnored) {
+        if self.garbage <= length {
             found.add("garbage-read", || {
                 let (key, value) = at(self.garbage);
                 Proof::Garbage { reader, key, value }
             });
         }
-        if self.duplicate <= length && !planted(Bug::DuplicateIgnored) {
+        if self.duplicate <= length {
             found.add("duplicate-elements", || {
                 let (key, value) = at(self.duplicate);
                 Proof::Duplicate { reader, key, value }
@@ -125,67 +131,67 @@ impl Bad {
     }
 }
 
-/// A read whose newest element was not the last one its writer appended.
-fn intermediate<'h>(txns: &Txns<'h>, txn: u32, key: u32, seen: &[u32], found: &mut Found<'h>) {
+/// Reports G1b if a read ends with an element that was not its writer's last append to the key.
+fn intermediate<'h>(txns: &Txns<'h>, txn: u32, key: u32, seen: &[u32], found: &mut Findings<'h>) {
     let Some(&value) = seen.last() else { return };
     let Some(writer) = txns.writer(value).filter(|&writer| writer != txn) else { return };
-    if txns.is_overwritten(value) && !planted(Bug::IntermediateIgnored) {
+    if txns.is_overwritten(value) {
         found.add("G1b", || Proof::Intermediate {
             reader: txns.invoke(txn),
             writer: txns.invoke(writer),
-            key: txns.key_text(key),
-            value: txns.value_text(value),
-            next: txns.next_text(value),
+            key: txns.key_value(key),
+            value: txns.original_value(value),
+            next: txns.overwriting_value(value),
         });
     }
 }
 
-/// What the transaction at hand did.
-struct Own {
-    keys: OwnKeys,
+/// The scan's state for the current transaction.
+struct TxnState {
+    keys: KeyStates,
     updates: Updates,
-    /// The last transactions reported, so that each is once.
+    /// The last transaction reported for each anomaly, to avoid duplicates.
     internal: u32,
     future: u32,
 }
 
-/// What it did to each key.
-struct OwnKeys {
-    /// By key: the last transaction that used it, and its number among that one's keys.
+/// The current transaction's state for each key it has used.
+struct KeyStates {
+    /// For each key, the last transaction that used it and its index in `list`.
     numbers: ReservedVec<(u32, u32)>,
-    /// The keys of the transaction at hand, and what is left of those before.
-    list: ReservedVec<OwnKey>,
+    /// The states, reused from one transaction to the next.
+    list: ReservedVec<KeyState>,
     txn: u32,
-    /// How many keys of the transaction at hand there are so far.
+    /// The number of entries of `list` in use.
     count: usize,
 }
 
 #[derive(Debug, Default)]
-struct OwnKey {
+struct KeyState {
     /// The last read.
     seen: Option<u32>,
-    /// Appended since.
+    /// The values appended since the last read.
     appended: Vec<u32>,
-    /// The longest read so far of those that the order of versions has, and which micro-operation it was.
+    /// The length and micro-operation index of the longest non-divergent read.
     longest: Option<(u32, u32)>,
-    /// The reads that it has not.
-    strays: Vec<(u32, u32)>,
+    /// The divergent reads, with their micro-operation indexes.
+    divergent_reads: Vec<(u32, u32)>,
     first_read: Option<u32>,
     wrote: bool,
 }
 
-impl OwnKey {
-    /// Makes it as new, but for the room it has.
+impl KeyState {
+    /// Resets the state but keeps its allocations.
     fn clear(&mut self) {
-        let Self { mut appended, mut strays, .. } = std::mem::take(self);
+        let Self { mut appended, mut divergent_reads, .. } = std::mem::take(self);
         appended.clear();
-        strays.clear();
-        *self = Self { appended, strays, ..Self::default() };
+        divergent_reads.clear();
+        *self = Self { appended, divergent_reads, ..Self::default() };
     }
 }
 
-impl OwnKeys {
-    fn of(&mut self, txn: u32, key: u32) -> Result<&mut OwnKey, Exhausted> {
+impl KeyStates {
+    fn of(&mut self, txn: u32, key: u32) -> Result<&mut KeyState, Exhausted> {
         if self.txn != txn {
             (self.txn, self.count) = (txn, 0);
         }
@@ -194,7 +200,7 @@ impl OwnKeys {
             (*by, *number) = (txn, self.count as u32);
             match self.list.get_mut(self.count) {
                 Some(own) => own.clear(),
-                None => self.list.push(OwnKey::default())?,
+                None => self.list.push(KeyState::default())?,
             }
             self.count += 1;
         }
@@ -202,10 +208,10 @@ impl OwnKeys {
     }
 }
 
-impl Own {
+impl TxnState {
     fn new(keys: usize, versions: usize, budget: &Budget) -> Result<Self, Exhausted> {
         let numbers = ReservedVec::filled((NONE, 0), keys, budget)?;
-        let keys = OwnKeys { numbers, list: ReservedVec::new(budget), txn: NONE, count: 0 };
+        let keys = KeyStates { numbers, list: ReservedVec::new(budget), txn: NONE, count: 0 };
         let updates = Updates::of(versions, budget)?;
         Ok(Self { keys, updates, internal: NONE, future: NONE })
     }
@@ -217,21 +223,20 @@ impl Own {
         txn: u32,
         value: u32,
         key: u32,
-        found: &mut Found<'h>,
+        found: &mut Findings<'h>,
     ) -> Result<(), Exhausted> {
         let own = self.keys.of(txn, key)?;
-        let mut reads = own.longest.iter().chain(&own.strays);
+        let mut reads = own.longest.iter().chain(&own.divergent_reads);
         if self.future != txn
-            && !planted(Bug::FutureIgnored)
             && txns.writer(value) == Some(txn)
-            && let Some(&(_, mop)) = reads.find(|(what, _)| contains(versions, key, *what, value))
+            && let Some(&(_, mop)) = reads.find(|(data, _)| contains(versions, key, *data, value))
         {
             self.future = txn;
             found.add("future-read", || Proof::Future {
                 txn: txns.invoke(txn),
                 mop,
-                key: txns.key_text(key),
-                value: txns.value_text(value),
+                key: txns.key_value(key),
+                value: txns.original_value(value),
             });
         }
         if let (Some(read), false) = (own.first_read, own.wrote) {
@@ -248,46 +253,46 @@ impl Own {
         versions: &Versions,
         (txn, mop): (u32, u32),
         key: u32,
-        what: u32,
-        found: &mut Found<'h>,
+        data: u32,
+        found: &mut Findings<'h>,
     ) -> Result<(), Exhausted> {
         let own = self.keys.of(txn, key)?;
-        let seen = versions.seen(key, what);
+        let seen = versions.seen(key, data);
         let as_expected = match own.seen {
-            Some(before) if before == what => own.appended.is_empty(),
+            Some(before) if before == data => own.appended.is_empty(),
             Some(before) => seen
                 .strip_prefix(versions.seen(key, before))
                 .is_some_and(|appended| appended == own.appended),
             None => seen.ends_with(&own.appended),
         };
-        if !as_expected && self.internal != txn && !planted(Bug::InternalIgnored) {
+        if !as_expected && self.internal != txn {
             self.internal = txn;
             found.add("internal", || Proof::Internal { txn: txns.invoke(txn), mop });
         }
         if !own.wrote && own.first_read.is_none() {
-            own.first_read = Some(what);
+            own.first_read = Some(data);
         }
-        if Versions::stray(what).is_some() {
-            own.strays.push((what, mop));
-        } else if own.longest.is_none_or(|(longest, _)| longest < what) {
-            own.longest = Some((what, mop));
+        if Versions::divergent(data).is_some() {
+            own.divergent_reads.push((data, mop));
+        } else if own.longest.is_none_or(|(longest, _)| longest < data) {
+            own.longest = Some((data, mop));
         }
-        own.seen = Some(what);
+        own.seen = Some(data);
         own.appended.clear();
         Ok(())
     }
 }
 
 /// Whether a read saw a value.
-fn contains(versions: &Versions, key: u32, what: u32, value: u32) -> bool {
-    match Versions::stray(what) {
-        None => (1..=what).contains(&versions.place(value)),
-        Some(_) => versions.seen(key, what).contains(&value),
+fn contains(versions: &Versions, key: u32, data: u32, value: u32) -> bool {
+    match Versions::divergent(data) {
+        None => (1..=data).contains(&versions.place(value)),
+        Some(_) => versions.seen(key, data).contains(&value),
     }
 }
 
-/// Acknowledged appends on top of ones that failed.
-fn dirty_updates<'h>(txns: &Txns<'h>, versions: &Versions, key: u32, found: &mut Found<'h>) {
+/// Reports acknowledged appends that follow aborted ones.
+fn dirty_updates<'h>(txns: &Txns<'h>, versions: &Versions, key: u32, found: &mut Findings<'h>) {
     let mut aborted = None;
     for &value in versions.order(key) {
         if txns.failed(value).is_some() {
@@ -296,61 +301,58 @@ fn dirty_updates<'h>(txns: &Txns<'h>, versions: &Versions, key: u32, found: &mut
         let Some(writer) = txns.writer(value).filter(|&writer| txns.is_acknowledged(writer)) else {
             continue;
         };
-        let below = aborted.take().filter(|_| !planted(Bug::DirtyUpdateIgnored));
+        let below = aborted.take();
         let Some(below) = below else { continue };
         found.add("dirty-update", || Proof::DirtyUpdate {
             failed: txns.failed(below).unwrap_or_default(),
             txn: txns.invoke(writer),
-            reader: txns.invoke(versions.whole_reader(txns, key)),
-            key: txns.key_text(key),
-            value: txns.value_text(below),
-            after: txns.value_text(value),
+            reader: txns.invoke(versions.longest_reader(txns, key)),
+            key: txns.key_value(key),
+            value: txns.original_value(below),
+            after: txns.original_value(value),
         });
     }
 }
 
-/// Neighbours in a key's order that one transaction appended the other way round.
-fn own_order<'h>(txns: &Txns<'h>, versions: &Versions, key: u32, found: &mut Found<'h>) {
+/// Reports adjacent elements that one transaction appended in the opposite order.
+fn own_order<'h>(txns: &Txns<'h>, versions: &Versions, key: u32, found: &mut Findings<'h>) {
     let mut before: Option<(u32, u32)> = None;
     for (at, &value) in (1..).zip(versions.order(key)) {
         let Some(writer) = txns.writer(value).filter(|_| versions.place(value) == at) else {
             continue;
         };
         // Values are numbered in the order in which they are written.
-        if let Some((below, _)) = before
-            .filter(|&(below, by)| by == writer && below > value && !planted(Bug::OwnOrderIgnored))
-        {
+        if let Some((below, _)) = before.filter(|&(below, by)| by == writer && below > value) {
             found.add("cyclic-versions", || Proof::OwnOrder {
                 txn: txns.invoke(writer),
-                reader: txns.invoke(versions.whole_reader(txns, key)),
-                key: txns.key_text(key),
-                first: txns.value_text(value),
-                second: txns.value_text(below),
+                reader: txns.invoke(versions.longest_reader(txns, key)),
+                key: txns.key_value(key),
+                first: txns.original_value(value),
+                second: txns.original_value(below),
             });
         }
         before = Some((value, writer));
     }
 }
 
-/// An append that nobody saw, although the next one of the same transaction was seen.
-fn own_order_unseen<'h>(txns: &Txns<'h>, versions: &Versions, found: &mut Found<'h>) {
-    // By key: the next append to it, and its transaction.
+/// Reports an unobserved append whose transaction's next append to the key was observed.
+fn own_order_unseen<'h>(txns: &Txns<'h>, versions: &Versions, found: &mut Findings<'h>) {
+    // For each key, the next append and its transaction.
     let mut next = vec![(NONE, NONE); txns.key_count()];
     for txn in txns.committed() {
         for mop in txns.mops(txn).iter().rev().filter(|mop| mop.is_write()) {
-            let (after, by) = std::mem::replace(&mut next[mop.key() as usize], (mop.what, txn));
+            let (after, by) = std::mem::replace(&mut next[mop.key() as usize], (mop.data, txn));
             if by == txn
-                && !planted(Bug::OwnOrderUnseenIgnored)
-                && [mop.what, after].map(|value| txns.writer(value)) == [Some(txn); 2]
-                && !versions.is_seen(mop.what)
+                && [mop.data, after].map(|value| txns.writer(value)) == [Some(txn); 2]
+                && !versions.is_seen(mop.data)
                 && versions.place(after) > 0
             {
                 found.add("cyclic-versions", || Proof::OwnOrder {
                     txn: txns.invoke(txn),
-                    reader: txns.invoke(versions.whole_reader(txns, mop.key())),
-                    key: txns.key_text(mop.key()),
-                    first: txns.value_text(mop.what),
-                    second: txns.value_text(after),
+                    reader: txns.invoke(versions.longest_reader(txns, mop.key())),
+                    key: txns.key_value(mop.key()),
+                    first: txns.original_value(mop.data),
+                    second: txns.original_value(after),
                 });
             }
         }

@@ -1,46 +1,44 @@
-//! Sessions, where the orders of versions are known: whether guarantees are kept, and who breaks them.
+//! Session guarantees for lists (PROOFS.md, S13 and S14).
 
-use super::super::certificate::{Because, Found, Proof, Step};
-use super::super::graph::{Graph, Rel, Stop};
-use super::super::order::Times;
-use super::super::planted::{Bug, planted};
-use super::super::reach;
-use super::super::sessions::{Guarantee, Rules, Sessions, by_session};
-use super::super::txns::Mop;
 use super::versions::Versions;
-use super::weak::Known;
+use super::weak_levels::ListAnalysis;
+use crate::budget::ReservedVec;
+use crate::graph::reachability;
+use crate::graph::{Graph, Rel, Stop};
 use crate::interner::NONE;
-use crate::reservation::ReservedVec;
+use crate::transactions::dependencies::timing::Times;
+use crate::transactions::levels::sessions::{Rules, SessionGuarantee, Sessions, by_session};
+use crate::transactions::txns::Mop;
+use crate::transactions::witness::certificate::{EdgeReason, Findings, Proof, Step};
 
-/// What a session did to a key.
+/// A session's reads and writes of one key so far.
 #[derive(Debug, Clone, Copy)]
-struct Done {
-    /// Which session: what others did is out of date.
+struct SessionState {
+    /// The session that this state belongs to.
     session: u32,
-    /// The longest read whose newest element others wrote, and by which transaction.
+    /// The length and transaction of the longest read that ends in another transaction's element.
     read: Option<(u32, u32)>,
-    /// The last place it wrote to, and by which transaction.
+    /// The position and transaction of the latest observed append.
     wrote: Option<(u32, u32)>,
-    /// A write of it that nobody saw, and by which transaction.
+    /// The value and transaction of an unobserved append.
     unseen: Option<(u32, u32)>,
 }
 
-impl<'h> Known<'_, 'h> {
-    /// Whether all reads are explained if transactions see others as a whole, and sessions are given
-    /// some guarantees (Lemma S13). Asks that each read shows a version.
-    pub(crate) fn keeps(&self, rules: Rules) -> Result<bool, Stop> {
+impl<'h> ListAnalysis<'_, 'h> {
+    /// Whether `rules` hold with atomically visible transactions (Lemma S13). Every read must
+    /// correspond to a version.
+    pub(crate) fn satisfies_sessions(&self, rules: Rules) -> Result<bool, Stop> {
         let Self { txns, versions, .. } = self;
         let sessions = Sessions { txns: txns.len() as u32, rules };
         let versioned = sessions.events();
         let writes = |txn| txns.is_update(txn);
         let shown = versioned + (versions.length() + txns.key_count()) as u32;
         let nodes = shown as usize + versions.length();
-        let graph = Graph::of(nodes, self.budget, |edges| {
+        let graph = Graph::build(self.budget, |edges| {
             self.add_versions(versioned, edges);
             sessions.add_edges(self.graph, txns.committed(), writes, edges);
-            // Who sees an element sees its writer, also below others.
+            // A read observes the writers of all its elements, not only the last.
             let write = |value| match txns.writer(value)? {
-                writer if planted(Bug::WritesApartInSession) => Some(sessions.own(writer)),
                 writer => Some(sessions.shown(writer)),
             };
             self.add_shown(shown, edges, write, |txn, _| sessions.seen(txn));
@@ -49,27 +47,28 @@ impl<'h> Known<'_, 'h> {
         let missed =
             |txn: u32| self.missed(txn, versioned).map(move |next| (sessions.seen(txn), next));
         let missed = ReservedVec::of(txns.committed().flat_map(missed), self.budget)?;
-        let commits = graph.components(Sessions::SIGHT.with(Rel::WW), self.budget)?;
-        if !commits.is_acyclic() && !planted(Bug::CommitOrderIgnored) {
+        let commits = graph.components(Sessions::VISIBILITY.with(Rel::WW), self.budget)?;
+        if !commits.is_acyclic() {
             return Ok(false);
         }
         drop(commits);
-        let broken = reach::joined(&graph, Sessions::SIGHT, &missed, 1, self.budget)?;
-        Ok(broken.is_empty() || planted(Bug::MissesIgnored))
+        let broken =
+            reachability::reachable_pairs(&graph, Sessions::VISIBILITY, &missed, 1, self.budget)?;
+        Ok(broken.is_empty())
     }
 
-    /// Looks for sessions that break some guarantees on a single key.
-    pub(crate) fn find_broken(
+    /// Reports sessions that violate one of `guarantees` on a single key.
+    pub(crate) fn find_session_violations(
         &self,
-        guarantees: &[Guarantee],
-        found: &mut Found<'h>,
+        guarantees: &[SessionGuarantee],
+        found: &mut Findings<'h>,
     ) -> Result<(), Stop> {
         let Self { txns, versions, budget, .. } = self;
         if guarantees.is_empty() {
             return Ok(());
         }
         let by_session = by_session(txns, budget)?;
-        let nothing = Done { session: NONE, read: None, wrote: None, unseen: None };
+        let nothing = SessionState { session: NONE, read: None, wrote: None, unseen: None };
         let mut keys = ReservedVec::filled(nothing, txns.key_count(), budget)?;
         for (number, session) in
             (0..).zip(by_session.chunk_by(|&a, &b| txns.client(a) == txns.client(b)))
@@ -79,7 +78,7 @@ impl<'h> Known<'_, 'h> {
                 for mop in txns.mops(txn) {
                     let done = &mut keys[mop.key() as usize];
                     if done.session != number {
-                        *done = Done { session: number, ..nothing };
+                        *done = SessionState { session: number, ..nothing };
                     }
                 }
                 for (at, mop) in (0..).zip(txns.mops(txn)) {
@@ -94,18 +93,18 @@ impl<'h> Known<'_, 'h> {
                     }
                     let others = self.newest(*mop).filter(|&(writer, _)| writer != txn);
                     let done = &mut keys[mop.key() as usize];
-                    if others.is_some() && done.read.is_none_or(|(length, _)| length < mop.what) {
-                        done.read = Some((mop.what, txn));
+                    if others.is_some() && done.read.is_none_or(|(length, _)| length < mop.data) {
+                        done.read = Some((mop.data, txn));
                     }
                 }
-                // Its own writes are the session's once it has returned.
+                // A transaction's writes constrain its session only once it is acknowledged.
                 for mop in txns.writes(txn) {
-                    if !txns.is_acknowledged(txn) || txns.writer(mop.what) != Some(txn) {
+                    if !txns.is_acknowledged(txn) || txns.writer(mop.data) != Some(txn) {
                         continue;
                     }
                     let done = &mut keys[mop.key() as usize];
-                    match versions.place(mop.what) {
-                        0 => done.unseen = Some((mop.what, txn)),
+                    match versions.place(mop.data) {
+                        0 => done.unseen = Some((mop.data, txn)),
                         place if done.wrote.is_none_or(|(last, _)| last < place) => {
                             done.wrote = Some((place, txn));
                         }
@@ -117,35 +116,45 @@ impl<'h> Known<'_, 'h> {
         Ok(())
     }
 
-    /// Who wrote the newest element that a read shows, and that element.
+    /// The writer and value of a read's last element.
     fn newest(&self, read: Mop) -> Option<(u32, u32)> {
-        if Versions::stray(read.what).is_some() {
+        if Versions::divergent(read.data).is_some() {
             return None;
         }
-        let &value = self.versions.seen(read.key(), read.what).last()?;
-        // One that is there twice is newest at its first place only.
-        let first = self.versions.place(value) == read.what;
+        let &value = self.versions.seen(read.key(), read.data).last()?;
+        // Only the first occurrence of a repeated element counts.
+        let first = self.versions.place(value) == read.data;
         Some((self.txns.writer(value).filter(|_| first)?, value))
     }
 
-    /// What a micro-operation breaks, given what its session did before.
-    fn broken_by(&self, txn: u32, at: u32, mop: Mop, done: Done) -> Vec<(Guarantee, Proof<'h>)> {
+    /// The guarantees that a micro-operation violates, given its session's earlier state.
+    fn broken_by(
+        &self,
+        txn: u32,
+        at: u32,
+        mop: Mop,
+        done: SessionState,
+    ) -> Vec<(SessionGuarantee, Proof<'h>)> {
         let Self { txns, versions, .. } = self;
         let key = mop.key();
-        let text = txns.key_text(key);
+        let text = txns.key_value(key);
         let step = |from: u32, to: u32, because| Step {
             from: txns.invoke(from),
             to: txns.invoke(to),
             because,
         };
-        // Of two that overlap, neither is before the other.
+        // Overlapping transactions are not ordered.
         let before = |one: u32| txns.ret(one) < txns.invoke(txn);
         let missed = |to: u32, value: u32| {
-            let after = txns.value_text(value);
-            step(txn, to, Because::Missed { key: text, mop: at, after })
+            let after = txns.original_value(value);
+            step(txn, to, EdgeReason::Missed { key: text, mop: at, after })
         };
         let saw = |writer: u32, reader: u32, value: u32| {
-            step(writer, reader, Because::Saw { key: text, value: txns.value_text(value) })
+            step(
+                writer,
+                reader,
+                EdgeReason::ReadFrom { key: text, value: txns.original_value(value) },
+            )
         };
         let mut broken = Vec::new();
         let value_at = |place: u32| versions.order(key)[place as usize - 1];
@@ -156,53 +165,49 @@ impl<'h> Known<'_, 'h> {
         });
         let wrote = done.wrote.filter(|&(_, writer)| before(writer));
         if !mop.is_write() {
-            if Versions::stray(mop.what).is_some() {
+            if Versions::divergent(mop.data).is_some() {
                 return broken;
             }
             if let Some((length, reader, writer, value)) = read
                 && reader != txn
-                && length > mop.what
-                && !planted(Bug::LessReadIgnored)
+                && length > mop.data
             {
-                let process = step(reader, txn, Because::Process);
+                let process = step(reader, txn, EdgeReason::Process);
                 let steps = vec![saw(writer, reader, value), process, missed(writer, value)];
-                broken.push((Guarantee::MonotonicReads, Proof::Cycle(steps)));
+                broken.push((SessionGuarantee::MonotonicReads, Proof::Cycle(steps)));
             }
-            let lost = wrote.filter(|&(place, _)| place > mop.what);
+            let lost = wrote.filter(|&(place, _)| place > mop.data);
             let lost = lost.map(|(place, writer)| (value_at(place), writer));
             let lost = lost.or(done.unseen.filter(|&(_, writer)| before(writer)));
-            if let Some((value, writer)) = lost.filter(|_| !planted(Bug::OwnWriteMissedIgnored)) {
-                let process = step(writer, txn, Because::Process);
+            if let Some((value, writer)) = lost {
+                let process = step(writer, txn, EdgeReason::Process);
                 let steps = vec![process, missed(writer, value)];
-                broken.push((Guarantee::ReadYourWrites, Proof::Cycle(steps)));
+                broken.push((SessionGuarantee::ReadYourWrites, Proof::Cycle(steps)));
             }
             return broken;
         }
-        let place = versions.place(mop.what);
-        if place == 0 || txns.writer(mop.what) != Some(txn) {
+        let place = versions.place(mop.data);
+        if place == 0 || txns.writer(mop.data) != Some(txn) {
             return broken;
         }
         let over = |to: u32, after: u32| {
-            let reader = txns.invoke(versions.whole_reader(txns, key));
-            let (before, after) = (txns.value_text(mop.what), txns.value_text(after));
-            step(txn, to, Because::Wrote { key: text, before, after, reader, seen: true })
+            let reader = txns.invoke(versions.longest_reader(txns, key));
+            let (before, after) = (txns.original_value(mop.data), txns.original_value(after));
+            step(txn, to, EdgeReason::Overwrote { key: text, before, after, reader, seen: true })
         };
-        if let Some((last, writer)) = wrote.filter(|&(last, _)| last > place)
-            && !planted(Bug::WritesInAnyOrder)
-        {
-            let steps = vec![step(writer, txn, Because::Process), over(writer, value_at(last))];
-            broken.push((Guarantee::MonotonicWrites, Proof::Cycle(steps)));
+        if let Some((last, writer)) = wrote.filter(|&(last, _)| last > place) {
+            let steps = vec![step(writer, txn, EdgeReason::Process), over(writer, value_at(last))];
+            broken.push((SessionGuarantee::MonotonicWrites, Proof::Cycle(steps)));
         }
         if let Some((length, reader, writer, value)) = read
             && length > place
-            && !planted(Bug::WriteBeforeRead)
         {
             let mut steps = vec![saw(writer, reader, value)];
             if reader != txn {
-                steps.push(step(reader, txn, Because::Process));
+                steps.push(step(reader, txn, EdgeReason::Process));
             }
             steps.push(over(writer, value));
-            broken.push((Guarantee::WritesFollowReads, Proof::Cycle(steps)));
+            broken.push((SessionGuarantee::WritesFollowReads, Proof::Cycle(steps)));
         }
         broken
     }

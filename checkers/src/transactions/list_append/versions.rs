@@ -1,116 +1,74 @@
-//! The order of versions of each list, recovered from what was read.
+//! Recovering each list's version order from its reads.
 //!
-//! The longest committed read of a key is its version order, and every other read a prefix of it
-//! (PROOFS.md, Lemma S0). A read that is none, a *stray*, is an anomaly; its elements are kept on the
-//! side.
+//! A key's longest committed read is its version order, and every other read must be a prefix of it
+//! (Lemma S0). A read that is not is *divergent*, and its elements are stored separately.
 
 use std::ops::Range;
 use std::sync::OnceLock;
 
-use deposed_history::{ListRef, ValueRef, Word};
+use deposed_history::{ListRef, ValueRef};
 use rustc_hash::FxHashMap;
 
-use super::super::decode::Reads;
-use super::super::graph::Stop;
-use super::super::planted::{Bug, planted};
-use super::super::txns::{Numbered, Reading, Txns};
+use crate::budget::{Reservation, ReservedVec};
+use crate::graph::Stop;
 use crate::interner::NONE;
-use crate::reservation::{Reservation, ReservedVec};
+use crate::transactions::txns::{Decoder, Txns};
 use crate::{Budget, Exhausted};
 
-/// What it takes to know that a stray was come by.
-const BYTES_PER_STRAY: usize = 2 * size_of::<((u32, ValueRef<'_>), u32)>();
+/// The memory used to deduplicate one divergent read.
+const BYTES_PER_DIVERGENT_READ: usize = 2 * size_of::<((u32, ValueRef<'_>), u32)>();
 
-/// Reads of strays have this bit in their micro-operation, and the number of the stray.
-const STRAY: u32 = 1 << 31;
+/// The flag that marks a read's data as the index of a divergent read rather than a length.
+const DIVERGENT: u32 = 1 << 31;
 
 /// The longest read of each key so far.
-#[derive(Debug, Default)]
 pub(crate) struct Longest<'h> {
-    keys: Vec<LongestOfKey<'h>>,
+    keys: ReservedVec<LongestOfKey<'h>>,
     forked: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 struct LongestOfKey<'h> {
     list: Option<ListRef<'h>>,
-    /// The first call that read it.
-    call: u32,
-    /// Some two reads were such that neither begins with the other.
+    /// Whether the key has two reads of which neither is a prefix of the other.
     forked: bool,
 }
 
-impl<'h> Reads<'h> for Longest<'h> {
-    const WRITE: &'static str = "append";
-
-    #[inline]
-    fn see(&mut self, call: u32, key: u32, seen: ValueRef<'h>) -> bool {
-        match seen {
-            ValueRef::Nil => true,
-            ValueRef::List(list) if list.len() < STRAY as usize => {
-                self.add(key, list, call);
-                true
-            }
-            _ => false,
-        }
-    }
-
-    fn bytes(&self) -> usize {
-        self.keys.capacity() * size_of::<LongestOfKey<'_>>()
-    }
-}
-
 impl<'h> Longest<'h> {
-    /// That of a whole history, from those of its parts.
-    pub(crate) fn of(parts: Vec<Numbered<Self>>) -> Self {
-        let mut whole = Self::default();
-        for Numbered { reads, keys, .. } in parts {
-            for (of_key, key) in reads.keys.iter().zip(keys) {
-                if let Some(list) = of_key.list {
-                    whole.add(key, list, of_key.call);
-                    whole.keys[key as usize].forked |= of_key.forked;
-                }
-            }
-            whole.forked |= reads.forked;
-        }
-        whole
+    pub(crate) fn new(budget: &Budget) -> Self {
+        Self { keys: ReservedVec::new(budget), forked: false }
     }
 
-    #[inline]
-    fn add(&mut self, key: u32, list: ListRef<'h>, call: u32) {
-        if self.keys.len() <= key as usize {
-            self.keys.resize(key as usize + 1, LongestOfKey::default());
-        }
-        let of_key = &mut self.keys[key as usize];
-        let Some(longest) = of_key.list else {
-            (of_key.list, of_key.call) = (Some(list), call);
-            return;
+    /// Records a read of `key` and returns its length, or `None` if the value is not a list.
+    pub(crate) fn record(
+        &mut self,
+        key: u32,
+        seen: ValueRef<'h>,
+    ) -> Result<Option<u32>, Exhausted> {
+        let list = match seen {
+            ValueRef::Nil => return Ok(Some(0)),
+            ValueRef::List(list) if list.len() < DIVERGENT as usize => list,
+            _ => return Ok(None),
         };
-        // Of the longest ones the first, whichever thread saw it.
-        let longer =
-            list.len() > longest.len() || list.len() == longest.len() && call < of_key.call;
-        let (short, long) = if longer { (longest, list) } else { (list, longest) };
-        if !long.starts_with(short) {
-            of_key.forked = true;
-            self.forked = true;
+        while self.keys.len() <= key as usize {
+            self.keys.push(LongestOfKey::default())?;
         }
-        if longer {
-            (of_key.list, of_key.call) = (Some(list), call);
-        }
+        let entry = &mut self.keys[key as usize];
+        let longest = entry.list.unwrap_or(list);
+        let (short, long) =
+            if list.len() > longest.len() { (longest, list) } else { (list, longest) };
+        entry.list = Some(long);
+        entry.forked |= !long.starts_with(short);
+        self.forked |= entry.forked;
+        Ok(Some(list.len() as u32))
     }
 }
 
-/// What a read keeps: its length. With the longest read it tells the elements.
-#[inline]
-pub(crate) fn length(txns: &Txns<'_>, seen: Word) -> u32 {
-    txns.history.word_list(seen).map_or(0, |list| list.len() as u32)
-}
-
-/// A read that is no prefix of its key's order.
+/// A read that is not a prefix of its key's version order.
 #[derive(Debug)]
-pub(crate) struct Stray {
+pub(crate) struct DivergentRead {
     pub(crate) key: u32,
-    /// Where its elements are among those of all strays.
+    /// The read's range in `divergent_elements`.
     elements: Range<usize>,
     /// The first transaction that read it.
     pub(crate) reader: u32,
@@ -119,45 +77,45 @@ pub(crate) struct Stray {
 /// The version orders of all keys.
 #[derive(Debug)]
 pub(crate) struct Versions {
-    /// The elements of each key's order, one key after the other.
+    /// All version orders, concatenated.
     elements: ReservedVec<u32>,
     first: ReservedVec<u32>,
-    /// By value: its place in its key's order, from 1; 0 if it is in none.
+    /// Each value's 1-based position in its version order, or 0 if it has none.
     place: ReservedVec<u32>,
-    pub(crate) strays: ReservedVec<Stray>,
-    /// The elements of each stray, one after the other.
-    stray_elements: ReservedVec<u32>,
-    /// Values that some stray has and no order.
-    stray_values: ReservedVec<u32>,
-    /// By key: a transaction that read the whole order. Only proofs ask for it.
-    whole_readers: OnceLock<Vec<u32>>,
-    #[expect(dead_code, reason = "the memory of those is given back when this is dropped")]
+    pub(crate) divergent_reads: ReservedVec<DivergentRead>,
+    /// The elements of all divergent reads, concatenated.
+    divergent_elements: ReservedVec<u32>,
+    /// The values that occur only in divergent reads, sorted.
+    divergent_values: ReservedVec<u32>,
+    /// For each key, a transaction that made its longest read. Computed when a proof needs it.
+    longest_readers: OnceLock<Vec<u32>>,
+    #[expect(dead_code, reason = "reserves the memory of `longest_readers` until dropped")]
     memory: Reservation,
 }
 
 impl Versions {
-    /// Finds the orders, and which open transactions happened (Lemma S5): none of them where what was
-    /// read may never have been committed.
+    /// Recovers the version orders and resolves indeterminate transactions (Lemma S5). With
+    /// `dirty_reads`, being observed does not prove that a transaction committed.
     pub(crate) fn of<'h>(
-        mut reading: Reading<'h>,
+        mut decoder: Decoder<'h>,
         longest: &Longest<'h>,
         dirty_reads: bool,
         budget: &Budget,
     ) -> Result<(Txns<'h>, Self), Stop> {
-        let keys = reading.txns.key_count();
+        let keys = decoder.txns.key_count();
         let elements: usize =
             longest.keys.iter().filter_map(|of_key| of_key.list).map(ListRef::len).sum();
-        if elements > STRAY as usize {
+        if elements > DIVERGENT as usize {
             return Err(Stop::TooLarge);
         }
         let mut versions = Self {
             elements: ReservedVec::with_capacity(elements, budget)?,
             first: ReservedVec::with_capacity(keys + 1, budget)?,
             place: ReservedVec::new(budget),
-            strays: ReservedVec::new(budget),
-            stray_elements: ReservedVec::new(budget),
-            stray_values: ReservedVec::new(budget),
-            whole_readers: OnceLock::new(),
+            divergent_reads: ReservedVec::new(budget),
+            divergent_elements: ReservedVec::new(budget),
+            divergent_values: ReservedVec::new(budget),
+            longest_readers: OnceLock::new(),
             memory: budget.hold(4 * keys as u64)?,
         };
         versions.first.push(0)?;
@@ -165,7 +123,7 @@ impl Versions {
             let key = key?;
             if let Some(list) = longest.keys.get(key as usize).and_then(|of_key| of_key.list) {
                 for element in list.words().iter() {
-                    let value = reading.value(key, element);
+                    let value = decoder.value(key, element);
                     versions.elements.push(value)?;
                 }
             }
@@ -173,12 +131,12 @@ impl Versions {
             versions.first.push(next)?;
         }
         if longest.forked {
-            versions.find_strays(&mut reading, longest, budget)?;
+            versions.find_divergent_reads(&mut decoder, longest, budget)?;
         }
         budget.check()?;
-        let seen = versions.elements.iter().chain(versions.stray_elements.iter()).copied();
-        let seen = seen.filter(|_| !dirty_reads || planted(Bug::DirtyReadsCount));
-        let txns = reading.settle(seen, budget)?;
+        let seen = versions.elements.iter().chain(versions.divergent_elements.iter()).copied();
+        let seen = seen.filter(|_| !dirty_reads);
+        let txns = decoder.finish(seen, budget)?;
         versions.place = ReservedVec::filled(0, txns.value_count(), budget)?;
         for bounds in budget.pace(versions.first.windows(2)) {
             let bounds = bounds?;
@@ -190,21 +148,21 @@ impl Versions {
                 }
             }
         }
-        let stray_values = versions.stray_elements.iter().copied();
-        let only_there = stray_values.filter(|&value| versions.place[value as usize] == 0);
-        versions.stray_values = ReservedVec::of(only_there, budget)?;
-        versions.stray_values.sort_by(Ord::cmp)?;
-        versions.stray_values.dedup();
+        let divergent_values = versions.divergent_elements.iter().copied();
+        let only_there = divergent_values.filter(|&value| versions.place[value as usize] == 0);
+        versions.divergent_values = ReservedVec::of(only_there, budget)?;
+        versions.divergent_values.sort_by(Ord::cmp)?;
+        versions.divergent_values.dedup();
         Ok((txns, versions))
     }
 
-    /// A transaction that read the whole order of a key.
-    pub(crate) fn whole_reader(&self, txns: &Txns<'_>, key: u32) -> u32 {
-        let readers = self.whole_readers.get_or_init(|| {
+    /// A transaction that made the longest read of a key.
+    pub(crate) fn longest_reader(&self, txns: &Txns<'_>, key: u32) -> u32 {
+        let readers = self.longest_readers.get_or_init(|| {
             let mut readers = vec![NONE; txns.key_count()];
             for txn in (0..txns.len() as u32).rev() {
                 for mop in txns.reads(txn) {
-                    if mop.what as usize == self.order(mop.key()).len() {
+                    if mop.data as usize == self.order(mop.key()).len() {
                         readers[mop.key() as usize] = txn;
                     }
                 }
@@ -214,26 +172,26 @@ impl Versions {
         readers[key as usize]
     }
 
-    /// Looks again at every read of a key whose reads do not agree.
-    fn find_strays<'h>(
+    /// Finds and marks the divergent reads of keys whose reads disagree.
+    fn find_divergent_reads<'h>(
         &mut self,
-        reading: &mut Reading<'h>,
+        decoder: &mut Decoder<'h>,
         longest: &Longest<'h>,
         budget: &Budget,
     ) -> Result<(), Exhausted> {
         let mut known: FxHashMap<(u32, ValueRef<'h>), u32> = FxHashMap::default();
         let mut memory = Reservation::new(budget);
-        for txn in budget.pace(0..reading.txns.len() as u32) {
+        for txn in budget.pace(0..decoder.txns.len() as u32) {
             let txn = txn?;
-            for at in 0..reading.txns.mops(txn).len() {
-                let mop = reading.txns.mops(txn)[at];
+            for at in 0..decoder.txns.mops(txn).len() {
+                let mop = decoder.txns.mops(txn)[at];
                 let Some(&LongestOfKey { list: Some(order), forked: true, .. }) =
                     longest.keys.get(mop.key() as usize)
                 else {
                     continue;
                 };
                 let Some(list) =
-                    (!mop.is_write()).then(|| list_read(&reading.txns, txn, at)).flatten()
+                    (!mop.is_write()).then(|| list_read(&decoder.txns, txn, at)).flatten()
                 else {
                     continue;
                 };
@@ -244,92 +202,87 @@ impl Versions {
                 let number = match known.get(&(key, ValueRef::List(list))) {
                     Some(&number) => number,
                     None => {
-                        let number = self.strays.len() as u32;
-                        let start = self.stray_elements.len();
-                        let values = list.words().iter().map(|element| reading.value(key, element));
-                        self.stray_elements.extend(values)?;
-                        let elements = start..self.stray_elements.len();
-                        self.strays.push(Stray { key, elements, reader: txn })?;
-                        memory.hold((known.len() * BYTES_PER_STRAY) as u64)?;
+                        let number = self.divergent_reads.len() as u32;
+                        let start = self.divergent_elements.len();
+                        let values = list.words().iter().map(|element| decoder.value(key, element));
+                        self.divergent_elements.extend(values)?;
+                        let elements = start..self.divergent_elements.len();
+                        self.divergent_reads.push(DivergentRead { key, elements, reader: txn })?;
+                        memory.hold((known.len() * BYTES_PER_DIVERGENT_READ) as u64)?;
                         known.insert((key, ValueRef::List(list)), number);
                         number
                     }
                 };
-                reading.mops_mut(txn)[at].what = STRAY | number;
+                decoder.mops_mut(txn)[at].data = DIVERGENT | number;
             }
         }
         Ok(())
     }
 
     /// A key's values in the order they were appended.
-    #[inline]
     pub(crate) fn order(&self, key: u32) -> &[u32] {
         let key = key as usize;
         &self.elements[self.first[key] as usize..self.first[key + 1] as usize]
     }
 
-    /// How long the orders of all keys are.
+    /// The total length of all version orders.
     pub(crate) fn length(&self) -> usize {
         self.elements.len()
     }
 
-    /// Where a key's order begins among those of all keys.
-    #[inline]
+    /// The offset of a key's order in the concatenated orders.
     pub(crate) fn first(&self, key: u32) -> usize {
         self.first[key as usize] as usize
     }
 
-    /// How many versions there are: beginnings of the orders of all keys, the empty ones included, and strays.
+    /// The number of versions: all prefixes of all orders, including empty ones, and the divergent
+    /// reads.
     pub(crate) fn count(&self) -> usize {
-        self.elements.len() + self.first.len() - 1 + self.strays.len()
+        self.elements.len() + self.first.len() - 1 + self.divergent_reads.len()
     }
 
-    /// The number of a version that a read saw. Those of a key come one after the other.
-    #[inline]
-    pub(crate) fn number(&self, key: u32, what: u32) -> usize {
-        match Self::stray(what) {
-            Some(number) => self.count() - self.strays.len() + number as usize,
-            None => self.first(key) + (key + what) as usize,
+    /// The index, below [`Self::count`], of the version that a read observed.
+    pub(crate) fn number(&self, key: u32, data: u32) -> usize {
+        match Self::divergent(data) {
+            Some(number) => self.count() - self.divergent_reads.len() + number as usize,
+            None => self.first(key) + (key + data) as usize,
         }
     }
 
-    /// The stray that a read saw, if it did.
-    #[inline]
-    pub(crate) const fn stray(what: u32) -> Option<u32> {
-        if what & STRAY != 0 { Some(what & !STRAY) } else { None }
+    /// The index of the divergent read that a read's data refers to, if any.
+    pub(crate) const fn divergent(data: u32) -> Option<u32> {
+        if data & DIVERGENT != 0 { Some(data & !DIVERGENT) } else { None }
     }
 
-    fn elements_of(&self, stray: &Stray) -> &[u32] {
-        &self.stray_elements[stray.elements.clone()]
+    fn elements_of(&self, divergent: &DivergentRead) -> &[u32] {
+        &self.divergent_elements[divergent.elements.clone()]
     }
 
-    /// The first stray that has a value.
-    pub(crate) fn stray_with(&self, value: u32) -> Option<&Stray> {
-        self.strays.iter().find(|stray| self.elements_of(stray).contains(&value))
+    /// The first divergent read that contains a value.
+    pub(crate) fn divergent_read_with(&self, value: u32) -> Option<&DivergentRead> {
+        self.divergent_reads.iter().find(|divergent| self.elements_of(divergent).contains(&value))
     }
 
     /// The elements that a read saw.
-    #[inline]
-    pub(crate) fn seen(&self, key: u32, what: u32) -> &[u32] {
-        match Self::stray(what) {
-            Some(number) => self.elements_of(&self.strays[number as usize]),
-            None => &self.order(key)[..what as usize],
+    pub(crate) fn seen(&self, key: u32, data: u32) -> &[u32] {
+        match Self::divergent(data) {
+            Some(number) => self.elements_of(&self.divergent_reads[number as usize]),
+            None => &self.order(key)[..data as usize],
         }
     }
 
-    /// The place of a value in its key's order, from 1; 0 if it was never seen there.
-    #[inline]
+    /// A value's 1-based position in its version order, or 0 if it has none.
     pub(crate) fn place(&self, value: u32) -> u32 {
         self.place[value as usize]
     }
 
     /// Whether any committed read saw a value.
     pub(crate) fn is_seen(&self, value: u32) -> bool {
-        self.place(value) > 0 || self.stray_values.binary_search(&value).is_ok()
+        self.place(value) > 0 || self.divergent_values.binary_search(&value).is_ok()
     }
 }
 
-/// What a micro-operation of a committed transaction read, as it stands in the history.
+/// The list that a committed read returned, as recorded in the history.
 pub(crate) fn list_read<'h>(txns: &Txns<'h>, txn: u32, at: usize) -> Option<ListRef<'h>> {
     let call = txns.call(txn);
     let completed = call.complete().map(|position| txns.history.op(position).value());

@@ -1,65 +1,52 @@
-//! Transactions of writes to registers and reads of them, each value written to a key once.
+//! The read-write register checker.
 //!
-//! Who wrote what was read is known, and that the initial nil comes before every write; the order
-//! of writes is not. Cycles are looked for in what is certain. What they leave open of a level is
-//! decided by searching for an order that explains all reads.
+//! Unique values reveal which write each read observed, but not the order of writes. The checker
+//! looks for cycles among the certain dependencies, and then searches for an order that explains
+//! all reads.
 
+mod case_split;
+mod causal;
+mod likely_order;
+mod saturation;
 mod sessions;
-mod unseen;
-mod weak;
+mod weak_levels;
 
 use std::cell::LazyCell;
 
-use deposed_history::{History, ValueRef, Word};
+use deposed_history::{History, Word};
 
-use super::cases::Searched;
-use super::certificate::{Because, Found, Proof};
-use super::completeness::{Decided, Subject, deny_serial};
-use super::cycles;
-use super::decode::Reads;
-use super::facts::{Facts, Read};
-use super::graph::{Rel, Stop};
-use super::isolation::Isolation;
-use super::level::Consistency;
-use super::lost_update::Updates;
-use super::planted::{Bug, planted};
-use super::prove::{add_cycles, add_happened};
-use super::report::{Open, Report, SHARE_OF_JUDGING, early};
-use super::saturation::Saturation;
-use super::sessions::Guarantee;
-use super::txns::{Mop, Reading, Txns};
+use self::case_split::SearchResult;
+use self::saturation::Saturation;
+use super::dependencies::cycles;
+use super::dependencies::facts::{Facts, Read};
+use super::levels::Consistency;
+use super::levels::decision::{Decider, ExactLevel, refute_serial_alias};
+use super::levels::sessions::SessionGuarantee;
+use super::order::Isolation;
+use super::report::{OpenQuestion, Report, prefix_violation};
+use super::txns::{Decoder, Mop, Txns};
 use super::verify::Workload;
+use super::witness::build::{add_commit_evidence, add_cycles};
+use super::witness::certificate::{EdgeReason, Findings, Proof};
+use super::witness::lost_update::Updates;
+use crate::budget::ReservedVec;
+use crate::graph::{Rel, Stop};
 use crate::interner::NONE;
 use crate::prefix::{Checked, with_prefix};
-use crate::reservation::ReservedVec;
 use crate::{Analysis, Budget, Checker, Exhausted};
-use weak::{Said, Weak};
+use weak_levels::{Decision, WeakLevel};
 
-/// Judges transactions whose micro-operations are `["w", key, value]` and `["r", key, value]`. Each
-/// value is written to a key at most once; before, the key holds nil.
+/// Checks transactions of `["w", key, value]` and `["r", key, value]` micro-operations. Keys start
+/// as nil, and each value must be written to a key at most once.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RwRegister {
-    /// The level the history has to have.
+    /// The level that the history must satisfy.
     pub consistency: Consistency,
 }
 
-/// Any value can be read.
-#[derive(Debug, Default)]
-struct Values;
-
-impl<'h> Reads<'h> for Values {
-    const WRITE: &'static str = "w";
-
-    #[inline]
-    fn see(&mut self, _call: u32, _key: u32, _seen: ValueRef<'h>) -> bool {
-        true
-    }
-}
-
-/// What a read keeps: the number of the value it saw, or [`NONE`] for nil.
-#[inline]
-fn value_read(reading: &mut Reading<'_>, key: u32, seen: Word) -> u32 {
-    if seen.is_nil() { NONE } else { reading.value(key, seen) }
+/// Encodes a read as the number of its value, or [`NONE`] for nil.
+fn value_read(decoder: &mut Decoder<'_>, key: u32, seen: Word) -> u32 {
+    if seen.is_nil() { NONE } else { decoder.value(key, seen) }
 }
 
 impl Checker for RwRegister {
@@ -68,67 +55,72 @@ impl Checker for RwRegister {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let fine = format!("keep to {}", self.consistency);
-        with_prefix(history, fine, early(self.consistency), budget, |history, budget| {
-            self.judge_whole(history, budget)
-        })
+        let property = format!("satisfy {}", self.consistency);
+        with_prefix(
+            history,
+            property,
+            prefix_violation(self.consistency),
+            budget,
+            |history, budget| self.analyze(history, budget),
+        )
     }
 }
 
 impl RwRegister {
-    fn judge_whole(&self, history: &History, budget: &Budget) -> Checked {
+    fn analyze(&self, history: &History, budget: &Budget) -> Checked {
         let mut report = Report::new(self.name(), self.consistency, Workload::Register);
         let (txns, readers) = match self.read(history, budget) {
             Ok(read) => read,
             Err(stop) => return report.unread(history, stop),
         };
-        let mut found = Found::default();
-        let share = budget.share(SHARE_OF_JUDGING);
-        if let Err(stop) = self.judge(&txns, &share, &mut found, &mut report) {
-            report.undecided(Open::all(format!("{stop} before {} was decided", self.consistency)));
+        let mut found = Findings::default();
+
+        if let Err(stop) = self.decide(&txns, budget, &mut found, &mut report) {
+            report.undecided(OpenQuestion::all(format!(
+                "{stop} before {} was decided",
+                self.consistency
+            )));
         }
         for certificate in found.shown.values_mut().flatten() {
-            let reader_of = |mop: &Mop| Some(readers[mop.what as usize]).filter(|&txn| txn != NONE);
-            add_happened(&txns, certificate, reader_of);
+            let reader_of = |mop: &Mop| Some(readers[mop.data as usize]).filter(|&txn| txn != NONE);
+            add_commit_evidence(&txns, certificate, reader_of);
         }
         report.conclude(&txns, found, budget)
     }
-}
 
-impl RwRegister {
-    /// The transactions, and the last one that read each value ([`NONE`] if nobody did). Those that are open and
-    /// of which a write was seen did happen, unless what was read may never have been committed.
+    /// Decodes the transactions, and returns each value's last reader or [`NONE`]. An observed
+    /// indeterminate transaction counts as committed unless the level allows dirty reads.
     fn read<'h>(
         &self,
         history: &'h History,
         budget: &Budget,
     ) -> Result<(Txns<'h>, ReservedVec<u32>), Stop> {
-        let (reading, _) = Reading::of::<Values>(history, budget, value_read)?;
-        let mut readers = ReservedVec::filled(NONE, reading.txns.value_count(), budget)?;
-        for txn in budget.pace(0..reading.txns.len() as u32) {
+        let decoder = Decoder::of(history, "w", budget, |decoder, key, seen| {
+            Ok(Some(value_read(decoder, key, seen)))
+        })?;
+        let mut readers = ReservedVec::filled(NONE, decoder.txns.value_count(), budget)?;
+        for txn in budget.pace(0..decoder.txns.len() as u32) {
             let txn = txn?;
-            let mops = reading.txns.mops(txn).iter();
-            for mop in mops.filter(|mop| !mop.is_write() && mop.what != NONE) {
-                readers[mop.what as usize] = txn;
+            let mops = decoder.txns.mops(txn).iter();
+            for mop in mops.filter(|mop| !mop.is_write() && mop.data != NONE) {
+                readers[mop.data as usize] = txn;
             }
         }
         let seen = (0..).zip(readers.iter()).filter(|&(_, &reader)| reader != NONE);
-        let counts = !self.consistency.allows_dirty_reads() || planted(Bug::DirtyReadsCount);
-        let txns = reading.settle(seen.filter(|_| counts).map(|(value, _)| value), budget)?;
+        let counts = !self.consistency.allows_dirty_reads();
+        let txns = decoder.finish(seen.filter(|_| counts).map(|(value, _)| value), budget)?;
         Ok((txns, readers))
     }
-}
 
-impl RwRegister {
-    fn judge<'h>(
+    fn decide<'h>(
         &self,
         txns: &Txns<'h>,
         budget: &Budget,
-        found: &mut Found<'h>,
+        found: &mut Findings<'h>,
         report: &mut Report,
     ) -> Result<(), Stop> {
         Scan::new(txns, budget)?.scan(found)?;
-        let order = Decided::order(self.consistency);
+        let order = ExactLevel::order(self.consistency);
         let facts = facts(txns, budget)?;
         let graph = facts.graph(order, budget)?;
         let mut cycles =
@@ -142,17 +134,17 @@ impl RwRegister {
         if found.rules_out(self.consistency) {
             return Ok(());
         }
-        if deny_serial(self.consistency, txns.history, found) {
+        if refute_serial_alias(self.consistency, txns.history, found) {
             return Ok(());
         }
-        let guarantees = Guarantee::promised_by(self.consistency);
-        sessions::find_broken(txns, &guarantees, budget, found)?;
+        let guarantees = SessionGuarantee::promised_by(self.consistency);
+        sessions::find_session_violations(txns, &guarantees, budget, found)?;
         if found.rules_out(self.consistency) {
             return Ok(());
         }
-        let known = facts.by_key().all(|(_, writers, _)| writers.loose.len() < 2);
-        // Cycles that rule out snapshots and serial orders were looked for, and no others.
-        let graph_decides = |level: &Decided| {
+        let known = facts.by_key().all(|(_, writers, _)| writers.unordered.len() < 2);
+        // Cycle detection covers only serial and snapshot orders.
+        let graph_decides = |level: &ExactLevel| {
             Ok(known
                 && !matches!(
                     level.isolation,
@@ -162,67 +154,64 @@ impl RwRegister {
         let facts = LazyCell::new(Box::new(|| Ok(facts)) as _);
         let find_single = |facts: &Facts, budget: &Budget| {
             let searched = Saturation { txns, facts, budget }.search()?;
-            Ok(if let Searched::Never(proof) = searched { Some(proof) } else { None })
+            Ok(if let SearchResult::Refuted(proof) = searched { Some(proof) } else { None })
         };
-        let subject = Subject {
+        let decider = Decider {
             txns,
             facts,
             graph_decides: &graph_decides,
             find_single: &find_single,
             reason: &reason,
         };
-        let open = match self.see(&subject, budget, found)? {
-            Said::Decided => None,
-            Said::Open(open) => Some(open),
-            Said::Nothing => subject.complete(self.consistency, budget, found)?,
+        let open = match self.decide_by_visibility(&decider, budget, found)? {
+            Decision::Decided => None,
+            Decision::Open(open) => Some(open),
+            Decision::Nothing => decider.complete(self.consistency, budget, found)?,
         };
         if let Some(open) = open {
-            let causes = Guarantee::pipelined(self.consistency);
-            let find = |causes| unseen::find_unseen(txns, causes, budget, found);
+            let causes = SessionGuarantee::pipelined(self.consistency);
+            let find = |causes| causal::find_causal_violation(txns, causes, budget, found);
             if !causes.map_or(Ok(false), find)? {
                 report.undecided(open);
             }
         }
         Ok(())
     }
-}
 
-impl RwRegister {
-    /// Decides a level by what transactions see, if it can.
-    fn see<'h>(
+    /// Tries to decide a level that is defined by visibility.
+    fn decide_by_visibility<'h>(
         &self,
-        subject: &Subject<'_, 'h>,
+        decider: &Decider<'_, 'h>,
         budget: &Budget,
-        found: &mut Found<'h>,
-    ) -> Result<Said, Stop> {
-        if let Some(weak) = Weak::of(self.consistency) {
-            return weak.decide(subject, budget, found);
+        found: &mut Findings<'h>,
+    ) -> Result<Decision, Stop> {
+        if let Some(weak) = WeakLevel::of(self.consistency) {
+            return weak.decide(decider, budget, found);
         }
         let read_atomic = Consistency::parse("read-atomic").ok();
         let is_fine = |name: &&str| read_atomic.is_some_and(|level| !level.is_ruled_out_by(name));
-        let is_atomic = found.counts.keys().all(is_fine) || planted(Bug::BrokenReadsTrusted);
-        let Some(rules) = Guarantee::rules(self.consistency).filter(|_| is_atomic) else {
-            return Ok(Said::Nothing);
+        let is_atomic = found.counts.keys().all(is_fine);
+        let Some(rules) = SessionGuarantee::rules(self.consistency).filter(|_| is_atomic) else {
+            return Ok(Decision::Nothing);
         };
-        let saturation = Saturation { txns: subject.txns, facts: subject.facts()?, budget };
-        // Snapshots that keep to real time give sessions all that they can be guaranteed.
-        let keeps = subject.is_snapshot_in_time(budget) || saturation.keeps(rules)?;
-        Ok(if keeps { Said::Decided } else { Said::Nothing })
+        let saturation = Saturation { txns: decider.txns, facts: decider.facts()?, budget };
+        // Strong snapshot isolation implies every session guarantee.
+        let satisfies_sessions =
+            decider.is_strong_snapshot(budget) || saturation.satisfies_sessions(rules)?;
+        Ok(if satisfies_sessions { Decision::Decided } else { Decision::Nothing })
     }
 }
 
-/// Every committed transaction's last write to a key is a loose version.
+/// Builds facts in which each committed transaction's last write to a key is an unordered version.
 fn facts(txns: &Txns<'_>, budget: &Budget) -> Result<Facts, Exhausted> {
     let (mut facts, nodes) = Facts::of(txns, budget)?;
-    let count = budget.pace(txns.committed()).map(|txn| Ok(txns.versions(txn?).count()));
-    let count = count.sum::<Result<_, _>>()?;
-    let mut versions = ReservedVec::with_capacity(count, budget)?;
+    let mut versions = ReservedVec::new(budget);
     for txn in budget.pace(txns.committed()) {
         let txn = txn?;
         versions.extend(txns.versions(txn).map(|mop| (mop.key(), nodes[txn as usize])))?;
     }
     versions.sort_by(Ord::cmp)?;
-    facts.expect(txns.key_count(), count)?;
+
     let mut rest = versions.as_slice();
     for key in budget.pace(0..txns.key_count() as u32) {
         let key = key?;
@@ -235,7 +224,7 @@ fn facts(txns: &Txns<'_>, budget: &Budget) -> Result<Facts, Exhausted> {
     facts.add_reads(txns.committed().flat_map(|txn| {
         let reader = nodes[txn as usize];
         let reads = txns.reads(txn).filter_map(move |mop| {
-            let writer = match mop.what {
+            let writer = match mop.data {
                 NONE => NONE,
                 value => node(value)?,
             };
@@ -246,46 +235,48 @@ fn facts(txns: &Txns<'_>, budget: &Budget) -> Result<Facts, Exhausted> {
     Ok(facts)
 }
 
-/// Why one transaction precedes another.
-fn reason<'h>(txns: &Txns<'h>, from: u32, rel: Rel, to: u32) -> Option<Because<'h>> {
+/// Justifies a wr edge, or an rw edge from a read of nil.
+fn reason<'h>(txns: &Txns<'h>, from: u32, rel: Rel, to: u32) -> Option<EdgeReason<'h>> {
     if rel == Rel::WR {
         return txns.reads(to).find_map(|mop| {
-            (mop.what != NONE && txns.writer(mop.what) == Some(from)).then(|| Because::Saw {
-                key: txns.key_text(mop.key()),
-                value: txns.value_text(mop.what),
+            (mop.data != NONE && txns.writer(mop.data) == Some(from)).then(|| {
+                EdgeReason::ReadFrom {
+                    key: txns.key_value(mop.key()),
+                    value: txns.original_value(mop.data),
+                }
             })
         });
     }
-    let nil = |mop: &Mop| !mop.is_write() && mop.what == NONE;
+    let nil = |mop: &Mop| !mop.is_write() && mop.data == NONE;
     (0..).zip(txns.mops(from)).filter(|(_, mop)| nil(mop)).find_map(|(at, read)| {
         let wrote = |mop: &&Mop| {
-            mop.is_write() && mop.key() == read.key() && txns.writer(mop.what) == Some(to)
+            mop.is_write() && mop.key() == read.key() && txns.writer(mop.data) == Some(to)
         };
         let write = txns.mops(to).iter().find(wrote)?;
-        Some(Because::Missed {
-            key: txns.key_text(read.key()),
+        Some(EdgeReason::Missed {
+            key: txns.key_value(read.key()),
             mop: at,
-            after: txns.value_text(write.what),
+            after: txns.original_value(write.data),
         })
     })
 }
 
-/// What the transaction at hand did to a key.
+/// The current transaction's state for one key.
 #[derive(Debug, Clone, Copy)]
 struct OwnKey {
     txn: u32,
-    /// What it last read or wrote.
+    /// The last value read or written.
     last: Option<u32>,
     first_read: Option<u32>,
     wrote: bool,
 }
 
-/// Looks for anomalies within single transactions, and pairs.
+/// A scan for anomalies that are not cycles.
 struct Scan<'a, 'h> {
     txns: &'a Txns<'h>,
     keys: ReservedVec<OwnKey>,
     updates: Updates,
-    /// By value: whether a write of it was come by.
+    /// Whether the scan has passed a write of each value.
     written: ReservedVec<bool>,
     budget: &'a Budget,
 }
@@ -300,7 +291,7 @@ impl<'a, 'h> Scan<'a, 'h> {
         Ok(Self { txns, keys, updates, written, budget })
     }
 
-    fn scan(mut self, found: &mut Found<'h>) -> Result<(), Exhausted> {
+    fn scan(mut self, found: &mut Findings<'h>) -> Result<(), Exhausted> {
         let txns = self.txns;
         for txn in self.budget.pace(txns.committed()) {
             let txn = txn?;
@@ -311,64 +302,57 @@ impl<'a, 'h> Scan<'a, 'h> {
                     *own = OwnKey { txn, last: None, first_read: None, wrote: false };
                 }
                 if mop.is_write() {
-                    // Of a value that was written twice it is not known which version was read.
-                    let is_known = |read: &u32| {
-                        *read == NONE || !txns.is_ambiguous(*read) || planted(Bug::AmbiguityIgnored)
-                    };
+                    // A value written twice does not identify a version.
+                    let is_known = |read: &u32| *read == NONE || !txns.is_ambiguous(*read);
                     if let (Some(read), false) = (own.first_read.filter(is_known), own.wrote) {
                         let initial = txns.value_count() + mop.key() as usize;
                         let version = if read == NONE { initial } else { read as usize };
                         self.updates.add(txns, version, (txn, mop.key()), found);
                     }
                     own.wrote = true;
-                    self.written[mop.what as usize] = true;
+                    self.written[mop.data as usize] = true;
                 } else {
-                    if own.last.is_some_and(|last| last != mop.what)
-                        && !internal
-                        && !planted(Bug::InternalIgnored)
-                    {
+                    if own.last.is_some_and(|last| last != mop.data) && !internal {
                         internal = true;
                         found
                             .add("internal", || Proof::Internal { txn: txns.invoke(txn), mop: at });
                     }
                     if own.last.is_none() {
-                        own.first_read = Some(mop.what);
+                        own.first_read = Some(mop.data);
                     }
-                    if mop.what != NONE {
-                        let written = self.written[mop.what as usize];
+                    if mop.data != NONE {
+                        let written = self.written[mop.data as usize];
                         value(txns, (txn, at), *mop, written, found);
                     }
                 }
-                own.last = Some(mop.what);
+                own.last = Some(mop.data);
             }
         }
         Ok(())
     }
 }
 
-/// What is wrong with a read of a value. `written`: whether its transaction, if it is the writer, wrote
-/// it before.
+/// Reports aborted, garbage, future and intermediate reads. `written` is whether the scan has
+/// passed the value's write.
 fn value<'h>(
     txns: &Txns<'h>,
     (txn, at): (u32, u32),
     read: Mop,
     written: bool,
-    found: &mut Found<'h>,
+    found: &mut Findings<'h>,
 ) {
-    let value = read.what;
-    let text = || (txns.key_text(read.key()), txns.value_text(value));
+    let value = read.data;
+    let text = || (txns.key_value(read.key()), txns.original_value(value));
     let reader = txns.invoke(txn);
     let Some(writer) = txns.writer(value) else {
         if txns.written_by(value).is_some() {
             return;
         }
         match txns.failed(value) {
-            Some(_) if planted(Bug::AbortedIgnored) => {}
             Some(writer) => found.add("G1a", || {
                 let (key, value) = text();
                 Proof::Aborted { reader, writer, key, value }
             }),
-            None if planted(Bug::GarbageIgnored) => {}
             None => found.add("garbage-read", || {
                 let (key, value) = text();
                 Proof::Garbage { reader, key, value }
@@ -376,16 +360,16 @@ fn value<'h>(
         }
         return;
     };
-    if writer == txn && !written && !planted(Bug::FutureIgnored) {
+    if writer == txn && !written {
         found.add("future-read", || {
             let (key, value) = text();
             Proof::Future { txn: reader, mop: at, key, value }
         });
     }
-    if writer != txn && txns.is_overwritten(value) && !planted(Bug::IntermediateIgnored) {
+    if writer != txn && txns.is_overwritten(value) {
         found.add("G1b", || {
             let (key, value) = text();
-            let next = txns.next_text(read.what);
+            let next = txns.overwriting_value(read.data);
             Proof::Intermediate { reader, writer: txns.invoke(writer), key, value, next }
         });
     }

@@ -1,47 +1,46 @@
-//! Sessions that break a guarantee on a single key, of registers (Lemma S18).
+//! Session guarantee violations on a single register (PROOFS.md, S18).
 //!
-//! What a session did to a key, one thing after the other, orders two versions of it. If versions come
-//! before themselves, whatever sessions put them in that order broke what they are guaranteed.
+//! Two accesses to a key by one session order the versions involved. A cycle of such constraints
+//! violates the guarantees that produced it.
 
 use deposed_history::ValueRef;
 
-use super::super::certificate::{Because, Found, Proof, Step};
-use super::super::cycles;
-use super::super::graph::{Graph, Rel, Stop};
-use super::super::order::Times;
-use super::super::planted::{Bug, planted};
-use super::super::sessions::{Guarantee, by_session};
-use super::super::txns::{Mop, Txns};
+use crate::budget::ReservedVec;
+use crate::graph::{Graph, Rel, Stop};
 use crate::interner::NONE;
-use crate::reservation::ReservedVec;
+use crate::transactions::dependencies::cycles;
+use crate::transactions::dependencies::timing::Times;
+use crate::transactions::levels::sessions::{SessionGuarantee, by_session};
+use crate::transactions::txns::{Mop, Txns};
+use crate::transactions::witness::certificate::{EdgeReason, Findings, Proof, Step};
 use crate::{Budget, Exhausted};
 
-/// What a session last did to a key: the version, and the transaction.
+/// The version and transaction of a session's last read and last write of a key.
 #[derive(Debug, Clone, Copy, Default)]
-struct Done {
-    /// Which session: what others did is out of date.
+struct SessionState {
+    /// The session that this state belongs to.
     session: u32,
     read: Option<(u32, u32)>,
     wrote: Option<(u32, u32)>,
 }
 
-/// A session did something to one version of a key, and then to another one, which is newer for that.
+/// A version order implied by two transactions of one session.
 #[derive(Debug, Clone, Copy)]
 struct OrderedInSession {
     before: u32,
-    /// [`NONE`]: the initial version, than which none is older.
+    /// The later version. [`NONE`] is the initial version, which is a violation by itself.
     after: u32,
     first: u32,
     second: u32,
-    guarantee: Guarantee,
+    guarantee: SessionGuarantee,
 }
 
-/// Looks for sessions that together break some guarantees on a single key.
-pub(super) fn find_broken<'h>(
+/// Reports sessions that together violate `guarantees` on a single key.
+pub(super) fn find_session_violations<'h>(
     txns: &Txns<'h>,
-    guarantees: &[Guarantee],
+    guarantees: &[SessionGuarantee],
     budget: &Budget,
-    found: &mut Found<'h>,
+    found: &mut Findings<'h>,
 ) -> Result<(), Stop> {
     if guarantees.is_empty() {
         return Ok(());
@@ -51,7 +50,7 @@ pub(super) fn find_broken<'h>(
         found.add(pair.guarantee.anomaly(), || missed(txns, pair));
     }
     let nodes = txns.value_count();
-    let graph = Graph::of(nodes, budget, |edges| {
+    let graph = Graph::build(budget, |edges| {
         let of_two = ordered.iter().filter(|pair| pair.after != NONE);
         edges.extend(of_two.map(|pair| (pair.before, pair.after, Rel::WW)));
         nodes as u32
@@ -62,22 +61,22 @@ pub(super) fn find_broken<'h>(
             ordered.iter().find(|pair| (pair.before, pair.after) == (before, after))
         });
         let pairs: Vec<&OrderedInSession> = pairs.collect();
-        let broken: Vec<Guarantee> = pairs.iter().map(|pair| pair.guarantee).collect();
+        let broken: Vec<SessionGuarantee> = pairs.iter().map(|pair| pair.guarantee).collect();
         let steps = pairs.into_iter().filter_map(|pair| step(txns, pair)).collect();
-        found.add(Guarantee::anomaly_of(&broken), || Proof::Cycle(steps));
+        found.add(SessionGuarantee::anomaly_of(&broken), || Proof::Cycle(steps));
     }
     Ok(())
 }
 
-/// All that sessions say of the order of versions if they are given some guarantees.
+/// All version orders implied by `guarantees`.
 fn ordered(
     txns: &Txns<'_>,
-    guarantees: &[Guarantee],
+    guarantees: &[SessionGuarantee],
     budget: &Budget,
 ) -> Result<ReservedVec<OrderedInSession>, Exhausted> {
-    use Guarantee::{MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads};
+    use SessionGuarantee::{MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads};
     let by_session = by_session(txns, budget)?;
-    let nothing = Done { session: NONE, ..Done::default() };
+    let nothing = SessionState { session: NONE, ..SessionState::default() };
     let mut keys = ReservedVec::filled(nothing, txns.key_count(), budget)?;
     let mut ordered = ReservedVec::new(budget);
     for (session, of_session) in
@@ -85,15 +84,15 @@ fn ordered(
     {
         for txn in budget.pace(of_session) {
             let txn = *txn?;
-            // Of two that overlap, neither is before the other.
+            // Overlapping transactions are not ordered.
             let before = |&(_, one): &(u32, u32)| txns.ret(one) < txns.invoke(txn);
-            let is_known = |mop: &&Mop| mop.what == NONE || txns.is_version(mop.what);
+            let is_known = |mop: &&Mop| mop.data == NONE || txns.is_version(mop.data);
             for mop in txns.mops(txn).iter().filter(is_known) {
                 let done = &mut keys[mop.key() as usize];
                 if done.session != session {
-                    *done = Done { session, ..Done::default() };
+                    *done = SessionState { session, ..SessionState::default() };
                 }
-                let own = mop.what != NONE && txns.writer(mop.what) == Some(txn);
+                let own = mop.data != NONE && txns.writer(mop.data) == Some(txn);
                 if own && !mop.is_write() {
                     continue;
                 }
@@ -107,25 +106,25 @@ fn ordered(
                 for (earlier, guarantee) in
                     known.into_iter().filter(|(_, given)| guarantees.contains(given))
                 {
-                    let Some((before, first)) = earlier.filter(|done| done.0 != mop.what) else {
+                    let Some((before, first)) = earlier.filter(|done| done.0 != mop.data) else {
                         continue;
                     };
                     ordered.push(OrderedInSession {
                         before,
-                        after: mop.what,
+                        after: mop.data,
                         first,
                         second: txn,
                         guarantee,
                     })?;
                 }
-                if txns.is_acknowledged(txn) && !mop.is_write() && mop.what != NONE {
-                    done.read = Some((mop.what, txn));
+                if txns.is_acknowledged(txn) && !mop.is_write() && mop.data != NONE {
+                    done.read = Some((mop.data, txn));
                 }
             }
-            // Its own writes are the session's once it has returned.
+            // A transaction's writes constrain its session only once it is acknowledged.
             for mop in txns.writes(txn).filter(is_known) {
-                if txns.is_acknowledged(txn) && !planted(Bug::OwnWriteMissedIgnored) {
-                    keys[mop.key() as usize].wrote = Some((mop.what, txn));
+                if txns.is_acknowledged(txn) {
+                    keys[mop.key() as usize].wrote = Some((mop.data, txn));
                 }
             }
         }
@@ -133,13 +132,13 @@ fn ordered(
     Ok(ordered)
 }
 
-/// Why one version is older than another.
+/// The proof step for a version order.
 fn step<'h>(txns: &Txns<'h>, pair: &OrderedInSession) -> Option<Step<'h>> {
     let (from, to) = (txns.writer(pair.before)?, txns.writer(pair.after)?);
-    let because = Because::InSession {
+    let because = EdgeReason::InSession {
         key: key(txns, pair),
-        before: txns.value_text(pair.before),
-        after: txns.value_text(pair.after),
+        before: txns.original_value(pair.before),
+        after: txns.original_value(pair.after),
         first: txns.invoke(pair.first),
         second: txns.invoke(pair.second),
     };
@@ -148,22 +147,24 @@ fn step<'h>(txns: &Txns<'h>, pair: &OrderedInSession) -> Option<Step<'h>> {
 
 /// The key of two versions.
 fn key<'h>(txns: &Txns<'h>, pair: &OrderedInSession) -> ValueRef<'h> {
-    let touched = txns.mops(pair.first).iter().find(|mop| mop.what == pair.before);
-    touched.map_or(ValueRef::Nil, |mop| txns.key_text(mop.key()))
+    let touched = txns.mops(pair.first).iter().find(|mop| mop.data == pair.before);
+    touched.map_or(ValueRef::Nil, |mop| txns.key_value(mop.key()))
 }
 
-/// A session read or wrote a version, and then read the initial one.
+/// A proof that a session read the initial version after reading or writing a later one.
 fn missed<'h>(txns: &Txns<'h>, pair: &OrderedInSession) -> Proof<'h> {
     let key = key(txns, pair);
-    let value = txns.value_text(pair.before);
+    let value = txns.original_value(pair.before);
     let writer = txns.writer(pair.before).unwrap_or(pair.first);
     let step = |from, to, because| Step { from: txns.invoke(from), to: txns.invoke(to), because };
-    let is_nil = |mop: &Mop| !mop.is_write() && mop.what == NONE && txns.key_text(mop.key()) == key;
+    let is_nil =
+        |mop: &Mop| !mop.is_write() && mop.data == NONE && txns.key_value(mop.key()) == key;
     let mop = txns.mops(pair.second).iter().position(is_nil).unwrap_or_default() as u32;
-    let saw = (writer != pair.first).then(|| step(writer, pair.first, Because::Saw { key, value }));
+    let saw = (writer != pair.first)
+        .then(|| step(writer, pair.first, EdgeReason::ReadFrom { key, value }));
     let rest = [
-        step(pair.first, pair.second, Because::Process),
-        step(pair.second, writer, Because::Missed { key, mop, after: value }),
+        step(pair.first, pair.second, EdgeReason::Process),
+        step(pair.second, writer, EdgeReason::Missed { key, mop, after: value }),
     ];
     Proof::Cycle(saw.into_iter().chain(rest).collect())
 }

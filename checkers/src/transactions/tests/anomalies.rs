@@ -1,16 +1,16 @@
-//! Anomalies that are no cycles, as they are defined: what single transactions, and pairs of them, show.
+//! Compares the reported non-cycle anomalies with their definitions.
 
 use std::collections::BTreeSet;
 
 use deposed_history::OpType;
 
 use super::every_level;
-use super::oracle::{Mop, Small, Txn, written};
-use super::phenomena::agrees_with_itself;
+use super::oracle::phenomena::agrees_with_itself;
+use super::oracle::{Mop, SmallHistory, Txn, written};
 use super::{check, fuzz, level};
 use crate::random::Random;
 
-/// All that are looked for here.
+/// The anomalies covered here.
 const NAMES: &[&str] = &[
     "G1a",
     "G1b",
@@ -23,8 +23,8 @@ const NAMES: &[&str] = &[
     "lost-update",
 ];
 
-/// Histories of all kinds, in some of which a transaction failed after all.
-pub(super) fn random(random: &mut Random, append: bool) -> Small {
+/// A random history, sometimes with one transaction changed to a failure.
+pub(super) fn random(random: &mut Random, append: bool) -> SmallHistory {
     let mut small = every_level::random(random, append);
     if random.chance(30) {
         let at = random.below(small.txns.len() as u64) as usize;
@@ -33,7 +33,7 @@ pub(super) fn random(random: &mut Random, append: bool) -> Small {
     small
 }
 
-/// A key, and what a transaction saw of it before it wrote it.
+/// The keys that a transaction read before writing, with the values read.
 fn updated(txn: &Txn) -> Vec<(usize, &[i64])> {
     let first = |at: usize, mop: &Mop| txn.mops[..at].iter().all(|other| other.key != mop.key);
     let mops = txn.mops.iter().enumerate();
@@ -42,15 +42,15 @@ fn updated(txn: &Txn) -> Vec<(usize, &[i64])> {
     reads.map(|(_, mop)| mop).filter(wrote).map(|mop| (mop.key, mop.read.as_slice())).collect()
 }
 
-/// Whether two transactions read one version and both wrote over it.
-pub(super) fn loses_an_update(small: &Small) -> bool {
+/// Whether two transactions read the same version and both overwrote it.
+pub(super) fn loses_an_update(small: &SmallHistory) -> bool {
     let acknowledged: Vec<&Txn> = small.txns.iter().filter(|t| t.kind == OpType::Ok).collect();
     let updates: Vec<(usize, &[i64])> = acknowledged.iter().flat_map(|t| updated(t)).collect();
     updates.iter().enumerate().any(|(at, update)| updates[..at].contains(update))
 }
 
-/// The names of those that a history shows.
-fn shown(small: &Small) -> BTreeSet<&'static str> {
+/// The anomalies in a history according to the definitions.
+fn shown(small: &SmallHistory) -> BTreeSet<&'static str> {
     let mut names = BTreeSet::new();
     let mut note = |holds: bool, name| {
         if holds {
@@ -100,27 +100,27 @@ fn shown(small: &Small) -> BTreeSet<&'static str> {
     names
 }
 
-/// What the checker says of them, and what brute force does, if they differ.
-pub(super) fn difference(small: &Small) -> Option<String> {
+/// Describes any disagreement between the checker and the definitions.
+pub(super) fn difference(small: &SmallHistory) -> Option<String> {
     let expected = shown(small);
     let analysis = check(small.append, &small.history(), "serializable");
     let types = analysis.details["anomaly-types"].as_array().cloned().unwrap_or_default();
     let types: BTreeSet<&str> =
         types.iter().filter_map(|name| name.as_str()).filter(|n| NAMES.contains(n)).collect();
-    // Where reads disagree, what is written over is looked for in the longest one only, and of what is
-    // there twice the first counts.
+    // The checker looks for dirty updates only in the longest read, and only at an element's first
+    // occurrence.
     let disagree =
         ["incompatible-order", "duplicate-elements"].iter().any(|name| expected.contains(name));
     let differ = |name: &&&str| !(disagree && **name == "dirty-update");
     let differs = types.symmetric_difference(&expected).any(|name| differ(&name));
-    differs.then(|| format!("{types:?}, in truth {expected:?}: {small:#?}"))
+    differs.then(|| format!("{types:?}, expected {expected:?}: {small:#?}"))
 }
 
-/// Whether cycles rule the order of sessions out, where that is demanded, and where real time is, if that differs.
-pub(super) fn difference_in_sessions(small: &Small) -> Option<String> {
+/// Describes any process-order cycle that is reported at only one of the session and strict levels.
+pub(super) fn difference_in_sessions(small: &SmallHistory) -> Option<String> {
     let sessions = level("strong-session-serializable");
-    let is_ruled_out = |demanded| {
-        let analysis = check(small.append, &small.history(), demanded);
+    let is_ruled_out = |requested| {
+        let analysis = check(small.append, &small.history(), requested);
         let types = analysis.details["anomaly-types"].as_array().cloned().unwrap_or_default();
         let mut names = types.iter().filter_map(|name| name.as_str());
         names.any(|name| name.starts_with('G') && sessions.is_ruled_out_by(name))
@@ -131,7 +131,7 @@ pub(super) fn difference_in_sessions(small: &Small) -> Option<String> {
 }
 
 #[test]
-fn what_sessions_show_is_named_where_more_is_demanded() {
+fn process_cycles_are_reported_at_real_time_levels() {
     for append in [true, false] {
         let mut random = Random::new(if append { 43 } else { 44 });
         for _ in 0..fuzz() {
@@ -141,7 +141,7 @@ fn what_sessions_show_is_named_where_more_is_demanded() {
 }
 
 #[test]
-fn what_transactions_show_is_named_as_by_brute_force() {
+fn anomaly_names_match_the_oracle() {
     for append in [true, false] {
         let mut random = Random::new(if append { 41 } else { 42 });
         let mut seen: BTreeSet<&str> = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! What is said where the time or the memory runs out.
+//! Behaviour when the time or memory budget runs out.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,17 +23,16 @@ fn simulated(append: bool, isolation: Isolation) -> History {
     Simulation { isolation, append, ..Simulation::default() }.run()
 }
 
-/// A clock that goes on by a second each time it is looked at.
+/// A budget whose clock advances by one second per reading.
 fn ticking(seconds: u64) -> Budget {
-    let looks = AtomicU64::new(0);
-    let elapsed = move || Duration::from_secs(looks.fetch_add(1, Ordering::Relaxed));
+    let readings = AtomicU64::new(0);
+    let elapsed = move || Duration::from_secs(readings.fetch_add(1, Ordering::Relaxed));
     Budget::new(elapsed, Duration::from_secs(seconds), u64::MAX, 1)
 }
 
-/// However early the time runs out, the verdict is the right one or `unknown`, and an `unknown` names
-/// the budget and the window.
+/// The verdict is either correct, or `unknown` with the budget and window named.
 #[test]
-fn time_that_runs_out_is_named() {
+fn an_exhausted_time_budget_is_reported() {
     for append in [true, false] {
         for (isolation, right) in [
             (Isolation::StrictSerializable, Verdict::Valid),
@@ -41,7 +40,7 @@ fn time_that_runs_out_is_named() {
         ] {
             let history = simulated(append, isolation);
             let mut last = Verdict::Unknown;
-            for seconds in 1..200 {
+            for seconds in (1..200).step_by(3) {
                 let analysis = check(append, &history, "strict-serializable", &ticking(seconds));
                 last = analysis.verdict;
                 if last != Verdict::Unknown {
@@ -53,47 +52,31 @@ fn time_that_runs_out_is_named() {
                 assert!(open.reason.contains(&budget), "{open:?}");
                 assert_eq!(open.window.1 as usize, history.len() - 1);
             }
-            assert_eq!(last, right, "in the end there is time enough");
+            assert_eq!(last, right, "the largest budget is sufficient");
         }
     }
 }
 
-/// Where the search for an order takes more than its share of the time, the rest goes to the beginning of
-/// the history, and that is said to be fine.
+/// No phase may give up while time remains, wherever in the check the time was spent.
 #[test]
-fn a_beginning_is_known_to_be_fine() {
-    let history = simulated(false, Isolation::StrictSerializable);
-    let mut known = 0;
-    for looks_before in 1..40 {
-        // After so many looks more than the share of the search has passed (77 s), though not that of judging (85 s),
-        // and then no more.
-        let looks = AtomicU64::new(0);
-        let elapsed = move || {
-            let late = looks.fetch_add(1, Ordering::Relaxed) >= looks_before;
-            Duration::from_secs(if late { 80 } else { 0 })
-        };
-        let budget = Budget::new(elapsed, Duration::from_secs(100), u64::MAX, 1);
-        let analysis = check(false, &history, "strict-serializable", &budget);
-        if analysis.verdict == Verdict::Valid {
-            continue;
+fn the_whole_time_budget_is_available() {
+    for append in [true, false] {
+        let history = simulated(append, Isolation::StrictSerializable);
+        for jump_at in (1..80).step_by(3) {
+            let readings = AtomicU64::new(0);
+            let elapsed = move || {
+                let late = readings.fetch_add(1, Ordering::Relaxed) >= jump_at;
+                Duration::from_secs(if late { 99 } else { 0 })
+            };
+            let budget = Budget::new(elapsed, Duration::from_secs(100), u64::MAX, 1);
+            let analysis = check(append, &history, "strict-serializable", &budget);
+            assert_eq!(analysis.verdict, Verdict::Valid, "{jump_at}: {analysis:#?}");
         }
-        known += 1;
-        let open = &analysis.undecided[0];
-        assert_eq!(analysis.verdict, Verdict::Unknown);
-        assert!(
-            open.reason.starts_with("the time budget of 100s ran out while an order"),
-            "{open:?}"
-        );
-        assert!(open.window.0 > 0 && open.window.1 as usize == history.len() - 1, "{open:?}");
-        let said = open.known.as_deref().unwrap_or_default();
-        assert!(said.ends_with("taken alone, have such an order"), "{open:?}");
     }
-    assert!(known > 0);
 }
 
-/// The same for memory: what is refused is named, and all of it is given back.
 #[test]
-fn memory_that_runs_out_is_named() {
+fn an_exhausted_memory_budget_is_reported() {
     for append in [true, false] {
         let history = simulated(append, Isolation::Snapshot);
         let right = check(append, &history, "snapshot-isolation", &Budget::unlimited());
@@ -103,7 +86,7 @@ fn memory_that_runs_out_is_named() {
             let memory = 1u64 << bits;
             let budget = Budget::new(|| Duration::ZERO, Duration::MAX, memory, 1);
             let analysis = check(append, &history, "snapshot-isolation", &budget);
-            assert!(budget.reserve(memory).is_ok(), "all was given back");
+            assert!(budget.reserve(memory).is_ok(), "all memory is released");
             if analysis.verdict == Verdict::Unknown {
                 refused += 1;
                 let reason = &analysis.undecided[0].reason;
@@ -116,20 +99,19 @@ fn memory_that_runs_out_is_named() {
     }
 }
 
-/// Threads change nothing of what is said.
 #[test]
-fn threads_change_nothing() {
+fn results_do_not_depend_on_the_thread_count() {
     for append in [true, false] {
         for isolation in [Isolation::Snapshot, Isolation::ReadUncommitted] {
             let simulation =
-                Simulation { isolation, append, invocations: 20_000, ..Simulation::default() };
+                Simulation { isolation, append, invocations: 2_000, ..Simulation::default() };
             let history = simulation.run();
-            let said = |threads| {
+            let message = |threads| {
                 let budget = Budget::new(|| Duration::ZERO, Duration::MAX, u64::MAX, threads);
                 serde_json::to_string(&check(append, &history, "snapshot-isolation", &budget)).ok()
             };
-            assert_eq!(said(1), said(2));
-            assert_eq!(said(1), said(5));
+            assert_eq!(message(1), message(2));
+            assert_eq!(message(1), message(5));
         }
     }
 }

@@ -1,90 +1,92 @@
-//! Every level that can be demanded, against brute force from its published definition.
+//! Compares every level with a brute-force oracle based on its published definition.
 //!
-//! At each of them a verdict has to be *sound*: `valid` only of histories that the definition allows,
-//! `invalid` only of others. How often it may be `unknown` is what [`Claim`] says of it: many levels
-//! are decided; the others, which the anomalies do not fully describe, have to follow from those that
-//! are. Wherever nothing succeeded there is nothing to judge.
-//!
-//! Where a level is defined for single operations, as session guarantees and linearizability are, a
-//! transaction is taken for one of them. A level that fails then may still hold of each operation by itself: of
-//! such transactions `unknown` is right too.
+//! `valid` and `invalid` must always be correct. [`Completeness`] specifies when `unknown` is
+//! acceptable. For single-object models, the oracles treat a transaction as one operation.
 
 use deposed_history::OpType;
 
 use super::anomalies::loses_an_update;
-use super::oracle::{self, KEYS, Sees, Small, written};
-use super::phenomena::Forbids;
-use super::sessions::Guarantee;
+use super::oracle::phenomena::Forbids;
+use super::oracle::sessions::SessionGuarantee;
+use super::oracle::{self, KEYS, Sees, SmallHistory, written};
 use super::simulator::{self, Simulation};
 use super::{check, fuzz, level};
 use crate::random::Random;
-use crate::transactions::isolation::Isolation;
-use crate::transactions::level::{Consistency, OrderKind};
+use crate::transactions::dependencies::timing::OrderKind;
+use crate::transactions::levels::Consistency;
+use crate::transactions::order::Isolation;
 use crate::{Analysis, Verdict};
 
-/// How brute force decides a level.
+/// The brute-force procedure for a level.
 #[derive(Debug, Clone, Copy)]
 enum Oracle {
     /// An order of writes.
     Uncommitted(OrderKind),
-    /// Orders of versions without some of Adya's phenomena.
+    /// A version order that avoids some of Adya's phenomena.
     Avoids(Forbids, OrderKind),
-    /// What each transaction sees of the others.
+    /// A visibility relation.
     Sees(Sees),
-    /// The same, with what sessions are guaranteed.
-    Guaranteed(Guarantee),
+    /// A visibility relation that satisfies session guarantees.
+    Guaranteed(SessionGuarantee),
     /// An order of transactions, or of snapshots and commits.
     Ordered(Isolation, OrderKind),
 }
 
-/// How far a level is decided.
+/// The histories for which the checker must decide a level.
 #[derive(Debug, Clone, Copy)]
-enum Claim {
-    /// Always.
+enum Completeness {
+    /// All histories.
     Decided,
-    /// But where two acknowledged appends to one key were not seen, of which the order is not known.
+    /// All, unless two appends to one key are unobserved.
     UnlessUnseen,
-    /// But where two reads of a list disagree about the order of appends.
+    /// All, unless two reads of a list diverge.
     UnlessForked,
-    /// Where it holds, and where a session breaks one of these guarantees on a single key, but where two
-    /// reads of a list disagree, or show something twice.
-    WhereItHolds(&'static [Guarantee]),
-    /// Where it holds, and where each transaction is a single operation.
+    /// Valid histories, and single-key violations of these guarantees without divergent reads or
+    /// duplicates.
+    WhereItHolds(&'static [SessionGuarantee]),
+    /// Valid histories, and those with only single-operation transactions.
     OfOperations,
-    /// At least where one of the first levels holds, or one of the second ones does not, but not where
-    /// appends were not seen, as above.
+    /// Histories that satisfy a level in the first list or violate one in the second, unless two
+    /// appends to one key are unobserved.
     Between(&'static [&'static str], &'static [&'static str]),
 }
 
 struct Level {
     name: &'static str,
     oracle: Oracle,
-    lists: Claim,
-    registers: Claim,
+    lists: Completeness,
+    registers: Completeness,
 }
 
-/// Of a level.
-const fn of(name: &'static str, oracle: Oracle, lists: Claim, registers: Claim) -> Level {
+/// Shorthand for table entries.
+const fn of(
+    name: &'static str,
+    oracle: Oracle,
+    lists: Completeness,
+    registers: Completeness,
+) -> Level {
     Level { name, oracle, lists, registers }
 }
 
 const RC: &[&str] = &["read-committed"];
 const MAV: &[&str] = &["monotonic-atomic-view"];
-/// Not a level, but what rules out some: two transactions that read one version both wrote over it.
+/// A pseudo-level that is violated by a lost update.
 const LOST_UPDATE: &str = "lost-update";
 
 /// All levels.
 const EVERY: &[Level] = {
-    use self::Claim::{Between, Decided, OfOperations, UnlessForked, UnlessUnseen, WhereItHolds};
+    use self::Completeness::{
+        Between, Decided, OfOperations, UnlessForked, UnlessUnseen, WhereItHolds,
+    };
     use self::Forbids::*;
-    use self::Guarantee::*;
     use self::Isolation::{Serial, Snapshot};
     use self::Oracle::*;
     use self::OrderKind::{Data, Process, RealTime};
     use self::Sees::{Atomically, Causally, Prefixes, Updates, UpdatesAlone};
+    use self::SessionGuarantee::*;
     const VIEW: &[&str] = &["consistent-view"];
-    const PRAM: &[Guarantee] = &[MonotonicReads, MonotonicWrites, ReadYourWrites];
-    const CAUSAL: &[Guarantee] =
+    const PRAM: &[SessionGuarantee] = &[MonotonicReads, MonotonicWrites, ReadYourWrites];
+    const CAUSAL: &[SessionGuarantee] =
         &[MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads];
     &[
         of("read-uncommitted", Uncommitted(Data), UnlessForked, Decided),
@@ -161,11 +163,11 @@ const EVERY: &[Level] = {
     ]
 };
 
-/// What brute force says of each level; `None` where it says nothing.
-pub(super) struct Truth(Vec<Option<bool>>);
+/// Whether each level holds, or `None` where its oracle does not apply.
+pub(super) struct OracleVerdicts(Vec<Option<bool>>);
 
-impl Truth {
-    pub(super) fn of(small: &Small) -> Self {
+impl OracleVerdicts {
+    pub(super) fn of(small: &SmallHistory) -> Self {
         let phenomena: Vec<(Forbids, OrderKind)> = EVERY
             .iter()
             .filter_map(|level| match level.oracle {
@@ -185,22 +187,26 @@ impl Truth {
         Self(EVERY.iter().map(of_level).collect())
     }
 
-    /// Of the level of a name.
-    fn says(&self, name: &str) -> Option<bool> {
+    fn holds(&self, name: &str) -> Option<bool> {
         let at = EVERY.iter().position(|level| level.name == name);
         at.and_then(|at| self.0[at])
     }
 
-    /// Whether a level follows from one that holds, or from one that does not.
-    fn is_between(&self, claim: Claim) -> bool {
-        let Claim::Between(with, without) = claim else { return false };
-        let is = |names: &[&str], says| names.iter().any(|name| self.says(name) == Some(says));
+    /// Whether a stronger level holds or a weaker level fails.
+    fn is_between(&self, claim: Completeness) -> bool {
+        let Completeness::Between(with, without) = claim else { return false };
+        let is = |names: &[&str], holds| names.iter().any(|name| self.holds(name) == Some(holds));
         is(with, true) || is(without, false)
     }
 
-    /// What is wrong with a verdict, if anything is.
-    fn objection(&self, small: &Small, level: &Level, analysis: &Analysis) -> Option<&'static str> {
-        let expected = self.says(level.name);
+    /// The reason a verdict is unacceptable, if it is.
+    fn mismatch(
+        &self,
+        small: &SmallHistory,
+        level: &Level,
+        analysis: &Analysis,
+    ) -> Option<&'static str> {
+        let expected = self.holds(level.name);
         match analysis.verdict {
             Verdict::Valid if expected == Some(false) => Some("it does not hold"),
             Verdict::Invalid if expected == Some(true) => Some("it holds"),
@@ -210,25 +216,25 @@ impl Truth {
                 let claim = if small.append { level.lists } else { level.registers };
                 let has_to_be = match claim {
                     _ if analysis.undecided.iter().any(nothing) => false,
-                    Claim::Decided => expected.is_some(),
-                    Claim::UnlessForked => expected.is_some() && !is_forked(small),
-                    Claim::UnlessUnseen => expected.is_some() && !two_unseen(small),
-                    Claim::OfOperations => {
+                    Completeness::Decided => expected.is_some(),
+                    Completeness::UnlessForked => expected.is_some() && !is_forked(small),
+                    Completeness::UnlessUnseen => expected.is_some() && !two_unseen(small),
+                    Completeness::OfOperations => {
                         expected == Some(true)
                             || expected.is_some()
                                 && small.txns.iter().all(|txn| txn.mops.len() == 1)
                     }
-                    Claim::WhereItHolds(guarantees) => {
-                        let broken = |&kept: &Guarantee| small.is_broken_on_a_key(kept);
+                    Completeness::WhereItHolds(guarantees) => {
+                        let broken = |&kept: &SessionGuarantee| small.is_broken_on_a_key(kept);
                         expected == Some(true)
                             || !is_forked(small)
                                 && !shows_twice(small)
                                 && guarantees.iter().any(broken)
                     }
-                    Claim::Between(_, without) if without.contains(&LOST_UPDATE) => {
+                    Completeness::Between(_, without) if without.contains(&LOST_UPDATE) => {
                         loses_an_update(small) || !two_unseen(small) && self.is_between(claim)
                     }
-                    Claim::Between(..) => {
+                    Completeness::Between(..) => {
                         expected.is_some() && !two_unseen(small) && self.is_between(claim)
                     }
                 };
@@ -237,45 +243,37 @@ impl Truth {
         }
     }
 
-    /// Whether the checker is wrong at a level.
-    pub(super) fn is_contradicted(&self, small: &Small, name: &str) -> bool {
-        let analysis = check(small.append, &small.history(), name);
-        let mut asked = EVERY.iter().filter(|level| level.name == name);
-        asked.any(|level| self.objection(small, level, &analysis).is_some())
-    }
-
-    /// The first level at which the checker is wrong, why, and what it said.
+    /// The first level at which the checker is wrong, with the reason and the analysis.
     pub(super) fn contradiction(
         &self,
-        small: &Small,
+        small: &SmallHistory,
     ) -> Option<(&'static str, &'static str, Analysis)> {
         let history = small.history();
         EVERY.iter().find_map(|level| {
             let analysis = check(small.append, &history, level.name);
-            let objection = self.objection(small, level, &analysis)?;
-            Some((level.name, objection, analysis))
+            let mismatch = self.mismatch(small, level, &analysis)?;
+            Some((level.name, mismatch, analysis))
         })
     }
 
     /// Levels that hold.
     pub(super) fn holding(&self) -> impl Iterator<Item = &'static str> + '_ {
-        self.saying(true)
+        self.with_result(true)
     }
 
-    /// Levels that do not.
+    /// Levels that are violated.
     pub(super) fn failing(&self) -> impl Iterator<Item = &'static str> + '_ {
-        self.saying(false)
+        self.with_result(false)
     }
 
-    fn saying(&self, holds: bool) -> impl Iterator<Item = &'static str> + '_ {
+    fn with_result(&self, holds: bool) -> impl Iterator<Item = &'static str> + '_ {
         let known = EVERY.iter().zip(&self.0);
-        known.filter(move |(_, says)| **says == Some(holds)).map(|(level, _)| level.name)
+        known.filter(move |(_, result)| **result == Some(holds)).map(|(level, _)| level.name)
     }
 }
 
-/// Whether there are two transactions, that may have happened, whose appends to some key were in no
-/// acknowledged read.
-fn two_unseen(small: &Small) -> bool {
+/// Whether two possibly committed transactions have unobserved appends to the same key.
+fn two_unseen(small: &SmallHistory) -> bool {
     let counted = || small.txns.iter().filter(|txn| txn.kind != OpType::Fail);
     let shown = |key: usize, value: i64| {
         let mut reads = small.txns.iter().filter(|t| t.kind == OpType::Ok).flat_map(|t| &t.mops);
@@ -288,8 +286,8 @@ fn two_unseen(small: &Small) -> bool {
         })
 }
 
-/// Whether two acknowledged reads of a list are such that neither begins with the other.
-fn is_forked(small: &Small) -> bool {
+/// Whether two acknowledged reads of a list diverge.
+fn is_forked(small: &SmallHistory) -> bool {
     let acknowledged = || small.txns.iter().filter(|txn| txn.kind == OpType::Ok);
     let reads = || acknowledged().flat_map(|t| &t.mops).filter(|mop| mop.write.is_none());
     reads().any(|one| {
@@ -298,15 +296,15 @@ fn is_forked(small: &Small) -> bool {
     })
 }
 
-/// Whether an acknowledged read shows something twice.
-fn shows_twice(small: &Small) -> bool {
+/// Whether an acknowledged read contains a duplicate.
+fn shows_twice(small: &SmallHistory) -> bool {
     let acknowledged = small.txns.iter().filter(|txn| txn.kind == OpType::Ok);
     let mut reads = acknowledged.flat_map(|txn| &txn.mops).map(|mop| &mop.read);
     reads.any(|read| (1..read.len()).any(|at| read[..at].contains(&read[at])))
 }
 
-/// Gives the transactions to two processes, one after the other in any order.
-fn in_sessions(random: &mut Random, mut small: Small) -> Small {
+/// Runs the transactions sequentially, in random order, on two processes.
+fn in_sessions(random: &mut Random, mut small: SmallHistory) -> SmallHistory {
     let mut places: Vec<usize> = (0..small.txns.len()).collect();
     for at in (1..places.len()).rev() {
         places.swap(at, random.below(at as u64 + 1) as usize);
@@ -318,8 +316,8 @@ fn in_sessions(random: &mut Random, mut small: Small) -> Small {
     small
 }
 
-/// Histories of all kinds.
-pub(super) fn random(random: &mut Random, append: bool) -> Small {
+/// A history from a randomly chosen generator.
+pub(super) fn random(random: &mut Random, append: bool) -> SmallHistory {
     match random.below(4) {
         0 | 1 => oracle::random(random, append),
         2 => oracle::random_seen(random, append),
@@ -330,7 +328,6 @@ pub(super) fn random(random: &mut Random, append: bool) -> Small {
     }
 }
 
-/// No level can be demanded that is not in the table, and none is there twice.
 #[test]
 fn every_level_has_an_oracle() {
     for name in Consistency::names() {
@@ -341,79 +338,82 @@ fn every_level_has_an_oracle() {
 
 fn agree(append: bool) {
     let mut source = Random::new(if append { 21 } else { 22 });
-    let judged = fuzz() / 2;
+    let checked = fuzz() / 2;
     let mut counts = vec![[0u64; 2]; EVERY.len()];
     let mut verdicts = vec![[0u64; 3]; EVERY.len()];
-    for number in 0..judged {
+    for number in 0..checked {
         let small = random(&mut source, append);
-        let truth = Truth::of(&small);
+        let truth = OracleVerdicts::of(&small);
         let history = small.history();
         for (at, level) in EVERY.iter().enumerate() {
             let analysis = check(append, &history, level.name);
-            if let Some(objection) = truth.objection(&small, level, &analysis) {
-                panic!("{number}, {}: {objection}: {small:#?}\n{analysis:#?}", level.name);
+            if let Some(mismatch) = truth.mismatch(&small, level, &analysis) {
+                panic!("{number}, {}: {mismatch}: {small:#?}\n{analysis:#?}", level.name);
             }
             verdicts[at][analysis.verdict as usize] += 1;
-            if let Some(says) = truth.0[at] {
-                counts[at][usize::from(says)] += 1;
+            if let Some(holds) = truth.0[at] {
+                counts[at][usize::from(holds)] += 1;
             }
         }
     }
-    // Nothing of that was said of too few histories to mean anything.
+    // Each outcome must be frequent enough for the comparison to be meaningful.
     for ((level, counts), [valid, unknown, invalid]) in EVERY.iter().zip(&counts).zip(verdicts) {
-        let said = format!("{}: {valid} valid, {unknown} open, {invalid} invalid", level.name);
-        assert!(counts.iter().all(|&count| count > judged / 100), "{said}, in truth {counts:?}");
-        println!("{said}");
-        assert!(valid > judged / 50, "{said}");
+        let message = format!("{}: {valid} valid, {unknown} open, {invalid} invalid", level.name);
+        assert!(
+            counts.iter().all(|&count| count > checked / 100),
+            "{message}, expected {counts:?}"
+        );
+        println!("{message}");
+        assert!(valid > checked / 50, "{message}");
         let claim = if append { level.lists } else { level.registers };
         match claim {
-            Claim::Decided | Claim::UnlessUnseen | Claim::UnlessForked => {
-                assert!(invalid > judged / 100 && unknown < judged / 5, "{said}");
+            Completeness::Decided | Completeness::UnlessUnseen | Completeness::UnlessForked => {
+                assert!(invalid > checked / 100 && unknown < checked / 5, "{message}");
             }
-            Claim::WhereItHolds(broken) => {
-                assert!(broken.is_empty() || invalid > judged / 100, "{said}");
+            Completeness::WhereItHolds(broken) => {
+                assert!(broken.is_empty() || invalid > checked / 100, "{message}");
             }
-            Claim::OfOperations => assert!(invalid > judged / 100, "{said}"),
-            Claim::Between(_, without) => {
-                assert!(without.is_empty() || invalid > judged / 50, "{said}");
+            Completeness::OfOperations => assert!(invalid > checked / 100, "{message}"),
+            Completeness::Between(_, without) => {
+                assert!(without.is_empty() || invalid > checked / 50, "{message}");
             }
         }
     }
 }
 
 #[test]
-fn every_level_of_lists_is_judged_as_by_brute_force() {
+fn lists_match_the_oracles() {
     agree(true);
 }
 
 #[test]
-fn every_level_of_registers_is_judged_as_by_brute_force() {
+fn registers_match_the_oracles() {
     agree(false);
 }
 
-/// Levels that are defined for single operations are decided where there are no others.
+/// Single-object models are fully decided when every transaction is one operation.
 #[test]
-fn every_level_of_operations_is_judged_as_by_brute_force() {
+fn single_operations_match_the_oracles() {
     for append in [true, false] {
         let mut source = Random::new(if append { 23 } else { 24 });
-        let judged = fuzz() / 4;
+        let checked = fuzz() / 4;
         let (mut not_linearizable, mut not_sequential) = (0, 0);
-        for number in 0..judged {
+        for number in 0..checked {
             let small = oracle::random_operations(&mut source, append);
             let apart = source.chance(50);
             let small = if apart { in_sessions(&mut source, small) } else { small };
-            let truth = Truth::of(&small);
+            let truth = OracleVerdicts::of(&small);
             let wrong = truth.contradiction(&small);
             assert!(wrong.is_none(), "{number}: {wrong:#?} {small:#?}");
-            not_linearizable += u64::from(truth.says("linearizable") == Some(false));
-            not_sequential += u64::from(truth.says("sequential") == Some(false));
+            not_linearizable += u64::from(truth.holds("linearizable") == Some(false));
+            not_sequential += u64::from(truth.holds("sequential") == Some(false));
         }
         let counts = (not_linearizable, not_sequential);
-        assert!(counts.0 > counts.1 && counts.1 > judged / 50, "{counts:?} of {judged}");
+        assert!(counts.0 > counts.1 && counts.1 > checked / 50, "{counts:?} of {checked}");
     }
 }
 
-/// Levels of which nothing is known after ten thousand transactions on a simulated store.
+/// The levels left undecided for a long simulated history.
 fn left_open(isolation: simulator::Isolation) -> Vec<&'static str> {
     let history = Simulation { isolation, invocations: 10_000, ..Simulation::default() }.run();
     let verdicts =
@@ -421,7 +421,6 @@ fn left_open(isolation: simulator::Isolation) -> Vec<&'static str> {
     verdicts.filter(|(_, verdict)| *verdict == Verdict::Unknown).map(|(name, _)| name).collect()
 }
 
-/// Each store is judged at all levels; what is left open is known.
 #[test]
 fn long_histories_of_lists_leave_few_levels_open() {
     use simulator::Isolation::{ReadCommitted, ReadUncommitted, Snapshot, StrictSerializable};

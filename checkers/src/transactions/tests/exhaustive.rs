@@ -1,22 +1,20 @@
-//! All of the smallest histories.
+//! Compares the checkers with the oracles on all histories of two or three small transactions.
 
 use std::collections::HashSet;
 
 use deposed_history::OpType;
 
-use super::every_level::Truth;
-use super::oracle::{Mop, Small, Txn};
+use super::every_level::OracleVerdicts;
+use super::oracle::{Mop, SmallHistory, Txn};
 use super::{disagreement, expected};
 
-/// When two transactions run, and in which processes: one after the other in one process, or in two,
-/// or at the same time.
+/// Schedules for two transactions: sequential in one process, sequential in two, and concurrent.
 const SHAPES: &[[(u32, usize, usize); 2]] =
     &[[(0, 0, 1), (0, 2, 3)], [(0, 0, 1), (1, 2, 3)], [(0, 0, 2), (1, 1, 3)]];
 
-/// Two transactions of two micro-operations on two keys, at least one of them
-/// acknowledged, reading everything
-/// that was written, in any order, or nothing.
-fn all(append: bool, mut visit: impl FnMut(&Small)) {
+/// Visits all pairs of two-operation transactions on two keys, with all possible read results. At
+/// least one is acknowledged.
+fn all(append: bool, mut visit: impl FnMut(&SmallHistory)) {
     use OpType::{Fail, Info, Ok};
     const KINDS: &[[OpType; 2]] = &[[Ok, Ok], [Ok, Info], [Info, Ok], [Ok, Fail], [Fail, Ok]];
     for shape in SHAPES {
@@ -32,14 +30,14 @@ fn all(append: bool, mut visit: impl FnMut(&Small)) {
                     });
                     Txn { process, inv, ret, kind: kinds[at], mops: mops.to_vec() }
                 });
-                fill(&mut Small { append, txns: txns.to_vec() }, 0, &mut visit);
+                fill(&mut SmallHistory { append, txns: txns.to_vec() }, 0, &mut visit);
             }
         }
     }
 }
 
-/// Tries everything that the reads from some number on can have seen.
-fn fill(small: &mut Small, from: usize, visit: &mut impl FnMut(&Small)) {
+/// Enumerates the results of the reads from index `from` onwards.
+fn fill(small: &mut SmallHistory, from: usize, visit: &mut impl FnMut(&SmallHistory)) {
     let read = (from..4).find(|at| {
         let txn = &small.txns[at / 2];
         txn.kind == OpType::Ok && txn.mops[at % 2].write.is_none()
@@ -55,13 +53,13 @@ fn fill(small: &mut Small, from: usize, visit: &mut impl FnMut(&Small)) {
     small.txns[read / 2].mops[read % 2].read.clear();
 }
 
-/// When three transactions run: at the same time, or two of them after another one.
+/// Schedules for three transactions: all concurrent, or one followed by two concurrent ones.
 const TRIPLES: &[[(u32, usize, usize); 3]] =
     &[[(0, 0, 3), (1, 1, 4), (2, 2, 5)], [(0, 0, 1), (0, 2, 4), (1, 3, 5)]];
 
-/// Three transactions of one micro-operation, one of them of two, on two keys; one may be indeterminate. What
-/// the reads of a list show are beginnings of one order of all that was appended to it.
-fn triples(append: bool, mut visit: impl FnMut(&Small)) {
+/// Visits all triples of transactions on two keys with at most four micro-operations and one
+/// indeterminate outcome. List reads never diverge.
+fn triples(append: bool, mut visit: impl FnMut(&SmallHistory)) {
     use OpType::{Info, Ok};
     const KINDS: &[[OpType; 3]] = &[[Ok, Ok, Ok], [Info, Ok, Ok], [Ok, Info, Ok], [Ok, Ok, Info]];
     // A micro-operation is a read or a write of one of two keys; the second may be missing.
@@ -69,7 +67,7 @@ fn triples(append: bool, mut visit: impl FnMut(&Small)) {
     for (shape, spans) in TRIPLES.iter().enumerate() {
         for choice in 0..CODES.pow(3) {
             let codes = [choice % CODES, choice / CODES % CODES, choice / CODES / CODES];
-            // Those at the same time may be told apart by what they do only.
+            // Concurrent transactions are interchangeable, so skip their permutations.
             let ordered = if shape == 0 { codes.is_sorted() } else { codes[1] <= codes[2] };
             let two = codes.iter().filter(|&&code| code / 4 < 4).count();
             if !ordered || codes[0] & 1 != 0 || two > 1 {
@@ -85,20 +83,20 @@ fn triples(append: bool, mut visit: impl FnMut(&Small)) {
                     });
                     Txn { process, inv, ret, kind: kinds[at], mops: mops.collect() }
                 });
-                let small = Small { append, txns: txns.to_vec() };
+                let small = SmallHistory { append, txns: txns.to_vec() };
                 each_reading(&small, &mut visit);
             }
         }
     }
 }
 
-/// Tries what all reads can have seen of one order of versions.
-fn each_reading(small: &Small, visit: &mut impl FnMut(&Small)) {
+/// Enumerates the read results consistent with some version order.
+fn each_reading(small: &SmallHistory, visit: &mut impl FnMut(&SmallHistory)) {
     let mut readings = vec![small.clone()];
     for key in [0, 1] {
         let mops = small.txns.iter().flat_map(|txn| &txn.mops).filter(|mop| mop.key == key);
         let written: Vec<i64> = mops.filter_map(|mop| mop.write).collect();
-        let mut more: Vec<Small> = Vec::new();
+        let mut more: Vec<SmallHistory> = Vec::new();
         let mut known: HashSet<Vec<Vec<i64>>> = HashSet::new();
         let length = if small.append { written.len() } else { 0 };
         let orders = sequences(&written, length).into_iter().filter(|order| order.len() == length);
@@ -135,8 +133,8 @@ fn each_reading(small: &Small, visit: &mut impl FnMut(&Small)) {
     readings.iter().for_each(visit);
 }
 
-/// The reads of a key of which the result is known: by which transaction, and its micro-operation.
-fn mops_of(small: &Small, key: usize) -> impl Iterator<Item = (usize, usize)> + '_ {
+/// The transaction and micro-operation index of each acknowledged read of a key.
+fn mops_of(small: &SmallHistory, key: usize) -> impl Iterator<Item = (usize, usize)> + '_ {
     let acknowledged = small.txns.iter().enumerate().filter(|(_, txn)| txn.kind == OpType::Ok);
     acknowledged.flat_map(move |(at, txn)| {
         let reads = txn.mops.iter().enumerate();
@@ -163,7 +161,7 @@ fn sequences(values: &[i64], length: usize) -> Vec<Vec<i64>> {
     all
 }
 
-fn agree(append: bool, at_least: u64, histories: impl FnOnce(bool, &mut dyn FnMut(&Small))) {
+fn agree(append: bool, at_least: u64, histories: impl FnOnce(bool, &mut dyn FnMut(&SmallHistory))) {
     let mut count = 0;
     histories(append, &mut |small| {
         count += 1;
@@ -194,10 +192,9 @@ fn all_triples_of_transactions_on_registers() {
     agree(false, 2_000, |append, visit| triples(append, visit));
 }
 
-/// Every level, of every one of so many pairs.
+/// The sampling interval for the comparison at every level.
 const EVERY: u64 = 5;
 
-/// All that brute force knows of every level.
 #[test]
 fn all_pairs_of_transactions_at_every_level() {
     for append in [true, false] {
@@ -207,7 +204,7 @@ fn all_pairs_of_transactions_at_every_level() {
             if count % EVERY != 0 {
                 return;
             }
-            if let Some((name, why, analysis)) = Truth::of(small).contradiction(small) {
+            if let Some((name, why, analysis)) = OracleVerdicts::of(small).contradiction(small) {
                 panic!("{name}: {why}: {small:#?}\n{analysis:#?}");
             }
         });

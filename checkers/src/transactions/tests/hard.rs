@@ -1,4 +1,4 @@
-//! Histories whose orders take a long search, while a neighbouring level is decided at once.
+//! Histories that need a long search unless a related level is tried first.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -7,46 +7,35 @@ use deposed_history::{ReadOptions, read};
 
 use super::level;
 use crate::transactions::RwRegister;
-use crate::transactions::planted::{Bug, plant};
 use crate::{Analysis, Budget, Checker, Verdict};
 
-fn judge(history: &str, name: &str, budget: &Budget) -> Option<Analysis> {
+fn analyze(history: &str, name: &str, budget: &Budget) -> Option<Analysis> {
     let loaded = read(history.as_bytes(), &ReadOptions::default()).ok()?;
     Some(RwRegister { consistency: level(name) }.check(&loaded.history, budget))
 }
 
-/// There are no consistent views, which is found sooner than that there are no snapshots.
+/// Refuting consistent view is faster than refuting snapshot isolation.
 #[test]
 fn a_weaker_level_fails() {
     let history = include_str!("hard/no_views.edn");
-    let found = || {
-        let analysis = judge(history, "snapshot-isolation", &Budget::unlimited());
-        let anomaly = analysis.and_then(|mut analysis| analysis.anomalies.pop());
-        anomaly.map(|anomaly| anomaly.name).unwrap_or_default()
-    };
-    assert_eq!(found(), "G-single-item");
-    plant(Some(Bug::WeakerIgnored));
-    let later = found();
-    plant(None);
-    assert_eq!(later, "PL-SI-cycle-exists");
+
+    let analysis = analyze(history, "snapshot-isolation", &Budget::unlimited());
+    let anomaly = analysis.and_then(|mut analysis| analysis.anomalies.pop());
+    assert_eq!(anomaly.map(|anomaly| anomaly.name).as_deref(), Some("G-single-item"));
 }
 
-/// There is a serial order, which is found sooner than one of snapshots.
+/// Finding a serial order is faster than finding a snapshot order.
 #[test]
 fn a_stronger_level_holds() {
     let history = include_str!("hard/serial.edn");
-    // In the time that the clock is looked at so many times.
-    const LOOKS: u64 = 50_000;
+    // The budget, in clock readings.
+    const READINGS: u64 = 50_000;
     let verdict = |name| {
-        let looks = AtomicU64::new(0);
-        let elapsed = move || Duration::from_secs(looks.fetch_add(1, Ordering::Relaxed));
-        let budget = Budget::new(elapsed, Duration::from_secs(LOOKS), u64::MAX, 1);
-        judge(history, name, &budget).map(|analysis| analysis.verdict)
+        let readings = AtomicU64::new(0);
+        let elapsed = move || Duration::from_secs(readings.fetch_add(1, Ordering::Relaxed));
+        let budget = Budget::new(elapsed, Duration::from_secs(READINGS), u64::MAX, 1);
+        analyze(history, name, &budget).map(|analysis| analysis.verdict)
     };
     assert_eq!(verdict("strong-snapshot-isolation"), Some(Verdict::Invalid));
     assert_eq!(verdict("snapshot-isolation"), Some(Verdict::Valid));
-    plant(Some(Bug::StrongerIgnored));
-    let alone = verdict("snapshot-isolation");
-    plant(None);
-    assert_eq!(alone, Some(Verdict::Unknown));
 }

@@ -1,17 +1,18 @@
-//! The transactions of a history in a few dense arrays.
+//! A history's transactions, decoded into dense arrays with numbered keys and values.
 
-mod reading;
+mod decoder;
+pub(super) mod format;
 
 use deposed_history::{Call, History, Outcome, ValueRef, Word};
 use rustc_hash::FxHashMap;
 
-use super::decode::{self, Names, Oddity, Status};
+use self::format::{MalformedTxn, Names, Status};
+use crate::budget::Reservation;
 use crate::interner::NONE;
-use crate::reservation::Reservation;
-pub(crate) use reading::{Numbered, Reading};
+pub(crate) use decoder::Decoder;
 
-/// A transaction: which of the history's calls, and what became of it, in one word. Its
-/// micro-operations follow those of the one before.
+/// A transaction: its operation index and status packed in `head`, and the offset of its first
+/// micro-operation.
 #[derive(Debug, Clone, Copy)]
 struct Txn {
     head: u32,
@@ -25,57 +26,53 @@ impl Txn {
         Self { head: call << Self::STATUS_BITS | status as u32, first }
     }
 
-    #[inline]
     const fn call(self) -> usize {
         (self.head >> Self::STATUS_BITS) as usize
     }
 
-    #[inline]
     const fn is(self, status: Status) -> bool {
         self.head & ((1 << Self::STATUS_BITS) - 1) == status as u32
     }
 }
 
-/// One read or write, in two words.
+/// A micro-operation: one read or write.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Mop {
     head: u32,
-    /// A write's value; for a read, whatever the workload makes of what was seen.
-    pub(crate) what: u32,
+    /// The number of the value written or read. A list read stores its length or divergent-read
+    /// index instead.
+    pub(crate) data: u32,
 }
 
 impl Mop {
-    const fn new(key: u32, write: bool, what: u32) -> Self {
-        Self { head: key << 1 | write as u32, what }
+    const fn new(key: u32, write: bool, data: u32) -> Self {
+        Self { head: key << 1 | write as u32, data }
     }
 
-    #[inline]
     pub(crate) const fn key(self) -> u32 {
         self.head >> 1
     }
 
-    #[inline]
     pub(crate) const fn is_write(self) -> bool {
         self.head & 1 == 1
     }
 }
 
-/// Who wrote a value and did not fail, and what is to be known of that, in one word.
+/// A value's writer and flags, packed in one word. Failed writers are not recorded.
 #[derive(Debug, Clone, Copy)]
 struct Written(u32);
 
 impl Written {
-    /// It is the only one, and it happened.
-    const COUNTS: u32 = 1;
-    /// It is not the only one: then nothing follows from it.
+    /// The writer is unique and committed.
+    const COMMITTED: u32 = 1;
+    /// The value has several writers, so reads of it imply no dependency.
     const AMBIGUOUS: u32 = 2;
-    /// It wrote to the same key again.
+    /// The writer wrote to the same key again.
     const OVERWRITTEN: u32 = 4;
     const FLAG_BITS: u32 = 3;
 
     const NOBODY: Self = Self(NONE << Self::FLAG_BITS);
 
-    #[inline]
     const fn by(self) -> Option<u32> {
         if self.0 & Self::NOBODY.0 == Self::NOBODY.0 {
             None
@@ -84,13 +81,12 @@ impl Written {
         }
     }
 
-    #[inline]
     const fn is(self, flag: u32) -> bool {
         self.0 & flag != 0
     }
 }
 
-/// A value that was seen before anybody was known to have written it.
+/// A value that was read before any write of it was decoded.
 #[derive(Debug, Clone, Copy)]
 struct Unwritten {
     text: Word,
@@ -98,36 +94,35 @@ struct Unwritten {
     failed: Option<u32>,
 }
 
-/// A value that more than one transaction wrote and did not fail to.
+/// A value written more than once by transactions that did not fail.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ambiguous {
     pub(crate) key: u32,
     pub(crate) value: u32,
-    /// Two that did.
+    /// Two of the writers.
     pub(crate) writers: (u32, u32),
 }
 
-/// All transactions of a history but those that failed.
+/// All transactions of a history that did not fail.
 #[derive(Debug)]
 pub(crate) struct Txns<'h> {
     pub(crate) history: &'h History,
     list: Vec<Txn>,
     mops: Vec<Mop>,
     keys: Vec<Word>,
-    /// By value.
+    /// The writer of each value.
     written: Vec<Written>,
     unwritten: FxHashMap<u32, Unwritten>,
     names: Names,
-    /// The first value that more than one transaction wrote, and how many there are.
+    /// The first ambiguous value, and the number of repeated writes.
     pub(crate) ambiguous: Option<(Ambiguous, u64)>,
-    pub(crate) oddities: Vec<Oddity>,
-    pub(crate) oddity_count: u64,
-    /// Of all this.
+    pub(crate) malformed: Vec<MalformedTxn>,
+    pub(crate) malformed_count: u64,
     memory: Reservation,
 }
 
 impl<'h> Txns<'h> {
-    /// How much memory it takes.
+    /// The memory in use, in bytes.
     fn bytes(&self) -> usize {
         (self.list.len() + 1) * size_of::<Txn>()
             + self.mops.len() * size_of::<Mop>()
@@ -136,8 +131,7 @@ impl<'h> Txns<'h> {
             + self.unwritten.capacity() * size_of::<(u32, Unwritten)>()
     }
 
-    /// How many transactions, without those that failed: they are numbered from 0 in the order of their
-    /// invocations.
+    /// The number of transactions. They are numbered from 0 in invocation order.
     pub(crate) const fn len(&self) -> usize {
         self.list.len() - 1
     }
@@ -146,57 +140,49 @@ impl<'h> Txns<'h> {
         self.keys.len()
     }
 
-    /// How many values there are.
     pub(crate) const fn value_count(&self) -> usize {
         self.written.len()
     }
 
-    /// The micro-operations of a transaction; no reads of one that is open.
-    #[inline]
+    /// A transaction's micro-operations. An indeterminate transaction has only writes.
     pub(crate) fn mops(&self, txn: u32) -> &[Mop] {
         let (from, to) = (self.list[txn as usize].first, self.list[txn as usize + 1].first);
         &self.mops[from as usize..to as usize]
     }
 
-    /// What a transaction read.
-    #[inline]
     pub(crate) fn reads(&self, txn: u32) -> impl DoubleEndedIterator<Item = &Mop> {
         self.mops(txn).iter().filter(|mop| !mop.is_write())
     }
 
-    /// What a transaction wrote.
-    #[inline]
     pub(crate) fn writes(&self, txn: u32) -> impl DoubleEndedIterator<Item = &Mop> {
         self.mops(txn).iter().filter(|mop| mop.is_write())
     }
 
-    /// Whether it wrote anything.
+    /// Whether a transaction writes anything.
     pub(crate) fn is_update(&self, txn: u32) -> bool {
         self.writes(txn).next().is_some()
     }
 
-    /// Whether a value is one that its transaction left behind, and it is known which one that is.
+    /// Whether a value is the final write to its key by a known, committed writer.
     pub(crate) fn is_version(&self, value: u32) -> bool {
         !self.is_overwritten(value) && self.writer(value).is_some()
     }
 
-    /// What a transaction left behind.
+    /// A transaction's final write to each key.
     pub(crate) fn versions(&self, txn: u32) -> impl Iterator<Item = &Mop> {
-        self.writes(txn).filter(|mop| self.is_version(mop.what))
+        self.writes(txn).filter(|mop| self.is_version(mop.data))
     }
 
-    /// The number of a transaction's first micro-operation among those of all.
+    /// The global index of a transaction's first micro-operation.
     pub(crate) fn first_mop(&self, txn: u32) -> u32 {
         self.list[txn as usize].first
     }
 
-    /// How many micro-operations there are.
     pub(crate) const fn mop_count(&self) -> usize {
         self.mops.len()
     }
 
-    /// The call of a transaction.
-    #[inline]
+    /// The history operation of a transaction.
     pub(crate) fn call(&self, txn: u32) -> Call {
         self.history.calls()[self.list[txn as usize].call()]
     }
@@ -214,83 +200,80 @@ impl<'h> Txns<'h> {
         found.ok().map(|txn| txn as u32)
     }
 
-    /// Those that count, in the order of their invocations.
+    /// The committed transactions, in invocation order.
     pub(crate) fn committed(&self) -> impl DoubleEndedIterator<Item = u32> + Clone + '_ {
         (0..self.len() as u32).filter(|&txn| self.is_committed(txn))
     }
 
-    /// Those that succeeded, in the order of their invocations.
+    /// The acknowledged transactions, in invocation order.
     pub(crate) fn acknowledged(&self) -> impl Iterator<Item = u32> + Clone + '_ {
         (0..self.len() as u32).filter(|&txn| self.is_acknowledged(txn))
     }
 
-    /// Whether its completion said that it happened.
+    /// Whether a transaction completed with `ok`.
     pub(crate) fn is_acknowledged(&self, txn: u32) -> bool {
         self.call(txn).outcome() == Outcome::Ok
     }
 
-    /// Whether it counts: it was acknowledged, or a write of it was seen.
-    #[inline]
+    /// Whether a transaction was acknowledged or one of its writes was observed.
     pub(crate) fn is_committed(&self, txn: u32) -> bool {
         self.list[txn as usize].is(Status::Committed)
     }
 
-    /// The transaction that wrote a value, if it is known and counts.
-    #[inline]
+    /// A value's writer, if it is unique and committed.
     pub(crate) fn writer(&self, value: u32) -> Option<u32> {
         let written = self.written[value as usize];
-        if written.is(Written::COUNTS) { written.by() } else { None }
+        if written.is(Written::COMMITTED) { written.by() } else { None }
     }
 
-    /// A transaction that wrote a value and did not fail, whether it counts or not.
+    /// A writer of a value that did not fail, but may be indeterminate.
     pub(crate) fn written_by(&self, value: u32) -> Option<u32> {
         self.written[value as usize].by()
     }
 
-    /// Whether more than one wrote a value and did not fail.
+    /// Whether a value has several writers that did not fail.
     pub(crate) fn is_ambiguous(&self, value: u32) -> bool {
         self.written[value as usize].is(Written::AMBIGUOUS)
     }
 
-    /// Position of the invocation of a transaction that failed to write a value that nobody wrote.
+    /// The invocation position of a failed writer of a value that has no other writer.
     pub(crate) fn failed(&self, value: u32) -> Option<u32> {
         let unwritten = self.unwritten.get(&value).filter(|_| self.written_by(value).is_none());
         unwritten?.failed
     }
 
     /// Whether the transaction that wrote a value then wrote another one to the same key.
-    #[inline]
     pub(crate) fn is_overwritten(&self, value: u32) -> bool {
         self.written[value as usize].is(Written::OVERWRITTEN)
     }
 
-    /// That other value, as it was written.
-    pub(crate) fn next_text(&self, value: u32) -> ValueRef<'h> {
+    /// The value with which the writer of `value` overwrote it.
+    pub(crate) fn overwriting_value(&self, value: u32) -> ValueRef<'h> {
         let own = self.written_by(value).map_or(&[][..], |writer| self.mops(writer));
         let mut writes = own.iter().filter(|mop| mop.is_write());
-        let write = writes.find(|mop| mop.what == value);
+        let write = writes.find(|mop| mop.data == value);
         let next = write.and_then(|write| writes.find(|mop| mop.key() == write.key()));
-        next.map_or(ValueRef::Nil, |next| self.value_text(next.what))
+        next.map_or(ValueRef::Nil, |next| self.original_value(next.data))
     }
 
-    /// A key as it was written.
-    pub(crate) fn key_text(&self, key: u32) -> ValueRef<'h> {
+    /// A key as recorded in the history.
+    pub(crate) fn key_value(&self, key: u32) -> ValueRef<'h> {
         self.history.view(self.keys[key as usize])
     }
 
-    /// A value as it was written, or seen.
-    pub(crate) fn value_text(&self, value: u32) -> ValueRef<'h> {
+    /// A value as recorded in the history.
+    pub(crate) fn original_value(&self, value: u32) -> ValueRef<'h> {
         let word = match self.written_by(value) {
-            Some(writer) => self.write_text(writer, value),
+            Some(writer) => self.written_word(writer, value),
             None => self.unwritten.get(&value).map(|unwritten| unwritten.text),
         };
         self.history.view(word.unwrap_or(Word::NIL))
     }
 
-    fn write_text(&self, writer: u32, value: u32) -> Option<Word> {
+    fn written_word(&self, writer: u32, value: u32) -> Option<Word> {
         let mut writes = self.mops(writer).iter().filter(|mop| mop.is_write());
-        let number = writes.position(|mop| mop.what == value)?;
-        let (_, text) = decode::writes(self.history, self.call(writer), self.names).nth(number)?;
+        let number = writes.position(|mop| mop.data == value)?;
+        let (_, text) = format::writes(self.history, self.call(writer), self.names).nth(number)?;
         Some(text)
     }
 }

@@ -1,32 +1,33 @@
-//! Checks certificates against the raw history, edge by edge. Nothing here comes from the search:
-//! only [`History`] and what the certificate claims.
+//! The independent verifier, which checks each certificate against the raw [`History`] without
+//! using the search's data structures.
 
 mod raw;
+mod replay;
 mod session;
-mod sight;
+mod visibility;
 
 use deposed_history::{History, ListRef, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::certificate::{Because, Certificate, Proof, Step};
-use super::isolation::Isolation;
-use super::level::OrderKind;
-use super::replay::{self, RawTxn};
+use self::replay::RawTxn;
+use super::dependencies::timing::OrderKind;
+use super::order::Isolation;
+use super::witness::certificate::{Certificate, EdgeReason, Proof, Step};
 use crate::graph::has_cycle;
 use crate::{Budget, Exhausted};
 use raw::{Pair, Raw, ensure, items};
 
-pub(crate) use raw::{RawMop, Refused, Workload};
+pub(crate) use raw::{RawMop, Rejection, Workload};
 
-/// For each certificate, what is wrong with it. Where dirty reads are allowed, what was seen of an
-/// indeterminate transaction does not prove that it happened.
+/// Verifies each certificate. With `dirty_reads`, observing an indeterminate transaction does not
+/// prove that it committed.
 pub(crate) fn verify<'h>(
     history: &'h History,
     workload: Workload,
     dirty_reads: bool,
     certificates: &[Certificate<'h>],
     budget: &Budget,
-) -> Result<Vec<Result<(), Refused>>, Exhausted> {
+) -> Result<Vec<Result<(), Rejection>>, Exhausted> {
     if certificates.is_empty() {
         return Ok(Vec::new());
     }
@@ -67,23 +68,23 @@ fn pairs<'h>(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
     pairs
 }
 
-/// Those that matter to a step.
-fn pairs_of<'h>(because: &Because<'h>) -> Vec<Pair<'h>> {
+/// The pairs whose writers matter to a step.
+fn pairs_of<'h>(because: &EdgeReason<'h>) -> Vec<Pair<'h>> {
     match *because {
-        Because::Saw { key, value } => vec![(key, value)],
-        Because::Wrote { key, before, after, .. }
-        | Because::InSession { key, before, after, .. }
-        | Because::Supposed { key, before, after }
-        | Because::Superseded { key, before, after, .. } => {
+        EdgeReason::ReadFrom { key, value } => vec![(key, value)],
+        EdgeReason::Overwrote { key, before, after, .. }
+        | EdgeReason::InSession { key, before, after, .. }
+        | EdgeReason::Assumed { key, before, after }
+        | EdgeReason::Superseded { key, before, after, .. } => {
             vec![(key, before), (key, after)]
         }
-        Because::Missed { key, after, .. } => vec![(key, after)],
-        Because::RealTime | Because::Process => Vec::new(),
+        EdgeReason::Missed { key, after, .. } => vec![(key, after)],
+        EdgeReason::RealTime | EdgeReason::Process => Vec::new(),
     }
 }
 
 impl<'h> Raw<'h> {
-    /// Pairs that a certificate claims nobody saw.
+    /// The pairs that a certificate claims were never read.
     fn claimed_unseen(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
         let (Proof::Cycle(steps) | Proof::NoOrder { known: steps, .. }) = &certificate.proof else {
             return Vec::new();
@@ -91,18 +92,19 @@ impl<'h> Raw<'h> {
         steps
             .iter()
             .filter_map(|step| match step.because {
-                Because::Wrote { key, after, seen: false, .. } => Some((key, after)),
+                EdgeReason::Overwrote { key, after, seen: false, .. } => Some((key, after)),
                 _ => None,
             })
             .collect()
     }
 
-    /// The version that was read, where it matters that there was no other one with its value.
+    /// The version read in a proof that relies on its value being unique.
     fn version_read(&self, certificate: &Certificate<'h>) -> Option<Pair<'h>> {
         match certificate.proof {
             Proof::LostUpdate { one, key, .. } => Some((key, self.updated(one, key).ok()?)),
             Proof::Unseen { ref steps, .. } => {
-                let &Step { from, because: Because::Missed { key, mop, .. }, .. } = steps.last()?
+                let &Step { from, because: EdgeReason::Missed { key, mop, .. }, .. } =
+                    steps.last()?
                 else {
                     return None;
                 };
@@ -112,32 +114,33 @@ impl<'h> Raw<'h> {
         }
     }
 
-    /// Whether a transaction happened.
-    fn happened(&self, certificate: &Certificate<'h>, invoke: u32) -> Result<(), Refused> {
+    /// Verifies that a transaction committed.
+    fn happened(&self, certificate: &Certificate<'h>, invoke: u32) -> Result<(), Rejection> {
         match self.call(invoke)?.outcome() {
             Outcome::Ok => Ok(()),
-            Outcome::Fail => Err(format!("the call at {invoke} failed").into()),
+            Outcome::Fail => Err(format!("the transaction at {invoke} failed").into()),
             Outcome::Info if self.dirty_reads => {
-                let seen = format!("what was seen of the call at {invoke}");
+                let seen = format!("what was seen of the transaction at {invoke}");
                 Err(format!("{seen} may not have been committed").into())
             }
             Outcome::Info => {
                 let mut reasons = certificate.happened.iter().filter(|h| h.txn == invoke);
-                let reason =
-                    reasons.next().ok_or(format!("the call at {invoke} may not have been"))?;
+                let reason = reasons
+                    .next()
+                    .ok_or(format!("the transaction at {invoke} may not have committed"))?;
                 self.wrote(invoke, reason.key, reason.value)?;
                 self.saw(reason.reader, reason.key, reason.value)
             }
         }
     }
 
-    fn verify(&self, certificate: &Certificate<'h>, budget: &Budget) -> Result<(), Refused> {
+    fn verify(&self, certificate: &Certificate<'h>, budget: &Budget) -> Result<(), Rejection> {
         let Certificate { name, ref proof, .. } = *certificate;
-        let shows = is_name_of(name, proof) && proof.suits(name, self.history);
-        ensure(shows, || format!("that does not show a {name}"))?;
+        let shows = is_name_of(name, proof) && proof.applies_to(name, self.history);
+        ensure(shows, || format!("the proof does not establish {name}"))?;
         match certificate.proof {
             Proof::Cycle(ref steps) => {
-                Self::verify_circle(steps, |step| self.verify_step(certificate, step))?;
+                Self::verify_cycle(steps, |step| self.verify_step(certificate, step))?;
                 self.verify_kind(certificate, steps)
             }
             Proof::Inferred { .. } | Proof::Cases { .. } => {
@@ -146,9 +149,9 @@ impl<'h> Raw<'h> {
             Proof::Unseen { ref older, ref steps } => self.verify_unseen(certificate, older, steps),
             Proof::NoOrder { ref txns, isolation, order, ref known } => {
                 let txns = self.raw_txns(certificate, txns, known)?;
-                // Whoever reads a version comes after its writer, and so does who writes over it.
-                let follows = |because: &Because<'_>| {
-                    matches!(because, Because::Saw { .. } | Because::Wrote { .. })
+                // A version's writer precedes its readers and the writers of later versions.
+                let follows = |because: &EdgeReason<'_>| {
+                    matches!(because, EdgeReason::ReadFrom { .. } | EdgeReason::Overwrote { .. })
                 };
                 let known: Vec<(u32, u32)> = known
                     .iter()
@@ -158,7 +161,7 @@ impl<'h> Raw<'h> {
                 let is_explained =
                     replay::is_explained(&txns, &known, self.workload, isolation, order, budget);
                 let is_explained =
-                    is_explained.map_err(|why| Refused::NotFinished(why.to_string()));
+                    is_explained.map_err(|why| Rejection::NotFinished(why.to_string()));
                 ensure(!is_explained?, || "some order explains it".into())
             }
             Proof::Aborted { reader, writer, key, value } => {
@@ -168,13 +171,17 @@ impl<'h> Raw<'h> {
             Proof::Intermediate { reader, writer, key, value, next } => {
                 self.wrote(writer, key, value)?;
                 ensure(writer != reader, || "a transaction may read what it wrote".into())?;
-                ensure(self.wrote_before(writer, key, value, next)?, || "it was the last".into())?;
+                ensure(self.wrote_before(writer, key, value, next)?, || {
+                    "the value was the writer's final write".into()
+                })?;
                 self.saw_newest(reader, key, value)
             }
             Proof::Internal { txn, mop } => {
                 self.mops_of(txn)?;
                 let fits = self.fits_own(txn, mop)?;
-                ensure(!fits, || format!("the read {mop} of the call at {txn} is as expected"))
+                ensure(!fits, || {
+                    format!("the read {mop} of the transaction at {txn} is as expected")
+                })
             }
             Proof::Future { txn, mop, key, value } => {
                 self.wrote(txn, key, value)?;
@@ -183,13 +190,17 @@ impl<'h> Raw<'h> {
                 let saw = f == "r" && k == key && self.workload.shows(read, value);
                 let later = |&(f, k, v): &RawMop<'h>| f != "r" && k == key && v == value;
                 let wrote = mops[mop as usize..].iter().any(later);
-                ensure(saw && wrote, || format!("the call at {txn} did not foresee {value}"))
+                ensure(saw && wrote, || {
+                    format!("the transaction at {txn} did not read {value} before writing it")
+                })
             }
             Proof::DirtyUpdate { failed, txn, reader, key, value, after } => {
                 self.failed(failed, key, value)?;
                 self.wrote(txn, key, after)?;
                 self.happened(certificate, txn)?;
-                ensure(self.in_order(reader, key, value, after)?, || "not in that order".into())
+                ensure(self.in_order(reader, key, value, after)?, || {
+                    "the values are not in the claimed order".into()
+                })
             }
             Proof::LostUpdate { one, other, key } => {
                 let (a, b) = (self.updated(one, key)?, self.updated(other, key)?);
@@ -207,7 +218,7 @@ impl<'h> Raw<'h> {
                 let most = self.reads(reader, key)?.into_iter().map(|read| {
                     items(read).map_or(0, |list| list.iter().filter(|v| *v == value).count())
                 });
-                ensure(most.max() > Some(writes.max(1)), || "no element is there twice".into())
+                ensure(most.max() > Some(writes.max(1)), || "the element is not duplicated".into())
             }
             Proof::Incompatible { one, other, key } => {
                 self.has_lists()?;
@@ -217,31 +228,33 @@ impl<'h> Raw<'h> {
                 };
                 let mut pairs = a.iter().flat_map(|&a| b.iter().map(move |&b| (a, b)));
                 let forked = pairs.any(|(a, b)| items(a).zip(items(b)).is_some_and(forks));
-                ensure(forked, || "one read begins with the other".into())
+                ensure(forked, || "one read is a prefix of the other".into())
             }
             Proof::Garbage { reader, key, value } => {
                 let written = self.writers.contains_key(&(key, value));
-                ensure(!written, || format!("{value} was written to {key}"))?;
+                ensure(!written, || format!("{value} was written to key {key}"))?;
                 self.saw(reader, key, value)
             }
             Proof::OwnOrder { txn, reader, key, first, second } => {
                 self.has_lists()?;
                 self.wrote(txn, key, first)?;
                 self.wrote(txn, key, second)?;
-                ensure(self.wrote_before(txn, key, first, second)?, || "not in that order".into())?;
+                ensure(self.wrote_before(txn, key, first, second)?, || {
+                    "the values are not in the claimed order".into()
+                })?;
                 let without = self.shows_without(reader, key, second, first)?;
                 ensure(without, || "each read shows both in order".into())
             }
         }
     }
 
-    /// Transactions that are said to have no order, as they stand in the history, if all that is said of them holds.
+    /// Verifies the premises of a no-order proof, and loads its transactions from the history.
     fn raw_txns(
         &self,
         certificate: &Certificate<'h>,
         txns: &[u32],
         known: &[Step<'h>],
-    ) -> Result<Vec<RawTxn<'h>>, Refused> {
+    ) -> Result<Vec<RawTxn<'h>>, Rejection> {
         known.iter().try_for_each(|step| self.verify_step(certificate, step))?;
         let raw = |&txn: &u32| {
             self.happened(certificate, txn)?;
@@ -253,12 +266,12 @@ impl<'h> Raw<'h> {
         txns.iter().map(raw).collect()
     }
 
-    /// Whether each step holds and leads on to the next, and the last to the first.
-    fn verify_circle(
+    /// Verifies that the steps form a cycle and that each one holds.
+    fn verify_cycle(
         steps: &[Step<'h>],
-        holds: impl Fn(&Step<'h>) -> Result<(), Refused>,
-    ) -> Result<(), Refused> {
-        ensure(steps.len() > 1, || "a cycle has two steps at the least".into())?;
+        holds: impl Fn(&Step<'h>) -> Result<(), Rejection>,
+    ) -> Result<(), Rejection> {
+        ensure(steps.len() > 1, || "a cycle needs at least two steps".into())?;
         let is_path = steps.windows(2).all(|pair| pair[0].to == pair[1].from);
         let is_closed = steps[steps.len() - 1].to == steps[0].from;
         ensure(has_cycle(steps.iter().map(|step| (step.from, step.to))), || {
@@ -269,24 +282,25 @@ impl<'h> Raw<'h> {
         steps.iter().try_for_each(holds)
     }
 
-    /// Whether a cycle is what it is called.
+    /// Verifies that a cycle matches its anomaly name.
     fn verify_kind(
         &self,
         certificate: &Certificate<'h>,
         steps: &[Step<'h>],
-    ) -> Result<(), Refused> {
-        let is_rw = |at: usize| matches!(steps[at % steps.len()].because, Because::Missed { .. });
-        let has = |f: fn(&Because<'_>) -> bool| steps.iter().any(|step| f(&step.because));
+    ) -> Result<(), Rejection> {
+        let is_rw =
+            |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::Missed { .. });
+        let has = |f: fn(&EdgeReason<'_>) -> bool| steps.iter().any(|step| f(&step.because));
         let base = match (0..steps.len()).filter(|&at| is_rw(at)).count() {
-            0 if has(|b| matches!(b, Because::Saw { .. })) => "G1c",
+            0 if has(|b| matches!(b, EdgeReason::ReadFrom { .. })) => "G1c",
             0 => "G0",
             1 => "G-single-item",
             _ if (0..steps.len()).any(|at| is_rw(at) && is_rw(at + 1)) => "G2-item",
             _ => "G-nonadjacent-item",
         };
-        let suffix = if has(|b| matches!(b, Because::RealTime)) {
+        let suffix = if has(|b| matches!(b, EdgeReason::RealTime)) {
             "-realtime"
-        } else if has(|b| matches!(b, Because::Process)) {
+        } else if has(|b| matches!(b, EdgeReason::Process)) {
             "-process"
         } else {
             ""
@@ -297,11 +311,11 @@ impl<'h> Raw<'h> {
             || is_cycle_of(certificate.name, steps)
             || vanishes.contains(&certificate.name) && self.vanishes(steps)
             || certificate.name == "G-update" && suffix.is_empty() && self.are_updates(steps)?;
-        ensure(allowed, || format!("it is a {name}"))
+        ensure(allowed, || format!("the cycle is a {name}"))
     }
 
-    /// Whether all transactions of a cycle write, but for one at most.
-    fn are_updates(&self, steps: &[Step<'h>]) -> Result<bool, Refused> {
+    /// Whether a cycle has at most one read-only transaction.
+    fn are_updates(&self, steps: &[Step<'h>]) -> Result<bool, Rejection> {
         let mut readers = 0;
         for step in steps {
             let mops = self.mops(&self.call(step.from)?);
@@ -311,24 +325,24 @@ impl<'h> Raw<'h> {
         Ok(readers < 2)
     }
 
-    fn verify_step(&self, certificate: &Certificate<'h>, step: &Step<'h>) -> Result<(), Refused> {
+    fn verify_step(&self, certificate: &Certificate<'h>, step: &Step<'h>) -> Result<(), Rejection> {
         let Step { from, to, because } = *step;
         self.happened(certificate, from)?;
         self.happened(certificate, to)?;
         match because {
-            Because::RealTime | Because::Process => {
+            EdgeReason::RealTime | EdgeReason::Process => {
                 let call = self.call(from)?;
                 let before = call.complete().filter(|_| call.outcome() == Outcome::Ok);
                 let ended = before.is_some_and(|complete| complete < to);
                 let process = |position| self.history.op(position).process();
-                let same = matches!(because, Because::RealTime) || process(from) == process(to);
+                let same = matches!(because, EdgeReason::RealTime) || process(from) == process(to);
                 ensure(ended && same, || format!("{from} had not returned before {to} began"))
             }
-            Because::Saw { key, value } => {
+            EdgeReason::ReadFrom { key, value } => {
                 self.wrote(from, key, value)?;
                 self.saw_newest(to, key, value)
             }
-            Because::Wrote { key, before, after, reader, seen } => {
+            EdgeReason::Overwrote { key, before, after, reader, seen } => {
                 self.wrote(from, key, before)?;
                 self.wrote(to, key, after)?;
                 self.saw(reader, key, before)?;
@@ -339,39 +353,39 @@ impl<'h> Raw<'h> {
                 };
                 ensure(later, || format!("{after} may be before {before}"))
             }
-            Because::Superseded { key, before, after, reader } => {
+            EdgeReason::Superseded { key, before, after, reader } => {
                 self.wrote(from, key, before)?;
                 self.wrote(to, key, after)?;
                 self.saw_newest(reader, key, after)?;
                 ensure(from != to && reader != from && reader != to, || {
-                    "what one wrote oneself says nothing of the order".into()
+                    "the reader and both writers must be distinct".into()
                 })
             }
-            Because::Supposed { .. } => Err("nothing says that".into()),
-            Because::InSession { key, before, after, first, second } => {
+            EdgeReason::Assumed { .. } => Err("an assumption appears outside a case split".into()),
+            EdgeReason::InSession { key, before, after, first, second } => {
                 self.wrote(from, key, before)?;
                 self.wrote(to, key, after)?;
                 self.verify_session((from, to), key, (before, after), (first, second))
             }
-            Because::Missed { key, mop, after } => {
+            EdgeReason::Missed { key, mop, after } => {
                 self.wrote(to, key, after)?;
                 let mops = self.mops_of(from)?;
                 let &(f, k, read) = mops.get(mop as usize).ok_or("there is no such read")?;
-                // A register that is not the initial one may have been written before or after.
+                // A register read proves that it missed a write only if it returned nil.
                 let tells = self.workload == Workload::Append || read.is_nil();
                 let missed = f == "r" && k == key && tells && !self.workload.shows(read, after);
-                ensure(missed, || format!("the call at {from} did not miss {after}"))
+                ensure(missed, || format!("the transaction at {from} did not miss {after}"))
             }
         }
     }
 
-    /// Refuses registers: a read of one shows nothing of what was there before.
-    fn has_lists(&self) -> Result<(), Refused> {
+    /// Rejects registers, whose reads do not reveal earlier values.
+    fn has_lists(&self) -> Result<(), Rejection> {
         ensure(self.workload == Workload::Append, || "a register has no elements".into())
     }
 }
 
-/// Whether a proof, if it holds, is one of an anomaly. Of cycles that is told by their steps.
+/// Whether this kind of proof can establish `anomaly`. Cycles are classified separately.
 fn is_name_of(anomaly: &str, proof: &Proof<'_>) -> bool {
     let serial: &[&str] = &[
         "view-serializable-cycle-exists",
@@ -423,22 +437,22 @@ fn is_name_of(anomaly: &str, proof: &Proof<'_>) -> bool {
         Proof::Garbage { .. } => &["garbage-read"],
         Proof::OwnOrder { .. } => &["cyclic-versions"],
     };
-    // Whatever no order of snapshots or of commits explains, no serial one does.
-    let found_at_once = !matches!(proof, Proof::NoOrder { .. });
-    names.contains(&anomaly) || found_at_once && serial.contains(&anomaly)
+    // Every non-cycle anomaly also rules out a serial order.
+    let is_direct = !matches!(proof, Proof::NoOrder { .. });
+    names.contains(&anomaly) || is_direct && serial.contains(&anomaly)
 }
 
 /// Whether a cycle rules out the level that an anomaly is named after.
 fn is_cycle_of(anomaly: &str, steps: &[Step<'_>]) -> bool {
-    let is_rw = |at: usize| matches!(steps[at % steps.len()].because, Because::Missed { .. });
-    let is_wr = |at: usize| matches!(steps[at % steps.len()].because, Because::Saw { .. });
-    let is_ww = |at: usize| matches!(steps[at % steps.len()].because, Because::Wrote { .. });
+    let is_rw = |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::Missed { .. });
+    let is_wr = |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::ReadFrom { .. });
+    let is_ww = |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::Overwrote { .. });
     let all = || 0..steps.len();
     let one_rw = all().filter(|&at| is_rw(at)).count() == 1;
     match anomaly {
-        // Somebody missed a write of one it read from, ...
+        // A reader missed a write of a transaction it read from.
         "read-atomic-cycle-exists" => steps.len() == 2 && one_rw && all().any(is_wr),
-        // ... or of one it saw through others.
+        // A reader missed a write of a transaction it transitively read from.
         "causal-cerone-cycle-exists" => one_rw && all().all(|at| is_rw(at) || is_wr(at)),
         // Each rw starts from a snapshot that the wr before it belongs to.
         "prefix-cycle-exists" => {
@@ -452,14 +466,14 @@ fn is_cycle_of(anomaly: &str, steps: &[Step<'_>]) -> bool {
             all().all(|at| is_rw(at) || is_wr(at) || is_ww(at))
         }
         "session-serializable-cycle-exists" | "sequential-cycle-exists" => {
-            steps.iter().all(|step| !matches!(step.because, Because::RealTime))
+            steps.iter().all(|step| !matches!(step.because, EdgeReason::RealTime))
         }
         "linearizable-cycle-exists" => true,
         _ => session::breaks(anomaly, steps),
     }
 }
 
-/// Whether two reads saw the same: an empty list is nothing.
+/// Whether two reads returned the same version. An empty list equals nil.
 fn same_version(a: ValueRef<'_>, b: ValueRef<'_>) -> bool {
     let empty = |v: ValueRef<'_>| v.is_nil() || items(v).is_some_and(ListRef::is_empty);
     a == b || empty(a) && empty(b)

@@ -1,20 +1,20 @@
-//! Checks what sessions say of the order of versions of a single key, and what they have to have seen.
+//! Verification of session guarantee, PRAM and causal consistency violations.
 
 use deposed_history::{Outcome, ValueRef};
 
-use super::super::certificate::{Because, Certificate, Step};
-use super::raw::{Raw, Refused, Workload, ensure};
+use super::raw::{Raw, Rejection, Workload, ensure};
+use crate::transactions::witness::certificate::{Certificate, EdgeReason, Step};
 
 impl<'h> Raw<'h> {
-    /// Whether a process did something to a version of a key, and then to another one. A writer is said to have
-    /// written its version, and others to have read it.
+    /// Verifies that one process accessed version `before` in `first` and then `after` in `second`.
+    /// A transaction other than the version's writer must have read it.
     pub(super) fn verify_session(
         &self,
         (from, to): (u32, u32),
         key: ValueRef<'h>,
         (before, after): (ValueRef<'h>, ValueRef<'h>),
         (first, second): (u32, u32),
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Rejection> {
         if first != from {
             self.saw_newest(first, key, before)?;
         }
@@ -25,7 +25,7 @@ impl<'h> Raw<'h> {
         let process = |position| self.history.op(position).process();
         let ended = call.complete().filter(|_| call.outcome() == Outcome::Ok);
         let in_order = if first == second {
-            // It read, and then wrote over that.
+            // Within one transaction, only a read followed by a write counts.
             let mops = self.mops_of(first)?;
             let read = mops.iter().position(|&mop| mop == ("r", key, before));
             let wrote = mops.iter().position(|&(f, k, v)| f != "r" && k == key && v == after);
@@ -38,34 +38,37 @@ impl<'h> Raw<'h> {
 }
 
 impl<'h> Raw<'h> {
-    /// Checks that a write is in the past of a read that misses it, or of one that came before it in a list.
+    /// Verifies that a write causally precedes itself, a read that misses it, or an append listed
+    /// before it.
     pub(super) fn verify_unseen(
         &self,
         certificate: &Certificate<'h>,
         older: &[Step<'h>],
         steps: &[Step<'h>],
-    ) -> Result<(), Refused> {
-        // Where writes need not follow what was read, what a writer had read is not in their past.
+    ) -> Result<(), Rejection> {
+        // Under PRAM, a write does not depend on its session's reads.
         let causes = certificate.name == "causal-cycle-exists";
         let before_max = if causes { usize::MAX } else { 0 };
-        if let Some(Step { from, because: Because::Saw { key, value }, .. }) = steps.first()
-            && steps
-                .iter()
-                .all(|step| matches!(step.because, Because::Saw { .. } | Because::Process))
+        if let Some(Step { from, because: EdgeReason::ReadFrom { key, value }, .. }) = steps.first()
+            && steps.iter().all(|step| {
+                matches!(step.because, EdgeReason::ReadFrom { .. } | EdgeReason::Process)
+            })
         {
-            // It comes before itself.
+            // The write precedes itself.
             let written = self.written_at(*from, *key, *value)?;
             let reached = self.follow(certificate, steps, (*from, written), before_max)?;
-            let is_circle = reached.0 == *from && reached.1 <= written;
-            return ensure(is_circle, || "it leads nowhere".into());
+            let is_cycle = reached.0 == *from && reached.1 <= written;
+            return ensure(is_cycle, || "the steps do not return to the write".into());
         }
         let (last, path) = steps.split_last().ok_or("there are no steps")?;
         let (key, write, place, seen_max) = match last.because {
-            Because::Missed { key, mop, after } => {
+            EdgeReason::Missed { key, mop, after } => {
                 let mops = self.mops_of(last.from)?;
                 let &(f, k, read) = mops.get(mop as usize).ok_or("there is no such read")?;
                 let missed = f == "r" && k == key && !self.workload.shows(read, after);
-                ensure(missed, || format!("the call at {} did not miss {after}", last.from))?;
+                ensure(missed, || {
+                    format!("the transaction at {} did not miss {after}", last.from)
+                })?;
                 if self.workload == Workload::Register && !read.is_nil() {
                     let writer = older.first().ok_or("that version may be newer")?.from;
                     ensure(self.is_one_version(key, read), || format!("{read} was written twice"))?;
@@ -77,37 +80,37 @@ impl<'h> Raw<'h> {
                 }
                 (key, after, mop as usize, before_max.max(1))
             }
-            Because::Wrote { key, before, after, seen: true, .. } => {
+            EdgeReason::Overwrote { key, before, after, seen: true, .. } => {
                 self.verify_step(certificate, last)?;
                 (key, after, self.written_at(last.from, key, before)?, before_max)
             }
-            _ => return Err("nothing is missed".into()),
+            _ => return Err("the last step is not a missed write".into()),
         };
         self.wrote(last.to, key, write)?;
         let from = (last.to, self.written_at(last.to, key, write)?);
         let reached = self.follow(certificate, path, from, seen_max)?;
         let had_to = reached.0 == last.from && reached.1 <= place;
-        ensure(had_to, || format!("the call at {} need not have seen {write}", last.from))
+        ensure(had_to, || format!("the transaction at {} need not have seen {write}", last.from))
     }
 
-    /// Where steps lead from a micro-operation: all that a transaction did from that place on comes after it.
-    /// At most so many of them may be reads.
+    /// Follows steps from a micro-operation through at most `seen_max` reads. Returns the
+    /// transaction reached and the index of its first dependent micro-operation.
     fn follow(
         &self,
         certificate: &Certificate<'h>,
         steps: &[Step<'h>],
         from: (u32, usize),
         mut seen_max: usize,
-    ) -> Result<(u32, usize), Refused> {
+    ) -> Result<(u32, usize), Rejection> {
         let (mut txn, mut place) = from;
         for step in steps {
             ensure(step.from == txn, || "a step does not lead on to the next".into())?;
             place = match step.because {
-                Because::Process => {
+                EdgeReason::Process => {
                     self.verify_step(certificate, step)?;
                     0
                 }
-                Because::Saw { key, value } => {
+                EdgeReason::ReadFrom { key, value } => {
                     self.happened(certificate, txn)?;
                     self.wrote(txn, key, value)?;
                     let written = self.written_at(txn, key, value)?;
@@ -116,31 +119,35 @@ impl<'h> Raw<'h> {
                     let shows =
                         |&(f, k, read)| f == "r" && k == key && self.workload.shows(read, value);
                     let read = self.mops_of(step.to)?.iter().position(shows);
-                    read.ok_or_else(|| format!("the call at {} did not read {value}", step.to))?
+                    read.ok_or_else(|| {
+                        format!("the transaction at {} did not read {value}", step.to)
+                    })?
                 }
-                _ => return Err("that is not what a session did".into()),
+                _ => return Err("the step is neither process order nor a read".into()),
             };
             txn = step.to;
         }
         Ok((txn, place))
     }
 
-    /// The place of a write in its transaction.
+    /// The index of a write in its transaction.
     fn written_at(
         &self,
         txn: u32,
         key: ValueRef<'h>,
         value: ValueRef<'h>,
-    ) -> Result<usize, Refused> {
+    ) -> Result<usize, Rejection> {
         let mut mops = self.each_mop(&self.call(txn)?);
         let written = mops.position(|(f, k, v)| f != "r" && k == key && v == value);
-        Ok(written.ok_or_else(|| format!("the call at {txn} did not write {value} to {key}"))?)
+        Ok(written.ok_or_else(|| {
+            format!("the transaction at {txn} did not write {value} to key {key}")
+        })?)
     }
 }
 
-/// Whether the order of two versions is guaranteed where an anomaly is ruled out.
+/// Whether the level named by `anomaly` guarantees a step's version order.
 fn is_guaranteed(anomaly: &str, step: &Step<'_>) -> bool {
-    let Because::InSession { first, second, .. } = step.because else { return false };
+    let EdgeReason::InSession { first, second, .. } = step.because else { return false };
     let single = match (first == step.from, second == step.to) {
         (false, false) => "monotonic-reads-cycle-exists",
         (true, false) => "read-your-writes-cycle-exists",
@@ -154,28 +161,28 @@ fn is_guaranteed(anomaly: &str, step: &Step<'_>) -> bool {
     }
 }
 
-/// Whether a cycle is one of a session that breaks a guarantee, of one key alone.
+/// Whether a cycle shows a single-key violation of the guarantee named by `anomaly`.
 pub(super) fn breaks(anomaly: &str, steps: &[Step<'_>]) -> bool {
-    use Because::{Missed, Process, Saw, Wrote};
-    let because: Vec<Because<'_>> = steps.iter().map(|step| step.because).collect();
-    if because.iter().all(|because| matches!(because, Because::InSession { .. })) {
+    use EdgeReason::{Missed, Overwrote, Process, ReadFrom};
+    let because: Vec<EdgeReason<'_>> = steps.iter().map(|step| step.because).collect();
+    if because.iter().all(|because| matches!(because, EdgeReason::InSession { .. })) {
         return steps.iter().all(|step| is_guaranteed(anomaly, step));
     }
     match (anomaly, because.as_slice()) {
-        // It saw a write, and then did not.
+        // The session observed a write and later missed it.
         (
             "monotonic-reads-cycle-exists",
-            [Saw { key, value }, Process, Missed { key: missed, after, .. }],
+            [ReadFrom { key, value }, Process, Missed { key: missed, after, .. }],
         ) => (key, value) == (missed, after),
-        // It did not see its own write.
+        // The session missed its own write.
         ("read-your-writes-cycle-exists", [Process, Missed { .. }]) => true,
-        // Its second write was seen below its first one, ...
-        ("monotonic-writes-cycle-exists", [Process, Wrote { seen, .. }]) => *seen,
-        // ... or below one that it had seen.
+        // The session's second write is listed before its first.
+        ("monotonic-writes-cycle-exists", [Process, Overwrote { seen, .. }]) => *seen,
+        // The session's write is listed before one it had observed.
         (
             "writes-follow-reads-cycle-exists",
-            [Saw { key, value }, Wrote { key: wrote, after, seen, .. }]
-            | [Saw { key, value }, Process, Wrote { key: wrote, after, seen, .. }],
+            [ReadFrom { key, value }, Overwrote { key: wrote, after, seen, .. }]
+            | [ReadFrom { key, value }, Process, Overwrote { key: wrote, after, seen, .. }],
         ) => *seen && (key, value) == (wrote, after),
         _ => false,
     }

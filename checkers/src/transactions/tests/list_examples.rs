@@ -1,0 +1,35 @@
+//! List histories that depend on rules which random histories rarely exercise.
+
+use super::check;
+use super::every_level::OracleVerdicts;
+use super::oracle::{Mop, SmallHistory};
+use super::register_examples::{X, Y, r, w};
+use crate::Verdict;
+
+/// Asserts that one level holds and another does not, and compares all levels with the oracles.
+fn assert_separates(txns: &[&[Mop]], holds: &str, violated: &str) {
+    let small = SmallHistory::sequential(true, (0..).zip(txns.iter().map(|mops| mops.to_vec())));
+    let verdicts = [holds, violated].map(|name| check(true, &small.history(), name).verdict);
+    assert_eq!(verdicts, [Verdict::Valid, Verdict::Invalid]);
+    let mismatch = OracleVerdicts::of(&small).contradiction(&small);
+    assert!(mismatch.is_none(), "{mismatch:#?}");
+}
+
+#[test]
+fn two_nonadjacent_anti_dependencies_violate_snapshot_isolation() {
+    let txns: &[&[Mop]] = &[&[w(X, 1)], &[w(Y, 1)], &[r(X, 1), r(Y, 0)], &[r(Y, 1), r(X, 0)]];
+    assert_separates(txns, "parallel-snapshot-isolation", "snapshot-isolation");
+}
+
+#[test]
+fn unobserved_appends_to_one_key_still_conflict() {
+    let txns: &[&[Mop]] = &[&[r(X, 0), w(Y, 1), w(2, 1)], &[r(Y, 0), w(X, 1), w(2, 2)]];
+    assert_separates(txns, "prefix", "snapshot-isolation");
+}
+
+#[test]
+fn a_read_misses_every_later_version_and_not_only_the_next() {
+    let both = Mop { read: vec![1, 2], ..r(X, 0) };
+    let txns: &[&[Mop]] = &[&[w(X, 1)], &[w(X, 2)], &[both, w(Y, 1)], &[r(Y, 1), r(X, 0)]];
+    assert_separates(txns, "read-atomic", "causal-cerone");
+}

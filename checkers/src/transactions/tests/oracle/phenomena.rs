@@ -1,0 +1,304 @@
+//! An oracle for Adya's phenomena ("Weak consistency", MIT 1999), which tries every version order
+//! and every outcome of indeterminate transactions.
+//!
+//! Start times are unconstrained, so forward consistent view reduces to consistent view, and
+//! monotonic snapshot read to monotonic view.
+
+use deposed_history::OpType;
+
+use super::{KEYS, Mop, SmallHistory, Txn, mask, permutations, written};
+use crate::transactions::dependencies::timing::OrderKind;
+
+/// The phenomenon that a level forbids in addition to G1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Forbids {
+    Nothing,
+    /// G-cursor: another write falls between a transaction's read and write of a key.
+    Cursor,
+    /// G-monotonic: a read missed what the same transaction had seen by then.
+    Monotonic,
+    /// Observed transaction vanishes (Bailis et al., "Highly available transactions", VLDB 2013): a read
+    /// missed a write of a transaction from which the same transaction had read before.
+    Vanishing,
+    /// G-single: a cycle with one rw.
+    Single,
+    /// G-update: a cycle with an rw edge and at most one read-only transaction.
+    Update,
+    /// G2-item: a cycle with a rw.
+    Any,
+}
+
+/// A direct dependency between two transactions, by their numbers.
+struct Edge {
+    from: usize,
+    to: usize,
+    kind: Kind,
+    key: usize,
+    /// The index of the micro-operation in the source (rw) or target (ww, wr).
+    mop: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Ww,
+    Wr,
+    Rw,
+}
+
+impl SmallHistory {
+    /// For each level, whether some version order avoids its phenomena. Returns `None` if the
+    /// history is too large or has an internal inconsistency that the phenomena do not cover.
+    pub(crate) fn avoids(&self, levels: &[(Forbids, OrderKind)]) -> Option<Vec<bool>> {
+        let acknowledged = |txn: &&Txn| txn.kind == OpType::Ok;
+        let itself = |txn: &Txn| match self.append {
+            true => agrees_with_itself(true, txn),
+            false => sees_own_writes(txn),
+        };
+        if !self.txns.iter().filter(acknowledged).all(itself) {
+            return None;
+        }
+        let counted: Vec<&Txn> = self.txns.iter().filter(|t| t.kind != OpType::Fail).collect();
+        if !self.append && counted.len() > REGISTERS_MAX {
+            return None;
+        }
+        let needed = mask(&counted, |txn| txn.kind == OpType::Ok);
+        let mut avoided = vec![false; levels.len()];
+        for set in (0..1u32 << counted.len()).filter(|set| set & needed == needed) {
+            let txns: Vec<&Txn> =
+                (0..counted.len()).filter(|at| set >> at & 1 == 1).map(|at| counted[at]).collect();
+            each_order(self.append, &txns, &mut Vec::new(), &mut |orders| {
+                if avoided.iter().all(|&avoided| avoided) {
+                    return;
+                }
+                let graph = Graph::of(self.append, &txns, orders);
+                for (avoided, &(forbids, order)) in avoided.iter_mut().zip(levels) {
+                    *avoided = *avoided || !graph.shows(forbids, order, orders);
+                }
+            });
+        }
+        Some(avoided)
+    }
+}
+
+/// The transaction limit for registers, whose reads prune few version orders.
+const REGISTERS_MAX: usize = 4;
+
+/// Whether a transaction's reads agree with its earlier reads and writes.
+pub(crate) fn agrees_with_itself(append: bool, txn: &Txn) -> bool {
+    (0..KEYS).all(|key| {
+        let mut own: Vec<i64> = Vec::new();
+        let mut known: Option<Vec<i64>> = None;
+        txn.mops.iter().filter(|mop| mop.key == key).all(|mop| {
+            if let Some(value) = mop.write {
+                own.push(value);
+                if append {
+                    known.iter_mut().for_each(|known| known.push(value));
+                } else {
+                    known = Some(vec![value]);
+                }
+                return true;
+            }
+            let agrees = match &known {
+                Some(known) => *known == mop.read,
+                None => mop.read.ends_with(&own),
+            };
+            known = Some(mop.read.clone());
+            agrees
+        })
+    })
+}
+
+/// Whether each read of a register that the transaction wrote before shows what it last wrote.
+fn sees_own_writes(txn: &Txn) -> bool {
+    let reads = (0..txn.mops.len()).filter(|&number| txn.mops[number].write.is_none());
+    reads.into_iter().all(|number| {
+        let own = written_before(txn, number);
+        own.is_empty() || own.last() == txn.mops[number].read.last()
+    })
+}
+
+/// Visits all version orders in which every read returns a committed version, which excludes G1a
+/// and G1b.
+fn each_order(
+    append: bool,
+    txns: &[&Txn],
+    chosen: &mut Vec<Vec<usize>>,
+    visit: &mut impl FnMut(&[Vec<usize>]),
+) {
+    let version = if append { list_version } else { register_version };
+    let key = chosen.len();
+    if key == KEYS {
+        return visit(chosen);
+    }
+    let writers: Vec<usize> =
+        (0..txns.len()).filter(|&at| written(txns[at], key).next().is_some()).collect();
+    let mut orders: Vec<Vec<usize>> = Vec::new();
+    permutations(writers.len(), &mut Vec::new(), &mut |order| {
+        let order: Vec<usize> = order.iter().map(|&at| writers[at]).collect();
+        if reads(txns, key).all(|(at, mop)| version(txns, &order, at, mop).is_some()) {
+            orders.push(order);
+        }
+    });
+    for order in orders {
+        chosen.push(order);
+        each_order(append, txns, chosen, visit);
+        chosen.pop();
+    }
+}
+
+/// The transaction and micro-operation index of each acknowledged read of a key.
+fn reads<'a>(txns: &'a [&Txn], key: usize) -> impl Iterator<Item = (usize, usize)> + 'a {
+    let acknowledged = txns.iter().enumerate().filter(|(_, txn)| txn.kind == OpType::Ok);
+    acknowledged.flat_map(move |(at, txn)| {
+        let mops = txn.mops.iter().enumerate();
+        mops.filter(move |(_, mop)| mop.key == key && mop.write.is_none())
+            .map(move |(number, _)| (at, number))
+    })
+}
+
+/// The version that a list read observed, as the number of other writers it includes.
+fn list_version(txns: &[&Txn], order: &[usize], reader: usize, number: usize) -> Option<usize> {
+    let Mop { key, read, .. } = &txns[reader].mops[number];
+    let own = written_before(txns[reader], number);
+    // All earlier versions precede the reader's own appends.
+    let others = order.iter().take_while(|&&writer| writer != reader);
+    let mut elements: Vec<i64> = Vec::new();
+    let mut place = 0;
+    for &writer in others {
+        if own.is_empty() && elements.len() >= read.len() {
+            break;
+        }
+        elements.extend(written(txns[writer], *key));
+        place += 1;
+    }
+    elements.extend(own);
+    (elements == *read).then_some(place)
+}
+
+/// The 1-based position of the version that a register read observed, or 0 for nil or an own write.
+fn register_version(txns: &[&Txn], order: &[usize], reader: usize, number: usize) -> Option<usize> {
+    let Mop { key, read, .. } = &txns[reader].mops[number];
+    match read.last() {
+        Some(_) if !written_before(txns[reader], number).is_empty() => Some(0),
+        None => Some(0),
+        last => {
+            let wrote = |&writer: &usize| written(txns[writer], *key).last() == last.copied();
+            Some(order.iter().position(wrote)? + 1)
+        }
+    }
+}
+
+/// The transaction's earlier writes to the key of micro-operation `number`.
+fn written_before(txn: &Txn, number: usize) -> Vec<i64> {
+    let key = txn.mops[number].key;
+    txn.mops[..number].iter().filter(|mop| mop.key == key).filter_map(|mop| mop.write).collect()
+}
+
+/// Adya's direct serialization graph.
+struct Graph<'a> {
+    txns: &'a [&'a Txn],
+    edges: Vec<Edge>,
+}
+
+impl<'a> Graph<'a> {
+    fn of(append: bool, txns: &'a [&'a Txn], orders: &[Vec<usize>]) -> Self {
+        let version = if append { list_version } else { register_version };
+        let mut edges = Vec::new();
+        for (key, order) in orders.iter().enumerate() {
+            for pair in order.windows(2) {
+                let mut mops = txns[pair[1]].mops.iter();
+                let mop = mops.rposition(|mop| mop.key == key && mop.write.is_some());
+                let mop = mop.unwrap_or_default();
+                edges.push(Edge { from: pair[0], to: pair[1], kind: Kind::Ww, key, mop });
+            }
+            let of_others = |&(reader, mop): &(usize, usize)| {
+                let own: &Txn = txns[reader];
+                written_before(own, mop).is_empty()
+            };
+            for (reader, mop) in reads(txns, key).filter(of_others) {
+                let Some(place) = version(txns, order, reader, mop) else { continue };
+                if let Some(&from) = place.checked_sub(1).and_then(|before| order.get(before)) {
+                    edges.push(Edge { from, to: reader, kind: Kind::Wr, key, mop });
+                }
+                if let Some(&to) = order.get(place).filter(|&&next| next != reader) {
+                    edges.push(Edge { from: reader, to, kind: Kind::Rw, key, mop });
+                }
+            }
+        }
+        Self { txns, edges }
+    }
+
+    /// The transitive closure, as a bit set per transaction.
+    fn reach(&self, keep: impl Fn(&Edge) -> bool, order: OrderKind) -> Vec<u32> {
+        let count = self.txns.len();
+        let mut reach: Vec<u32> = (0..count)
+            .map(|from| {
+                let edges = self.edges.iter().filter(|edge| edge.from == from && keep(edge));
+                let ordered = (0..count).filter(|&to| is_before(self.txns, from, to, order));
+                edges.map(|edge| edge.to).chain(ordered).fold(0, |set, to| set | 1 << to)
+            })
+            .collect();
+        for via in 0..count {
+            for from in 0..count {
+                if reach[from] >> via & 1 == 1 {
+                    reach[from] |= reach[via];
+                }
+            }
+        }
+        reach
+    }
+
+    /// Whether the graph has G1c or the forbidden phenomenon.
+    fn shows(&self, forbids: Forbids, order: OrderKind, orders: &[Vec<usize>]) -> bool {
+        let flow = self.reach(|edge| edge.kind != Kind::Rw, order);
+        if (0..self.txns.len()).any(|txn| flow[txn] >> txn & 1 == 1) {
+            return true;
+        }
+        let comes_back = |reach: &[u32], edge: &Edge| reach[edge.to] >> edge.from & 1 == 1;
+        let mut rw = self.edges.iter().filter(|edge| edge.kind == Kind::Rw);
+        match forbids {
+            Forbids::Nothing => false,
+            Forbids::Cursor => rw.any(|edge| {
+                let place = |txn| orders[edge.key].iter().position(|&writer| writer == txn);
+                place(edge.from).is_some_and(|own| Some(own) > place(edge.to))
+            }),
+            Forbids::Vanishing => rw.any(|missed| {
+                self.edges.iter().any(|seen| {
+                    let place = |txn| orders[missed.key].iter().position(|&writer| writer == txn);
+                    let wr = seen.kind == Kind::Wr && seen.to == missed.from;
+                    wr && seen.mop < missed.mop && place(seen.from) >= place(missed.to)
+                })
+            }),
+            Forbids::Monotonic => rw.any(|edge| {
+                self.edges.iter().any(|seen| {
+                    let source = edge.to == seen.from || flow[edge.to] >> seen.from & 1 == 1;
+                    seen.kind != Kind::Rw && seen.to == edge.from && seen.mop <= edge.mop && source
+                })
+            }),
+            Forbids::Single => rw.any(|edge| comes_back(&flow, edge)),
+            Forbids::Any => {
+                let all = self.reach(|_| true, order);
+                rw.any(|edge| comes_back(&all, edge))
+            }
+            Forbids::Update => (0..self.txns.len()).any(|guest| {
+                let writes = |txn: usize| (0..KEYS).any(|k| written(self.txns[txn], k).count() > 0);
+                let is_in = |edge: &Edge| {
+                    [edge.from, edge.to].into_iter().all(|txn| txn == guest || writes(txn))
+                };
+                let some = self.reach(is_in, order);
+                rw.clone().any(|edge| is_in(edge) && comes_back(&some, edge))
+            }),
+        }
+    }
+}
+
+/// Whether `order` places one transaction before another.
+pub(crate) fn is_before(txns: &[&Txn], from: usize, to: usize, order: OrderKind) -> bool {
+    let (one, other) = (txns[from], txns[to]);
+    let requested = match order {
+        OrderKind::Data => false,
+        OrderKind::Process => one.process == other.process,
+        OrderKind::RealTime => true,
+    };
+    requested && one.kind == OpType::Ok && one.ret < other.inv
+}

@@ -1,0 +1,244 @@
+//! Certificates: proofs of anomalies in terms of invocation positions, keys and values.
+//!
+//! They contain none of the search's data structures, so they can be verified and explained from
+//! the history alone.
+
+use std::collections::BTreeMap;
+
+use deposed_history::{History, ValueRef};
+use rustc_hash::FxHashSet;
+
+use crate::transactions::dependencies::timing::OrderKind;
+use crate::transactions::levels::Consistency;
+use crate::transactions::order::Isolation;
+
+/// The number of certificates kept per anomaly name. All occurrences are counted.
+const SHOWN_MAX: usize = 8;
+
+/// Anomalies of single-object consistency models. Those models do not make transactions atomic, so
+/// only single-operation transactions can prove a violation.
+const SINGLE_OBJECT_ANOMALIES: [&str; 2] = ["sequential-cycle-exists", "linearizable-cycle-exists"];
+
+/// An anomaly and its proof.
+#[derive(Debug, Clone)]
+pub(crate) struct Certificate<'h> {
+    pub(crate) name: &'static str,
+    pub(crate) proof: Proof<'h>,
+    /// Evidence that the proof's indeterminate transactions committed.
+    pub(crate) happened: Vec<CommitEvidence<'h>>,
+}
+
+/// Evidence that the indeterminate `txn` committed: `reader` observed its write.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CommitEvidence<'h> {
+    pub(crate) txn: u32,
+    pub(crate) key: ValueRef<'h>,
+    pub(crate) value: ValueRef<'h>,
+    pub(crate) reader: u32,
+}
+
+/// The argument that establishes an anomaly.
+#[derive(Debug, Clone)]
+pub(crate) enum Proof<'h> {
+    /// Each transaction precedes the next, and the last the first.
+    Cycle(Vec<Step<'h>>),
+    /// A cycle whose steps follow from a visibility rule and the `known` steps. Each known step
+    /// follows from the earlier ones.
+    Inferred { visibility: Visibility, known: Vec<Step<'h>>, steps: Vec<Step<'h>> },
+    /// A case split: `first` refutes that `one` was written before `other`, and `second` refutes
+    /// the reverse.
+    Cases {
+        key: ValueRef<'h>,
+        one: ValueRef<'h>,
+        other: ValueRef<'h>,
+        first: Box<Proof<'h>>,
+        second: Box<Proof<'h>>,
+    },
+    /// A read misses a write in its causal past. `steps` lead from the write to the read, and the
+    /// last one names the missed write. For registers, `older` shows that the version read precedes
+    /// that write.
+    Unseen { older: Vec<Step<'h>>, steps: Vec<Step<'h>> },
+    /// Exhaustive search finds no valid order of `txns`. `known` lists their certain dependencies.
+    NoOrder { txns: Vec<u32>, isolation: Isolation, order: OrderKind, known: Vec<Step<'h>> },
+    /// `reader` saw a value that only `writer`, which failed, can have written.
+    Aborted { reader: u32, writer: u32, key: ValueRef<'h>, value: ValueRef<'h> },
+    /// `reader` observed `value`, which `writer` itself overwrote with `next`.
+    Intermediate {
+        reader: u32,
+        writer: u32,
+        key: ValueRef<'h>,
+        value: ValueRef<'h>,
+        next: ValueRef<'h>,
+    },
+    /// A read contradicts earlier reads or writes of its own transaction.
+    Internal { txn: u32, mop: u32 },
+    /// A transaction read a value that it wrote only later.
+    Future { txn: u32, mop: u32, key: ValueRef<'h>, value: ValueRef<'h> },
+    /// `after` was appended on top of the aborted `value`.
+    DirtyUpdate {
+        failed: u32,
+        txn: u32,
+        reader: u32,
+        key: ValueRef<'h>,
+        value: ValueRef<'h>,
+        after: ValueRef<'h>,
+    },
+    /// Two transactions read the same version and both overwrote it.
+    LostUpdate { one: u32, other: u32, key: ValueRef<'h> },
+    /// A list contains an element twice although it was appended once.
+    Duplicate { reader: u32, key: ValueRef<'h>, value: ValueRef<'h> },
+    /// Neither of two reads of a list is a prefix of the other.
+    Incompatible { one: u32, other: u32, key: ValueRef<'h> },
+    /// A read returned a value that was never written.
+    Garbage { reader: u32, key: ValueRef<'h>, value: ValueRef<'h> },
+    /// A transaction appended `first` and then `second`, but a read has `second` without `first`
+    /// before it.
+    OwnOrder { txn: u32, reader: u32, key: ValueRef<'h>, first: ValueRef<'h>, second: ValueRef<'h> },
+}
+
+/// The transactions that a level requires to be visible to a reader, weakest rule first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Visibility {
+    /// The transactions it has read from so far.
+    ReadSoFar,
+    /// All transactions it reads from.
+    Sources,
+    /// All transactions that reach it through wr edges.
+    Causal,
+    /// All transactions that reach it through wr and ww edges.
+    Past,
+}
+
+/// An edge between two transactions, identified by their invocation positions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Step<'h> {
+    pub(crate) from: u32,
+    pub(crate) to: u32,
+    pub(crate) because: EdgeReason<'h>,
+}
+
+/// The justification of a [`Step`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum EdgeReason<'h> {
+    /// The first completed before the second was invoked.
+    RealTime,
+    /// One process ran the first and then the second.
+    Process,
+    /// The second read what the first wrote.
+    ReadFrom { key: ValueRef<'h>, value: ValueRef<'h> },
+    /// The first appended `before`, which `reader` observed, and the second appended `after`. If
+    /// `seen`, the reader has `after` later in the list; otherwise no read contains it.
+    Overwrote {
+        key: ValueRef<'h>,
+        before: ValueRef<'h>,
+        after: ValueRef<'h>,
+        reader: u32,
+        seen: bool,
+    },
+    /// The first wrote `before` and was visible to `reader`, which nevertheless read the second's
+    /// `after`.
+    Superseded { key: ValueRef<'h>, before: ValueRef<'h>, after: ValueRef<'h>, reader: u32 },
+    /// A case split assumes that the first's `before` precedes the second's `after`.
+    Assumed { key: ValueRef<'h>, before: ValueRef<'h>, after: ValueRef<'h> },
+    /// One process read or wrote `before` in `first`, and then read or wrote `after` in `second`.
+    InSession {
+        key: ValueRef<'h>,
+        before: ValueRef<'h>,
+        after: ValueRef<'h>,
+        first: u32,
+        second: u32,
+    },
+    /// The first read the key without the second's write.
+    Missed { key: ValueRef<'h>, mop: u32, after: ValueRef<'h> },
+}
+
+impl<'h> Proof<'h> {
+    /// All steps of the proof, including its premises.
+    pub(crate) fn steps(&self) -> Vec<Step<'h>> {
+        match self {
+            Self::Cycle(steps) | Self::NoOrder { known: steps, .. } => steps.clone(),
+            Self::Inferred { known, steps, .. } | Self::Unseen { older: known, steps } => {
+                [&known[..], steps].concat()
+            }
+            Self::Cases { first, second, .. } => [first.steps(), second.steps()].concat(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether the proof assumes that version `one` of key `of` precedes version `other`.
+    pub(crate) fn assumes(&self, of: ValueRef<'h>, one: ValueRef<'h>, other: ValueRef<'h>) -> bool {
+        self.steps().iter().any(|step| match step.because {
+            EdgeReason::Assumed { key, before, after } => (key, before, after) == (of, one, other),
+            _ => false,
+        })
+    }
+
+    /// Whether the proof's transactions are admissible for `anomaly`; see
+    /// [`SINGLE_OBJECT_ANOMALIES`].
+    pub(crate) fn applies_to(&self, anomaly: &str, history: &History) -> bool {
+        let is_operation = |txn: u32| {
+            history.op(txn).value().as_list().is_some_and(|operations| operations.len() == 1)
+        };
+        !SINGLE_OBJECT_ANOMALIES.contains(&anomaly) || self.txns().into_iter().all(is_operation)
+    }
+
+    /// The proof's transactions, in the order the explanation introduces them.
+    pub(crate) fn txns(&self) -> Vec<u32> {
+        let mut txns = match self {
+            Self::Cycle(steps) => of_steps(steps),
+            Self::Inferred { known, steps, .. } | Self::Unseen { older: known, steps } => {
+                [of_steps(steps), of_steps(known)].concat()
+            }
+            Self::Cases { .. } => of_steps(&self.steps()),
+            Self::NoOrder { txns, .. } => txns.clone(),
+            Self::Aborted { reader, writer, .. } | Self::Intermediate { reader, writer, .. } => {
+                vec![*writer, *reader]
+            }
+            Self::Internal { txn, .. } | Self::Future { txn, .. } => vec![*txn],
+            Self::DirtyUpdate { failed, txn, reader, .. } => vec![*failed, *txn, *reader],
+            Self::LostUpdate { one, other, .. } | Self::Incompatible { one, other, .. } => {
+                vec![*one, *other]
+            }
+            Self::Duplicate { reader, .. } | Self::Garbage { reader, .. } => vec![*reader],
+            Self::OwnOrder { txn, reader, .. } => vec![*txn, *reader],
+        };
+        let mut seen = FxHashSet::default();
+        txns.retain(|txn| seen.insert(*txn));
+        txns
+    }
+}
+
+/// The source of each step, followed by the transactions that justify the steps.
+fn of_steps(steps: &[Step<'_>]) -> Vec<u32> {
+    let readers = steps.iter().flat_map(|step| match step.because {
+        EdgeReason::Overwrote { reader, .. } | EdgeReason::Superseded { reader, .. } => {
+            vec![reader]
+        }
+        EdgeReason::InSession { first, second, .. } => vec![first, second],
+        _ => Vec::new(),
+    });
+    steps.iter().map(|step| step.from).chain(readers).collect()
+}
+
+/// The anomalies found so far: a count and the first few certificates for each name.
+#[derive(Debug, Default)]
+pub(crate) struct Findings<'h> {
+    pub(crate) shown: BTreeMap<&'static str, Vec<Certificate<'h>>>,
+    pub(crate) counts: BTreeMap<&'static str, u64>,
+}
+
+impl<'h> Findings<'h> {
+    /// Whether any anomaly found violates `level`.
+    pub(crate) fn rules_out(&self, level: Consistency) -> bool {
+        self.counts.keys().any(|name| level.is_ruled_out_by(name))
+    }
+
+    /// Counts an anomaly, and builds its proof unless enough are already kept.
+    pub(crate) fn add(&mut self, name: &'static str, proof: impl FnOnce() -> Proof<'h>) {
+        *self.counts.entry(name).or_default() += 1;
+        let shown = self.shown.entry(name).or_default();
+        if shown.len() < SHOWN_MAX {
+            shown.push(Certificate { name, proof: proof(), happened: Vec::new() });
+        }
+    }
+}

@@ -1,0 +1,476 @@
+//! Rendering a certificate as an English explanation.
+
+use deposed_history::{History, Outcome, ValueRef};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::certificate::{Certificate, EdgeReason, Proof, Step, Visibility};
+use crate::transactions::dependencies::timing::OrderKind;
+use crate::transactions::order::Isolation;
+use crate::{Anomaly, Edge, EdgeKind};
+
+/// The number of trailing elements shown for a long list.
+const ELEMENTS_MAX: usize = 8;
+
+/// The number of transactions and steps explained. The anomaly's edges are never truncated.
+const SHOWN_MAX: usize = 100;
+
+/// The number of steps shown in a cycle's summary.
+const SUMMARY_STEPS_MAX: usize = 12;
+
+/// The number of micro-operations shown per transaction.
+const MOPS_MAX: usize = 12;
+
+/// Converts a certificate into a reportable anomaly.
+pub(crate) fn anomaly(history: &History, certificate: &Certificate<'_>) -> Anomaly {
+    let mut txns = certificate.proof.txns();
+    let mut seen: FxHashSet<u32> = txns.iter().copied().collect();
+    let readers = certificate.happened.iter().map(|happened| happened.reader);
+    txns.extend(readers.filter(|&reader| seen.insert(reader)));
+    let explainer = Explainer::of(history, &txns);
+    let mut sentences: Vec<String> =
+        txns.iter().take(SHOWN_MAX).map(|&txn| explainer.introduction(txn)).collect();
+    if txns.len() > SHOWN_MAX {
+        sentences.push(format!("And so on, to T{}.", txns.len()));
+    }
+    for happened in certificate.happened.iter().take(SHOWN_MAX) {
+        let (txn, reader) = (explainer.name(happened.txn), happened.reader);
+        sentences.push(format!(
+            "{txn} must have happened, because {} read {} from key {}, which only {txn} wrote.",
+            explainer.name(reader),
+            happened.value,
+            happened.key,
+        ));
+    }
+    let (key, summary) = explainer.explain(&certificate.proof, &mut sentences);
+    let steps = match &certificate.proof {
+        Proof::Inferred { steps, .. } | Proof::Unseen { steps, .. } => steps.clone(),
+        proof => proof.steps(),
+    };
+    let steps = steps.iter().map(|step| Edge {
+        from: step.from,
+        to: step.to,
+        kind: kind(&step.because),
+        because: explainer.because(step.from, step.to, &step.because),
+    });
+    // A proof without steps has one sentence, which also labels its edges.
+    let conclusion = sentences.last().map_or("", |last| last.trim_end_matches(['.', '!']));
+    let implied_edges = implied_edges(&certificate.proof).into_iter();
+    let implied_edges =
+        implied_edges.map(|(from, to, kind)| Edge { from, to, kind, because: conclusion.into() });
+    let edges = steps.chain(implied_edges).filter(|edge| edge.from != edge.to).collect();
+    Anomaly {
+        name: certificate.name.into(),
+        key: key.map(|key| key.to_string()),
+        summary,
+        sentences,
+        witness: txns,
+        edges,
+    }
+}
+
+/// The dependencies to draw for a proof that has no steps.
+fn implied_edges(proof: &Proof<'_>) -> Vec<(u32, u32, EdgeKind)> {
+    use EdgeKind::{ReadWrite, WriteRead, WriteWrite};
+    match *proof {
+        Proof::Aborted { reader, writer, .. } | Proof::Intermediate { reader, writer, .. } => {
+            vec![(writer, reader, WriteRead)]
+        }
+        Proof::OwnOrder { txn, reader, .. } => vec![(txn, reader, WriteRead)],
+        Proof::DirtyUpdate { failed, txn, reader, .. } => {
+            vec![(failed, txn, WriteWrite), (txn, reader, WriteRead)]
+        }
+        Proof::LostUpdate { one, other, .. } => {
+            vec![(one, other, ReadWrite), (other, one, ReadWrite)]
+        }
+        _ => Vec::new(),
+    }
+}
+
+const fn kind(because: &EdgeReason<'_>) -> EdgeKind {
+    match because {
+        EdgeReason::RealTime => EdgeKind::RealTime,
+        EdgeReason::Process => EdgeKind::Process,
+        EdgeReason::ReadFrom { .. } => EdgeKind::WriteRead,
+        EdgeReason::Overwrote { .. }
+        | EdgeReason::Superseded { .. }
+        | EdgeReason::InSession { .. }
+        | EdgeReason::Assumed { .. } => EdgeKind::WriteWrite,
+        EdgeReason::Missed { .. } => EdgeKind::ReadWrite,
+    }
+}
+
+/// Names and describes the transactions of a witness.
+pub(crate) struct Explainer<'a> {
+    history: &'a History,
+    /// Each transaction's number, starting at 1.
+    numbers: FxHashMap<u32, usize>,
+}
+
+impl<'a> Explainer<'a> {
+    /// Numbers the transactions of a witness.
+    pub(crate) fn of(history: &'a History, txns: &[u32]) -> Self {
+        Self { history, numbers: txns.iter().copied().zip(1..).collect() }
+    }
+
+    /// A name such as `T3`, or a description if the transaction is not in the witness.
+    pub(crate) fn name(&self, txn: u32) -> String {
+        match self.numbers.get(&txn) {
+            Some(number) => format!("T{number}"),
+            None => format!("the transaction of op {}", self.history.op(txn).index()),
+        }
+    }
+
+    pub(crate) fn introduction(&self, txn: u32) -> String {
+        let name = self.name(txn);
+        let call = self.history.call_at(txn);
+        let invoke = self.history.op(txn);
+        let (process, begin) = (invoke.process(), invoke.index());
+        let complete = call.and_then(|call| Some((call.outcome(), call.complete()?)));
+        let (value, end) = match complete {
+            Some((Outcome::Ok, at)) => {
+                let op = self.history.op(at);
+                let value = if op.value().is_nil() { invoke.value() } else { op.value() };
+                (value, format!("ops {begin} to {}", op.index()))
+            }
+            Some((Outcome::Fail, at)) => {
+                let end = self.history.op(at).index();
+                (invoke.value(), format!("ops {begin} to {end}, which failed"))
+            }
+            _ => (invoke.value(), format!("op {begin}, whose outcome is unknown")),
+        };
+        format!("Let {name} = process {process}: {} ({end}).", txn_text(value))
+    }
+
+    fn because(&self, from: u32, to: u32, because: &EdgeReason<'_>) -> String {
+        let (writer, next) = (from, to);
+        let (from, to) = (self.name(from), self.name(to));
+        match *because {
+            EdgeReason::RealTime => format!("{from} had returned before {to} was invoked"),
+            EdgeReason::Process => format!("the same process ran {from} and then {to}"),
+            EdgeReason::ReadFrom { key, value } => {
+                format!("{to} read {value} from key {key}, which {from} wrote")
+            }
+            EdgeReason::Overwrote { key, before, after, reader, seen } => {
+                let reader = self.name(reader);
+                if seen {
+                    format!(
+                        "{to} wrote {after} to key {key} after {from} wrote {before}, as {reader} read"
+                    )
+                } else {
+                    format!(
+                        "{to} wrote {after} to key {key}, which was never read and so came after {from} wrote \
+                         {before}, which {reader} read"
+                    )
+                }
+            }
+            EdgeReason::Superseded { key, before, after, reader } => {
+                let reader = self.name(reader);
+                format!(
+                    "{reader} saw {from}, which wrote {before} to key {key}, but read the {after} that {to} \
+                     wrote to it, so that is the later version"
+                )
+            }
+            EdgeReason::Assumed { key, before, after } => {
+                format!("in this case {from} wrote {before} to key {key} before {to} wrote {after}")
+            }
+            EdgeReason::InSession { key, before, after, first, second } => {
+                let did = |txn, value, writer| match txn == writer {
+                    true => format!("wrote {value} in {}", self.name(txn)),
+                    false => {
+                        format!("read {value} from {} in {}", self.name(writer), self.name(txn))
+                    }
+                };
+                let (one, other) = (did(first, before, writer), did(second, after, next));
+                format!("on key {key} the same process {one} and then {other}")
+            }
+            EdgeReason::Missed { key, after, .. } => {
+                format!("{from} read key {key} without the {after} that {to} wrote to it")
+            }
+        }
+    }
+
+    /// The sentences for a proof's premises.
+    fn known(&self, steps: &[Step<'_>]) -> impl Iterator<Item = String> {
+        steps.iter().take(SHOWN_MAX).map(|step| {
+            let (from, to) = (self.name(step.from), self.name(step.to));
+            let because = self.because(step.from, step.to, &step.because);
+            format!("{from} < {to}, because {because}.")
+        })
+    }
+
+    /// Appends a proof's sentences, and returns the key it concerns (if only one) and its summary.
+    fn explain<'h>(
+        &self,
+        proof: &Proof<'h>,
+        sentences: &mut Vec<String>,
+    ) -> (Option<ValueRef<'h>>, String) {
+        match *proof {
+            Proof::Inferred { visibility, ref known, ref steps } => {
+                let sees = match visibility {
+                    Visibility::ReadSoFar => {
+                        "Once a transaction has read from another, it must see all of that transaction's writes."
+                    }
+                    Visibility::Sources => {
+                        "A transaction must see all writes of the transactions it reads from."
+                    }
+                    Visibility::Causal => {
+                        "A transaction must see all writes of the transactions it reads from, and all writes they saw."
+                    }
+                    Visibility::Past => {
+                        "A transaction must see all writes of the transactions it reads from, and all writes they depend on."
+                    }
+                };
+                sentences.push(sees.into());
+                sentences.extend(self.known(known));
+                self.explain(&Proof::Cycle(steps.clone()), sentences)
+            }
+            Proof::Unseen { ref steps, .. } if steps.len() == 1 => {
+                let [Step { from, because: EdgeReason::Missed { key, after, .. }, .. }] = steps[..]
+                else {
+                    return self.explain(&Proof::Cycle(steps.clone()), sentences);
+                };
+                let name = self.name(from);
+                sentences.push(format!(
+                    "{name} read key {key} without the {after} that it had written itself: a contradiction!"
+                ));
+                (
+                    Some(key),
+                    format!("{key} was read without the {after} that its reader had written"),
+                )
+            }
+            Proof::Unseen { ref older, ref steps } => {
+                sentences.push(
+                    "A session must see its earlier writes and reads, and any write that precedes them."
+                        .into(),
+                );
+                sentences.extend(self.known(older));
+                self.explain(&Proof::Cycle(steps.clone()), sentences)
+            }
+            Proof::Cases { key, one, other, ref first, ref second } => {
+                sentences
+                    .push(format!("Suppose that {one} was written to key {key} before {other}."));
+                self.explain(first, sentences);
+                sentences.push(format!("So {other} was written to key {key} before {one}."));
+                self.explain(second, sentences);
+                let summary =
+                    format!("neither {one} nor {other} can have been written to key {key} first");
+                (Some(key), summary)
+            }
+            Proof::Cycle(ref steps) => {
+                let in_session =
+                    |step: &Step<'_>| matches!(step.because, EdgeReason::InSession { .. });
+                if steps.iter().all(in_session) {
+                    sentences.push(
+                        "All sessions must see the versions of a key in the same order.".into(),
+                    );
+                }
+                for (at, step) in steps.iter().enumerate() {
+                    if at == SHOWN_MAX && at + 1 < steps.len() {
+                        sentences.push(format!("And so on, {} times.", steps.len() - 1 - at));
+                    }
+                    if at >= SHOWN_MAX && at + 1 < steps.len() {
+                        continue;
+                    }
+                    let (from, to) = (self.name(step.from), self.name(step.to));
+                    let because = self.because(step.from, step.to, &step.because);
+                    sentences.push(if at + 1 < steps.len() {
+                        format!("Then {from} < {to}, because {because}.")
+                    } else {
+                        format!("However {from} < {to}, because {because}: a contradiction!")
+                    });
+                }
+                let shown = steps.iter().take(SUMMARY_STEPS_MAX);
+                let mut arrows: Vec<String> =
+                    shown.map(|step| self.arrows(step.from, &step.because)).collect();
+                if steps.len() > SUMMARY_STEPS_MAX {
+                    arrows.push("...".into());
+                }
+                let first = steps.first().map(|step| self.name(step.from)).unwrap_or_default();
+                (
+                    None,
+                    format!(
+                        "a cycle of {} transactions: {} {first}",
+                        steps.len(),
+                        arrows.join(" ")
+                    ),
+                )
+            }
+            Proof::NoOrder { ref txns, isolation, order, ref known } => {
+                for step in known {
+                    let (from, to) = (self.name(step.from), self.name(step.to));
+                    let because = self.because(step.from, step.to, &step.because);
+                    sentences.push(format!("Then {from} < {to}, because {because}."));
+                }
+                let what = match isolation {
+                    Isolation::Serial | Isolation::Cursor | Isolation::Updates => "serial order",
+                    Isolation::Snapshot => "order of snapshots and commits",
+                    Isolation::Prefix => {
+                        "order of snapshots and commits, even with concurrent writers,"
+                    }
+                };
+                let reads = match isolation {
+                    Isolation::Cursor => "read that its transaction then overwrote",
+                    _ => "of these reads",
+                };
+                let within = match order {
+                    OrderKind::Data => "",
+                    OrderKind::Process => " that respects process order",
+                    OrderKind::RealTime => " that respects real time",
+                };
+                sentences.push(format!(
+                    "No {what}{within} lets each {reads} return the latest preceding write (all were tried): a contradiction!"
+                ));
+                (None, format!("no {what}{within} explains what {} transactions read", txns.len()))
+            }
+            Proof::Aborted { reader, writer, key, value } => {
+                let (reader, writer) = (self.name(reader), self.name(writer));
+                sentences.push(format!(
+                    "{reader} read {value} from key {key}, which only {writer} wrote, and {writer} failed: \
+                     a contradiction!"
+                ));
+                (
+                    Some(key),
+                    format!(
+                        "value {value} of key {key} was read, though the transaction that wrote it failed"
+                    ),
+                )
+            }
+            Proof::Intermediate { reader, writer, key, value, next } => {
+                let (reader, writer) = (self.name(reader), self.name(writer));
+                sentences.push(format!(
+                    "{reader} read {value} as the latest value of key {key}, but {writer}, which wrote it, went \
+                     on to write {next}: an intermediate state was visible."
+                ));
+                (
+                    Some(key),
+                    format!(
+                        "value {value} of key {key} was read, though its transaction went on to write {next}"
+                    ),
+                )
+            }
+            Proof::Internal { txn, mop } => {
+                let name = self.name(txn);
+                sentences.push(format!(
+                    "The read in micro-operation {} of {name} disagrees with the earlier reads and writes of {name}: a contradiction!",
+                    mop + 1
+                ));
+                (
+                    None,
+                    format!(
+                        "a transaction of process {} contradicts its own reads or writes",
+                        self.history.op(txn).process()
+                    ),
+                )
+            }
+            Proof::Future { txn, mop, key, value } => {
+                let name = self.name(txn);
+                sentences.push(format!(
+                    "The read in micro-operation {} of {name} returned {value} from key {key}, which {name} wrote only \
+                     afterwards: a contradiction!",
+                    mop + 1
+                ));
+                (
+                    Some(key),
+                    format!(
+                        "value {value} of key {key} was read before the same transaction wrote it"
+                    ),
+                )
+            }
+            Proof::DirtyUpdate { failed, txn, reader, key, value, after } => {
+                let (failed, txn, reader) = (self.name(failed), self.name(txn), self.name(reader));
+                sentences.push(format!(
+                    "{reader} read key {key} with {value} of {failed}, which failed, followed by {after} of \
+                     {txn}, which did not: {txn} built on aborted state."
+                ));
+                (Some(key), format!("{after} was written to key {key} over {value}, which failed"))
+            }
+            Proof::LostUpdate { one, other, key } => {
+                let (a, b) = (self.name(one), self.name(other));
+                sentences.push(format!(
+                    "{a} and {b} read the same version of {key}, and both then wrote {key}: \
+                     whichever was first, the other did not see it, and its update is lost."
+                ));
+                (
+                    Some(key),
+                    format!(
+                        "two transactions read the same version of {key} and both overwrote it"
+                    ),
+                )
+            }
+            Proof::Duplicate { reader, key, value } => {
+                let reader = self.name(reader);
+                sentences.push(format!(
+                    "{reader} read {value} twice in {key}, but it was appended once at most: a contradiction!"
+                ));
+                (Some(key), format!("{key} holds {value} twice"))
+            }
+            Proof::Incompatible { one, other, key } => {
+                let (a, b) = (self.name(one), self.name(other));
+                let who = if one == other { format!("{a} twice") } else { format!("{a} and {b}") };
+                sentences.push(format!(
+                    "{who} read key {key}, and neither read is a prefix of the other, though elements \
+                     are only ever appended: a contradiction!"
+                ));
+                (Some(key), format!("two reads of {key} disagree about the order of appends"))
+            }
+            Proof::Garbage { reader, key, value } => {
+                let reader = self.name(reader);
+                sentences.push(format!(
+                    "{reader} read {value} from key {key}, which no transaction wrote: a contradiction!"
+                ));
+                (
+                    Some(key),
+                    format!("value {value} of key {key} was read, which no transaction wrote"),
+                )
+            }
+            Proof::OwnOrder { txn, reader, key, first, second } => {
+                let (txn, reader) = (self.name(txn), self.name(reader));
+                sentences.push(format!(
+                    "{txn} wrote {first} and then {second} to key {key}, but {reader} read {second} \
+                     without {first} before it: a contradiction!"
+                ));
+                (
+                    Some(key),
+                    format!(
+                        "{second} of {key} was read without {first}, which the same transaction wrote first"
+                    ),
+                )
+            }
+        }
+    }
+
+    fn arrows(&self, from: u32, because: &EdgeReason<'_>) -> String {
+        let relation = match kind(because) {
+            EdgeKind::RealTime => "rt",
+            EdgeKind::Process => "p",
+            EdgeKind::WriteRead => "wr",
+            EdgeKind::WriteWrite => "ww",
+            _ => "rw",
+        };
+        format!("{} -{relation}->", self.name(from))
+    }
+}
+
+/// Formats a transaction, for example as `append 5 1, r 6 [1 2]`.
+pub fn txn_text(value: ValueRef<'_>) -> String {
+    let Some(mops) = value.as_list() else { return value.to_string() };
+    let mut texts: Vec<String> = mops.iter().take(MOPS_MAX).map(mop_text).collect();
+    if mops.len() > MOPS_MAX {
+        texts.push(format!("and {} more", mops.len() - MOPS_MAX));
+    }
+    if texts.is_empty() { "nothing".into() } else { texts.join(", ") }
+}
+
+fn mop_text(mop: ValueRef<'_>) -> String {
+    let Some(parts) = mop.as_list() else { return mop.to_string() };
+    let parts = parts.iter().map(|part| match part {
+        ValueRef::Str(text) | ValueRef::Keyword(text) => text.to_owned(),
+        ValueRef::List(list) if list.len() > ELEMENTS_MAX => {
+            let last: Vec<String> =
+                list.iter().skip(list.len() - ELEMENTS_MAX).map(|v| v.to_string()).collect();
+            format!("[({} before) {}]", list.len() - ELEMENTS_MAX, last.join(" "))
+        }
+        part => part.to_string(),
+    });
+    parts.collect::<Vec<_>>().join(" ")
+}

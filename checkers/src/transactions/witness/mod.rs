@@ -1,0 +1,6 @@
+//! Certificates that prove an anomaly, and their explanation in English.
+
+pub(super) mod build;
+pub(super) mod certificate;
+pub(super) mod explain;
+pub(super) mod lost_update;
