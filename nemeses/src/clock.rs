@@ -411,7 +411,7 @@ fn farthest(motion: &Value, for_ns: u64) -> Option<(i64, i64)> {
 
 #[cfg(test)]
 mod tests {
-    use deposed_history::{Moment, Sighting};
+    use deposed_history::{Evidence as Sighting, Moment};
     use rand::SeedableRng;
 
     use super::*;
@@ -485,7 +485,7 @@ mod tests {
             applied: Some(moment(1_100)),
             heal: Some(moment(1_900)),
             healed: Some(moment(2_000)),
-            bite: sighting(Effect::Proven),
+            evidence: sighting(Effect::Proven),
             healing: sighting(healing),
         };
         let told = |episode: Episode| {
@@ -501,7 +501,8 @@ mod tests {
         assert_eq!(told(episode(drift, Effect::Proven)), (1_000, 2_000, 0, 500));
         let scramble = ClockChange::Scramble { max_ms: 3, period_ms: 1, seed: 1 };
         assert_eq!(told(episode(scramble, Effect::Proven)), (1_000, 2_000, -3_000_000, 3_000_000));
-        let skipped = Episode { bite: sighting(Effect::Skipped), ..episode(jump, Effect::Skipped) };
+        let skipped =
+            Episode { evidence: sighting(Effect::Skipped), ..episode(jump, Effect::Skipped) };
         assert!(wrong_times(&[skipped], 9_000).is_empty());
     }
 }

@@ -9,7 +9,7 @@ use deposed_core::{
     Choice, Effect, EventSender, Evidence, FaultContext, FaultError, Lane, Nemesis, NotRecorded,
     Stop,
 };
-use deposed_history::{FaultAction, FaultEvent, Sighting, Value};
+use deposed_history::{Evidence as Sighting, FaultAction, FaultEvent, Value};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -168,7 +168,7 @@ impl FaultLane {
             action,
             choice: choice.map_or(Value::Nil, |choice| choice.what.clone().into()),
             nodes: choice.map_or_else(Vec::new, |choice| choice.nodes.clone()),
-            seen: None,
+            evidence: None,
         }
     }
 
@@ -192,7 +192,7 @@ impl FaultLane {
             Err(error) => {
                 let skipped = doubt(Effect::Skipped, error.to_string());
                 let event = self.event(id, FaultAction::Inject, None);
-                recorder.record(FaultEvent { seen: Some(skipped), ..event }).await;
+                recorder.record(FaultEvent { evidence: Some(skipped), ..event }).await;
                 return false;
             }
         };
@@ -274,7 +274,7 @@ impl FaultLane {
         };
         if let Err(error) = self.journal.begin(entry).await {
             let skipped = doubt(Effect::Skipped, format!("its undo cannot be written: {error}"));
-            recorder.record(FaultEvent { seen: Some(skipped), ..event }).await;
+            recorder.record(FaultEvent { evidence: Some(skipped), ..event }).await;
             return;
         }
         let losses = self.claims.losses();
@@ -286,7 +286,7 @@ impl FaultLane {
             Err(error) => doubt(Effect::Indeterminate, format!("not applied everywhere: {error}")),
         };
         tracing::info!(fault = event.fault, id, effect = %seen.effect, "{}", seen.summary);
-        recorder.record(FaultEvent { seen: Some(seen), ..event }).await;
+        recorder.record(FaultEvent { evidence: Some(seen), ..event }).await;
         if !in_force || recorder.refused.is_some() {
             return;
         }
@@ -302,7 +302,7 @@ impl FaultLane {
         }
         let seen = sighting(self.nemesis.evidence(&self.cx, choice, name).await);
         let event = self.event(id, FaultAction::Hold, Some(choice));
-        recorder.record(FaultEvent { seen: Some(seen), ..event }).await;
+        recorder.record(FaultEvent { evidence: Some(seen), ..event }).await;
     }
 
     /// Heals what is open, if anything is, in so many tries.
@@ -327,7 +327,7 @@ impl FaultLane {
                 tracing::warn!(id, %error, "the journal cannot say that a fault is undone");
             }
         }
-        recorder.record(FaultEvent { seen: Some(seen), ..event }).await;
+        recorder.record(FaultEvent { evidence: Some(seen), ..event }).await;
     }
 }
 

@@ -34,7 +34,7 @@ fn at_primaries() -> Vec<String> {
     KINDS
         .iter()
         .filter(|kind| survivable().iter().any(|name| name == kind.name))
-        .filter(|kind| kind.words.iter().any(|(word, _)| *word == "primaries"))
+        .filter(|kind| kind.arguments.iter().any(|(word, _)| *word == "primaries"))
         .map(|kind| format!("{}:primaries", kind.name))
         .collect()
 }

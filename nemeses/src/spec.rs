@@ -35,7 +35,7 @@ pub struct Kind {
     /// What it does, in a line.
     pub about: &'static str,
     /// What may follow its colon, and what that means. Names of nodes joined by `+` may too.
-    pub words: &'static [(&'static str, &'static str)],
+    pub arguments: &'static [(&'static str, &'static str)],
     /// Checks what follows the colon and makes the fault.
     make: Make,
     /// What a system must offer for it.
@@ -114,7 +114,7 @@ pub static KINDS: [Kind; 21] = [
     Kind {
         name: "clock",
         about: "set the store's wall clock wrong, later right again",
-        words: &Clock::WORDS,
+        arguments: &Clock::WORDS,
         make: |arg, nodes, claims, agents| Ok(Box::new(Clock::parse(arg, nodes, claims, agents)?)),
         needs_processes: true,
         needs_supervisor: false,
@@ -123,7 +123,7 @@ pub static KINDS: [Kind; 21] = [
     Kind {
         name: "packets",
         about: "make links between nodes lose, delay, double, reorder, corrupt or throttle packets",
-        words: &Packets::WORDS,
+        arguments: &Packets::WORDS,
         make: |arg, nodes, claims, agents| {
             Ok(Box::new(Packets::parse(arg, nodes, claims, agents)?))
         },
@@ -147,7 +147,7 @@ pub static KINDS: [Kind; 21] = [
     Kind {
         name: "disk-error",
         about: "let reads, writes or syncs of the store's data fail (input/output error)",
-        words: &DiskTrouble::ERROR_WORDS,
+        arguments: &DiskTrouble::ERROR_WORDS,
         make: |arg, nodes, claims, agents| {
             let wanted = Wanted::Errors(Vec::new());
             Ok(Box::new(DiskTrouble::parse(wanted, arg, nodes, claims, agents)?))
@@ -159,7 +159,7 @@ pub static KINDS: [Kind; 21] = [
     Kind {
         name: "slow-disk",
         about: "let syncs of the store's data take long",
-        words: &DiskTrouble::SLOW_WORDS,
+        arguments: &DiskTrouble::SLOW_WORDS,
         make: |arg, nodes, claims, agents| {
             let wanted = Wanted::Slow(None);
             Ok(Box::new(DiskTrouble::parse(wanted, arg, nodes, claims, agents)?))
@@ -171,7 +171,7 @@ pub static KINDS: [Kind; 21] = [
     Kind {
         name: "corrupt",
         about: "kill the store, flip a bit of its data or cut a file short, start it on that",
-        words: &Damage::CORRUPT_WORDS,
+        arguments: &Damage::CORRUPT_WORDS,
         make: |arg, nodes, claims, agents| {
             let wanted = damage::Wanted::Corrupt(None);
             Ok(Box::new(Damage::parse(wanted, arg, nodes, claims, agents)?))
@@ -183,7 +183,7 @@ pub static KINDS: [Kind; 21] = [
     Kind {
         name: "wipe",
         about: "kill the store, take all its data away, start it without; never of a majority",
-        words: &Damage::WIPE_WORDS,
+        arguments: &Damage::WIPE_WORDS,
         make: |arg, nodes, claims, agents| {
             Ok(Box::new(Damage::parse(damage::Wanted::Wipe, arg, nodes, claims, agents)?))
         },
@@ -193,7 +193,7 @@ pub static KINDS: [Kind; 21] = [
     },
     Kind {
         needs_supervisor: true,
-        words: &Supervisor::WORDS,
+        arguments: &Supervisor::WORDS,
         ..store(
             "supervisor",
             "kill or stop the process that supervises the store, alone",
@@ -203,7 +203,7 @@ pub static KINDS: [Kind; 21] = [
         )
     },
     Kind {
-        words: &Limit::MEMORY_WORDS,
+        arguments: &Limit::MEMORY_WORDS,
         ..store(
             "memory",
             "start the store anew with little memory",
@@ -213,7 +213,7 @@ pub static KINDS: [Kind; 21] = [
         )
     },
     Kind {
-        words: &Limit::CPU_WORDS,
+        arguments: &Limit::CPU_WORDS,
         ..store("cpu", "let the store have little of a processor", |arg, nodes, claims, agents| {
             Ok(Box::new(Limit::parse(Resource::Cpu, arg, nodes, claims, agents)?))
         })
@@ -225,7 +225,7 @@ const fn links(name: &'static str, about: &'static str, make: Make) -> Kind {
     Kind {
         name,
         about,
-        words: &Shape::WORDS,
+        arguments: &Shape::WORDS,
         make,
         needs_processes: false,
         needs_supervisor: false,
@@ -238,7 +238,7 @@ const fn store(name: &'static str, about: &'static str, make: Make) -> Kind {
     Kind {
         name,
         about,
-        words: &Target::WORDS,
+        arguments: &Target::WORDS,
         make,
         needs_processes: true,
         needs_supervisor: false,
@@ -416,7 +416,7 @@ mod tests {
     fn every_word_is_accepted() {
         for kind in &KINDS {
             assert_eq!(parse(kind.name, &nodes(5)).unwrap().len(), 1);
-            for (word, _) in kind.words.iter().chain(&[("n1", ""), ("n1+n3", "")]) {
+            for (word, _) in kind.arguments.iter().chain(&[("n1", ""), ("n1+n3", "")]) {
                 let text = format!("{}:{word}", kind.name);
                 assert_eq!(parse(&text, &nodes(5)).unwrap()[0].text, text);
             }

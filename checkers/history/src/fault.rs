@@ -1,17 +1,16 @@
-//! What the nemesis did, as it stands in a history: the payload of its events, the episodes they
-//! make up, and how much of what was asked for was proven.
+//! Fault events in a history, the episodes that they form, and per-fault counts.
 //!
-//! An injection of a fault is one *episode* of up to five events, all by [`Process::Nemesis`], with
-//! `f` the fault and a map as value, told apart by `action` and kind:
+//! One injection of a fault is an *episode*. Its events belong to [`Process::Nemesis`], have the
+//! fault name as `f`, and are distinguished by `action` and operation type:
 //!
-//! | action   | kind     | says                                                        |
-//! |----------|----------|-------------------------------------------------------------|
-//! | `plan`   | `info`   | a lane will try this fault; once, when the lane starts      |
-//! | `inject` | `invoke` | what was chosen; nothing is touched yet                     |
-//! | `inject` | `info`   | it was applied, and what was seen of it just after          |
-//! | `hold`   | `info`   | what was seen of it just before healing; the last word      |
-//! | `heal`   | `invoke` | it is about to be undone                                    |
-//! | `heal`   | `info`   | it was undone, and what was seen of that                    |
+//! | action   | type     | meaning                                             |
+//! |----------|----------|-----------------------------------------------------|
+//! | `plan`   | `info`   | the run will try this fault; recorded once          |
+//! | `inject` | `invoke` | nodes and parameters are chosen; nothing is changed |
+//! | `inject` | `info`   | the fault was applied; first evidence               |
+//! | `hold`   | `info`   | final evidence, just before healing                 |
+//! | `heal`   | `invoke` | healing starts                                      |
+//! | `heal`   | `info`   | evidence of healing                                 |
 
 use std::collections::BTreeMap;
 
@@ -19,20 +18,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::{History, Op, OpRef, OpType, Process, Value, ValueRef};
 
-/// Whether a fault did what it says.
+/// The conclusion drawn from the evidence of an injection or a heal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Effect {
-    /// It was applied and seen to bite (or, for a heal: seen to be gone).
+    /// The fault was observed to take effect or, for a heal, to be gone.
     Proven,
-    /// It was not applied: nothing to hit, or refused. Counts as not injected.
+    /// The fault was not applied. It does not count as injected.
     Skipped,
-    /// It was applied, or may have been, and whether it bit could not be seen.
+    /// The fault may have been applied, but its effect could not be confirmed.
     Indeterminate,
 }
 
 impl Effect {
-    /// `proven`, `skipped`, `indeterminate`.
+    /// Returns the name used in histories.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Proven => "proven",
@@ -53,21 +52,21 @@ impl std::fmt::Display for Effect {
     }
 }
 
-/// What a fault event tells of.
+/// The step of an injection that an event records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum FaultAction {
-    /// A lane starts that will try this fault.
+    /// A lane announces that it will try to inject this fault.
     Plan,
     /// The fault is applied.
     Inject,
-    /// The fault was still in force, or not, when it was about to be healed.
+    /// The fault is observed once more, just before it is healed.
     Hold,
-    /// The fault is undone.
+    /// The fault is removed.
     Heal,
 }
 
 impl FaultAction {
-    /// `plan`, `inject`, `hold`, `heal`.
+    /// Returns the name used in histories.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Plan => "plan",
@@ -83,42 +82,41 @@ impl FaultAction {
     }
 }
 
-/// What was seen of a fault or of its healing.
+/// Recorded observations of a fault or of its healing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sighting {
+pub struct Evidence {
     /// The conclusion.
     pub effect: Effect,
-    /// For people, with figures: `1,204 packets dropped`, `state T`, `all pairs reachable`.
+    /// A one-line description, such as `1,204 packets dropped`.
     pub summary: String,
-    /// For machines: the figures by node, or nil.
+    /// Measurements by node, or nil.
     pub figures: Value,
 }
 
 /// The payload of one event of the nemesis.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FaultEvent {
-    /// The fault: `partition`, `kill`, `pause`. The op's `f`.
+    /// The fault name, such as `partition`. Stored as the operation's `f`.
     pub fault: String,
-    /// Which injection of the run, from 1; 0 for [`FaultAction::Plan`].
+    /// The injection's number within the run, from 1; 0 for [`FaultAction::Plan`].
     pub id: u64,
-    /// The lane it belongs to, as the user wrote it: `partition:one`.
+    /// The fault specification as the user wrote it, such as `partition:one`.
     pub lane: String,
-    /// What this event tells of.
+    /// The step that this event records.
     pub action: FaultAction,
-    /// What was chosen, in the fault's own shape; nil for [`FaultAction::Plan`].
+    /// The fault-specific parameters; nil for [`FaultAction::Plan`].
     pub choice: Value,
-    /// The nodes it touches, by name, sorted.
+    /// The affected nodes, sorted by name.
     pub nodes: Vec<String>,
-    /// What was seen: in every event but invocations and plans.
-    pub seen: Option<Sighting>,
+    /// The observations, present in every event except invocations and plans.
+    pub evidence: Option<Evidence>,
 }
 
 impl FaultEvent {
-    /// The op that records it. Invocations are the events of [`FaultAction::Inject`] and
-    /// [`FaultAction::Heal`] in which nothing was seen yet.
+    /// Converts the event to an operation. An inject or heal without evidence is an invocation.
     pub fn to_op(&self) -> Op {
         let begins = matches!(self.action, FaultAction::Inject | FaultAction::Heal);
-        let kind = if begins && self.seen.is_none() { OpType::Invoke } else { OpType::Info };
+        let kind = if begins && self.evidence.is_none() { OpType::Invoke } else { OpType::Info };
         let mut pairs: Vec<(Value, Value)> = vec![
             ("id".into(), Value::Int(self.id as i64)),
             ("lane".into(), self.lane.as_str().into()),
@@ -129,16 +127,16 @@ impl FaultEvent {
             pairs.push(("choice".into(), self.choice.clone()));
             pairs.push(("nodes".into(), Value::List(nodes)));
         }
-        if let Some(seen) = &self.seen {
-            pairs.push(("effect".into(), seen.effect.as_str().into()));
-            pairs.push(("summary".into(), seen.summary.as_str().into()));
-            pairs.push(("figures".into(), seen.figures.clone()));
+        if let Some(evidence) = &self.evidence {
+            pairs.push(("effect".into(), evidence.effect.as_str().into()));
+            pairs.push(("summary".into(), evidence.summary.as_str().into()));
+            pairs.push(("figures".into(), evidence.figures.clone()));
         }
         Op::new(kind, Process::Nemesis, &self.fault, Value::Map(pairs))
     }
 
-    /// Reads the payload back from a recorded event; `None` if it is not one of the nemesis in
-    /// this shape (foreign histories have nemesis events of their own).
+    /// Parses a recorded event. Returns `None` for any other operation, including the nemesis
+    /// operations of other tools.
     pub fn parse(op: OpRef<'_>) -> Option<Self> {
         if op.process() != Process::Nemesis {
             return None;
@@ -146,11 +144,12 @@ impl FaultEvent {
         let map = op.value().as_map()?;
         let text = |key| map.get(key).and_then(ValueRef::as_str).map(str::to_owned);
         let owned = |key| map.get(key).map_or(Value::Nil, ValueRef::to_value);
-        let seen = text("effect").and_then(|word| Effect::parse(&word)).map(|effect| Sighting {
-            effect,
-            summary: text("summary").unwrap_or_default(),
-            figures: owned("figures"),
-        });
+        let evidence =
+            text("effect").and_then(|word| Effect::parse(&word)).map(|effect| Evidence {
+                effect,
+                summary: text("summary").unwrap_or_default(),
+                figures: owned("figures"),
+            });
         let nodes = map.get("nodes").and_then(ValueRef::as_list);
         Some(Self {
             fault: op.f().to_owned(),
@@ -161,7 +160,7 @@ impl FaultEvent {
             nodes: nodes.map_or_else(Vec::new, |list| {
                 list.iter().filter_map(|node| node.as_str().map(str::to_owned)).collect()
             }),
-            seen,
+            evidence,
         })
     }
 }
@@ -171,46 +170,66 @@ impl FaultEvent {
 pub struct Moment {
     /// Position of the event.
     pub position: u32,
-    /// Its time.
+    /// Time of the event.
     pub time: u64,
 }
 
-/// One injection of a fault from choice to healing. What the run did not live to see is `None`.
+/// One injection of a fault, from start to healing. Steps that the run never reached are `None`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Episode {
-    /// The fault.
+    /// The fault name.
     pub fault: String,
-    /// Which injection of the run, from 1.
+    /// The injection's number within the run, from 1.
     pub id: u64,
-    /// The lane, as the user wrote it.
+    /// The fault specification as the user wrote it.
     pub lane: String,
-    /// What was chosen, in the fault's own shape.
+    /// The fault-specific parameters.
     pub choice: Value,
-    /// The nodes it touches, by name, sorted.
+    /// The affected nodes, sorted by name.
     pub nodes: Vec<String>,
-    /// It began to be applied: before this, it was not in force anywhere.
+    /// The start of injection. Before this, the fault was active nowhere.
     pub begin: Moment,
-    /// It was applied everywhere.
+    /// The end of injection.
     pub applied: Option<Moment>,
-    /// It began to be undone.
+    /// The start of healing.
     pub heal: Option<Moment>,
-    /// It was undone: after this, it was not in force anywhere, if `healing` is proven.
+    /// The end of healing. If `healing` is proven, the fault was active nowhere after this.
     pub healed: Option<Moment>,
-    /// The last that was seen of it while it was held.
-    pub bite: Option<Sighting>,
-    /// What was seen of its healing.
-    pub healing: Option<Sighting>,
+    /// The last evidence collected while the fault was active.
+    pub evidence: Option<Evidence>,
+    /// The evidence that the fault was healed.
+    pub healing: Option<Evidence>,
 }
 
 impl Episode {
-    /// Whether it bit: an injection that nobody lived to look at is indeterminate.
-    pub fn effect(&self) -> Effect {
-        self.bite.as_ref().map_or(Effect::Indeterminate, |seen| seen.effect)
+    /// Returns whether the store may legitimately crash on [`Episode::nodes`] because of this
+    /// fault, as with a full disk. Only crashes after [`Episode::begin`] are excused.
+    pub fn excuses_crash(&self) -> bool {
+        self.effect() != Effect::Skipped
+            && self.choice.get("excuses_crash") == Some(&Value::Bool(true))
     }
 
-    /// Whether it was seen to be gone again.
+    /// Returns `(node, reason)` for each node on which the store did not come back after the fault
+    /// was removed. This is a finding about the store; the fault itself counts as healed.
+    pub fn failed_restarts(&self) -> Vec<(&str, &str)> {
+        let reason =
+            |node: &str| self.healing.as_ref()?.figures.get(node)?.get("failed_restart")?.as_str();
+        self.nodes.iter().filter_map(|node| Some((node.as_str(), reason(node)?))).collect()
+    }
+
+    /// Returns how a replayed injection differed from the recorded one, if it did.
+    pub fn deviation(&self) -> Option<&str> {
+        self.choice.get("deviation")?.as_str()
+    }
+
+    /// Returns whether the fault took effect. Without evidence, that is indeterminate.
+    pub fn effect(&self) -> Effect {
+        self.evidence.as_ref().map_or(Effect::Indeterminate, |evidence| evidence.effect)
+    }
+
+    /// Returns whether healing was proven.
     pub fn is_healed(&self) -> bool {
-        self.healing.as_ref().is_some_and(|seen| seen.effect == Effect::Proven)
+        self.healing.as_ref().is_some_and(|evidence| evidence.effect == Effect::Proven)
     }
 }
 
@@ -223,7 +242,7 @@ pub fn episodes(history: &History) -> Vec<Episode> {
         if event.action == FaultAction::Plan {
             continue;
         }
-        if event.action == FaultAction::Inject && event.seen.is_none() {
+        if event.action == FaultAction::Inject && event.evidence.is_none() {
             by_id.insert(event.id, episodes.len());
             episodes.push(Episode {
                 fault: event.fault,
@@ -235,22 +254,24 @@ pub fn episodes(history: &History) -> Vec<Episode> {
                 applied: None,
                 heal: None,
                 healed: None,
-                bite: None,
+                evidence: None,
                 healing: None,
             });
             continue;
         }
         let Some(episode) = by_id.get(&event.id).map(|&at| &mut episodes[at]) else { continue };
-        match (event.action, event.seen) {
-            (FaultAction::Inject, seen) => {
+        match (event.action, event.evidence) {
+            (FaultAction::Inject, evidence) => {
                 episode.applied = Some(moment);
-                episode.bite = seen;
+                episode.evidence = evidence;
             }
-            (FaultAction::Hold, seen) => episode.bite = seen.or_else(|| episode.bite.take()),
+            (FaultAction::Hold, evidence) => {
+                episode.evidence = evidence.or_else(|| episode.evidence.take())
+            }
             (FaultAction::Heal, None) => episode.heal = Some(moment),
-            (FaultAction::Heal, seen) => {
+            (FaultAction::Heal, evidence) => {
                 episode.healed = Some(moment);
-                episode.healing = seen;
+                episode.healing = evidence;
             }
             (FaultAction::Plan, _) => {}
         }
@@ -258,30 +279,29 @@ pub fn episodes(history: &History) -> Vec<Episode> {
     episodes
 }
 
-/// How much of one fault was seen.
+/// Injection counts of one fault.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
-    /// Injections that were begun: the sum of the next three.
+    /// Injections started: the sum of `proven`, `skipped` and `indeterminate`.
     pub injected: u64,
-    /// Those seen to bite.
+    /// Injections observed to take effect.
     pub proven: u64,
-    /// Those that were not applied after all.
+    /// Injections that were not applied.
     pub skipped: u64,
-    /// Those of which it could not be seen.
+    /// Injections whose effect could not be confirmed.
     pub indeterminate: u64,
-    /// Those that may have been applied and were then seen to be gone.
+    /// Injections that were not skipped and were proven healed.
     pub healed: u64,
 }
 
 impl Coverage {
-    /// Injections that may still be in force: applied, and never seen to be gone.
+    /// Returns the number of injections that may still be active.
     pub const fn unhealed(&self) -> u64 {
         self.injected - self.skipped - self.healed
     }
 }
 
-/// How much of each fault was seen. A fault that a lane was to try and that was never injected is
-/// there too, with zeroes.
+/// Counts injections by fault. A fault that was planned but never injected has zero counts.
 pub fn coverage(history: &History) -> BTreeMap<String, Coverage> {
     let mut faults: BTreeMap<String, Coverage> = BTreeMap::new();
     for (_, event) in fault_events(history) {
@@ -302,7 +322,7 @@ pub fn coverage(history: &History) -> BTreeMap<String, Coverage> {
     faults
 }
 
-/// The events of the nemesis that are in this module's shape.
+/// Iterates over the fault events of a history.
 fn fault_events(history: &History) -> impl Iterator<Item = (OpRef<'_>, FaultEvent)> {
     history.ops().filter_map(|op| FaultEvent::parse(op).map(|event| (op, event)))
 }
@@ -320,7 +340,7 @@ mod tests {
             action,
             choice: Value::Map(vec![("shape".into(), "one".into())]),
             nodes: vec!["n1".into(), "n2".into()],
-            seen: effect.map(|effect| Sighting {
+            evidence: effect.map(|effect| Evidence {
                 effect,
                 summary: "12 packets dropped".into(),
                 figures: Value::Map(vec![("n1".into(), Value::Int(12))]),
@@ -337,7 +357,6 @@ mod tests {
         History::from_ops(Header::default(), &ops)
     }
 
-    /// What is recorded is read back unchanged, and only beginnings are invocations.
     #[test]
     fn payload_survives_a_history() {
         let events = [
@@ -354,9 +373,8 @@ mod tests {
         assert_eq!(invocations, 2);
     }
 
-    /// The last look before healing is the last word on whether a fault bit.
     #[test]
-    fn the_last_look_counts() {
+    fn the_last_evidence_decides() {
         let history = history(&[
             event(1, FaultAction::Inject, None),
             event(1, FaultAction::Inject, Some(Effect::Proven)),
@@ -373,7 +391,7 @@ mod tests {
 
     /// Overlapping injections, one cut short, one skipped and one never tried are counted apart.
     #[test]
-    fn coverage_counts_what_was_seen() {
+    fn coverage_counts_each_outcome() {
         let planned = FaultEvent {
             fault: "pause".into(),
             choice: Value::Nil,

@@ -28,7 +28,7 @@ mod view;
 mod word;
 
 pub use fault::{
-    Coverage, Effect, Episode, FaultAction, FaultEvent, Moment, Sighting, coverage, episodes,
+    Coverage, Effect, Episode, Evidence, FaultAction, FaultEvent, Moment, coverage, episodes,
 };
 pub use fencing::LogEvent;
 pub use flaw::{FLAWS_LISTED_MAX, Flaw, Flaws, ReadError};

@@ -1,7 +1,7 @@
-//! A fault lane: faults of one kind, one after another, beside the clients and the other lanes.
+//! Fault lanes. A lane is a task that injects and heals one fault repeatedly, concurrently with the
+//! clients and the other lanes.
 //!
-//! A lane runs on its own and reports into the one ordered stream of events of the run. The run
-//! loop starts it, tells it when to stop, and gives it a limited time to heal.
+//! The runner starts each lane, records its events in the history, and stops it at the end.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,62 +15,62 @@ use crate::FaultError;
 /// A source of faults that runs concurrently with clients and other lanes.
 #[async_trait]
 pub trait Lane: Send {
-    /// Its name in events and reports: `partition`, `kill+pause`.
+    /// Returns the fault specification, such as `partition:one`.
     fn name(&self) -> String;
 
-    /// Looks at the nodes when the system serves and before any lane is driven.
+    /// Measures the healthy cluster. Called after setup, before any lane is driven.
     async fn baseline(&mut self) -> Result<(), FaultError> {
         Ok(())
     }
 
-    /// Injects and heals until `stop` is set or there is nothing left to do. Whatever is in force
-    /// then is healed before this returns, whether or not events can still be recorded.
+    /// Injects and heals until `stop` is set. Heals any active fault before returning, even if
+    /// events can no longer be recorded.
     async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<(), FaultError>;
 }
 
 /// An event of a lane on its way into the history.
 #[derive(Debug)]
 pub struct NemesisEvent {
-    /// What is done: `start-partition`, `stop-kill`, ...
+    /// The operation name, such as `partition`.
     pub f: Arc<str>,
     /// `Invoke` before, `Ok`, `Fail` or `Info` after.
     pub kind: OpType,
-    /// Targets, evidence, whatever a report needs.
+    /// The payload: targets, parameters and evidence.
     pub value: Value,
     done: oneshot::Sender<Result<(), NotRecorded>>,
 }
 
 impl NemesisEvent {
-    /// Tells the lane that the event is in the history, or why it cannot be.
+    /// Acknowledges that the event was recorded, or reports why it was not.
     pub fn answer(self, result: Result<(), NotRecorded>) {
-        // A lane that no longer waits has been stopped: nobody to tell.
+        // A stopped lane no longer waits for the answer.
         let _ = self.done.send(result);
     }
 }
 
-/// The history takes no more events. A lane heals and ends.
+/// The error returned when the history accepts no more events. The lane then heals and ends.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the history takes no more events: {reason}")]
 pub struct NotRecorded {
-    /// Why: the disk is full, the run is over.
+    /// The cause, such as a full disk.
     pub reason: String,
 }
 
-/// The lanes' end of the stream of events.
+/// The sending end of the channel from lanes to the history.
 #[derive(Clone)]
 pub struct EventSender {
     deliver: Arc<dyn Fn(NemesisEvent) + Send + Sync>,
 }
 
 impl EventSender {
-    /// A sender that hands every event to `deliver`, which must not block and answers it, now or
-    /// later, by [`NemesisEvent::answer`].
+    /// Creates a sender that passes each event to `deliver`, which must not block and must
+    /// eventually call [`NemesisEvent::answer`].
     pub fn new(deliver: impl Fn(NemesisEvent) + Send + Sync + 'static) -> Self {
         Self { deliver: Arc::new(deliver) }
     }
 
-    /// Records an event of process `nemesis` and returns once it is in the history. What it
-    /// announces may only be done after that.
+    /// Records a nemesis event and returns once it is in the history. The action that it announces
+    /// must not start earlier.
     pub async fn record_nemesis(
         &self,
         f: &str,
@@ -89,7 +89,7 @@ impl fmt::Debug for EventSender {
     }
 }
 
-/// Says when a lane has to heal and end. Once set it stays set.
+/// A one-way signal for a lane to heal and end.
 #[derive(Debug, Clone)]
 pub struct Stop(watch::Receiver<bool>);
 
@@ -98,18 +98,18 @@ pub struct Stop(watch::Receiver<bool>);
 pub struct StopSender(watch::Sender<bool>);
 
 impl Stop {
-    /// A stop that is not set, and the way to set it.
+    /// Creates an unset signal and its sender.
     pub fn channel() -> (StopSender, Self) {
         let (sender, receiver) = watch::channel(false);
         (StopSender(sender), Self(receiver))
     }
 
-    /// Whether it is set.
+    /// Returns whether the signal is set.
     pub fn is_set(&self) -> bool {
         *self.0.borrow() || self.0.has_changed().is_err()
     }
 
-    /// Returns when it is set.
+    /// Waits until the signal is set.
     pub async fn wait(&mut self) {
         // An error means that the sender is gone, which counts as set.
         let _ = self.0.wait_for(|set| *set).await;
@@ -117,7 +117,7 @@ impl Stop {
 }
 
 impl StopSender {
-    /// Tells every holder of the stop.
+    /// Sets the signal.
     pub fn set(&self) {
         self.0.send_replace(true);
     }

@@ -130,7 +130,7 @@ fn concurrency(history: &History) -> (f64, u64) {
 
 #[cfg(test)]
 mod tests {
-    use deposed_history::{Header, Moment, Op, Process, Sighting, Value};
+    use deposed_history::{Evidence, Header, Moment, Op, Process, Value};
 
     use super::*;
 
@@ -146,7 +146,7 @@ mod tests {
             applied: Some(moment(from)),
             heal: Some(moment(to)),
             healed: None,
-            bite: Some(Sighting { effect, summary: String::new(), figures: Value::Nil }),
+            evidence: Some(Evidence { effect, summary: String::new(), figures: Value::Nil }),
             healing: None,
         }
     }

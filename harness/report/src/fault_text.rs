@@ -30,7 +30,7 @@ fn how<'v>(said: &impl Fn(&'static str) -> Option<&'v str>) -> &'v str {
 
 /// What was seen of it: `proven: 1,204 packets dropped`.
 pub(crate) fn bite_text(episode: &Episode) -> String {
-    match &episode.bite {
+    match &episode.evidence {
         Some(seen) if !seen.summary.is_empty() => {
             format!("{}: {}", seen.effect, phrase::clean(&seen.summary))
         }

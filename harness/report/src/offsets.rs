@@ -24,7 +24,7 @@ pub(crate) struct Offset {
 pub(crate) fn offsets(history: &History) -> BTreeMap<String, Vec<Offset>> {
     let mut nodes: BTreeMap<String, Vec<Offset>> = BTreeMap::new();
     for op in history.ops() {
-        let Some(seen) = FaultEvent::parse(op).and_then(|event| event.seen) else { continue };
+        let Some(seen) = FaultEvent::parse(op).and_then(|event| event.evidence) else { continue };
         let Value::Map(figures) = &seen.figures else { continue };
         for (node, figures) in figures {
             let Some(node) = node.as_str() else { continue };
@@ -48,7 +48,7 @@ pub(crate) fn offsets(history: &History) -> BTreeMap<String, Vec<Offset>> {
 
 #[cfg(test)]
 mod tests {
-    use deposed_history::{Effect, FaultAction, Header, Op, Sighting};
+    use deposed_history::{Effect, Evidence, FaultAction, Header, Op};
 
     use super::*;
 
@@ -60,7 +60,7 @@ mod tests {
             action: FaultAction::Hold,
             choice: Value::Nil,
             nodes: vec!["n1".into()],
-            seen: Some(Sighting { effect: Effect::Proven, summary: String::new(), figures }),
+            evidence: Some(Evidence { effect: Effect::Proven, summary: String::new(), figures }),
         };
         History::from_ops(Header::default(), &[Op { time: 2_000_000_000, ..event.to_op() }])
     }

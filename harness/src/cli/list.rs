@@ -78,7 +78,7 @@ fn faults_text() -> String {
     let mut text = String::from("faults (--faults FAULT[:TARGET],…)\n");
     for kind in &KINDS {
         let _ = writeln!(text, "  {:<14} {}", kind.name, kind.about);
-        for (word, about) in kind.words {
+        for (word, about) in kind.arguments {
             let _ = writeln!(text, "  {:<14}   :{word:<16} {about}", "");
         }
         let _ = writeln!(text, "  {:<14}   :{:<16} these nodes", "", "n1+n2");

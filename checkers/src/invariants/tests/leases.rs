@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use deposed_history::{
-    Effect, FaultAction, FaultEvent, Header, History, Op, OpType, Process, Sighting, Value,
+    Effect, Evidence, FaultAction, FaultEvent, Header, History, Op, OpType, Process, Value,
     episodes,
 };
 
@@ -34,10 +34,10 @@ fn read(from: u64, to: u64, key: &str, there: bool) -> [Op; 2] {
 }
 
 /// A fault, what was seen of it, and when and how it was seen to be healed, if it was.
-fn injection(name: &str, from: u64, bite: Effect, healed: Option<(u64, Effect)>) -> Vec<Op> {
+fn injection(name: &str, from: u64, evidence: Effect, healed: Option<(u64, Effect)>) -> Vec<Op> {
     let event = |ms: u64, action, seen: Option<Effect>| {
         let seen =
-            seen.map(|effect| Sighting { effect, summary: String::new(), figures: Value::Nil });
+            seen.map(|effect| Evidence { effect, summary: String::new(), figures: Value::Nil });
         let event = FaultEvent {
             fault: name.into(),
             id: from + 1,
@@ -45,11 +45,11 @@ fn injection(name: &str, from: u64, bite: Effect, healed: Option<(u64, Effect)>)
             action,
             choice: Value::Nil,
             nodes: vec![],
-            seen,
+            evidence: seen,
         };
         Op { time: ms * MS, ..event.to_op() }
     };
-    let begin = [None, Some(bite)].map(|seen| event(from, FaultAction::Inject, seen));
+    let begin = [None, Some(evidence)].map(|seen| event(from, FaultAction::Inject, seen));
     let end = healed
         .map(|(to, effect)| [None, Some(effect)].map(|seen| event(to, FaultAction::Heal, seen)));
     begin.into_iter().chain(end.into_iter().flatten()).collect()

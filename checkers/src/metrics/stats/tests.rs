@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_history::{
-    Effect, FaultAction, FaultEvent, Header, History, Op, OpType, Process, Sighting, Value,
+    Effect, Evidence, FaultAction, FaultEvent, Header, History, Op, OpType, Process, Value,
 };
 
 use serde_json::json;
@@ -30,7 +30,7 @@ fn fault_of(name: &str, id: u64, action: FaultAction, seen: Option<Effect>) -> O
         action,
         choice: Value::Nil,
         nodes: vec!["n1".into()],
-        seen: seen.map(|effect| Sighting {
+        evidence: seen.map(|effect| Evidence {
             effect,
             summary: "pid gone".into(),
             figures: Value::Nil,

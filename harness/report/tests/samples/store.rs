@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use deposed_history::{
-    Effect, FaultAction, FaultEvent, Header, History, Op, OpType, Process, Sighting, Value,
+    Effect, Evidence, FaultAction, FaultEvent, Header, History, Op, OpType, Process, Value,
 };
 
 use super::{MS, START_WALL_NS};
@@ -85,7 +85,7 @@ impl Fault {
                 action,
                 choice: choice.clone(),
                 nodes: nodes.clone(),
-                seen: seen.map(|(effect, summary)| Sighting {
+                evidence: seen.map(|(effect, summary)| Evidence {
                     effect,
                     summary: summary.into(),
                     figures: Value::Nil,

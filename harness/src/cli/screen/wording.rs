@@ -113,7 +113,7 @@ pub(super) struct FaultLine {
 pub(super) fn fault(op: &Op) -> Option<FaultLine> {
     let history = History::from_ops(Header::default(), [op]);
     let event = FaultEvent::parse(history.op(0))?;
-    let seen = event.seen?;
+    let seen = event.evidence?;
     let (word, in_force) = match event.action {
         FaultAction::Inject => ("fault", seen.effect != Effect::Skipped),
         FaultAction::Heal => ("heal", false),
@@ -131,7 +131,7 @@ pub(super) fn fault(op: &Op) -> Option<FaultLine> {
 
 #[cfg(test)]
 mod tests {
-    use deposed_history::Sighting;
+    use deposed_history::Evidence;
 
     use super::*;
 
@@ -144,19 +144,19 @@ mod tests {
             action: FaultAction::Inject,
             choice: deposed_history::Value::Nil,
             nodes: vec!["n2".into()],
-            seen: None,
+            evidence: None,
         };
         assert!(fault(&event.to_op()).is_none(), "nothing was seen yet");
-        let seen = Sighting {
+        let seen = Evidence {
             effect: Effect::Proven,
             summary: "state T".into(),
             figures: deposed_history::Value::Nil,
         };
-        let bites = FaultEvent { seen: Some(seen.clone()), ..event.clone() };
+        let bites = FaultEvent { evidence: Some(seen.clone()), ..event.clone() };
         let line = fault(&bites.to_op()).unwrap();
         assert_eq!((line.word, line.in_force), ("fault", true));
         assert!(line.text.contains("n2") && line.text.contains("✓ state T"), "{}", line.text);
-        let healed = FaultEvent { action: FaultAction::Heal, seen: Some(seen), ..event };
+        let healed = FaultEvent { action: FaultAction::Heal, evidence: Some(seen), ..event };
         assert_eq!(fault(&healed.to_op()).unwrap().word, "heal");
     }
 }

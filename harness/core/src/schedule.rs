@@ -1,0 +1,97 @@
+//! The fault section of a test plan, and the recorded schedule that a run can replay.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Choice;
+
+/// The file in a run directory that lists the run's injections, one JSON object per line.
+pub const SCHEDULE_FILE: &str = "schedule.jsonl";
+
+/// The faults of a run and their timing.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct FaultPlan {
+    /// Fault specifications such as `partition:one`, or the name of one preset such as `storm`.
+    pub faults: Vec<String>,
+    /// Mean time between injections of each fault. With an interval, faults run independently and
+    /// may overlap; without one, they take turns and the store recovers in between.
+    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    pub interval: Option<Duration>,
+    /// Duration of each injection. By default a fault on the leader lasts until a failover.
+    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    pub duration: Option<Duration>,
+    /// Injections to replay. When present, `faults`, `interval` and `duration` are ignored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Vec<Injection>>,
+    /// Consent to faults that can destroy the data of a store that deposed did not deploy.
+    pub allow_data_loss: bool,
+}
+
+impl FaultPlan {
+    /// Returns whether the plan injects no faults.
+    pub fn is_empty(&self) -> bool {
+        match &self.schedule {
+            Some(schedule) => schedule.is_empty(),
+            None => self.faults.iter().all(|fault| matches!(fault.trim(), "" | "none")),
+        }
+    }
+}
+
+/// One recorded injection of a fault.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Injection {
+    /// Start time in milliseconds since the workload began.
+    pub at_ms: u64,
+    /// Time from injection to healing, in milliseconds.
+    #[serde(alias = "hold_ms")]
+    pub duration_ms: u64,
+    /// The fault specification, such as `partition:one`.
+    #[serde(alias = "lane")]
+    pub fault: String,
+    /// The nodes and parameters that were chosen.
+    pub choice: Choice,
+    /// The primaries at that moment. A replay swaps them with its own primaries, so that a fault
+    /// on the leader hits the leader again. If empty, nodes are replayed by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub primaries: Vec<String>,
+}
+
+impl Injection {
+    /// Parses the contents of a [`SCHEDULE_FILE`] into injections ordered by start time.
+    ///
+    /// # Errors
+    /// Returns one message for each malformed line.
+    pub fn parse_lines(text: &str) -> Result<Vec<Self>, Vec<String>> {
+        let (mut injections, mut errors) = (Vec::<Self>::new(), Vec::new());
+        for (index, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
+            match serde_json::from_str(line) {
+                Ok(injection) => injections.push(injection),
+                Err(error) => errors.push(format!("line {}: {error}", index + 1)),
+            }
+        }
+        injections.sort_by_key(|injection| injection.at_ms);
+        if errors.is_empty() { Ok(injections) } else { Err(errors) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_field_names_are_accepted() {
+        let line = r#"{"at_ms":1,"hold_ms":2,"lane":"kill","choice":{"nodes":["n1"],"what":{}}}"#;
+        let injection = &Injection::parse_lines(line).unwrap()[0];
+        assert_eq!((injection.duration_ms, &*injection.fault), (2, "kill"));
+    }
+
+    #[test]
+    fn errors_name_their_line() {
+        let errors = Injection::parse_lines("{}\n\nnonsense\n").unwrap_err();
+        assert!(errors[0].starts_with("line 1: missing field"), "{errors:?}");
+        assert!(errors[1].starts_with("line 3: "), "{errors:?}");
+    }
+}
