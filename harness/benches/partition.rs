@@ -109,7 +109,7 @@ fn main() {
         .map_or(50, |at| args.get(at + 1).and_then(|n| n.parse().ok()).expect("--cuts HOW_MANY"));
     let spec = LabSpec::default();
     let tell = &mut |line: &str| println!("{line}");
-    packages::ensure(&lab_requirements(&spec), Install::Yes, None, tell).unwrap();
+    packages::ensure(&lab_requirements(), Install::Yes, None, tell).unwrap();
     let hub = Hub::enter().unwrap();
     let lab = Lab::up(&hub, &spec).unwrap();
     let probe = Probe::start(&lab);

@@ -1,4 +1,4 @@
-//! What can go wrong with a lab, and how to mend it.
+//! The lab's error type.
 
 use std::error::Error;
 use std::io;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::packages::{PackagesError, Requirement, listed};
 
-/// Why a lab could not be brought up, found or used.
+/// An error in starting, finding or using a lab.
 #[derive(Debug, thiserror::Error)]
 pub enum LabError {
     /// The caller is not root.
@@ -16,23 +16,23 @@ pub enum LabError {
     )]
     NotRoot,
 
-    /// Root, but without the right to make namespaces (an unprivileged container, say).
+    /// The caller is root but cannot create namespaces, as in an unprivileged container.
     #[error(
         "not allowed to {attempted}: root here lacks CAP_SYS_ADMIN (in a container, run it privileged)"
     )]
     NotPermitted {
-        /// What was refused.
+        /// The refused action.
         attempted: String,
     },
 
-    /// The kernel lacks something.
-    #[error("this kernel cannot {attempted}: {mend}")]
+    /// The kernel lacks a feature.
+    #[error("this kernel cannot {attempted}: {fix}")]
     Kernel {
-        /// What was attempted.
+        /// The failed action.
         attempted: String,
-        /// What to load or to enable.
-        mend: String,
-        /// What the kernel said.
+        /// The module to load or the option to enable.
+        fix: String,
+        /// The kernel's error.
         #[source]
         source: io::Error,
     },
@@ -44,16 +44,16 @@ pub enum LabError {
         missing: Vec<Requirement>,
     },
 
-    /// The description of the lab makes no sense.
+    /// The lab's name or [`crate::LabSpec`] is invalid.
     #[error("{0}")]
     Spec(String),
 
-    /// The operating system refused something.
+    /// A system call failed.
     #[error("failed to {attempted}")]
     Io {
-        /// What was attempted.
+        /// The failed action.
         attempted: String,
-        /// What the system said.
+        /// The operating system's error.
         #[source]
         source: io::Error,
     },
@@ -63,7 +63,7 @@ pub enum LabError {
     Command {
         /// The command line.
         command: String,
-        /// What it printed, and its status.
+        /// The program's error output.
         output: String,
     },
 
@@ -72,18 +72,18 @@ pub enum LabError {
     Boot {
         /// The node.
         node: String,
-        /// What its init reported, or the end of its log.
+        /// The error from the node's init process, and the end of its log.
         message: String,
     },
 
     /// A node took too long.
-    #[error("node {node}: {waited_for} not seen within {limit:?}")]
+    #[error("node {node}: timed out after {limit:?} waiting for {waited_for}")]
     Timeout {
         /// The node.
         node: String,
-        /// What was waited for.
+        /// The awaited event.
         waited_for: String,
-        /// For how long.
+        /// The timeout.
         limit: Duration,
     },
 
@@ -94,7 +94,7 @@ pub enum LabError {
         name: String,
     },
 
-    /// There is one already.
+    /// A detached lab of that name already exists.
     #[error(
         "a lab named {name:?} is already up: `lab down` removes it, another --name makes a second one"
     )]
@@ -103,7 +103,7 @@ pub enum LabError {
         name: String,
     },
 
-    /// Its state file is there but its processes are not.
+    /// The lab's state file exists, but its processes are gone.
     #[error("the lab named {name:?} has crashed: `lab down` clears what is left of it")]
     Crashed {
         /// The name asked for.
@@ -121,13 +121,13 @@ pub enum LabError {
         known: Vec<String>,
     },
 
-    /// The process in the background could not bring its lab up; its words.
+    /// The background process of a detached lab failed.
     #[error("{0}")]
     Hub(String),
 
-    /// A machine could not be held or released.
+    /// A machine could not be frozen, powered off or resumed.
     #[error("{0}")]
-    ControlServer(String),
+    Machine(String),
 
     /// Packages could not be installed.
     #[error(transparent)]
@@ -135,12 +135,12 @@ pub enum LabError {
 }
 
 impl LabError {
-    /// The operating system refused `attempted`.
+    /// Wraps the error of a system call.
     pub(crate) fn io(attempted: impl Into<String>, source: impl Into<io::Error>) -> LabError {
         LabError::Io { attempted: attempted.into(), source: source.into() }
     }
 
-    /// The operating system refused to do `verb` to `path`.
+    /// Wraps the error of a file operation.
     pub(crate) fn path(
         verb: &str,
         path: impl AsRef<Path>,
@@ -151,7 +151,7 @@ impl LabError {
     }
 }
 
-/// An error with its causes, on one line.
+/// Formats an error and its causes on one line.
 pub fn chain(error: &dyn Error) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();

@@ -1,7 +1,7 @@
-//! Programs that must be there, and how they get there.
+//! Installation of the programs that a lab needs.
 //!
-//! A node's file system is laid over the host's, so what nodes need is installed on the host, before the lab
-//! is up. Only Debian and its descendants are served; elsewhere the packages are named, under Debian's names.
+//! Nodes see the host's file system, so packages are installed on the host before the lab starts.
+//! Installation needs a Debian derivative; elsewhere the error lists the missing programs.
 
 use std::env;
 use std::fs::{self, File};
@@ -13,19 +13,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::LabError;
 use crate::network::hub::Hub;
-use crate::spec::{LabSpec, Sudo};
 
-/// Where programs are sought beside `PATH`, which often lacks them for users who are not root.
+/// Directories searched after `PATH`, which often lacks them for ordinary users.
 const SYSTEM_DIRECTORIES: &[&str] = &["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 
-/// How much of apt-get's complaint to show, in lines from its end.
-const COMPLAINT_LINES: usize = 12;
+/// The number of trailing lines of apt-get's output in an error.
+const ERROR_LINES: usize = 12;
 
 /// A program, and the Debian package that holds it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Requirement {
-    /// Its name, sought in `PATH` and the system's directories, or its absolute path.
-    pub program: String,
+    /// The program's name or absolute path. With `None`, dpkg is asked about the package.
+    pub program: Option<String>,
     /// The Debian package.
     pub package: String,
 }
@@ -33,7 +32,17 @@ pub struct Requirement {
 impl Requirement {
     /// `program`, from `package`.
     pub fn new(program: impl Into<String>, package: impl Into<String>) -> Requirement {
-        Requirement { program: program.into(), package: package.into() }
+        Requirement { program: Some(program.into()), package: package.into() }
+    }
+
+    fn is_met(&self) -> bool {
+        match &self.program {
+            Some(program) => find(program).is_some(),
+            None => Command::new("dpkg-query")
+                .args(["-W", "-f", "${db:Status-Status}", "--", &self.package])
+                .output()
+                .is_ok_and(|output| output.stdout.starts_with(b"installed")),
+        }
     }
 }
 
@@ -46,14 +55,14 @@ pub enum Install {
     No,
 }
 
-/// Why something that is needed is not there.
+/// The reason why required programs are unavailable.
 #[derive(Debug, thiserror::Error)]
 pub enum PackagesError {
     /// `--no-install`.
     #[error("not installed: {}: install them (apt-get install {}) or leave out --no-install",
         listed(missing), packages(missing).join(" "))]
     Refused {
-        /// What is missing.
+        /// The missing programs.
         missing: Vec<Requirement>,
     },
     /// Not Debian.
@@ -62,64 +71,55 @@ pub enum PackagesError {
         listed(missing)
     )]
     NotDebian {
-        /// What is missing.
+        /// The missing programs.
         missing: Vec<Requirement>,
     },
     /// Not root.
     #[error("not installed: {}: installing them needs root", listed(missing))]
     NotRoot {
-        /// What is missing.
+        /// The missing programs.
         missing: Vec<Requirement>,
     },
     /// apt-get failed.
     #[error("could not install {}: {output}", packages(missing).join(", "))]
     Apt {
-        /// What is missing.
+        /// The missing programs.
         missing: Vec<Requirement>,
-        /// The end of what apt-get said.
+        /// The end of apt-get's output.
         output: String,
     },
-    /// apt-get was content, but the program is still not there.
+    /// apt-get succeeded, but did not provide the program.
     #[error("still missing after installation: {}", listed(missing))]
     StillMissing {
-        /// What is missing.
+        /// The missing programs.
         missing: Vec<Requirement>,
     },
-    /// The operating system refused something.
+    /// A system call failed.
     #[error("failed to {attempted}: {source}")]
     Io {
-        /// What was attempted.
+        /// The failed action.
         attempted: String,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }
 
-/// What a lab needs: to be made, to be reached, and to be cut by a firewall.
-pub fn lab_requirements(spec: &LabSpec) -> Vec<Requirement> {
-    let mut requirements = vec![
+/// Returns the programs that the lab itself needs.
+pub fn lab_requirements() -> Vec<Requirement> {
+    vec![
         Requirement::new("sshd", "openssh-server"),
         Requirement::new("ssh-keygen", "openssh-client"),
         Requirement::new("ip", "iproute2"),
         Requirement::new("nft", "nftables"),
         Requirement::new("iptables", "iptables"),
         Requirement::new("mkfs.ext4", "e2fsprogs"),
-        // By which nodes see how links between them are.
+        // Network faults measure links with ping.
         Requirement::new("ping", "iputils-ping"),
-    ];
-    if !spec.logins.is_empty() {
-        requirements.push(Requirement::new("useradd", "passwd"));
-    }
-    if spec.logins.iter().any(|login| login.sudo != Sudo::No) {
-        requirements.push(Requirement::new("sudo", "sudo"));
-    }
-    requirements
+    ]
 }
 
-/// Makes sure that every requirement is met, and tells `notice` in one line if something must be installed
-/// for it. `hub` must be given by a process that has entered one: packages come over the host's network.
-///
-/// No service starts by being installed.
+/// Installs missing packages without starting their services, announcing it through `notice`. A
+/// caller inside a [`Hub`] must pass it, because downloads need the host's network.
 pub fn ensure(
     requirements: &[Requirement],
     install: Install,
@@ -139,8 +139,8 @@ pub fn ensure(
     if !nix::unistd::geteuid().is_root() {
         return Err(PackagesError::NotRoot { missing: missing_now });
     }
-    // Another run may be installing the same: wait for it, then look again.
-    let _turn = turn()?;
+    // Another run may be installing the same packages, so check again under the lock.
+    let _lock = lock()?;
     let missing_now = missing(requirements);
     if missing_now.is_empty() {
         return Ok(());
@@ -156,18 +156,18 @@ pub fn ensure(
     }
     .map_err(|source| PackagesError::Io { attempted: "run apt-get".into(), source })?;
     if !output.status.success() {
-        return Err(PackagesError::Apt { missing: missing_now, output: complaint(&output) });
+        return Err(PackagesError::Apt { missing: missing_now, output: output_tail(&output) });
     }
     let missing = missing(requirements);
     if missing.is_empty() { Ok(()) } else { Err(PackagesError::StillMissing { missing }) }
 }
 
-/// Those requirements that are not met.
+/// Returns the requirements that are not met.
 pub fn missing(requirements: &[Requirement]) -> Vec<Requirement> {
-    requirements.iter().filter(|wanted| find(&wanted.program).is_none()).cloned().collect()
+    requirements.iter().filter(|wanted| !wanted.is_met()).cloned().collect()
 }
 
-/// Where a program is.
+/// Searches `PATH` and the system directories for a program.
 pub fn find(program: &str) -> Option<PathBuf> {
     if program.starts_with('/') {
         return executable(Path::new(program)).then(|| program.into());
@@ -180,18 +180,22 @@ pub fn find(program: &str) -> Option<PathBuf> {
         .find(|path| executable(path))
 }
 
-/// Where a program of the lab is; an error if it is not there.
+/// Like [`find`], but fails with the name of the package to install.
 pub(crate) fn program(name: &str) -> Result<PathBuf, LabError> {
     find(name).ok_or_else(|| {
-        let known = lab_requirements(&LabSpec::default());
-        let wanted = known.into_iter().find(|requirement| requirement.program == name);
+        let known = lab_requirements();
+        let wanted =
+            known.into_iter().find(|requirement| requirement.program.as_deref() == Some(name));
         LabError::MissingTools { missing: vec![wanted.unwrap_or(Requirement::new(name, name))] }
     })
 }
 
 /// The requirements as a list for a sentence: `sshd (openssh-server), ip (iproute2)`.
 pub(crate) fn listed(requirements: &[Requirement]) -> String {
-    let each = requirements.iter().map(|wanted| format!("{} ({})", wanted.program, wanted.package));
+    let each = requirements.iter().map(|wanted| match &wanted.program {
+        Some(program) => format!("{program} ({})", wanted.package),
+        None => wanted.package.clone(),
+    });
     each.collect::<Vec<_>>().join(", ")
 }
 
@@ -217,8 +221,8 @@ fn is_debian() -> bool {
     debian && find("apt-get").is_some()
 }
 
-/// Waits for our turn to install. The turn ends when the value is dropped.
-fn turn() -> Result<Flock<File>, PackagesError> {
+/// Takes the host-wide installation lock.
+fn lock() -> Result<Flock<File>, PackagesError> {
     let path = Path::new("/run/deposed/packages.lock");
     let failed =
         |source| PackagesError::Io { attempted: format!("lock {}", path.display()), source };
@@ -234,10 +238,10 @@ fn apt(packages: &[&str]) -> std::io::Result<Output> {
         .output()
 }
 
-fn complaint(output: &Output) -> String {
+fn output_tail(output: &Output) -> String {
     let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    lines[lines.len().saturating_sub(COMPLAINT_LINES)..].join("; ")
+    lines[lines.len().saturating_sub(ERROR_LINES)..].join("; ")
 }
 
 #[cfg(test)]

@@ -125,7 +125,7 @@ impl Shape {
     /// The lab asked for, once all it needs is installed.
     fn spec(&self) -> Result<LabSpec, Failure> {
         let spec = LabSpec { nodes: self.nodes, ..LabSpec::default() };
-        let mut requirements = packages::lab_requirements(&spec);
+        let mut requirements = packages::lab_requirements();
         for system in &self.systems {
             requirements.extend(super::run::requirements(system)?);
         }

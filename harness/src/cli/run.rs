@@ -384,7 +384,7 @@ fn in_a_lab(
     let nodes: Vec<Node> = (1..=spec.nodes).map(lab_node).collect();
     let chosen = choose(args, &settings, injections, &*workload, &nodes)?;
 
-    let mut needed = packages::lab_requirements(&spec);
+    let mut needed = packages::lab_requirements();
     needed.extend(requirements(&settings.system)?);
     lab::ensure(&needed, args.no_install)?;
     // From here on this process lives in the lab's network; so must every thread it starts, which

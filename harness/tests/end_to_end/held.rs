@@ -94,7 +94,7 @@ fn nodes_without_a_warden_keep_their_power() {
     let lab = LabUp::new(&bench, "bare", 1);
     let inventory = format!("/run/deposed/labs/{}/cluster.toml", lab.name);
     let text = std::fs::read_to_string(inventory).unwrap();
-    let lines = text.lines().filter(|line| !line.starts_with("warden"));
+    let lines = text.lines().filter(|line| !line.starts_with("lab_socket"));
     let bare = lines.map(|line| format!("{line}\n")).collect::<String>();
     assert_ne!(bare, text);
     let file = bench.write("bare.toml", &bare);

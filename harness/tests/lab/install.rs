@@ -1,13 +1,11 @@
-//! The installer, on a node, where it can do no harm: with an apt-get that only writes down what it is asked.
+//! The package installation script, run on a node with a recording `apt-get`.
 
 use crate::support::{TestLab, succeeded};
 
 const SCRIPT: &str = include_str!("../../lab/src/install.sh");
 
-/// While packages are installed policy-rc.d forbids services to start, and afterwards it is what it was; lists
-/// are fetched only if the installation fails without.
 #[test]
-fn services_are_held_and_lists_fetched_only_if_needed() {
+fn install_blocks_service_starts_and_updates_lists_only_if_needed() {
     let lab = TestLab::up("install", 1);
     let on_n1 = |command: &str| succeeded(lab.ssh("n1", command));
     let fake = "#!/bin/sh\n\

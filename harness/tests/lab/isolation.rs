@@ -1,4 +1,4 @@
-//! What a node is, and what it cannot reach.
+//! Isolation of nodes from the host and from each other.
 
 use std::fs;
 use std::process::Command;
@@ -10,13 +10,12 @@ use crate::support::{TestLab, succeeded};
 fn host_links() -> String {
     let output = Command::new("ip").args(["-br", "link"]).output().unwrap();
     let listed = succeeded(output);
-    // Names only: the state of a link is the host's own business.
+    // Compare names only, since link states may change meanwhile.
     listed.lines().filter_map(|line| line.split_whitespace().next()).collect::<Vec<_>>().join(" ")
 }
 
-/// A node has its own name, processes, links and disks, and nothing of the host's but its operating system.
 #[test]
-fn a_node_is_isolated() {
+fn node_has_its_own_name_processes_links_and_disks() {
     let before = host_links();
     let lab = TestLab::up("isolation", 2);
     assert_eq!(host_links(), before, "a lab adds nothing to the host's network");
@@ -55,9 +54,8 @@ fn a_node_is_isolated() {
     assert!(!std::path::Path::new("/usr/bin/x").exists(), "what a node writes stays with it");
 }
 
-/// What belongs to the whole machine cannot be touched: clock, modules, reboot, raw devices, sysrq, sysctl.
 #[test]
-fn dangerous_rights_are_gone() {
+fn host_wide_capabilities_are_dropped() {
     let lab = TestLab::up("rights", 1);
     let status = succeeded(lab.ssh("n1", "cat /proc/self/status"));
     for set in ["CapPrm", "CapEff", "CapBnd"] {
@@ -73,7 +71,7 @@ fn dangerous_rights_are_gone() {
     let held = u64::from_str_radix(init.split_whitespace().nth(1).unwrap(), 16).unwrap();
     assert_eq!(held & capabilities::dropped_mask(), 0, "init itself");
 
-    // Only looked up, never tried: a mistake here would reach the machine.
+    // Inspect the mounts instead of attempting writes, which could affect the host.
     let mounts = succeeded(lab.ssh("n1", "cat /proc/self/mountinfo"));
     let options = |path: &str| {
         let line = mounts.lines().rfind(|line| line.split(' ').nth(4) == Some(path));
@@ -125,7 +123,7 @@ fn init_reaps_and_restarts_sshd() {
     crate::support::eventually("orphans are reaped", || zombies().is_empty());
     let listener = || succeeded(lab.ssh("n1", "cat /run/sshd.pid"));
     let first = listener();
-    // Its last act is to answer this; the connection itself is another process and survives.
+    // The connection is served by another process and survives.
     succeeded(lab.ssh("n1", "kill -9 $(cat /run/sshd.pid)"));
     let took =
         crate::support::eventually("sshd is back", || lab.ssh("n1", "true").status.success());

@@ -1,4 +1,4 @@
-//! The lab from within a program, in whose network it is.
+//! The lab's library API.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::support::{PROGRAM, eventually, runs, succeeded};
 
 fn spec(nodes: u8) -> LabSpec {
     let spec = LabSpec { nodes, program: PROGRAM.into(), ..LabSpec::default() };
-    packages::ensure(&packages::lab_requirements(&spec), Install::Yes, None, &mut |line| {
+    packages::ensure(&packages::lab_requirements(), Install::Yes, None, &mut |line| {
         println!("{line}")
     })
     .unwrap();
@@ -23,9 +23,8 @@ fn links_here() -> String {
     succeeded(Command::new("ip").args(["-br", "link"]).output().unwrap())
 }
 
-/// A lab ends when it is dropped, and the next can be brought up in its place at once.
 #[test]
-fn one_lab_after_another() {
+fn dropped_lab_can_be_replaced_at_once() {
     let spec = spec(5);
     let hub = Hub::enter().unwrap();
     for _ in 0..2 {
@@ -43,9 +42,8 @@ fn one_lab_after_another() {
     }
 }
 
-/// A lab that cannot be brought up says why and leaves nothing: no process, no link.
 #[test]
-fn a_lab_that_fails_half_way_cleans_up() {
+fn failed_start_leaves_nothing_behind() {
     let mut spec = spec(2);
     let hub = Hub::enter().unwrap();
     let children = || fs::read_to_string("/proc/thread-self/children").unwrap();
@@ -67,24 +65,10 @@ fn a_lab_that_fails_half_way_cleans_up() {
     Lab::up(&hub, &spec).unwrap();
 }
 
-/// A directory of the operating system can be hidden on request.
-#[test]
-fn more_can_be_hidden() {
-    let spec = LabSpec { hidden: vec!["/usr/share/doc".into(), "/no/such".into()], ..spec(1) };
-    let hub = Hub::enter().unwrap();
-    let lab = Lab::up(&hub, &spec).unwrap();
-    let seen = |path: &str| {
-        // Through /proc the host sees a process's own root.
-        let path = format!("/proc/{}/root{path}", lab.nodes()[0].pid());
-        fs::read_dir(path).unwrap().count()
-    };
-    assert_eq!(seen("/usr/share/doc"), 0);
-    assert_ne!(seen("/usr/share"), 0);
-}
 
-/// To kill a node's init is to cut its power: its processes go, the other nodes stay.
+
 #[test]
-fn a_node_can_lose_its_power() {
+fn killing_one_init_leaves_other_nodes_running() {
     let hub = Hub::enter().unwrap();
     let lab = Lab::up(&hub, &spec(2)).unwrap();
     let [one, two] = lab.nodes()[..] else { panic!("two nodes") };
@@ -93,9 +77,8 @@ fn a_node_can_lose_its_power() {
     assert!(runs(two.pid()) && links_here().contains("n2@"));
 }
 
-/// A process in a hub can still do what needs the host's network.
 #[test]
-fn the_host_network_stays_in_reach() {
+fn on_host_uses_the_host_network() {
     let namespace = || fs::read_link("/proc/thread-self/ns/net").unwrap();
     let before = namespace();
     let hub = Hub::enter().unwrap();
@@ -104,7 +87,6 @@ fn the_host_network_stays_in_reach() {
     assert_ne!(namespace(), before);
 }
 
-/// Without root the lab is refused in one sentence.
 #[test]
 fn root_is_required() {
     use std::os::unix::fs::PermissionsExt;

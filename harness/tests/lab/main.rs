@@ -1,4 +1,4 @@
-//! Real labs, as root: each test brings up its own, and none depends on the names or addresses of another.
+//! Tests on real labs. They need root, and each starts its own lab.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -10,6 +10,6 @@ mod detached;
 mod install;
 mod isolation;
 mod library;
-mod logins;
+
 mod machines;
 mod support;

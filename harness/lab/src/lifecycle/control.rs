@@ -1,11 +1,8 @@
-//! Who holds machines of a lab from outside: frozen, or without power.
+//! The lab's control socket, which freezes machines and powers them off and on.
 //!
-//! A node in that state can undo nothing by itself. So each hold has a time: whoever asked for it has to say
-//! again and again that it is still wanted, or the machine goes on, or boots, by itself. The warden lives in the
-//! process that owns the lab; when that ends there are no machines any more.
-//!
-//! It is spoken to over a socket in the lab's directory, a connection for each [`Request`]: a line of JSON there,
-//! a line back.
+//! A frozen or powered-off node cannot heal itself, so every outage has a time to live: unless the
+//! client renews it, the server resumes the machine. The server runs in the process that owns the
+//! lab. Each connection carries one JSON request line and one response line.
 
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
@@ -22,78 +19,73 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{LabError, chain};
-use crate::lifecycle::machine::{Hold, Machine, View};
+use crate::lifecycle::machine::{Hold, Machine, MachineStatus};
 use crate::network::address::node_name;
 
 /// The name of the socket in the lab's directory.
-pub(crate) const SOCKET: &str = "warden";
+pub(crate) const SOCKET: &str = "control";
 
-/// How often to look whose time is over, in milliseconds.
-const LOOK_EVERY_MS: u16 = 200;
+/// The interval between checks for expired outages.
+const POLL_INTERVAL_MS: u16 = 200;
 
-/// How long an answer may take. A boot has a limit of its own, below that.
-const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+/// The timeout for a response; longer than the boot timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a line may take that was begun.
-const LINE_LIMIT: Duration = Duration::from_secs(5);
+/// The timeout for reading a request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a warden is asked.
+/// An action on one machine. See the methods of [`ControlClient`].
 #[derive(Debug, Serialize, Deserialize)]
-enum Order {
-    /// Whether a machine can be held so.
-    Check { how: Hold },
-    /// Hold it for so long.
-    Hold { how: Hold, ttl_ms: u64, start: Option<String> },
-    /// Hold it for so long from now on.
+enum Action {
+    Check { kind: Hold },
+    Hold { kind: Hold, ttl_ms: u64, start: Option<String> },
     Renew { ttl_ms: u64 },
-    /// Tell what can be seen of it.
-    Look,
-    /// Let it go on, or boot it.
+    Status,
     Release,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Request {
     node: String,
-    order: Order,
+    action: Action,
 }
 
-/// What can be seen of the machine afterwards, or what is in the way.
-type Answer = Result<View, String>;
+/// The machine's status after the action, or an error message.
+type Response = Result<MachineStatus, String>;
 
-/// The machines of a lab, and the thread that keeps their time and answers.
+/// The owner of a lab's machines, with a thread that serves requests and ends expired outages.
 #[derive(Debug)]
 pub(crate) struct ControlServer {
     machines: Arc<Vec<Mutex<Machine>>>,
     socket: PathBuf,
-    over: Arc<AtomicBool>,
+    stopped: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl ControlServer {
-    /// Takes charge of machines; listens in `directory`. Whenever one was booted, `boots` is told.
+    /// Starts listening in `directory`. Every reboot is signalled on `boots`.
     pub(crate) fn start(
         machines: Vec<Machine>,
         directory: &Path,
         boots: Sender<()>,
     ) -> Result<ControlServer, LabError> {
         let socket = directory.join(SOCKET);
-        // This lab's directory may have seen another before.
+        // An earlier lab may have used this directory.
         let _ = fs::remove_file(&socket);
         let failed = |error| LabError::path("listen at", &socket, error);
         let listener = UnixListener::bind(&socket).map_err(failed)?;
         listener.set_nonblocking(true).map_err(failed)?;
         let machines: Arc<Vec<_>> = Arc::new(machines.into_iter().map(Mutex::new).collect());
-        let over = Arc::new(AtomicBool::new(false));
-        let (held, ended) = (Arc::clone(&machines), Arc::clone(&over));
+        let stopped = Arc::new(AtomicBool::new(false));
+        let (held, ended) = (Arc::clone(&machines), Arc::clone(&stopped));
         let thread = thread::Builder::new()
-            .name("warden".into())
-            .spawn(move || keep(&held, &listener, &ended, &boots))
+            .name("control".into())
+            .spawn(move || serve(&held, &listener, &ended, &boots))
             .map_err(|error| LabError::io("start a thread", error))?;
-        Ok(ControlServer { machines, socket, over, thread: Some(thread) })
+        Ok(ControlServer { machines, socket, stopped, thread: Some(thread) })
     }
 
-    /// Every machine, one after another.
+    /// Locks each machine in turn.
     pub(crate) fn machines(&self) -> impl Iterator<Item = MutexGuard<'_, Machine>> {
         self.machines.iter().map(lock)
     }
@@ -101,8 +93,8 @@ impl ControlServer {
 
 impl Drop for ControlServer {
     fn drop(&mut self) {
-        self.over.store(true, Ordering::Relaxed);
-        // Wakes it up. If that fails it wakes up by itself a moment later.
+        self.stopped.store(true, Ordering::Relaxed);
+        // Wake the thread now instead of at its next poll timeout.
         let _ = UnixStream::connect(&self.socket);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -114,33 +106,32 @@ fn lock(machine: &Mutex<Machine>) -> MutexGuard<'_, Machine> {
     machine.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The life of the thread.
-fn keep(
+/// Accepts connections and ends expired outages until `stopped` is set.
+fn serve(
     machines: &Arc<Vec<Mutex<Machine>>>,
     listener: &UnixListener,
-    over: &AtomicBool,
+    stopped: &AtomicBool,
     boots: &Sender<()>,
 ) {
     loop {
         let mut wanted = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
-        // Whatever it says: the clock is looked at and the listener asked.
-        let _ = poll(&mut wanted, PollTimeout::from(LOOK_EVERY_MS));
-        if over.load(Ordering::Relaxed) {
+        let _ = poll(&mut wanted, PollTimeout::from(POLL_INTERVAL_MS));
+        if stopped.load(Ordering::Relaxed) {
             return;
         }
         while let Ok((stream, _)) = listener.accept() {
             let (machines, boots) = (Arc::clone(machines), boots.clone());
-            // Whoever asked is told by the end of the connection if nothing comes of it.
+            // If the thread cannot start, the client sees the connection close.
             let _ = thread::Builder::new()
-                .name("warden-answer".into())
-                .spawn(move || answer(&machines, &stream, &boots));
+                .name("control-answer".into())
+                .spawn(move || handle_connection(&machines, &stream, &boots));
         }
         for (position, machine) in machines.iter().enumerate() {
-            // One that is busy is being looked after.
-            if machine.try_lock().is_ok_and(|machine| machine.is_due()) {
+            // A locked machine is being handled by another thread.
+            if machine.try_lock().is_ok_and(|machine| machine.is_expired()) {
                 let (machines, boots) = (Arc::clone(machines), boots.clone());
-                let _ = thread::Builder::new().name("warden-release".into()).spawn(move || {
-                    if lock(&machines[position]).release_if_due() {
+                let _ = thread::Builder::new().name("control-release".into()).spawn(move || {
+                    if lock(&machines[position]).release_if_expired() {
                         let _ = boots.send(());
                     }
                 });
@@ -149,105 +140,104 @@ fn keep(
     }
 }
 
-/// Answers one connection.
-fn answer(machines: &[Mutex<Machine>], stream: &UnixStream, boots: &Sender<()>) {
+fn handle_connection(machines: &[Mutex<Machine>], stream: &UnixStream, boots: &Sender<()>) {
     let mut line = String::new();
     let read = stream
-        .set_read_timeout(Some(LINE_LIMIT))
+        .set_read_timeout(Some(REQUEST_TIMEOUT))
         .and_then(|()| BufReader::new(stream).read_line(&mut line));
     if !matches!(read, Ok(1..)) {
         return;
     }
-    let answer: Answer = match serde_json::from_str::<Request>(&line) {
-        Ok(request) => obey(machines, request, boots).map_err(|error| chain(&error)),
-        Err(error) => Err(format!("no request: {error}")),
+    let response: Response = match serde_json::from_str::<Request>(&line) {
+        Ok(request) => execute(machines, request, boots).map_err(|error| chain(&error)),
+        Err(error) => Err(format!("invalid request: {error}")),
     };
-    let line = serde_json::to_string(&answer).unwrap_or_default() + "\n";
-    // Who has gone meanwhile is not waited for: what it asked for has its time.
+    let line = serde_json::to_string(&response).unwrap_or_default() + "\n";
+    // If the client is gone, its outage expires by itself.
     let _ = (&*stream).write_all(line.as_bytes());
 }
 
-fn obey(
+fn execute(
     machines: &[Mutex<Machine>],
     request: Request,
     boots: &Sender<()>,
-) -> Result<View, LabError> {
-    let Request { node, order } = request;
+) -> Result<MachineStatus, LabError> {
+    let Request { node, action } = request;
     let (machine, _) = machines
         .iter()
         .zip(1..)
         .find(|(_, index)| node_name(*index) == node)
-        .ok_or_else(|| LabError::ControlServer(format!("this lab has no node {node:?}")))?;
+        .ok_or_else(|| LabError::Machine(format!("this lab has no node {node:?}")))?;
     let mut machine = lock(machine);
-    match order {
-        Order::Check { how } => machine.check(how)?,
-        Order::Hold { how, ttl_ms, start } => {
-            machine.hold(how, Duration::from_millis(ttl_ms), start)?;
+    match action {
+        Action::Check { kind } => machine.check(kind)?,
+        Action::Hold { kind, ttl_ms, start } => {
+            machine.hold(kind, Duration::from_millis(ttl_ms), start)?;
         }
-        Order::Renew { ttl_ms } => machine.renew(Duration::from_millis(ttl_ms))?,
-        Order::Look => {}
-        Order::Release => {
+        Action::Renew { ttl_ms } => machine.renew(Duration::from_millis(ttl_ms))?,
+        Action::Status => {}
+        Action::Release => {
             if machine.release()? {
                 let _ = boots.send(());
             }
         }
     }
-    Ok(machine.look())
+    Ok(machine.status())
 }
 
-/// The machine of one node, by way of the warden of its lab. Every call blocks until it is answered.
+/// A blocking client that controls one node's machine.
 #[derive(Debug, Clone)]
-pub struct Line {
+pub struct ControlClient {
     socket: PathBuf,
     node: String,
 }
 
-impl Line {
-    /// To the warden that listens at `socket`.
-    pub fn new(socket: impl Into<PathBuf>, node: impl Into<String>) -> Line {
-        Line { socket: socket.into(), node: node.into() }
+impl ControlClient {
+    /// Creates a client without connecting.
+    pub fn new(socket: impl Into<PathBuf>, node: impl Into<String>) -> ControlClient {
+        ControlClient { socket: socket.into(), node: node.into() }
     }
 
-    /// Errs where the machine cannot be held so; touches nothing.
-    pub fn check(&self, how: Hold) -> Result<(), LabError> {
-        self.ask(Order::Check { how }).map(drop)
+    /// Fails if this kind of outage is unavailable. Changes nothing.
+    pub fn check(&self, kind: Hold) -> Result<(), LabError> {
+        self.request(Action::Check { kind }).map(drop)
     }
 
-    /// Holds the machine for so long, or until it is released; returns when that is so. One that was off runs
-    /// `start`, a script for `/bin/sh`, when it has booted.
-    pub fn hold(&self, how: Hold, ttl: Duration, start: Option<String>) -> Result<(), LabError> {
-        self.ask(Order::Hold { how, ttl_ms: millis(ttl), start }).map(drop)
+    /// Freezes or powers off the machine for at most `ttl`. After a power-off, the next boot runs
+    /// the shell script `start`.
+    pub fn hold(&self, kind: Hold, ttl: Duration, start: Option<String>) -> Result<(), LabError> {
+        self.request(Action::Hold { kind, ttl_ms: millis(ttl), start }).map(drop)
     }
 
-    /// Holds it for so long from now on. Errs if it is not held any more.
+    /// Extends the outage to `ttl` from now. Fails if it has already ended.
     pub fn renew(&self, ttl: Duration) -> Result<(), LabError> {
-        self.ask(Order::Renew { ttl_ms: millis(ttl) }).map(drop)
+        self.request(Action::Renew { ttl_ms: millis(ttl) }).map(drop)
     }
 
-    /// What can be seen of it.
-    pub fn look(&self) -> Result<View, LabError> {
-        self.ask(Order::Look)
+    /// Returns the machine's current status.
+    pub fn status(&self) -> Result<MachineStatus, LabError> {
+        self.request(Action::Status)
     }
 
-    /// Lets it go on, or boots it; returns when its sshd answers. Does nothing to one that runs.
+    /// Thaws or boots the machine and waits for its sshd. Idempotent.
     pub fn release(&self) -> Result<(), LabError> {
-        self.ask(Order::Release).map(drop)
+        self.request(Action::Release).map(drop)
     }
 
-    fn ask(&self, order: Order) -> Result<View, LabError> {
-        let failed = |error| LabError::path("ask the warden of the lab at", &self.socket, error);
-        let request = Request { node: self.node.clone(), order };
+    fn request(&self, action: Action) -> Result<MachineStatus, LabError> {
+        let failed = |error| LabError::path("use the lab's control socket", &self.socket, error);
+        let request = Request { node: self.node.clone(), action };
         let line = serde_json::to_string(&request).map_err(|error| failed(error.into()))? + "\n";
-        let mut answer = String::new();
+        let mut response = String::new();
         let mut stream = UnixStream::connect(&self.socket).map_err(failed)?;
         stream
-            .set_read_timeout(Some(ANSWER_LIMIT))
+            .set_read_timeout(Some(RESPONSE_TIMEOUT))
             .and_then(|()| stream.write_all(line.as_bytes()))
-            .and_then(|()| BufReader::new(stream).read_line(&mut answer))
+            .and_then(|()| BufReader::new(stream).read_line(&mut response))
             .map_err(failed)?;
-        let answer: Answer = serde_json::from_str(&answer)
-            .map_err(|_| failed(io::Error::other("it ended before it answered")))?;
-        answer.map_err(LabError::ControlServer)
+        let response: Response = serde_json::from_str(&response)
+            .map_err(|_| failed(io::Error::other("the connection closed without a response")))?;
+        response.map_err(LabError::Machine)
     }
 }
 

@@ -1,4 +1,4 @@
-//! A running lab, from up to down.
+//! Starting and stopping the nodes of a lab.
 
 use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -22,20 +22,20 @@ use crate::network::veth::{BRIDGE, LINK_GROUP};
 use crate::node::init::Boot;
 use crate::node::keys::{self, KeyPair};
 use crate::node::sshd;
-use crate::node::{BOOT_LIMIT, Node};
+use crate::node::{BOOT_TIMEOUT, Node};
 use crate::packages::{lab_requirements, missing};
 use crate::spec::LabSpec;
 use crate::storage::disks::Disks;
 
-/// A running lab. It ends when this value is dropped, and with the process at the latest.
+/// A running lab. It is removed on drop, or when the process exits.
 #[derive(Debug)]
 pub struct Lab {
-    warden: ControlServer,
+    server: ControlServer,
     directory: PathBuf,
     boots: Mutex<Receiver<()>>,
 }
 
-/// A node of a lab, as it is just now.
+/// A snapshot of one lab node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LabNode {
     index: u8,
@@ -43,46 +43,46 @@ pub struct LabNode {
 }
 
 impl LabNode {
-    /// Its name, `n1` to `n9`; also that of its port on the bridge.
+    /// Returns the node's name, `n1` to `n9`, which also names its bridge port.
     pub fn name(&self) -> String {
         node_name(self.index)
     }
 
-    /// Its address.
+    /// Returns the node's IPv4 address.
     pub const fn v4(&self) -> Ipv4Addr {
         node_v4(self.index)
     }
 
-    /// Its IPv6 address, if the kernel has IPv6.
+    /// Returns the node's IPv6 address, which is assigned only if the kernel supports IPv6.
     pub const fn v6(&self) -> Ipv6Addr {
         node_v6(self.index)
     }
 
-    /// Process number of its init on this host; 0 while it has no power.
+    /// Returns the host pid of the node's init process, or 0 while it is powered off.
     pub const fn pid(&self) -> i32 {
         self.pid
     }
 }
 
 impl Lab {
-    /// Brings a lab up in `hub` and returns when every node answers SSH. One that cannot be brought up
-    /// completely is taken down again.
+    /// Starts a lab in `hub` and waits until every node accepts SSH connections. Leaves nothing
+    /// behind on failure.
     pub fn up(hub: &Hub, spec: &LabSpec) -> Result<Lab, LabError> {
         spec.check()?;
-        let missing = missing(&lab_requirements(spec));
+        let missing = missing(&lab_requirements());
         if !missing.is_empty() {
             return Err(LabError::MissingTools { missing });
         }
-        let deadline = Instant::now() + BOOT_LIMIT;
+        let deadline = Instant::now() + BOOT_TIMEOUT;
         let directory = spec.directory.clone().unwrap_or_else(|| hub.private_directory());
-        let sshd_config = sshd::config(spec.logins.iter().any(|login| login.password.is_some()))?;
+        let sshd_config = sshd::config()?;
         let v6 = ip::has_v6();
         let (client, hosts) = make_keys(spec, &directory)?;
         let sweeper = Arc::new(Sweeper::start(&spec.program)?);
 
         let disks = make_disks(spec)?;
         let machines = (1..).zip(&hosts).zip(disks).map(|((index, host), disks)| {
-            // A log may be there from another lab in this directory.
+            // An earlier lab may have used this directory.
             let _ = fs::remove_file(directory.join(format!("{}.log", node_name(index))));
             let boot = Boot {
                 index,
@@ -91,56 +91,56 @@ impl Lab {
                 base: directory.clone(),
                 root_device: PathBuf::new(),
                 data_device: PathBuf::new(),
-                hidden: spec.hidden.clone(),
+
                 host_key: host.private.clone(),
                 authorized_key: client.public.clone(),
                 sshd_config: sshd_config.clone(),
-                logins: spec.logins.clone(),
+
+                has_cgroup: false,
                 start: None,
             };
             Machine::new(&spec.program, &directory, boot, disks, Arc::clone(&sweeper))
         });
         let (booted, boots) = channel();
-        let warden = ControlServer::start(machines.collect(), &directory, booted)?;
-        let lab = Lab { warden, directory, boots: Mutex::new(boots) };
+        let server = ControlServer::start(machines.collect(), &directory, booted)?;
+        let lab = Lab { server, directory, boots: Mutex::new(boots) };
         lab.write_inventory(&hosts)?;
         lab.boot(v6, deadline)?;
         Ok(lab)
     }
 
-    /// Boots every machine, all at once.
+    /// Boots all machines concurrently.
     fn boot(&self, v6: bool, deadline: Instant) -> Result<(), LabError> {
-        let mut machines: Vec<_> = self.warden.machines().collect();
+        let mut machines: Vec<_> = self.server.machines().collect();
         for machine in &mut machines {
             machine.start()?;
         }
         ip::batch(&bridge(v6))?;
-        let mut cables = Vec::new();
+        let mut links = Vec::new();
         for machine in &mut machines {
-            cables.extend(machine.wait_isolated(deadline)?);
+            links.extend(machine.wait_isolated(deadline)?);
         }
         let mut nodes: Vec<&mut Node> =
             machines.iter_mut().filter_map(|machine| machine.node.as_mut()).collect();
-        let plugged =
-            ip::batch(&cables).and_then(|()| nodes.iter_mut().try_for_each(|node| node.plugged()));
-        // A node that is gone cannot be plugged in: what it said before tells more than that.
-        plugged.map_err(|error| {
-            nodes.iter_mut().find_map(|node| node.last_words()).unwrap_or(error)
+        let link_ready = ip::batch(&links)
+            .and_then(|()| nodes.iter_mut().try_for_each(|node| node.link_ready()));
+        // Linking fails if a node has died, and then the node's own error is more useful.
+        link_ready.map_err(|error| {
+            nodes.iter_mut().find_map(|node| node.boot_error()).unwrap_or(error)
         })?;
-        nodes.iter_mut().try_for_each(|node| node.wait_answers(deadline))
+        nodes.iter_mut().try_for_each(|node| node.wait_ready(deadline))
     }
 
     /// The nodes, in order.
     pub fn nodes(&self) -> Vec<LabNode> {
-        let machines = self.warden.machines();
+        let machines = self.server.machines();
         machines.map(|machine| LabNode { index: machine.index(), pid: machine.pid() }).collect()
     }
 
-    /// Waits until a node has booted again after it had lost its power. Returns at once if one has since this
-    /// was last asked.
+    /// Waits for the next reboot of a node, counted from the previous call.
     pub fn wait_for_boot(&self) {
         let boots = self.boots.lock().unwrap_or_else(PoisonError::into_inner);
-        // Who sends lives as long as this lab.
+        // The sender lives as long as the lab.
         let _ = boots.recv();
     }
 
@@ -149,7 +149,7 @@ impl Lab {
         &self.directory
     }
 
-    /// The inventory: what `--nodes-file` takes.
+    /// Returns the path of `cluster.toml`.
     pub fn nodes_file(&self) -> PathBuf {
         self.directory.join("cluster.toml")
     }
@@ -180,7 +180,7 @@ impl Lab {
             port: 22,
             key: self.key(),
             known_hosts: self.known_hosts(),
-            warden: self.directory.join(SOCKET),
+            lab_socket: self.directory.join(SOCKET),
             nodes: nodes.collect(),
         };
         inventory.write(&self.nodes_file())
@@ -189,19 +189,19 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        let mut machines: Vec<_> = self.warden.machines().collect();
+        let mut machines: Vec<_> = self.server.machines().collect();
         for node in machines.iter_mut().filter_map(|machine| machine.node.as_mut()) {
             node.kill();
         }
         machines.iter_mut().for_each(|machine| machine.end());
         drop(machines);
-        // Cables go with the nodes' namespaces, but only some time later: a next lab wants the names now.
-        // A failure leaves them to that, or to the end of the hub.
+        // The kernel removes the links asynchronously, but the next lab may need their names at
+        // once.
         let _ = ip::batch(&[format!("link del group {LINK_GROUP}")]);
     }
 }
 
-/// Disks for every node, made all at once.
+/// Creates all nodes' disks concurrently.
 fn make_disks(spec: &LabSpec) -> Result<Vec<Disks>, LabError> {
     thread::scope(|scope| {
         let threads: Vec<_> = (0..spec.nodes).map(|_| scope.spawn(|| Disks::make(spec))).collect();
@@ -213,7 +213,7 @@ fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// One key for the controller, one for each node; `known_hosts` and the inventory name the former.
+/// Generates the controller's login key and a host key for each node.
 fn make_keys(spec: &LabSpec, directory: &Path) -> Result<(KeyPair, Vec<KeyPair>), LabError> {
     let at = |name: &str| directory.join(name);
     let names =
@@ -221,7 +221,7 @@ fn make_keys(spec: &LabSpec, directory: &Path) -> Result<(KeyPair, Vec<KeyPair>)
     let all: Vec<(PathBuf, String)> =
         [(at("id"), "deposed".into())].into_iter().chain(names).collect();
     for (path, _) in &all {
-        // ssh-keygen asks before it replaces one; this lab's directory may have seen another before.
+        // ssh-keygen would prompt before replacing the key of an earlier lab.
         let _ = fs::remove_file(path);
     }
     let made: Result<Vec<KeyPair>, LabError> = thread::scope(|scope| {
@@ -237,7 +237,7 @@ fn make_keys(spec: &LabSpec, directory: &Path) -> Result<(KeyPair, Vec<KeyPair>)
 fn bridge(v6: bool) -> Vec<String> {
     let mut lines = vec![
         "link set lo up".into(),
-        // Snooping would hold multicast back until it has seen who listens.
+        // Snooping would drop multicast until the bridge has learned the listeners.
         format!("link add {BRIDGE} group {LINK_GROUP} type bridge mcast_snooping 0"),
         format!("addr add {CONTROLLER_V4}/{PREFIX_V4} dev {BRIDGE}"),
         format!("link set {BRIDGE} up"),

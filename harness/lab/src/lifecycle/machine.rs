@@ -1,4 +1,4 @@
-//! The machine of a node: what stays while its node is frozen, loses its power, and boots again.
+//! A node's machine: the disks, cgroup and outage state that persist across reboots.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,45 +9,44 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{LabError, chain};
-use crate::lifecycle::sweeper::{Note, Sweeper};
+use crate::lifecycle::sweeper::{Resource, Sweeper};
 use crate::network::address::node_name;
 use crate::network::ip;
 use crate::network::veth;
 use crate::node::cgroup::{self, Cgroup};
 use crate::node::init::Boot;
 use crate::node::pid_namespace::PidNamespace;
-use crate::node::{BOOT_LIMIT, Node, wait_greets};
+use crate::node::{BOOT_TIMEOUT, Node, wait_for_sshd};
+use crate::process::Process;
 use crate::spec::DATA_DIR;
 use crate::storage::disks::Disks;
 use crate::storage::power_loss::{self, Loss, PowerLoss};
 
-/// How long the processes of a node that lost its power may take to be gone.
-const GONE_WITHIN: Duration = Duration::from_secs(10);
+/// The timeout for a powered-off node's processes to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often to look whether they are.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long to wait before a machine is released once more that could not be when its time was over.
-const RELEASE_AGAIN: Duration = Duration::from_secs(2);
+/// The delay before retrying a failed automatic release.
+const RELEASE_RETRY: Duration = Duration::from_secs(2);
 
-/// In what a machine can be held.
+/// A kind of whole-machine outage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Hold {
-    /// Nothing in it runs.
+    /// All processes are frozen.
     Frozen,
-    /// It has no power.
+    /// The machine is powered off.
     Off,
 }
 
-/// What can be seen of a machine from outside.
+/// A machine's status as seen from the host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct View {
-    /// In what it is held, if it is.
+pub struct MachineStatus {
+    /// The current outage, if any.
     pub held: Option<Hold>,
-    /// Its processes by their numbers on this host: how often the threads of each were ever switched off a
-    /// processor.
+    /// The total context switches of each process, by host pid.
     pub processes: BTreeMap<u32, u64>,
-    /// What its last loss of power took.
+    /// The data lost in the last power-off.
     pub loss: Option<Loss>,
 }
 
@@ -58,20 +57,20 @@ pub(crate) struct Machine {
     directory: PathBuf,
     boot: Boot,
     disks: Disks,
-    /// `None` while it has no power.
+    /// `None` while powered off.
     pub(crate) node: Option<Node>,
-    /// Or why there is none.
+    /// The node's cgroup, or the reason why the host provides none.
     group: Result<Cgroup, String>,
     sweeper: Arc<Sweeper>,
-    /// The processes of its last boot.
-    space: Option<PidNamespace>,
-    /// In what it is held, and until when.
+    /// The PID namespace of the latest boot.
+    namespace: Option<PidNamespace>,
+    /// The current outage and its expiry.
     held: Option<(Hold, Instant)>,
     loss: Option<Loss>,
 }
 
 impl Machine {
-    /// A machine that has not been booted yet; `boot` lacks only its disks.
+    /// Creates a powered-off machine, filling in the devices of `boot`.
     pub(crate) fn new(
         program: &Path,
         directory: &Path,
@@ -81,14 +80,14 @@ impl Machine {
     ) -> Machine {
         let boot =
             Boot { root_device: disks.root().into(), data_device: disks.data().into(), ..boot };
-        // Not like those that faults make: every process of the node is in it.
         let name = format!("deposed.lab-{}-{}", sweeper.name(), node_name(boot.index));
-        let group = cgroup::place(&name).and_then(|folder| {
-            // First, for it stays if nobody removes it.
-            sweeper.note(&Note::Group(folder.clone()));
-            Cgroup::make(folder)
+        let group = cgroup::choose_path(&name).and_then(|dir| {
+            // Register the cgroup first, so that a crash cannot leak it.
+            sweeper.register(&Resource::Group(dir.clone()));
+            Cgroup::make(dir)
         });
         let group = group.map_err(|error| chain(&error));
+        let boot = Boot { has_cgroup: group.is_ok(), ..boot };
         Machine {
             program: program.into(),
             directory: directory.into(),
@@ -97,18 +96,18 @@ impl Machine {
             group,
             sweeper,
             node: None,
-            space: None,
+            namespace: None,
             held: None,
             loss: None,
         }
     }
 
-    /// Which node, 1-based.
+    /// Returns the 1-based node number.
     pub(crate) const fn index(&self) -> u8 {
         self.boot.index
     }
 
-    /// Process number of its node's init on this host; 0 while it has no power.
+    /// Returns the host pid of the node's init process, or 0 while powered off.
     pub(crate) fn pid(&self) -> i32 {
         self.node.as_ref().map_or(0, Node::pid)
     }
@@ -116,84 +115,84 @@ impl Machine {
     /// Starts to boot. Returns at once.
     pub(crate) fn start(&mut self) -> Result<(), LabError> {
         let log = self.directory.join(format!("{}.log", node_name(self.boot.index)));
-        let group = self.group.as_ref().ok().map(|group| group.folder().into());
+        let group = self.group.as_ref().ok().map(Cgroup::reset).transpose()?;
         self.node = Some(Node::start(&self.program, self.boot.clone(), group, log)?);
         Ok(())
     }
 
-    /// Waits until the namespaces of its node exist. Returns the lines for ip(8) that plug it in.
+    /// Waits for the node's namespaces and returns the ip(8) commands that link it to the bridge.
     pub(crate) fn wait_isolated(&mut self, deadline: Instant) -> Result<Vec<String>, LabError> {
         let index = self.boot.index;
         let Some(node) = self.node.as_mut() else { return Ok(Vec::new()) };
         node.wait_isolated(deadline)?;
-        self.sweeper.note(&Note::Init(node.pid()));
-        self.space = Some(PidNamespace::of(node.pid())?);
-        Ok(veth::plug(index, node.pid()))
+        self.sweeper.register(&Resource::Init(node.pid()));
+        self.namespace = Some(PidNamespace::of(node.pid())?);
+        Ok(veth::add_commands(index, node.pid()))
     }
 
-    /// Boots from start to sshd's greeting.
+    /// Boots the node and waits for its sshd.
     fn boot(&mut self) -> Result<(), LabError> {
         self.power_off();
         self.disks.wait_free()?;
-        let deadline = Instant::now() + BOOT_LIMIT;
+        let deadline = Instant::now() + BOOT_TIMEOUT;
         self.start()?;
-        let cable = self.wait_isolated(deadline)?;
-        ip::batch(&cable)?;
+        let link = self.wait_isolated(deadline)?;
+        ip::batch(&link)?;
         let Some(node) = self.node.as_mut() else { return Ok(()) };
-        node.plugged()?;
-        node.wait_answers(deadline)
+        node.link_ready()?;
+        node.wait_ready(deadline)
     }
 
-    /// Kills every process of its node at once, and pulls its cable out.
+    /// Kills all of the node's processes and removes its link.
     pub(crate) fn power_off(&mut self) {
         if let Some(mut node) = self.node.take() {
             node.kill();
             drop(node);
             // It may have gone with the node's network already.
-            let _ = ip::batch(&[veth::unplug(self.boot.index)]);
+            let _ = ip::batch(&[veth::delete_command(self.boot.index)]);
         }
     }
 
-    /// Ends its node, which is not booted any more.
+    /// Stops the node permanently.
     pub(crate) fn end(&mut self) {
         self.held = None;
         self.node = None;
     }
 
-    /// Why it cannot be held so, if it cannot.
-    pub(crate) fn check(&self, how: Hold) -> Result<(), LabError> {
-        match (how, &self.group) {
+    /// Fails if this kind of outage is unavailable.
+    pub(crate) fn check(&self, kind: Hold) -> Result<(), LabError> {
+        match (kind, &self.group) {
             (Hold::Off, _) | (Hold::Frozen, Ok(_)) => Ok(()),
             (Hold::Frozen, Err(reason)) => {
                 let name = node_name(self.boot.index);
-                Err(LabError::ControlServer(format!(
-                    "{name} cannot be frozen: this host has no control groups of version 2 for it ({reason})"
+                Err(LabError::Machine(format!(
+                    "{name} cannot be frozen: this host has no writable cgroup v2 hierarchy ({reason})"
                 )))
             }
         }
     }
 
-    /// Holds it for so long, or for so long again. A node that was off runs `start` when it has booted.
+    /// Starts or renews an outage. After a power-off, the next boot runs `start`.
     pub(crate) fn hold(
         &mut self,
-        how: Hold,
+        kind: Hold,
         ttl: Duration,
         start: Option<String>,
     ) -> Result<(), LabError> {
-        self.check(how)?;
+        self.check(kind)?;
         let name = node_name(self.boot.index);
         match self.held {
-            Some((held, _)) if held == how => return self.renew(ttl),
+            Some((held, _)) if held == kind => return self.renew(ttl),
             Some((held, _)) => {
-                return Err(LabError::ControlServer(format!("{name} is held already: {held:?}")));
+                return Err(LabError::Machine(format!("{name} is held already: {held:?}")));
             }
             None if self.processes().is_empty() => {
-                return Err(LabError::ControlServer(format!("{name} does not run")));
+                return Err(LabError::Machine(format!("{name} does not run")));
             }
-            // Before anything is done, so that whatever comes of it, it is undone in time.
-            None => self.held = Some((how, Instant::now() + ttl)),
+            // Recorded first, so that even a partial outage expires.
+            None => self.held = Some((kind, Instant::now() + ttl)),
         }
-        let done = match how {
+        let done = match kind {
             Hold::Frozen => self.group.as_ref().map_or(Ok(()), |group| group.freeze(true)),
             Hold::Off => {
                 self.boot.start = start;
@@ -206,84 +205,94 @@ impl Machine {
         done
     }
 
-    /// Holds it for another while.
+    /// Extends the outage to `ttl` from now.
     pub(crate) fn renew(&mut self, ttl: Duration) -> Result<(), LabError> {
         let Some((_, until)) = &mut self.held else {
             let name = node_name(self.boot.index);
-            return Err(LabError::ControlServer(format!("{name} is not held any more")));
+            return Err(LabError::Machine(format!("{name} is not held any more")));
         };
         *until = Instant::now() + ttl;
         Ok(())
     }
 
-    /// Cuts its power, disk and all.
+    /// Powers the node off abruptly, discarding unsynced writes to its data disk.
     fn lose_power(&mut self) -> Result<(), LabError> {
         let name = node_name(self.boot.index);
         self.loss = None;
         let data = format!("/proc/{}/root{DATA_DIR}", self.pid());
         let power = PowerLoss::prepare(Path::new(&data))?;
+        // No process may return to user space and see its disk fail. Do not wait for them, though:
+        // a thread inside fsync stops only when the sync is complete, which would hide lost writes.
+        match &self.group {
+            Ok(group) => group.request_freeze(true)?,
+            Err(_) => self
+                .processes()
+                .into_keys()
+                .filter_map(|pid| Process::of(pid as i32))
+                .for_each(|process| process.kill()),
+        }
+        power.cut()?;
         self.power_off();
-        let end = Instant::now() + GONE_WITHIN;
+        let end = Instant::now() + EXIT_TIMEOUT;
         while !self.processes().is_empty() {
             if Instant::now() > end {
                 let left = self.processes().into_keys().collect::<Vec<_>>();
-                return Err(LabError::ControlServer(format!(
-                    "processes of {name} do not end: {left:?}"
-                )));
+                return Err(LabError::Machine(format!("processes of {name} do not end: {left:?}")));
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
-        power.strike()?;
+
         self.disks.wait_free()?;
         let point = self.directory.join(format!("disk-{name}"));
-        self.loss = Some(power_loss::look(self.disks.data(), &point)?);
+        self.loss = Some(power_loss::measure(self.disks.data(), &point)?);
         self.disks.wait_free()
     }
 
-    /// What can be seen of it.
-    pub(crate) fn look(&self) -> View {
-        View { held: self.held.map(|(how, _)| how), processes: self.processes(), loss: self.loss }
+    pub(crate) fn status(&self) -> MachineStatus {
+        MachineStatus {
+            held: self.held.map(|(kind, _)| kind),
+            processes: self.processes(),
+            loss: self.loss,
+        }
     }
 
     fn processes(&self) -> BTreeMap<u32, u64> {
-        self.space.as_ref().map_or_else(BTreeMap::new, PidNamespace::processes)
+        self.namespace.as_ref().map_or_else(BTreeMap::new, PidNamespace::processes)
     }
 
-    /// Lets it go on, or boots it if it has no power or its node has died. Returns when it answers; says
-    /// whether it was booted.
+    /// Thaws the node, or boots it if it is off or dead, and waits for its sshd. Returns whether it
+    /// was booted.
     pub(crate) fn release(&mut self) -> Result<bool, LabError> {
-        if let Ok(group) = &self.group
-            && group.is_frozen()
-        {
+        if let Ok(group) = &self.group {
             group.freeze(false)?;
         }
         let booted = self.processes().is_empty();
         if booted {
             self.boot()?;
         } else {
-            wait_greets(self.boot.index, Instant::now() + BOOT_LIMIT)?;
+            wait_for_sshd(self.boot.index, Instant::now() + BOOT_TIMEOUT)?;
         }
         self.boot.start = None;
         self.held = None;
         Ok(booted)
     }
 
-    /// Whether its time is over.
-    pub(crate) fn is_due(&self) -> bool {
+    /// Returns whether the outage has expired.
+    pub(crate) fn is_expired(&self) -> bool {
         self.held.is_some_and(|(_, until)| until <= Instant::now())
     }
 
-    /// Releases it if its time is over. Says whether it was booted.
-    pub(crate) fn release_if_due(&mut self) -> bool {
-        if !self.is_due() {
+    /// Ends an expired outage. Returns whether the node was booted.
+    pub(crate) fn release_if_expired(&mut self) -> bool {
+        if !self.is_expired() {
             return false;
         }
         match self.release() {
             Ok(booted) => booted,
             Err(_) => {
-                // It is tried again, and whoever looks sees that it is still held.
+                // The status keeps showing the outage until a retry succeeds.
                 if let Some((_, until)) = &mut self.held {
-                    *until = Instant::now() + RELEASE_AGAIN;
+                    *until = Instant::now() + RELEASE_RETRY;
                 }
                 false
             }

@@ -1,8 +1,7 @@
-//! A process that outlives its lab, however that ends, and removes what the kernel does not: control groups.
+//! A helper process that removes a lab's cgroups after the lab has exited or crashed.
 //!
-//! Processes, links, mounts and disks go with whoever used them last. A control group stays, empty, and for
-//! every process of the host to see: that of a node, and those that faults have made in it, which bear the
-//! number of its process namespace. The sweeper knows both, and touches no other.
+//! The kernel releases everything else, but empty cgroups persist. The sweeper removes each node's
+//! cgroup v2 subtree, and the v1 groups that faults name after the node's PID namespace.
 
 use std::fs;
 use std::io::{self, BufRead, Write};
@@ -15,115 +14,112 @@ use nix::unistd::setsid;
 use serde::{Deserialize, Serialize};
 
 use crate::error::LabError;
-use crate::lifecycle::detached::process::Process;
-use crate::lifecycle::reexec;
+use crate::process::Process;
+
 use crate::node::cgroup;
 use crate::node::pid_namespace::PidNamespace;
 
-/// How long processes of a lab that has ended may take to be gone.
-const GONE_WITHIN: Duration = Duration::from_secs(20);
+/// The first argument that makes the program run as the sweeper.
+pub(crate) const ARGUMENT: &str = "lab-sweeper";
 
-/// How often to look whether they are.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// The timeout for the lab's processes to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What the sweeper is to know.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A resource that the lab registers with the sweeper.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Note {
-    /// A control group of the lab's own.
+pub(crate) enum Resource {
+    /// A node's cgroup.
     Group(PathBuf),
-    /// The init of a node that has booted.
+    /// The pid of a node's init process.
     Init(i32),
 }
 
-/// The lab's end of it. It begins to sweep when this is dropped, or when the process ends that holds it.
+/// A handle to the sweeper, which starts cleaning up when its stdin closes.
 #[derive(Debug)]
 pub(crate) struct Sweeper {
     process: Child,
-    notes: Mutex<Option<ChildStdin>>,
+    stdin: Mutex<Option<ChildStdin>>,
 }
 
 impl Sweeper {
-    /// Starts it.
     pub(crate) fn start(program: &Path) -> Result<Sweeper, LabError> {
         let mut process = Command::new(program)
-            .arg(reexec::SWEEPER)
+            .arg(ARGUMENT)
             .env_clear()
             .current_dir("/")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .map_err(|error| LabError::path("start the sweeper, which is", program, error))?;
-        let notes = Mutex::new(process.stdin.take());
-        Ok(Sweeper { process, notes })
+            .map_err(|error| LabError::path("start the sweeper", program, error))?;
+        let stdin = Mutex::new(process.stdin.take());
+        Ok(Sweeper { process, stdin })
     }
 
-    /// What no other lab on this host is called, as long as this one lives.
+    /// Returns an identifier that is unique among the labs on this host.
     pub(crate) fn name(&self) -> String {
         let pid = self.process.id();
         let start = Process::of(pid as i32).map_or(0, |process| process.start);
         format!("{pid}-{start}")
     }
 
-    /// Lets it know.
-    pub(crate) fn note(&self, note: &Note) {
-        let line = serde_json::to_string(note).unwrap_or_default() + "\n";
-        let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(notes) = notes.as_mut() {
-            // A sweeper that somebody has killed leaves an empty group behind: no reason to be without a lab.
-            let _ = notes.write_all(line.as_bytes());
+    pub(crate) fn register(&self, resource: &Resource) {
+        let line = serde_json::to_string(resource).unwrap_or_default() + "\n";
+        let mut stdin = self.stdin.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(stdin) = stdin.as_mut() {
+            // If the sweeper was killed, at worst an empty cgroup is left behind.
+            let _ = stdin.write_all(line.as_bytes());
         }
     }
 }
 
 impl Drop for Sweeper {
     fn drop(&mut self) {
-        *self.notes.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        // It has a limit of its own.
+        *self.stdin.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        // The sweeper has its own timeout.
         let _ = self.process.wait();
     }
 }
 
-/// Plays the sweeper.
-pub(crate) fn play() -> ! {
-    // Out of reach of the terminal, whose Ctrl-C or end may be that of the lab.
+/// Runs the sweeper process.
+pub(crate) fn main() -> ! {
+    // Detach from the terminal, whose signals may be what ends the lab.
     let _ = setsid();
-    let (mut groups, mut spaces) = (Vec::new(), Vec::new());
+    let (mut groups, mut namespaces) = (Vec::new(), Vec::new());
     for line in io::stdin().lock().lines().map_while(Result::ok) {
         match serde_json::from_str(&line) {
-            Ok(Note::Group(folder)) => groups.push(folder),
-            // One that is gone again has had no time for faults.
-            Ok(Note::Init(pid)) => spaces.extend(PidNamespace::of(pid).ok()),
+            Ok(Resource::Group(dir)) => groups.push(dir),
+            // A node that has already exited has had no faults.
+            Ok(Resource::Init(pid)) => namespaces.extend(PidNamespace::of(pid).ok()),
             Err(_) => {}
         }
     }
-    let end = Instant::now() + GONE_WITHIN;
+    let end = Instant::now() + EXIT_TIMEOUT;
     while Instant::now() < end {
-        // In this order: who is gone makes no group any more.
-        let gone = spaces.iter().all(|space| space.processes().is_empty());
-        if sweep(&groups, &spaces) && gone {
+        // Check processes first: once they are gone, no new cgroup can appear.
+        let gone = namespaces.iter().all(|namespace| namespace.processes().is_empty());
+        if sweep(&groups, &namespaces) && gone {
             std::process::exit(0);
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
     std::process::exit(1)
 }
 
-/// Removes what can be removed. Whether nothing is left.
-fn sweep(groups: &[PathBuf], spaces: &[PidNamespace]) -> bool {
+/// Removes the lab's empty cgroups and returns whether none remains.
+fn sweep(groups: &[PathBuf], namespaces: &[PidNamespace]) -> bool {
     let names: Vec<String> =
-        spaces.iter().map(|space| format!("deposed-{}-", space.number())).collect();
-    let is_ours = |folder: &PathBuf| {
-        let name = folder.file_name().unwrap_or_default().to_string_lossy();
+        namespaces.iter().map(|namespace| format!("deposed-{}-", namespace.number())).collect();
+    let is_ours = |dir: &PathBuf| {
+        let name = dir.file_name().unwrap_or_default().to_string_lossy();
         names.iter().any(|prefix| name.starts_with(prefix))
     };
-    let hierarchies = cgroup::mounted().into_iter();
-    let all =
-        hierarchies.flat_map(|(place, _)| fs::read_dir(place).into_iter().flatten().flatten());
+    let hierarchies = cgroup::hierarchies().into_iter();
+    let all = hierarchies
+        .flat_map(|hierarchy| fs::read_dir(hierarchy.current).into_iter().flatten().flatten());
     let made = all.map(|entry| entry.path()).filter(is_ours);
-    let left = made.chain(groups.iter().cloned()).filter(|folder| {
-        // The kernel removes no group with a process in it.
-        fs::remove_dir(folder).is_err() && folder.exists()
-    });
+    let left = made.chain(groups.iter().cloned()).filter(|dir| cgroup::remove_tree(dir).is_err());
     left.count() == 0
 }

@@ -1,4 +1,4 @@
-//! Who has which address. The plan is the same in every lab: each has a network of its own.
+//! Node names and addresses. They are the same in every lab, since each lab has a private network.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 

@@ -1,4 +1,4 @@
-//! The network that a lab hangs on, and in which its controller lives.
+//! The private network namespace that holds a lab's bridge and controller.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,23 +9,20 @@ use nix::sched::{CloneFlags, setns, unshare};
 
 use crate::error::LabError;
 
-/// Where a process in a hub keeps what ends with it: every such process sees its own directory here.
+/// The mount point of each hub's private tmpfs.
 pub(crate) const PRIVATE_DIRECTORY: &str = "/run/deposed/private";
 
-/// A private network namespace, with no link to the outside, that this process has entered.
+/// Proof that this thread has entered a private network namespace with no outside link.
 ///
-/// Its mounts are private too, for one directory of temporary files that no one else sees and that vanishes
-/// with the process, even by SIGKILL.
+/// The hub also has a mount namespace, for a temporary directory that vanishes with the process.
 #[derive(Debug)]
 pub struct Hub {
     host_network: File,
 }
 
 impl Hub {
-    /// Leaves the host's network for a new, empty one.
-    ///
-    /// Namespaces are a thread's: call it before any other thread exists, or only this thread and those it
-    /// starts from now on will reach the nodes.
+    /// Moves this thread into new network and mount namespaces. Threads that already exist stay
+    /// outside and cannot reach the nodes.
     pub fn enter() -> Result<Hub, LabError> {
         if !nix::unistd::geteuid().is_root() {
             return Err(LabError::NotRoot);
@@ -70,13 +67,13 @@ pub(crate) fn isolate(namespaces: CloneFlags) -> Result<(), LabError> {
         Errno::EPERM => LabError::NotPermitted { attempted },
         Errno::EINVAL => LabError::Kernel {
             attempted,
-            mend: "use one with CONFIG_NET_NS, CONFIG_UTS_NS, CONFIG_IPC_NS and CONFIG_PID_NS"
+            fix: "use one with CONFIG_NET_NS, CONFIG_UTS_NS, CONFIG_IPC_NS and CONFIG_PID_NS"
                 .into(),
             source: errno.into(),
         },
         Errno::ENOSPC | Errno::EUSERS => LabError::Kernel {
             attempted,
-            mend: "raise the limits in /proc/sys/user/max_*_namespaces".into(),
+            fix: "raise the limits in /proc/sys/user/max_*_namespaces".into(),
             source: errno.into(),
         },
         other => LabError::io(attempted, other),

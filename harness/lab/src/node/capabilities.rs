@@ -1,8 +1,8 @@
-//! The rights a node does not have.
+//! Linux capabilities dropped on nodes.
 //!
-//! Namespaces do not cover everything: the clock, kernel modules, reboot and raw devices are the machine's.
-//! Init gives the rights to them up before it starts anything, for itself and (by the bounding set) for all
-//! that follow. What remains is what stores and faults need: network administration, mounts, signals, ptrace.
+//! The clock, kernel modules, reboot and raw devices are not namespaced, so init removes access to
+//! them from its bounding set before starting anything. Network administration, mounts, signals and
+//! ptrace remain, because faults need them.
 
 use std::io;
 
@@ -11,13 +11,13 @@ use crate::error::LabError;
 /// A Linux capability: its number and its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Capability {
-    /// Its bit in `CapEff` of `/proc/PID/status`.
+    /// The bit in `CapEff` of `/proc/PID/status`.
     pub bit: u8,
-    /// Its name in capabilities(7).
+    /// The name in capabilities(7).
     pub name: &'static str,
 }
 
-/// What every process of every node lacks.
+/// The capabilities that no process on a node has.
 pub const DROPPED: &[Capability] = &[
     Capability { bit: 16, name: "CAP_SYS_MODULE" },
     Capability { bit: 17, name: "CAP_SYS_RAWIO" },
@@ -56,7 +56,7 @@ struct Half {
 
 const VERSION_3: u32 = 0x2008_0522;
 
-/// Gives up [`DROPPED`] in this process and in all it will start. There is no way back.
+/// Irreversibly drops [`DROPPED`] for this process and its descendants.
 pub(crate) fn drop_dangerous() -> Result<(), LabError> {
     for capability in DROPPED {
         // SAFETY: PR_CAPBSET_DROP takes one integer and touches no memory.

@@ -1,108 +1,138 @@
-//! A control group (version 2) with every process of a node in it, by which the whole node is frozen.
+//! The cgroup v2 that contains all processes of a node.
 //!
-//! Not of version 1: whatever is frozen by that cannot be killed, and would outlive its lab.
+//! It is the root of the node's cgroup namespace, so cgroups created on the node are nested in it,
+//! freeze with it and are removed with it. Version 1 cannot serve: processes that it freezes cannot
+//! be killed and would outlive the lab.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use nix::mount::{MsFlags, mount};
 
 use crate::error::LabError;
 use crate::network::hub::PRIVATE_DIRECTORY;
 
-/// How long the kernel may take to freeze a node or to let it go on.
-const SETTLED_WITHIN: Duration = Duration::from_secs(5);
+const FREEZE_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// How often to look whether it has.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
-
-/// The group of one node, which outlives boots of the node. It is removed when this is dropped, and by the
-/// [`crate::lifecycle::sweeper`] where it does not come to that.
+/// A node's cgroup. The sweeper removes it when the lab ends.
 #[derive(Debug)]
 pub(crate) struct Cgroup {
-    folder: PathBuf,
+    path: PathBuf,
 }
 
 impl Cgroup {
-    /// Makes it, empty, at a [`place`].
-    pub(crate) fn make(folder: PathBuf) -> Result<Cgroup, LabError> {
-        fs::create_dir(&folder).map_err(|error| LabError::path("create", &folder, error))?;
-        Ok(Cgroup { folder })
+    pub(crate) fn make(path: PathBuf) -> Result<Cgroup, LabError> {
+        let group = Cgroup { path };
+        group.reset().map(|_| group)
     }
 
-    /// Its place in the hierarchy.
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
+    /// Recreates the cgroup without the children and settings of a previous boot. Returns its path.
+    pub(crate) fn reset(&self) -> Result<PathBuf, LabError> {
+        remove_tree(&self.path)
+            .and_then(|()| fs::create_dir(&self.path))
+            .map_err(|error| LabError::path("create", &self.path, error))?;
+        Ok(self.path.clone())
     }
 
-    /// Freezes everything in it, or lets it go on. Returns when the kernel says that it is so.
-    pub(crate) fn freeze(&self, frozen: bool) -> Result<(), LabError> {
-        let file = self.folder.join("cgroup.freeze");
+    /// Starts freezing or thawing, without waiting for system calls in progress.
+    pub(crate) fn request_freeze(&self, frozen: bool) -> Result<(), LabError> {
+        let file = self.path.join("cgroup.freeze");
         fs::write(&file, if frozen { "1" } else { "0" })
-            .map_err(|error| LabError::path("write", &file, error))?;
-        let end = Instant::now() + SETTLED_WITHIN;
+            .map_err(|error| LabError::path("write", &file, error))
+    }
+
+    /// Freezes or thaws all processes and waits for the kernel to confirm it.
+    pub(crate) fn freeze(&self, frozen: bool) -> Result<(), LabError> {
+        self.request_freeze(frozen)?;
+        let deadline = Instant::now() + FREEZE_TIMEOUT;
         while self.is_frozen() != frozen {
-            if Instant::now() > end {
-                let late = std::io::Error::other(format!("not so within {SETTLED_WITHIN:?}"));
-                return Err(LabError::path("freeze or thaw", &self.folder, late));
+            if Instant::now() > deadline {
+                return Err(LabError::path("freeze or thaw", &self.path, io::ErrorKind::TimedOut));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
-    /// Whether everything in it stands still.
-    pub(crate) fn is_frozen(&self) -> bool {
-        let events = fs::read_to_string(self.folder.join("cgroup.events")).unwrap_or_default();
+    fn is_frozen(&self) -> bool {
+        let events = fs::read_to_string(self.path.join("cgroup.events")).unwrap_or_default();
         events.lines().any(|line| line == "frozen 1")
     }
 }
 
-impl Drop for Cgroup {
-    fn drop(&mut self) {
-        // Whoever is still in it is on the way out.
-        let _ = fs::remove_dir(&self.folder);
+/// Removes a cgroup and its descendants, if it exists. Fails while any of them has a process.
+pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
+    let Ok(entries) = fs::read_dir(path) else { return Ok(()) };
+    for child in entries.flatten().map(|entry| entry.path()).filter(|path| path.is_dir()) {
+        remove_tree(&child)?;
     }
+    fs::remove_dir(path)
 }
 
-/// Moves a process, and all it will start, into the group at `folder`.
-pub(crate) fn join(folder: &Path, pid: i32) -> Result<(), LabError> {
-    let file = folder.join("cgroup.procs");
+/// Moves a process into the cgroup at `path`.
+pub(crate) fn join(path: &Path, pid: i32) -> Result<(), LabError> {
+    let file = path.join("cgroup.procs");
     fs::write(&file, pid.to_string()).map_err(|error| LabError::path("write", &file, error))
 }
 
-/// Where each hierarchy of control groups is mounted that can be written to, and its kind: `cgroup` or `cgroup2`.
-pub(crate) fn mounted() -> Vec<(PathBuf, String)> {
-    let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    let hierarchy = |line: &str| {
+/// Mounts the node's cgroup at `/sys/fs/cgroup` and moves init into a leaf, because a cgroup with
+/// processes cannot pass controllers to its children. Called by init in its new namespaces.
+pub(crate) fn mount_in_node() -> Result<(), LabError> {
+    let root = Path::new("/sys/fs/cgroup");
+    mount_v2(root)?;
+    let leaf = Cgroup::make(root.join("init.scope"))?;
+    join(&leaf.path, 1)
+}
+
+/// A writable cgroup hierarchy of the host.
+pub(crate) struct Hierarchy {
+    v2: bool,
+    /// The directory of the cgroup that this process belongs to.
+    pub(crate) current: PathBuf,
+}
+
+pub(crate) fn hierarchies() -> Vec<Hierarchy> {
+    let mounts = fs::read_to_string("/proc/thread-self/mounts").unwrap_or_default();
+    let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let parse = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
-        let [_, place, kind, options, ..] = words[..] else { return None };
-        let fits = kind.starts_with("cgroup") && options.split(',').any(|option| option == "rw");
-        fits.then(|| (PathBuf::from(place), kind.to_owned()))
+        let [_, root, kind @ ("cgroup" | "cgroup2"), options, ..] = words[..] else { return None };
+        let has = |option: &str| options.split(',').any(|found| found == option);
+        let v2 = kind == "cgroup2";
+        let current = memberships.lines().find_map(|line| {
+            let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
+            let matches = if v2 { controllers.is_empty() } else { controllers.split(',').all(has) };
+            matches.then(|| Path::new(root).join(path))
+        });
+        // A container may have only its own cgroup mounted.
+        let current = current.filter(|path| path.is_dir()).unwrap_or_else(|| root.into());
+        has("rw").then_some(Hierarchy { v2, current })
     };
-    mounts.lines().filter_map(hierarchy).collect()
+    mounts.lines().filter_map(parse).collect()
 }
 
-/// Where a group of this name belongs: below that of this process, so that its limits are those of the nodes, too.
-/// Not every host has such groups.
-pub(crate) fn place(name: &str) -> Result<PathBuf, LabError> {
-    let root = hierarchy()?;
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let own = groups.lines().find_map(|line| line.strip_prefix("0::/"));
-    // In a container the hierarchy may begin below what the kernel calls its root.
-    let below = own.map(|own| root.join(own)).filter(|folder| folder.is_dir());
-    Ok(below.unwrap_or(root).join(name))
-}
-
-/// Where version 2 is mounted. Where it is not, it is mounted for this process and its children alone.
-fn hierarchy() -> Result<PathBuf, LabError> {
-    if let Some((place, _)) = mounted().into_iter().find(|(_, kind)| kind == "cgroup2") {
-        return Ok(place);
+/// Chooses the path of a node's cgroup, mounting cgroup v2 privately if the host has not.
+///
+/// The parent is the nearest ancestor of this process that delegates the controllers which faults
+/// use, so that the nodes stay within the limits of an enclosing container or batch job.
+pub(crate) fn choose_path(name: &str) -> Result<PathBuf, LabError> {
+    let private = Path::new(PRIVATE_DIRECTORY).join("cgroup");
+    let find = || hierarchies().into_iter().find(|hierarchy| hierarchy.v2);
+    if find().is_none() {
+        mount_v2(&private)?;
     }
-    let place = Path::new(PRIVATE_DIRECTORY).join("cgroup");
-    fs::create_dir_all(&place).map_err(|error| LabError::path("create", &place, error))?;
-    mount(Some("none"), &place, Some("cgroup2"), MsFlags::empty(), None::<&str>)
-        .map_err(|error| LabError::path("mount control groups at", &place, error))?;
-    Ok(place)
+    let current = find().map_or(private, |hierarchy| hierarchy.current);
+    let delegates = |path: &&Path| {
+        let enabled = fs::read_to_string(path.join("cgroup.subtree_control")).unwrap_or_default();
+        ["cpu", "memory"].iter().all(|wanted| enabled.split_whitespace().any(|c| c == *wanted))
+    };
+    Ok(current.ancestors().find(delegates).unwrap_or(&current).join(name))
+}
+
+fn mount_v2(path: &Path) -> Result<(), LabError> {
+    fs::create_dir_all(path).map_err(|error| LabError::path("create", path, error))?;
+    mount(Some("none"), path, Some("cgroup2"), MsFlags::empty(), None::<&str>)
+        .map_err(|error| LabError::path("mount cgroup2 at", path, error))
 }

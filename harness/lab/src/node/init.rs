@@ -1,8 +1,8 @@
-//! Process 1 of a node: makes the node around itself, then keeps its sshd running.
+//! A node's init process: sets up namespaces and file systems, then supervises sshd.
 //!
-//! Its standard input is a pipe from the controller: a [`Boot`] on the first line, an empty line once the
-//! node's cable is plugged in, and end-of-file when the controller is gone, upon which the node ends. On its
-//! standard output it sends one [`Report`] a line.
+//! The controller sends a [`Boot`] line on stdin, then an empty line once the veth pair exists.
+//! End-of-file means that the controller is gone, and the node exits. Init writes one [`Report`]
+//! per line to stdout.
 
 use std::fs;
 use std::io::{self, BufRead, Read, Write};
@@ -27,55 +27,56 @@ use crate::network::address::{CONTROLLER_V4, PREFIX_V4, PREFIX_V6, node_name, no
 use crate::network::hub;
 use crate::network::ip;
 use crate::node::capabilities;
+use crate::node::cgroup;
 use crate::node::rootfs;
 use crate::packages::program;
-use crate::spec::{Login, Sudo};
 
-/// How long to wait before an sshd that died is started again.
+/// The first argument that makes the program run as a node's init.
+pub(crate) const ARGUMENT: &str = "lab-init";
+
+/// The delay before restarting sshd.
 const SSHD_RESTART_PAUSE: Duration = Duration::from_millis(100);
 
-/// What a node is to be.
+/// The parameters of one boot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Boot {
-    /// Which node, 1-based.
+    /// The 1-based node number.
     pub(crate) index: u8,
-    /// How many there are.
+    /// The number of nodes in the lab.
     pub(crate) nodes: u8,
     /// Whether it gets an IPv6 address too.
     pub(crate) v6: bool,
-    /// An existing directory, as a place to mount things at.
+    /// An existing directory to use as a mount point.
     pub(crate) base: PathBuf,
-    /// Block device for what it writes.
+    /// The block device for the root overlay's upper layer.
     pub(crate) root_device: PathBuf,
     /// Block device for store data.
     pub(crate) data_device: PathBuf,
-    /// Directories to hide, beyond those that always are.
-    pub(crate) hidden: Vec<PathBuf>,
-    /// Its private host key.
+    /// Whether the controller has placed init in a dedicated cgroup.
+    pub(crate) has_cgroup: bool,
+    /// The private host key.
     pub(crate) host_key: String,
-    /// Who may log in.
+    /// The public key that may log in.
     pub(crate) authorized_key: String,
-    /// Its sshd_config.
     pub(crate) sshd_config: String,
-    /// Logins beside root's.
-    pub(crate) logins: Vec<Login>,
-    /// A script that is run at the end of the boot: a store that lost its power is started again.
+
+    /// A script to run after booting, which restarts the store after a power-off.
     pub(crate) start: Option<String>,
 }
 
-/// What init tells the controller.
+/// A progress message from init to the controller.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Report {
-    /// Its namespaces exist: the cable can be plugged in.
+    /// The namespaces exist, so the veth pair can be created.
     Isolated,
     /// sshd is started.
     Booted,
-    /// It gives up; why.
+    /// The boot failed.
     Failed(String),
 }
 
-/// Plays process 1 of a node.
-pub(crate) fn play() -> ! {
+/// Runs the init process.
+pub(crate) fn main() -> ! {
     match boot() {
         Ok(sshd) => supervise(sshd),
         Err(error) => report(&Report::Failed(chain(&error))),
@@ -86,40 +87,40 @@ pub(crate) fn play() -> ! {
 fn boot() -> Result<u32, LabError> {
     prctl::set_pdeathsig(Signal::SIGKILL)
         .map_err(|error| LabError::io("tie init to its parent", error))?;
-    // Out of the controller's session: a Ctrl-C at its terminal is not for the nodes.
+    // Leave the controller's session, so that Ctrl-C does not reach the nodes.
     setsid().map_err(|error| LabError::io("start a session", error))?;
     umask(Mode::from_bits_truncate(0o022));
     raise_file_limit();
     let boot: Boot = serde_json::from_str(&read_line()?)
-        .map_err(|error| LabError::io("read what to boot", io::Error::from(error)))?;
+        .map_err(|error| LabError::io("read the boot parameters", io::Error::from(error)))?;
     hub::isolate(
         CloneFlags::CLONE_NEWNS
             | CloneFlags::CLONE_NEWUTS
             | CloneFlags::CLONE_NEWIPC
+            | CloneFlags::CLONE_NEWCGROUP
             | CloneFlags::CLONE_NEWNET,
     )?;
     report(&Report::Isolated);
 
-    let new_root = rootfs::build(&boot.base, &boot.root_device, &boot.data_device, &boot.hidden)?;
-    settle(&new_root.join("etc"), &boot)?;
+    let new_root = rootfs::build(&boot.base, &boot.root_device, &boot.data_device)?;
+    write_etc(&new_root.join("etc"), &boot)?;
     rootfs::enter(&new_root)?;
-    for login in &boot.logins {
-        add_login(login)?;
+    if boot.has_cgroup {
+        cgroup::mount_in_node()?;
     }
     read_line()?;
-    connect(&boot)?;
+    configure_network(&boot)?;
     capabilities::drop_dangerous()?;
     let sshd = start_sshd()?;
     report(&Report::Booted);
     if let Some(script) = &boot.start {
-        // Its end, whatever that is, is seen where all orphans are reaped; what it says is in the node's log.
+        // `supervise` reaps the script. Its output goes to the node's log.
         let start = Command::new("/bin/sh")
             .args(["-c", script])
             .stdin(Stdio::null())
             .stdout(io::stderr())
             .spawn();
-        start
-            .map_err(|error| LabError::path("start what is to be started by", "/bin/sh", error))?;
+        start.map_err(|error| LabError::path("run the start script with", "/bin/sh", error))?;
     }
     Ok(sshd)
 }
@@ -154,8 +155,8 @@ fn start_sshd() -> Result<u32, LabError> {
     Ok(child.id())
 }
 
-/// Writes what in `/etc` tells this node from the host.
-fn settle(etc: &Path, boot: &Boot) -> Result<(), LabError> {
+/// Writes the node's host name, hosts file and SSH configuration to `/etc`.
+fn write_etc(etc: &Path, boot: &Boot) -> Result<(), LabError> {
     let name = node_name(boot.index);
     sethostname(&name).map_err(|error| LabError::io("set the host name", error))?;
     let mut hosts = String::from("127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n");
@@ -178,7 +179,7 @@ fn settle(etc: &Path, boot: &Boot) -> Result<(), LabError> {
     write(&etc.join("ssh/sshd_config"), 0o644, &boot.sshd_config)?;
     write(&etc.join("ssh/ssh_host_ed25519_key"), 0o600, &boot.host_key)?;
     write(&etc.join("ssh/authorized_keys"), 0o644, &boot.authorized_key)?;
-    // "*" is no password but no lock either: sshd refuses accounts that are locked, even by key.
+    // "*" disables the password without locking the account, which would make sshd refuse keys too.
     for file in ["shadow", "gshadow"] {
         let path = etc.join(file);
         if let Ok(accounts) = fs::read_to_string(&path) {
@@ -199,39 +200,8 @@ fn without_passwords(accounts: &str) -> String {
     starred.collect()
 }
 
-fn add_login(login: &Login) -> Result<(), LabError> {
-    let name = &login.name;
-    // An earlier boot may have added it.
-    let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
-    if !accounts.lines().any(|account| account.split(':').next() == Some(name)) {
-        run(
-            Command::new("useradd").args([
-                "--create-home",
-                "--shell",
-                "/bin/sh",
-                "--password",
-                "*",
-                name,
-            ]),
-            "",
-        )?;
-    }
-    if let Some(password) = &login.password {
-        run(
-            Command::new("chpasswd").args(["--crypt-method", "SHA512"]),
-            &format!("{name}:{password}\n"),
-        )?;
-    }
-    let rule = match login.sudo {
-        Sudo::No => return Ok(()),
-        Sudo::Free => format!("{name} ALL=(ALL:ALL) NOPASSWD: ALL\n"),
-        Sudo::Password => format!("{name} ALL=(ALL:ALL) ALL\n"),
-    };
-    write(&Path::new("/etc/sudoers.d").join(format!("deposed-{name}")), 0o440, &rule)
-}
-
-/// Gives the node's end of the cable its addresses. There is no route but to the other nodes.
-fn connect(boot: &Boot) -> Result<(), LabError> {
+/// Configures the node's interface. There is no default route.
+fn configure_network(boot: &Boot) -> Result<(), LabError> {
     let (v4, v6): (Ipv4Addr, Ipv6Addr) = (node_v4(boot.index), node_v6(boot.index));
     let mut lines = vec!["link set lo up".into(), format!("addr add {v4}/{PREFIX_V4} dev eth0")];
     if boot.v6 {
@@ -241,36 +211,14 @@ fn connect(boot: &Boot) -> Result<(), LabError> {
     ip::batch(&lines)
 }
 
-/// Stores want many files open; the limit they would inherit is that of whoever started the lab.
+/// Raises the soft limit on open files, which is often too low for stores.
 fn raise_file_limit() {
-    if let Ok((_, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
-        let _ = setrlimit(Resource::RLIMIT_NOFILE, most, most);
+    if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
     }
 }
 
-fn run(command: &mut Command, input: &str) -> Result<(), LabError> {
-    let shown = format!("{command:?}");
-    let failed = |error| LabError::io(format!("run {shown}"), error);
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .map_err(failed)?;
-    if let Some(mut stdin) = child.stdin.take() {
-        let _ = stdin.write_all(input.as_bytes());
-    }
-    let output = child.wait_with_output().map_err(failed)?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(LabError::Command {
-        command: shown,
-        output: String::from_utf8_lossy(&output.stderr).trim().into(),
-    })
-}
-
-/// Replaces a file, which may be a link to somewhere that does not exist here.
+/// Replaces a file, even if it is a dangling symlink.
 fn write(path: &Path, mode: u32, text: &str) -> Result<(), LabError> {
     let failed = |error| LabError::path("write", path, error);
     if fs::symlink_metadata(path).is_ok() {
@@ -296,7 +244,7 @@ fn read_line() -> Result<String, LabError> {
 
 fn report(report: &Report) {
     let line = serde_json::to_string(report).unwrap_or_default() + "\n";
-    // A controller that no longer listens is gone, and end-of-file on stdin will tell.
+    // If the controller is gone, end-of-file on stdin ends the node.
     let mut out = io::stdout().lock();
     let _ = out.write_all(line.as_bytes()).and_then(|()| out.flush());
 }

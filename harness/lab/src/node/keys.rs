@@ -1,4 +1,4 @@
-//! SSH keys of a lab: made afresh, never the user's.
+//! Generation of a lab's throwaway SSH keys.
 
 use std::path::Path;
 use std::process::Command;

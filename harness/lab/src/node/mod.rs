@@ -1,4 +1,5 @@
-//! A node for one boot, as its machine sees it: an init to talk to, and a thread that is its parent.
+//! One boot of a node: the controller's handle to its init process, and the parts that init sets
+//! up.
 
 pub mod capabilities;
 pub(crate) mod cgroup;
@@ -21,25 +22,23 @@ use std::time::{Duration, Instant};
 use nix::sched::CloneFlags;
 
 use crate::error::LabError;
-use crate::lifecycle::detached::process::Process;
-use crate::lifecycle::reexec;
+use crate::process::Process;
+
 use crate::network::address::{node_name, node_v4};
 use crate::network::hub::isolate;
 use crate::node::init::{Boot, Report};
 
-/// How long a node may take to boot, and its sshd to answer.
-pub(crate) const BOOT_LIMIT: Duration = Duration::from_secs(20);
+/// The timeout for a node to boot and for its sshd to respond.
+pub(crate) const BOOT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How often to ask for sshd's greeting.
-const GREETING_POLL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long one such question may take.
-const GREETING_LIMIT: Duration = Duration::from_millis(500);
+const BANNER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long a node that is thought to have failed may take to say why.
-const LAST_WORDS_LIMIT: Duration = Duration::from_millis(100);
+/// The time to wait for a failed node's error message.
+const ERROR_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// How much of a node's log to show when it did not boot, in bytes from its end.
+/// The length of the log excerpt in a boot error.
 const LOG_TAIL_BYTES: usize = 400;
 
 /// A running node.
@@ -47,30 +46,30 @@ const LOG_TAIL_BYTES: usize = 400;
 pub(crate) struct Node {
     index: u8,
     log: PathBuf,
-    /// Process number of its init on this host; 0 until it has been started.
+    /// The host pid of init, or 0 until it has started.
     pid: i32,
     init: Arc<Mutex<Option<Child>>>,
     /// The node ends when this is closed.
-    guard: Option<ChildStdin>,
-    /// `None` once nobody listens any more.
-    reports: Option<Receiver<Started>>,
-    /// Parent of its init, which dies with it; ends when init has been reaped.
+    stdin: Option<ChildStdin>,
+    /// `None` after the node was killed.
+    reports: Option<Receiver<InitEvent>>,
+    /// The thread that spawned init and reaps it. Init dies if this thread exits.
     parent: Option<JoinHandle<()>>,
 }
 
-/// What the parent of init passes on.
-enum Started {
-    /// Init runs.
+/// A message from init's parent thread.
+enum InitEvent {
+    /// Init was spawned.
     Init { pid: i32, stdin: ChildStdin },
-    /// Init says so.
-    Said(Report),
-    /// It could not be started.
+    /// Init sent a report.
+    Report(Report),
+    /// Init could not be spawned.
     Failed(LabError),
 }
 
 impl Node {
-    /// Starts to boot a node, with `program` as its init, in the control group at `group` if there is one.
-    /// What it says beside its reports is added to `log`. Returns at once.
+    /// Starts booting a node with `program` as init, optionally in the cgroup `group`. Init's
+    /// stderr is appended to `log`.
     pub(crate) fn start(
         program: &Path,
         boot: Boot,
@@ -85,20 +84,20 @@ impl Node {
         let (program, shared) = (program.to_owned(), Arc::clone(&init));
         let parent = thread::Builder::new()
             .name(format!("parent-{}", node_name(index)))
-            .spawn(move || guard(&program, &boot, group.as_deref(), stderr, &shared, &sender))
+            .spawn(move || run_parent(&program, &boot, group.as_deref(), stderr, &shared, &sender))
             .map_err(|error| LabError::io("start a thread", error))?;
         Ok(Node {
             index,
             log,
             pid: 0,
             init,
-            guard: None,
+            stdin: None,
             reports: Some(reports),
             parent: Some(parent),
         })
     }
 
-    /// Process number of its init on this host.
+    /// Returns the host pid of init.
     pub(crate) const fn pid(&self) -> i32 {
         self.pid
     }
@@ -111,73 +110,73 @@ impl Node {
     pub(crate) fn wait_isolated(&mut self, deadline: Instant) -> Result<(), LabError> {
         loop {
             match self.next(deadline, "namespaces")? {
-                Started::Init { pid, stdin } => {
+                InitEvent::Init { pid, stdin } => {
                     self.pid = pid;
-                    self.guard = Some(stdin);
+                    self.stdin = Some(stdin);
                 }
-                Started::Said(Report::Isolated) => return Ok(()),
-                Started::Said(other) => return Err(self.unexpected(&other)),
-                Started::Failed(error) => return Err(error),
+                InitEvent::Report(Report::Isolated) => return Ok(()),
+                InitEvent::Report(other) => return Err(self.unexpected(&other)),
+                InitEvent::Failed(error) => return Err(error),
             }
         }
     }
 
-    /// Tells it that its cable is plugged in.
-    pub(crate) fn plugged(&mut self) -> Result<(), LabError> {
-        let told = self.guard.as_mut().map(|init| init.write_all(b"\n"));
-        match told {
+    /// Notifies init that its veth pair exists.
+    pub(crate) fn link_ready(&mut self) -> Result<(), LabError> {
+        let sent = self.stdin.as_mut().map(|init| init.write_all(b"\n"));
+        match sent {
             Some(Ok(())) => Ok(()),
             _ => Err(self.failed("init is gone".into())),
         }
     }
 
-    /// Waits until sshd greets those who connect to it.
-    pub(crate) fn wait_answers(&mut self, deadline: Instant) -> Result<(), LabError> {
+    /// Waits until the boot is complete and sshd responds.
+    pub(crate) fn wait_ready(&mut self, deadline: Instant) -> Result<(), LabError> {
         match self.next(deadline, "the end of its boot")? {
-            Started::Said(Report::Booted) => {}
-            Started::Said(other) => return Err(self.unexpected(&other)),
-            Started::Failed(error) => return Err(error),
-            Started::Init { .. } => return Err(self.failed("init started twice".into())),
+            InitEvent::Report(Report::Booted) => {}
+            InitEvent::Report(other) => return Err(self.unexpected(&other)),
+            InitEvent::Failed(error) => return Err(error),
+            InitEvent::Init { .. } => return Err(self.failed("init started twice".into())),
         }
-        wait_greets(self.index, deadline)
+        wait_for_sshd(self.index, deadline)
     }
 
-    /// Why it has failed, if it has.
-    pub(crate) fn last_words(&mut self) -> Option<LabError> {
-        match self.next(Instant::now() + LAST_WORDS_LIMIT, "last words") {
-            Ok(Started::Said(report @ Report::Failed(_))) => Some(self.unexpected(&report)),
-            Ok(Started::Failed(error)) | Err(error @ LabError::Boot { .. }) => Some(error),
+    /// Returns the node's boot error, if it has failed.
+    pub(crate) fn boot_error(&mut self) -> Option<LabError> {
+        match self.next(Instant::now() + ERROR_TIMEOUT, "an error message") {
+            Ok(InitEvent::Report(report @ Report::Failed(_))) => Some(self.unexpected(&report)),
+            Ok(InitEvent::Failed(error)) | Err(error @ LabError::Boot { .. }) => Some(error),
             _ => None,
         }
     }
 
-    /// Kills it, without waiting for its end.
+    /// Kills the node without waiting.
     pub(crate) fn kill(&mut self) {
-        // An init that is only being started is not ours to kill yet: but the end of its input that the
-        // parent is about to send us is dropped with the channel, and then it ends by itself.
+        // If init is still being spawned, dropping the channel closes its stdin, and it exits by
+        // itself.
         self.reports = None;
-        self.guard = None;
+        self.stdin = None;
         if let Some(init) = self.init.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
             // Cannot fail but for a process that has ended already.
             let _ = init.kill();
         }
     }
 
-    fn next(&mut self, deadline: Instant, waited_for: &str) -> Result<Started, LabError> {
+    fn next(&mut self, deadline: Instant, waited_for: &str) -> Result<InitEvent, LabError> {
         let left = deadline.saturating_duration_since(Instant::now());
         let received = match &self.reports {
             Some(reports) => reports.recv_timeout(left),
             None => Err(RecvTimeoutError::Disconnected),
         };
         match received {
-            Ok(started) => Ok(started),
-            Err(RecvTimeoutError::Timeout) => Err(self.late(waited_for)),
+            Ok(event) => Ok(event),
+            Err(RecvTimeoutError::Timeout) => Err(self.timeout(waited_for)),
             Err(RecvTimeoutError::Disconnected) => Err(self.failed("its init ended".into())),
         }
     }
 
-    fn late(&self, waited_for: &str) -> LabError {
-        LabError::Timeout { node: self.name(), waited_for: waited_for.into(), limit: BOOT_LIMIT }
+    fn timeout(&self, waited_for: &str) -> LabError {
+        LabError::Timeout { node: self.name(), waited_for: waited_for.into(), limit: BOOT_TIMEOUT }
     }
 
     fn unexpected(&self, report: &Report) -> LabError {
@@ -201,33 +200,33 @@ impl Drop for Node {
     fn drop(&mut self) {
         self.kill();
         if let Some(parent) = self.parent.take() {
-            // It only ever waits for init, which has been killed. A panic in it has been reported already.
+            // The thread only waits for init, which has been killed.
             let _ = parent.join();
         }
     }
 }
 
-/// The life of the thread: starts init as process 1 of a new process namespace, passes its reports on and reaps
-/// it. Init is tied to this very thread by its parent-death signal.
-fn guard(
+/// Spawns init in a new PID namespace, forwards its reports and reaps it. Init's parent-death
+/// signal is tied to the calling thread.
+fn run_parent(
     program: &Path,
     boot: &Boot,
     group: Option<&Path>,
     log: File,
     init: &Mutex<Option<Child>>,
-    sender: &Sender<Started>,
+    sender: &Sender<InitEvent>,
 ) {
-    // A receiver that is gone belongs to a lab that is being torn down, and nobody asks any more.
+    // Sending fails only while the lab is being torn down.
     let reports = match launch(program, boot, group, log, init, sender) {
         Ok(reports) => reports,
         Err(error) => {
-            let _ = sender.send(Started::Failed(error));
+            let _ = sender.send(InitEvent::Failed(error));
             return;
         }
     };
     for line in reports.lines().map_while(Result::ok) {
         if let Ok(report) = serde_json::from_str(&line) {
-            let _ = sender.send(Started::Said(report));
+            let _ = sender.send(InitEvent::Report(report));
         }
     }
     if let Some(init) = init.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
@@ -241,11 +240,11 @@ fn launch(
     group: Option<&Path>,
     log: File,
     init: &Mutex<Option<Child>>,
-    sender: &Sender<Started>,
+    sender: &Sender<InitEvent>,
 ) -> Result<impl BufRead + use<>, LabError> {
     isolate(CloneFlags::CLONE_NEWPID)?;
     let mut child = Command::new(program)
-        .arg(reexec::INIT)
+        .arg(init::ARGUMENT)
         .arg(node_name(boot.index))
         // The environment of a controller may hold secrets, and init's can be read in the node.
         .env_clear()
@@ -254,46 +253,44 @@ fn launch(
         .stdout(Stdio::piped())
         .stderr(log)
         .spawn()
-        .map_err(|error| LabError::path("start init, which is", program, error))?;
+        .map_err(|error| LabError::path("start init from", program, error))?;
     let (pid, stdin, stdout) = (child.id() as i32, child.stdin.take(), child.stdout.take());
     *init.lock().unwrap_or_else(PoisonError::into_inner) = Some(child);
     let (Some(mut stdin), Some(stdout)) = (stdin, stdout) else {
         return Err(LabError::io("talk to init", std::io::Error::other("it has no pipes")));
     };
     if let Some(group) = group {
-        // Before it has anything to do, so that whatever it starts is in the group too.
+        // Join before init reads its parameters, so that its cgroup namespace is rooted here.
         let joined = cgroup::join(group, pid);
-        // One that has ended already is told of below.
+        // An early exit is reported when its stdout closes.
         if Process::of(pid).is_some_and(|init| init.alive()) {
             joined?;
         }
     }
     let line =
         serde_json::to_string(boot).map_err(|error| LabError::io("describe a node", error))?;
-    // Fails only if init has ended already, which the end of its reports tells too.
     let _ = stdin.write_all((line + "\n").as_bytes());
-    let _ = sender.send(Started::Init { pid, stdin });
+    let _ = sender.send(InitEvent::Init { pid, stdin });
     Ok(BufReader::new(stdout))
 }
 
-/// Waits until sshd of a node greets those who connect to it.
-pub(crate) fn wait_greets(index: u8, deadline: Instant) -> Result<(), LabError> {
+/// Waits until a node's sshd sends its banner.
+pub(crate) fn wait_for_sshd(index: u8, deadline: Instant) -> Result<(), LabError> {
     let address = SocketAddr::from((node_v4(index), 22));
-    while !greets(address) {
+    while !sshd_responds(address) {
         if Instant::now() > deadline {
             let (node, waited_for) = (node_name(index), "an answer from its sshd".into());
-            return Err(LabError::Timeout { node, waited_for, limit: BOOT_LIMIT });
+            return Err(LabError::Timeout { node, waited_for, limit: BOOT_TIMEOUT });
         }
-        thread::sleep(GREETING_POLL);
+        thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
-/// Whether an SSH server says hello at `address`.
-fn greets(address: SocketAddr) -> bool {
-    let Ok(stream) = TcpStream::connect_timeout(&address, GREETING_LIMIT) else { return false };
-    let mut greeting = String::new();
-    stream.set_read_timeout(Some(GREETING_LIMIT)).is_ok()
-        && BufReader::new(stream).read_line(&mut greeting).is_ok()
-        && greeting.starts_with("SSH-")
+fn sshd_responds(address: SocketAddr) -> bool {
+    let Ok(stream) = TcpStream::connect_timeout(&address, BANNER_TIMEOUT) else { return false };
+    let mut banner = String::new();
+    stream.set_read_timeout(Some(BANNER_TIMEOUT)).is_ok()
+        && BufReader::new(stream).read_line(&mut banner).is_ok()
+        && banner.starts_with("SSH-")
 }

@@ -1,4 +1,4 @@
-//! The process namespace of a node, by which its processes are known from outside.
+//! Listing a node's processes from the host, by PID namespace.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 
 use crate::error::LabError;
 
-/// The processes of one boot of a node. While this value lives, no other namespace gets the number of this one.
+/// An open PID namespace. Holding it open prevents reuse of its inode number.
 #[derive(Debug)]
 pub(crate) struct PidNamespace {
     _namespace: File,
@@ -14,7 +14,7 @@ pub(crate) struct PidNamespace {
 }
 
 impl PidNamespace {
-    /// That of a running process.
+    /// Opens the namespace of a running process.
     pub(crate) fn of(pid: i32) -> Result<PidNamespace, LabError> {
         let path = format!("/proc/{pid}/ns/pid");
         let failed = |error| LabError::path("open", &path, error);
@@ -23,12 +23,12 @@ impl PidNamespace {
         Ok(PidNamespace { _namespace: namespace, number })
     }
 
-    /// Its number, as processes in it read it from `/proc/self/ns/pid`.
+    /// Returns the inode number of `/proc/self/ns/pid` inside the namespace.
     pub(crate) const fn number(&self) -> u64 {
         self.number
     }
 
-    /// What runs in it, by process number here: how often the threads of each were switched off a processor.
+    /// Returns the total context switches of each process, by host pid.
     pub(crate) fn processes(&self) -> BTreeMap<u32, u64> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -39,14 +39,14 @@ impl PidNamespace {
     }
 }
 
-/// Of all threads of a process; none if it only waits to be reaped.
+/// Sums the context switches of a process's threads. `None` for a zombie.
 fn switches(pid: u32) -> Option<u64> {
     let tasks = fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten();
-    let told: Vec<String> =
+    let statuses: Vec<String> =
         tasks.filter_map(|task| fs::read_to_string(task.path().join("status")).ok()).collect();
     let lives = |status: &String| !status.lines().any(|line| line.starts_with("State:\tZ"));
-    told.iter().any(lives).then(|| {
-        let lines = told.iter().flat_map(|status| status.lines());
+    statuses.iter().any(lives).then(|| {
+        let lines = statuses.iter().flat_map(|status| status.lines());
         let counts = lines.filter(|line| line.contains("ctxt_switches:"));
         counts.filter_map(|line| line.split_whitespace().nth(1)?.parse::<u64>().ok()).sum()
     })

@@ -1,8 +1,7 @@
-//! A node's file system: the host's, as a lower layer that the node cannot change, without what is private.
+//! A node's root file system: an overlay of the host's root that hides private data.
 //!
-//! What a node writes goes to its own disk. `/proc`, `/sys`, `/dev`, `/run` and `/tmp` are fresh. Directories
-//! at the top level that are no part of an operating system, and those in `/var` which hold the host's
-//! traces, are replaced by empty ones.
+//! Writes go to the node's own disk. Top-level directories that are not part of the operating
+//! system, and the host's logs and caches in `/var`, appear empty.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
@@ -15,14 +14,14 @@ use nix::unistd::pivot_root;
 use crate::error::LabError;
 use crate::spec::{DATA_DEVICE, DATA_DIR};
 
-/// What of the host's top level a node sees.
+/// Top-level directories of the host that nodes see.
 const SHOWN: &[&str] =
     &["bin", "sbin", "lib", "lib32", "lib64", "libx32", "usr", "etc", "opt", "var"];
 
-/// What of the top level is made anew for a node.
+/// Top-level directories that get a new mount.
 const FRESH: &[&str] = &["dev", "proc", "run", "sys", "tmp"];
 
-/// What else is hidden, if it exists. Of some the tree of directories remains, since daemons expect it.
+/// Other hidden directories. Some keep their subdirectories, which daemons expect.
 const HIDDEN: &[(&str, Keep)] = &[
     ("/etc/ssh", Keep::Nothing),
     ("/var/backups", Keep::Nothing),
@@ -37,18 +36,18 @@ const HIDDEN: &[(&str, Keep)] = &[
 /// Devices of the host that a node shares.
 const DEVICES: &[&str] = &["full", "fuse", "net/tun", "null", "random", "tty", "urandom", "zero"];
 
-/// What in `/proc` belongs to the whole machine and may be looked at only. `/proc/sys/net` is the node's own.
-const LOOK_ONLY: &[&str] = &["acpi", "bus", "fs", "irq", "sys", "sysrq-trigger"];
+/// Host-wide entries of `/proc`, mounted read-only. `/proc/sys/net` is namespaced and stays
+/// writable.
+const READ_ONLY: &[&str] = &["acpi", "bus", "fs", "irq", "sys", "sysrq-trigger"];
 
-/// Most directories kept of one hidden tree.
+/// The maximum number of subdirectories kept per hidden tree.
 const DIRECTORIES_MAX: usize = 10_000;
 
-/// What remains of a hidden directory.
+/// The part of a hidden directory that stays visible.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Keep {
-    /// Nothing.
     Nothing,
-    /// Its directories, with their owners.
+    /// Subdirectories, with their owners and modes.
     Directories,
 }
 
@@ -58,34 +57,33 @@ pub(crate) fn build(
     base: &Path,
     root_device: &Path,
     data_device: &Path,
-    hidden: &[PathBuf],
 ) -> Result<PathBuf, LabError> {
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>)
         .map_err(|error| LabError::io("make mounts private", error))?;
-    file_system("tmpfs", "tmpfs", base, MsFlags::empty(), "mode=0700,size=1m")?;
+    mount_fs("tmpfs", "tmpfs", base, MsFlags::empty(), "mode=0700,size=1m")?;
     let (disk, root) = (base.join("disk"), base.join("root"));
     directory(&disk)?;
     directory(&root)?;
-    file_system(root_device, "ext4", &disk, MsFlags::MS_NOATIME, "noinit_itable")?;
+    mount_fs(root_device, "ext4", &disk, MsFlags::MS_NOATIME, "noinit_itable")?;
     let (upper, work, blank) = (disk.join("upper"), disk.join("work"), disk.join("blank"));
     for path in [&upper, &work, &blank] {
         directory(path)?;
     }
     let layers = format!("lowerdir=/,upperdir={},workdir={}", upper.display(), work.display());
-    file_system("overlay", "overlay", &root, MsFlags::empty(), &layers)?;
+    mount_fs("overlay", "overlay", &root, MsFlags::empty(), &layers)?;
 
-    hide_private(&root, &blank, hidden)?;
+    hide_private(&root, &blank)?;
     let data = root.join(&DATA_DIR[1..]);
     fs::create_dir_all(&data).map_err(|error| LabError::path("create", &data, error))?;
-    file_system(data_device, "ext4", &data, MsFlags::MS_NOATIME, "noinit_itable")?;
+    mount_fs(data_device, "ext4", &data, MsFlags::MS_NOATIME, "noinit_itable")?;
     for name in FRESH {
         directory(&root.join(name))?;
     }
-    kernel_views(&root)?;
-    devices(&root.join("dev"), data_device)?;
-    let tidy = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    file_system("run", "tmpfs", &root.join("run"), tidy, "mode=0755")?;
-    file_system("tmp", "tmpfs", &root.join("tmp"), tidy, "mode=1777")?;
+    mount_proc_and_sys(&root)?;
+    mount_dev(&root.join("dev"), data_device)?;
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    mount_fs("run", "tmpfs", &root.join("run"), flags, "mode=0755")?;
+    mount_fs("tmp", "tmpfs", &root.join("tmp"), flags, "mode=1777")?;
     for (name, mode) in [("run/sshd", 0o755), ("run/lock", 0o1777)] {
         directory(&root.join(name))?;
         set_mode(&root.join(name), mode)?;
@@ -93,7 +91,7 @@ pub(crate) fn build(
     Ok(root)
 }
 
-/// Makes `root` this process's `/` and lets go of the old one.
+/// Pivots to `root` and detaches the old root.
 pub(crate) fn enter(root: &Path) -> Result<(), LabError> {
     let failed = |error: Errno| LabError::path("enter", root, error);
     std::env::set_current_dir(root).map_err(|error| LabError::path("enter", root, error))?;
@@ -103,15 +101,15 @@ pub(crate) fn enter(root: &Path) -> Result<(), LabError> {
     std::env::set_current_dir("/").map_err(|error| LabError::path("enter", "/", error))
 }
 
-/// Hides what at the top level is not part of an operating system, and what else is the host's own.
-fn hide_private(root: &Path, blank: &Path, hidden: &[PathBuf]) -> Result<(), LabError> {
+/// Hides everything outside [`SHOWN`], and the directories in [`HIDDEN`].
+fn hide_private(root: &Path, blank: &Path) -> Result<(), LabError> {
     let entries = fs::read_dir(root).map_err(|error| LabError::path("list", root, error))?;
     for entry in entries {
         let entry = entry.map_err(|error| LabError::path("list", root, error))?;
         let name = entry.file_name();
         let known = |names: &[&str]| names.iter().any(|known| name == *known);
         let kind =
-            entry.file_type().map_err(|error| LabError::path("look at", entry.path(), error))?;
+            entry.file_type().map_err(|error| LabError::path("stat", entry.path(), error))?;
         if known(SHOWN) || known(FRESH) || kind.is_symlink() {
             continue;
         }
@@ -123,10 +121,8 @@ fn hide_private(root: &Path, blank: &Path, hidden: &[PathBuf]) -> Result<(), Lab
                 .map_err(|error| LabError::path("hide", entry.path(), error))?;
         }
     }
-    let asked = hidden.iter().map(|path| (path.as_path(), Keep::Nothing));
-    let always = HIDDEN.iter().map(|(path, keep)| (Path::new(path), *keep));
-    for (path, keep) in always.chain(asked) {
-        let relative = path.strip_prefix("/").unwrap_or(path);
+    for &(path, keep) in HIDDEN {
+        let relative = Path::new(&path[1..]);
         if fs::symlink_metadata(root.join(relative)).is_ok_and(|found| found.is_dir()) {
             hide(root, blank, relative, keep)?;
         }
@@ -160,21 +156,21 @@ fn hide(root: &Path, blank: &Path, path: &Path, keep: Keep) -> Result<(), LabErr
 
 /// Makes an empty directory with the owner and mode of another.
 fn copy_directory(from: &Path, to: &Path) -> Result<(), LabError> {
-    let found = fs::metadata(from).map_err(|error| LabError::path("look at", from, error))?;
+    let found = fs::metadata(from).map_err(|error| LabError::path("stat", from, error))?;
     directory(to)?;
     chown(to, Some(found.uid()), Some(found.gid()))
         .map_err(|error| LabError::path("set the owner of", to, error))?;
     set_mode(to, found.mode() & 0o7777)
 }
 
-/// `/proc` and `/sys`: the node's own processes and links; the machine's settings cannot be changed.
-fn kernel_views(root: &Path) -> Result<(), LabError> {
+/// Mounts `/proc` and `/sys`, with host-wide settings read-only.
+fn mount_proc_and_sys(root: &Path) -> Result<(), LabError> {
     let strict = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     let proc = root.join("proc");
-    file_system("proc", "proc", &proc, strict, "")?;
-    file_system("sysfs", "sysfs", &root.join("sys"), strict | MsFlags::MS_RDONLY, "")?;
+    mount_fs("proc", "proc", &proc, strict, "")?;
+    mount_fs("sysfs", "sysfs", &root.join("sys"), strict | MsFlags::MS_RDONLY, "")?;
     bind(&proc.join("sys/net"), &proc.join("sys/net"))?;
-    for name in LOOK_ONLY {
+    for name in READ_ONLY {
         let path = proc.join(name);
         if !path.exists() {
             continue;
@@ -187,9 +183,9 @@ fn kernel_views(root: &Path) -> Result<(), LabError> {
     Ok(())
 }
 
-/// A minimal `/dev`, with nothing in it that is the machine's but the node's own data disk.
-fn devices(dev: &Path, data_device: &Path) -> Result<(), LabError> {
-    file_system("dev", "tmpfs", dev, MsFlags::MS_NOSUID, "mode=0755,size=1m")?;
+/// Mounts a minimal `/dev` whose only block device is the node's data disk.
+fn mount_dev(dev: &Path, data_device: &Path) -> Result<(), LabError> {
+    mount_fs("dev", "tmpfs", dev, MsFlags::MS_NOSUID, "mode=0755,size=1m")?;
     for name in ["net", "pts", "shm"] {
         directory(&dev.join(name))?;
     }
@@ -203,7 +199,7 @@ fn devices(dev: &Path, data_device: &Path) -> Result<(), LabError> {
         bind(&from, &to)?;
     }
     let pts = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
-    file_system(
+    mount_fs(
         "devpts",
         "devpts",
         &dev.join("pts"),
@@ -211,7 +207,7 @@ fn devices(dev: &Path, data_device: &Path) -> Result<(), LabError> {
         "newinstance,ptmxmode=0666,mode=0620,gid=5",
     )?;
     let shm = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    file_system("shm", "tmpfs", &dev.join("shm"), shm, "mode=1777")?;
+    mount_fs("shm", "tmpfs", &dev.join("shm"), shm, "mode=1777")?;
     for (target, name) in [
         ("pts/ptmx", "ptmx"),
         ("/proc/self/fd", "fd"),
@@ -225,7 +221,7 @@ fn devices(dev: &Path, data_device: &Path) -> Result<(), LabError> {
     Ok(())
 }
 
-fn file_system(
+fn mount_fs(
     source: impl AsRef<Path>,
     kind: &str,
     target: &Path,
@@ -236,17 +232,17 @@ fn file_system(
     mount(Some(source.as_ref()), target, Some(kind), flags, options).map_err(|errno| match errno {
         Errno::ENODEV => LabError::Kernel {
             attempted: format!("mount {kind}"),
-            mend: format!("load the module (`modprobe {kind}`) or use a kernel that has it"),
+            fix: format!("load the module (`modprobe {kind}`) or use a kernel that has it"),
             source: errno.into(),
         },
         other => LabError::path(&format!("mount {kind} at"), target, other),
     })
 }
 
-/// Shows `from`, with what is mounted below it, at `to`.
+/// Bind-mounts `from` recursively at `to`.
 fn bind(from: &Path, to: &Path) -> Result<(), LabError> {
     mount(Some(from), to, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)
-        .map_err(|error| LabError::path(&format!("show {} at", from.display()), to, error))
+        .map_err(|error| LabError::path(&format!("bind-mount {} at", from.display()), to, error))
 }
 
 fn directory(path: &Path) -> Result<(), LabError> {

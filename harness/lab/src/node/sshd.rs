@@ -5,12 +5,12 @@ use std::process::Command;
 use crate::error::LabError;
 use crate::packages::program;
 
-/// First OpenSSH that makes a client wait after failed logins, unless told not to.
+/// The first OpenSSH version with `PerSourcePenalties`.
 const PENALTIES_SINCE: (u32, u32) = (9, 8);
 
-/// The sshd_config of a node. `passwords`: whether some login has one.
-pub(crate) fn config(passwords: bool) -> Result<String, LabError> {
-    // Without PAM an account is what /etc/passwd and /etc/shadow say, and a login runs nothing but a shell.
+/// Returns a node's `sshd_config`.
+pub(crate) fn config() -> Result<String, LabError> {
+    // Without PAM, logins do not depend on the host's session modules.
     let mut text = String::from(
         "Port 22\n\
          HostKey /etc/ssh/ssh_host_ed25519_key\n\
@@ -27,7 +27,7 @@ pub(crate) fn config(passwords: bool) -> Result<String, LabError> {
          PidFile /run/sshd.pid\n\
          Subsystem sftp internal-sftp\n",
     );
-    text += if passwords { "PasswordAuthentication yes\n" } else { "PasswordAuthentication no\n" };
+    text += "PasswordAuthentication no\n";
     // Quantum-safe key exchange takes 60 ms of CPU at each end, for secrets that never leave this machine.
     text += "KexAlgorithms -sntrup*,mlkem*\n";
     // All connections come from the one controller: it must not be locked out by a test of a wrong key.
@@ -40,7 +40,7 @@ pub(crate) fn config(passwords: bool) -> Result<String, LabError> {
 /// Version of the sshd installed here, as in `OpenSSH_9.2p1`.
 fn version() -> Result<(u32, u32), LabError> {
     let sshd = program("sshd")?;
-    // Older ones do not know -V, but name themselves when they complain about it.
+    // Older versions reject -V, but print their version in the usage message.
     let output = Command::new(&sshd)
         .arg("-V")
         .output()
@@ -63,9 +63,8 @@ fn parse_version(text: &str) -> Option<(u32, u32)> {
 mod tests {
     use super::*;
 
-    /// The version is found in what both old and new ones say.
     #[test]
-    fn versions_are_read() {
+    fn parses_old_and_new_version_output() {
         let old = "unknown option -- V\nOpenSSH_9.2p1 Debian-2+deb12u7, OpenSSL 3.0.17 1 Jul 2025\nusage: …";
         assert_eq!(parse_version(old), Some((9, 2)));
         assert_eq!(parse_version("OpenSSH_10.0p2, OpenSSL 3.5.1\n"), Some((10, 0)));

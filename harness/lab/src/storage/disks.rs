@@ -1,4 +1,4 @@
-//! The disks of a machine, which stay when it has no power.
+//! A machine's root and data disks.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
@@ -10,13 +10,12 @@ use crate::spec::LabSpec;
 use crate::storage::image::{Journal, make_disk};
 use crate::storage::loop_device::LoopDevice;
 
-/// How long the kernel may take to unmount what nobody uses any more.
-const FREE_WITHIN: Duration = Duration::from_secs(10);
+/// The timeout for the kernel to release a dead node's mounts.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How often to look whether it has.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The disks of one machine. They are held open here, so that they end with the lab and not with a boot.
+/// The two disks of a machine, held open so that they survive reboots.
 #[derive(Debug)]
 pub(crate) struct Disks {
     root: LoopDevice,
@@ -24,7 +23,6 @@ pub(crate) struct Disks {
 }
 
 impl Disks {
-    /// Makes them, empty.
     pub(crate) fn make(spec: &LabSpec) -> Result<Disks, LabError> {
         Ok(Disks {
             root: make_disk(&spec.image_directory, spec.root_mib, Journal::No)?,
@@ -32,27 +30,25 @@ impl Disks {
         })
     }
 
-    /// The device of what a node writes outside of its data.
     pub(crate) fn root(&self) -> &Path {
         self.root.path()
     }
 
-    /// The device of its data.
     pub(crate) fn data(&self) -> &Path {
         self.data.path()
     }
 
     /// Waits until neither is mounted anywhere. A file system outlives the processes that used it by a moment.
     pub(crate) fn wait_free(&self) -> Result<(), LabError> {
-        let end = Instant::now() + FREE_WITHIN;
+        let end = Instant::now() + UNMOUNT_TIMEOUT;
         for device in [self.root(), self.data()] {
             // A block device that is mounted cannot be opened exclusively.
             let open = || OpenOptions::new().read(true).custom_flags(libc::O_EXCL).open(device);
             while let Err(error) = open() {
                 if Instant::now() > end {
-                    return Err(LabError::path("take back the disk", device, error));
+                    return Err(LabError::path("wait for the unmount of", device, error));
                 }
-                std::thread::sleep(LOOK_EVERY);
+                std::thread::sleep(POLL_INTERVAL);
             }
         }
         Ok(())

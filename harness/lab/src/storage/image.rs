@@ -1,4 +1,4 @@
-//! A node's disks: ext4 on sparse files which have no name.
+//! Creation of ext4 images in sparse, unlinked files.
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -9,19 +9,15 @@ use crate::error::LabError;
 use crate::packages::program;
 use crate::storage::loop_device::LoopDevice;
 
-/// Whether a disk can be cut off from power and come back with what was synced.
+/// Whether a file system has a journal, which it needs to recover from a power loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Journal {
-    /// It keeps a journal.
     Yes,
-    /// It does not: quicker to make, and nothing on it outlives the node.
     No,
 }
 
-/// Makes a disk of `size_mib` and attaches it. The file has no name, so it ends with the device.
-///
-/// A real file system on a real file, rather than a tmpfs, because fsync and a full disk must mean something
-/// to the store; making one takes about 5 ms.
+/// Creates and attaches a disk. It is ext4 rather than tmpfs so that fsync and a full disk behave
+/// realistically.
 pub(crate) fn make_disk(
     directory: &Path,
     size_mib: u64,

@@ -1,4 +1,6 @@
-//! A file as a block device, until nobody uses it any more.
+//! Loop devices that detach automatically.
+//!
+//! The loopdev-3 crate is not used because it needs bindgen and lacks the atomic `LOOP_CONFIGURE`.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -7,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::LabError;
 
-/// Another process may take the free device we were told of; how often to ask for the next.
+/// The number of attempts, since another process may take a free device first.
 const ATTACH_ATTEMPTS: u32 = 50;
 
 const LOOP_CTL_GET_FREE: libc::c_ulong = 0x4C82;
@@ -74,7 +76,7 @@ fn open(path: &Path) -> io::Result<File> {
 fn no_loop(source: io::Error) -> LabError {
     LabError::Kernel {
         attempted: "use loop devices for node disks".into(),
-        mend: "load the module (`modprobe loop`), and in a container share the host's /dev".into(),
+        fix: "load the module (`modprobe loop`), and in a container share the host's /dev".into(),
         source,
     }
 }

@@ -140,7 +140,7 @@ impl ClusterArgs {
             host_keys: self.host_keys,
             known_hosts: self.known_hosts.clone(),
             clock: None,
-            warden: None,
+            lab_socket: None,
         }
         .with_paths(|path| around.path(&path, Path::new("")))
     }

@@ -95,7 +95,7 @@ pub struct NodeSpec {
     /// Whose its clock is.
     pub clock: ClockOwner,
     /// The socket of who holds its machine, where it is that of a lab.
-    pub warden: Option<PathBuf>,
+    pub lab_socket: Option<PathBuf>,
 }
 
 impl NodeSpec {
@@ -119,7 +119,7 @@ impl NodeSpec {
             host_keys: HostKeyPolicy::Strict,
             known_hosts: Vec::new(),
             clock: ClockOwner::Shared,
-            warden: None,
+            lab_socket: None,
         }
     }
 

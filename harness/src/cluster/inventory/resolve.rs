@@ -70,7 +70,7 @@ impl Resolver<'_> {
         spec.sudo = settings.sudo.unwrap_or_default();
         spec.host_keys = settings.host_keys.unwrap_or_default();
         spec.clock = settings.clock.unwrap_or_default();
-        spec.warden = settings.warden;
+        spec.lab_socket = settings.lab_socket;
         let home = &self.around.home;
         spec.known_hosts = match settings.known_hosts {
             Some(file) => vec![file],

@@ -18,7 +18,7 @@ pub(super) struct Settings {
     pub(super) host_keys: Option<HostKeyPolicy>,
     pub(super) known_hosts: Option<PathBuf>,
     pub(super) clock: Option<ClockOwner>,
-    pub(super) warden: Option<PathBuf>,
+    #[serde(alias = "warden")] pub(super) lab_socket: Option<PathBuf>,
 }
 
 impl Settings {
@@ -36,7 +36,7 @@ impl Settings {
             host_keys: self.host_keys.or(below.host_keys),
             known_hosts: self.known_hosts.or(below.known_hosts),
             clock: self.clock.or(below.clock),
-            warden: self.warden.or(below.warden),
+            lab_socket: self.lab_socket.or(below.lab_socket),
         }
     }
 
@@ -44,7 +44,7 @@ impl Settings {
     pub(super) fn with_paths(mut self, path: impl Fn(PathBuf) -> PathBuf) -> Self {
         self.key = self.key.map(&path);
         self.known_hosts = self.known_hosts.map(&path);
-        self.warden = self.warden.map(&path);
+        self.lab_socket = self.lab_socket.map(&path);
         for secret in [&mut self.key_passphrase, &mut self.password, &mut self.sudo_password] {
             if let Some(SecretSource::File(file)) = secret {
                 *file = path(std::mem::take(file));

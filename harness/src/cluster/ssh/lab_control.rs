@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{Hold, Loss, Machine, MachineControl, MachineError};
-use deposed_lab::control::Line;
-use deposed_lab::{LabError, View, chain};
+use deposed_lab::control::ControlClient;
+use deposed_lab::{LabError, MachineStatus, chain};
 
 use crate::cluster::inventory::NodeSpec;
 
@@ -13,14 +13,14 @@ use crate::cluster::inventory::NodeSpec;
 #[derive(Debug, Clone)]
 pub struct LabControl {
     node: String,
-    line: Line,
+    line: ControlClient,
 }
 
 impl LabControl {
     /// Of a node, if its inventory names one. Touches nothing.
     pub fn of(spec: &NodeSpec) -> Option<Self> {
         let node = spec.node.name.to_string();
-        let line = Line::new(spec.warden.as_ref()?, &*node);
+        let line = ControlClient::new(spec.lab_socket.as_ref()?, &*node);
         Some(Self { node, line })
     }
 
@@ -28,7 +28,7 @@ impl LabControl {
     async fn ask<T: Send + 'static>(
         &self,
         action: &'static str,
-        question: impl FnOnce(&Line) -> Result<T, LabError> + Send + 'static,
+        question: impl FnOnce(&ControlClient) -> Result<T, LabError> + Send + 'static,
     ) -> Result<T, MachineError> {
         let line = self.line.clone();
         let answer = tokio::task::spawn_blocking(move || question(&line)).await;
@@ -60,7 +60,7 @@ impl MachineControl for LabControl {
     }
 
     async fn look(&self) -> Result<Machine, MachineError> {
-        let View { held, processes, loss } = self.ask("look at", Line::look).await?;
+        let MachineStatus { held, processes, loss } = self.ask("look at", ControlClient::status).await?;
         let held = held.map(|how| match how {
             deposed_lab::Hold::Frozen => Hold::Frozen,
             deposed_lab::Hold::Off => Hold::Off,
@@ -74,7 +74,7 @@ impl MachineControl for LabControl {
     }
 
     async fn release(&self) -> Result<(), MachineError> {
-        self.ask("release", Line::release).await
+        self.ask("release", ControlClient::release).await
     }
 }
 

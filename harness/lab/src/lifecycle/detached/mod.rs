@@ -1,13 +1,11 @@
-//! Labs that outlive the command that made them.
+//! Labs that outlive the command that started them.
 //!
-//! Such a lab is an ephemeral one, owned by a process in the background. Under [`DIRECTORY`] it has a directory of
-//! its name, with its keys, `cluster.toml`, logs, and `lab.json`: who its processes are. To take it down is to
-//! kill that process; nodes, links, mounts and disks follow, as they do after a crash.
+//! A detached lab is owned by a background process. Its subdirectory of [`DIRECTORY`] holds keys,
+//! logs, `cluster.toml` and the state file `lab.json`. Stopping it kills that process, which
+//! releases everything else just as a crash would.
 
-pub(crate) mod process;
-
-mod lifecycle;
-mod visit;
+mod commands;
+pub(crate) mod daemon;
 
 use std::fs::{self, File};
 use std::io;
@@ -18,28 +16,27 @@ use nix::sched::{CloneFlags, setns};
 use serde::{Deserialize, Serialize};
 
 use crate::error::LabError;
-use crate::lifecycle::detached::process::Process;
+use crate::process::Process;
 
-pub(crate) use lifecycle::play_hub;
-pub use lifecycle::{down, up};
-pub use visit::{exec, ssh};
+pub use commands::{exec, ssh};
+pub use daemon::{down, up};
 
-/// Where detached labs are found.
+/// The directory with one subdirectory per detached lab.
 pub const DIRECTORY: &str = "/run/deposed/labs";
 
-/// Name of a lab for which no other was asked.
+/// The default lab name.
 pub const DEFAULT_NAME: &str = "default";
 
-/// Tells a command run by [`exec`] where the inventory is.
+/// The environment variable in which [`exec`] passes the path of `cluster.toml`.
 pub const CLUSTER_VARIABLE: &str = "DEPOSED_CLUSTER";
 
 /// Longest name of a lab.
 const NAME_MAX: usize = 32;
 
-/// What is known of a detached lab.
+/// The saved state of a detached lab.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct DetachedLab {
-    /// Its name.
+    /// The lab's name.
     pub name: String,
     hub: Process,
     nodes: Vec<DetachedNode>,
@@ -50,7 +47,7 @@ pub struct DetachedLab {
 struct DetachedNode {
     name: String,
     v4: Ipv4Addr,
-    /// `None` if it had no power when this was written.
+    /// `None` while the node is powered off.
     init: Option<Process>,
 }
 
@@ -60,21 +57,21 @@ impl DetachedNode {
     }
 }
 
-/// How a detached lab is doing.
+/// The condition of a detached lab.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Health {
-    /// Every process is there.
+    /// All nodes are running.
     Up,
-    /// It is being brought up.
+    /// The nodes are booting.
     Starting,
-    /// Its hub is there, but some node has died, or has no power just now.
+    /// A node has died or is powered off.
     Degraded,
-    /// Its hub is gone: `down` clears what is left.
+    /// The background process is gone; [`down`] removes the remaining files.
     Crashed,
 }
 
 impl DetachedLab {
-    /// How it is doing.
+    /// Checks which of the lab's processes are alive.
     pub fn health(&self) -> Health {
         if !self.hub.alive() {
             Health::Crashed
@@ -87,7 +84,7 @@ impl DetachedLab {
         }
     }
 
-    /// Its nodes: name, address, process number of its init, and whether that lives.
+    /// Lists each node's name, address, init pid and whether it is running.
     pub fn nodes(&self) -> impl Iterator<Item = (&str, Ipv4Addr, i32, bool)> {
         self.nodes.iter().map(|node| {
             let pid = node.init.as_ref().map_or(0, |init| init.pid);
@@ -95,7 +92,7 @@ impl DetachedLab {
         })
     }
 
-    /// The inventory: what `--nodes-file` takes.
+    /// Returns the path of `cluster.toml`.
     pub fn nodes_file(&self) -> PathBuf {
         self.directory().join("cluster.toml")
     }
@@ -128,7 +125,7 @@ impl DetachedLab {
     }
 }
 
-/// Finds a lab by name, whether it is well or not.
+/// Loads a lab's state by name, even if it has crashed.
 pub fn find(name: &str) -> Result<DetachedLab, LabError> {
     check_name(name)?;
     let path = Path::new(DIRECTORY).join(name).join("lab.json");
@@ -140,7 +137,7 @@ pub fn find(name: &str) -> Result<DetachedLab, LabError> {
         .map_err(|error| LabError::path("read", &path, io::Error::from(error)))
 }
 
-/// All labs there are, by name.
+/// Lists all detached labs, sorted by name.
 pub fn list() -> Result<Vec<DetachedLab>, LabError> {
     let entries = match fs::read_dir(DIRECTORY) {
         Ok(entries) => entries,
@@ -156,8 +153,8 @@ pub fn list() -> Result<Vec<DetachedLab>, LabError> {
 }
 
 fn check_name(name: &str) -> Result<(), LabError> {
-    let fine = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(fine) {
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(allowed) {
         return Err(LabError::Spec(format!(
             "{name:?} cannot be a lab's name: at most {NAME_MAX} of a-z, 0-9 and -"
         )));

@@ -1,4 +1,4 @@
-//! A process that can be told from a later one with the same number.
+//! Process identities that are safe against pid reuse.
 
 use std::time::{Duration, Instant};
 
@@ -7,13 +7,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-/// How long a killed process may take to end.
-const END_LIMIT: Duration = Duration::from_secs(5);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often to look whether it has.
-const END_POLL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A process, named by number, start time and boot: numbers are used again, the three together are not.
+/// A process, identified by pid, start time and boot id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Process {
     pub(crate) pid: i32,
@@ -23,13 +21,13 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// The process that has this number now; `None` if there is none.
+    /// Identifies the process that currently has this pid.
     pub(crate) fn of(pid: i32) -> Option<Process> {
         let (_, start) = stat(pid)?;
         Some(Process { pid, start, boot: boot_id() })
     }
 
-    /// Whether it still runs. A zombie does not.
+    /// Returns whether the process exists and is not a zombie.
     pub(crate) fn alive(&self) -> bool {
         self.boot == boot_id()
             && stat(self.pid)
@@ -43,14 +41,14 @@ impl Process {
         }
     }
 
-    /// Waits until it has ended; false if it has not in time.
+    /// Waits for the process to exit. Returns `false` on timeout.
     pub(crate) fn ended(&self) -> bool {
         let start = Instant::now();
         while self.alive() {
-            if start.elapsed() > END_LIMIT {
+            if start.elapsed() > EXIT_TIMEOUT {
                 return false;
             }
-            std::thread::sleep(END_POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         true
     }
@@ -76,9 +74,8 @@ mod tests {
 
     use super::*;
 
-    /// A process is itself, and is over once it has been killed.
     #[test]
-    fn a_killed_process_is_over() {
+    fn killed_process_is_not_alive() {
         let mut child = Command::new("sleep").arg("60").spawn().unwrap();
         let process = Process::of(child.id() as i32).unwrap();
         assert!(process.alive());
@@ -88,9 +85,8 @@ mod tests {
         assert!(Process::of(process.pid).is_none());
     }
 
-    /// A later process with the same number is another process.
     #[test]
-    fn a_number_used_again_is_another_process() {
+    fn reused_pid_is_a_different_process() {
         let here = Process::of(std::process::id() as i32).unwrap();
         let earlier = Process { start: here.start - 1, ..here.clone() };
         let before_reboot = Process { boot: "another".into(), ..here.clone() };

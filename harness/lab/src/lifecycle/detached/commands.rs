@@ -1,4 +1,4 @@
-//! Commands in the network of a detached lab. They go by themselves: each of these ends in an exec.
+//! `lab exec` and `lab ssh`: running commands in a detached lab's network.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -7,9 +7,8 @@ use super::{CLUSTER_VARIABLE, find};
 use crate::error::LabError;
 use crate::packages::program;
 
-/// Ends this process by becoming `command`, in the lab's network. Returns only if that fails.
-///
-/// The command finds the inventory's path in [`CLUSTER_VARIABLE`].
+/// Replaces this process with `command`, in the lab's network and with [`CLUSTER_VARIABLE`] set.
+/// Returns only on failure.
 pub fn exec(name: &str, command: &[String]) -> LabError {
     let Some((program, arguments)) = command.split_first() else {
         return LabError::Spec("no command to run in the lab's network".into());
@@ -25,7 +24,7 @@ pub fn exec(name: &str, command: &[String]) -> LabError {
     }
 }
 
-/// Ends this process by becoming an ssh to a node, with a shell or with `command`. Returns only if that fails.
+/// Replaces this process with `ssh` to a node. Returns only on failure.
 pub fn ssh(name: &str, node: &str, command: &[String]) -> LabError {
     let become_ssh = || {
         let lab = find(name)?;
@@ -37,7 +36,7 @@ pub fn ssh(name: &str, node: &str, command: &[String]) -> LabError {
         lab.enter()?;
         let directory = lab.directory();
         let error = Command::new(&ssh)
-            // Not the user's configuration: it may say anything about this address.
+            // The user's SSH configuration may use this address for another host.
             .args(["-F", "none", "-o", "IdentitiesOnly=yes", "-o", "LogLevel=ERROR"])
             .arg("-o")
             .arg(format!("UserKnownHostsFile={}", directory.join("known_hosts").display()))
