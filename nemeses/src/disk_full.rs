@@ -85,7 +85,7 @@ impl Nemesis for DiskFull {
         let nodes = cx.cluster.nodes().filter(|node| choice.nodes.contains(&node.name.to_string()));
         let specs = nodes.filter_map(|node| {
             let start = control.start_script(&cx.cluster, node);
-            let full = Full { data: control.data(node)?.into(), start };
+            let full = Full { owned: Vec::new(), data: control.data(node)?.into(), start };
             Some((node.name.to_string(), Spec::DiskFull(full)))
         });
         let specs = specs.collect();

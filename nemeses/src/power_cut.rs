@@ -82,6 +82,7 @@ impl Nemesis for PowerCut {
         let specs = cx.cluster.nodes().filter_map(|node| {
             let processes = prey.processes.remove(&*node.name)?;
             let cut = Cut {
+                owned: Vec::new(),
                 processes: processes.into_iter().map(processes::of_agent).collect(),
                 data: control.data(node)?.into(),
                 start: control.start_script(&cx.cluster, node),

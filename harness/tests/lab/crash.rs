@@ -97,7 +97,7 @@ fn sigkill_leaves_no_processes_links_or_disks() {
         disks.iter().all(|(number, before)| !attached(number) || sequence(number) != *before)
     });
     println!("all gone {:?} after SIGKILL", killed.elapsed());
-    
+
     controller.wait().unwrap();
 }
 
@@ -118,7 +118,8 @@ fn sigkill_during_outages_removes_only_the_labs_cgroups() {
     let disks: BTreeMap<String, String> = inits.iter().flat_map(|pid| loop_devices(*pid)).collect();
     let number = fs::metadata(format!("/proc/{}/ns/pid", inits[0])).unwrap().ino();
     let sshd = children(inits[0] as u32)[0];
-    let own: Vec<PathBuf> = inits.iter().map(|pid| cgroup_of(*pid, "").unwrap().parent().unwrap().into()).collect();
+    let own: Vec<PathBuf> =
+        inits.iter().map(|pid| cgroup_of(*pid, "").unwrap().parent().unwrap().into()).collect();
     // A cgroup created on a node is nested in the node's own.
     fs::create_dir_all(format!("/proc/{sshd}/root/sys/fs/cgroup/service/child")).unwrap();
     assert!(own[0].join("service/child").exists());
@@ -146,9 +147,7 @@ fn sigkill_during_outages_removes_only_the_labs_cgroups() {
     kill_9(controller.id() as i32);
     eventually("processes are gone", || !processes.keys().any(|pid| runs(*pid as i32)));
     eventually("control groups are gone", || !made.iter().any(|dir| dir.exists()));
-    eventually("the nodes' own groups are gone", || {
-        !own.iter().any(|group| group.exists())
-    });
+    eventually("the nodes' own groups are gone", || !own.iter().any(|group| group.exists()));
     eventually("disks are detached", || {
         disks.iter().all(|(number, before)| !attached(number) || sequence(number) != *before)
     });

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Instant;
 
-use crate::support::{ TestLab, eventually, failed, kill_9, program, runs, succeeded};
+use crate::support::{TestLab, eventually, failed, kill_9, program, runs, succeeded};
 
 /// Returns the pid of a lab's daemon.
 fn hub(lab: &TestLab) -> i32 {
@@ -31,7 +31,7 @@ fn lab_outlives_its_creator_until_down() {
     let start = Instant::now();
     succeeded(program(&["down", "--name", &lab.name]));
     println!("3 nodes down in {:?}", start.elapsed());
-    
+
     assert!(!pids.iter().any(|pid| runs(*pid)));
     assert!(!Path::new("/run/deposed/labs").join(&lab.name).exists());
     assert!(lab.status().is_empty());
@@ -75,11 +75,7 @@ fn concurrent_labs_are_independent() {
     let error = failed(program(&["up", "--name", &one.name]), 64);
     assert!(error.contains("already up"), "{error}");
     succeeded(program(&["down", "--name", &one.name]));
-    assert_eq!(
-        succeeded(two.ssh("n1", "hostname")),
-        "n1\n",
-        "the other lab keeps running"
-    );
+    assert_eq!(succeeded(two.ssh("n1", "hostname")), "n1\n", "the other lab keeps running");
 }
 
 #[test]

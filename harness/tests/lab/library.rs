@@ -65,8 +65,6 @@ fn failed_start_leaves_nothing_behind() {
     Lab::up(&hub, &spec).unwrap();
 }
 
-
-
 #[test]
 fn killing_one_init_leaves_other_nodes_running() {
     let hub = Hub::enter().unwrap();

@@ -40,7 +40,7 @@ impl TestLab {
         let start = Instant::now();
         succeeded(program(&["up", "--name", &lab.name, "--nodes", &nodes.to_string()]));
         println!("{nodes} nodes up in {:?}", start.elapsed());
-        
+
         lab
     }
 

@@ -1,25 +1,31 @@
-//! What went wrong on the node, in words for the person who reads the report.
+//! The agent's error type, which is sent to the controller.
 
 use std::fmt;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-/// The result of anything that is tried on the node.
+/// The result of an agent operation.
 pub type Result<T> = std::result::Result<T, AgentError>;
 
-/// What was attempted and why it did not work. Says how to mend it where that is known.
+/// A failed action on the node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentError {
-    /// What was attempted: `stop pid 71`, `write /run/deposed/faults/pause-3.json`.
+    /// The action, such as `stop pid 71`.
     pub attempted: String,
-    /// Why it failed.
+    /// The cause, with a suggested fix if one is known.
     pub reason: String,
 }
 
 impl AgentError {
-    /// A failure in words.
+    /// Creates an error from an action and its cause.
     pub fn new(attempted: impl Into<String>, reason: impl fmt::Display) -> Self {
         Self { attempted: attempted.into(), reason: reason.to_string() }
+    }
+
+    /// Returns a function for `map_err` that reports a failure to `verb` the file at `path`.
+    pub(crate) fn at<E: fmt::Display>(verb: &str, path: &Path) -> impl Fn(E) -> Self {
+        move |reason| Self::new(format!("{verb} {}", path.display()), reason)
     }
 }
 

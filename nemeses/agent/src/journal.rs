@@ -1,61 +1,61 @@
-//! What has to be undone on this node: a file for each injection, written and synced before
-//! anything is applied, removed when it was seen to be gone.
+//! The undo journal: one file per injection, synced before the fault is applied and removed only
+//! after the undo has been verified.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
-use crate::{AgentError, Result, Spec, StateDir, Undo};
+use crate::sys::files;
+use crate::{AgentError, Holder, Observation, Result, Spec, StateDir, Undo};
 
-/// One injection that may be in force.
+/// An injection that may be active.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Record {
     /// Unique among the injections of a run: `pause-3`.
     pub name: String,
-    /// What was asked for.
+    /// The requested fault.
     pub spec: Spec,
-    /// How to undo it.
+    /// The data needed to undo it.
     pub undo: Undo,
 }
 
-/// The journal of a node, with the right to change it for as long as it lives: agents, the keeper and
-/// a heal never work at once.
+/// Exclusive access to a node's journal, which serializes the agent, the watchdog and `heal`.
 pub struct Journal {
-    home: StateDir,
+    state: StateDir,
     _lock: Flock<File>,
 }
 
 impl Journal {
-    /// Waits for whoever is changing the journal, and takes it.
+    /// Waits for the journal's lock.
     ///
     /// # Errors
-    /// If its folder cannot be made or locked.
-    pub fn lock(home: &StateDir) -> Result<Self> {
-        let path = home.volatile().join("lock");
+    /// If the lock file cannot be created or locked.
+    pub fn lock(state: &StateDir) -> Result<Self> {
+        let path = state.volatile().join("lock");
         let open = || {
-            fs::create_dir_all(home.volatile())?;
+            fs::create_dir_all(state.volatile())?;
             let file = File::options().create(true).truncate(false).write(true).open(&path)?;
             Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| io::Error::from(errno))
         };
         let lock =
             open().map_err(|error| AgentError::new(format!("lock {}", path.display()), error))?;
-        Ok(Self { home: home.clone(), _lock: lock })
+        Ok(Self { state: state.clone(), _lock: lock })
     }
 
-    /// Every injection that may be in force, oldest first.
+    /// Lists the injections that may be active, oldest first.
     ///
     /// # Errors
-    /// If a record cannot be read; names it. It is left alone then.
+    /// If a record cannot be read.
     pub fn records(&self) -> Result<Vec<Record>> {
         let mut found = Vec::new();
-        for folder in [self.home.volatile(), self.home.lasting()].map(faults) {
+        for dir in [self.state.volatile(), self.state.lasting()].map(faults) {
             let read = |error: &dyn std::fmt::Display| {
-                AgentError::new(format!("read the journal {}", folder.display()), error)
+                AgentError::new(format!("read the journal {}", dir.display()), error)
             };
-            let entries = match fs::read_dir(&folder) {
+            let entries = match fs::read_dir(&dir) {
                 Ok(entries) => entries,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(read(&error)),
@@ -67,8 +67,9 @@ impl Journal {
                 }
                 let text = fs::read(&path).map_err(|error| read(&error))?;
                 let written = fs::metadata(&path).and_then(|data| data.modified()).ok();
-                let record: Record = serde_json::from_slice(&text)
-                    .map_err(|error| read(&format!("{} is no record: {error}", path.display())))?;
+                let record: Record = serde_json::from_slice(&text).map_err(|error| {
+                    read(&format!("{} is not a valid record: {error}", path.display()))
+                })?;
                 found.push((written, record));
             }
         }
@@ -76,51 +77,50 @@ impl Journal {
         Ok(found.into_iter().map(|(_, record)| record).collect())
     }
 
-    /// Records, durably, what is about to be applied.
+    /// Durably records an injection.
     ///
     /// # Errors
-    /// If it cannot be written; then nothing may be applied.
+    /// If the write fails, in which case the fault must not be applied.
     pub fn write(&self, record: &Record) -> Result<()> {
         let path = self.path(record);
-        let write = || {
-            let folder = path.parent().unwrap_or(Path::new("/"));
-            fs::create_dir_all(folder)?;
-            let part = path.with_extension("part");
-            let mut file = File::create(&part)?;
-            file.write_all(&serde_json::to_vec(record)?)?;
-            file.sync_all()?;
-            fs::rename(&part, &path)?;
-            File::open(folder)?.sync_all()
-        };
-        write().map_err(|error| AgentError::new(format!("write {}", path.display()), error))
+        files::write_json(&path, record).map_err(AgentError::at("write", &path))
     }
 
-    /// Forgets what was seen to be gone.
-    ///
-    /// # Errors
-    /// If the record cannot be removed; then it is undone once more, in vain.
-    pub fn forget(&self, record: &Record) -> Result<()> {
-        let path = self.path(record);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(AgentError::new(format!("remove {}", path.display()), error))
-            }
-            _ => Ok(()),
+    /// Undoes one fault, and removes its record if it is verifiably gone.
+    pub(crate) fn undo(&self, record: &Record) -> Result<Observation> {
+        let holder = Holder::new(&self.state, &record.name);
+        // Best effort: the undo does not depend on it.
+        let _ = record.undo.release();
+        holder.kill()?;
+        record.undo.undo()?;
+        let observation = record.undo.prove_undone()?;
+        if !observation.holds {
+            return Err(AgentError::new(format!("undo {}", record.name), observation.summary));
         }
+        files::remove(&self.path(record))?;
+        holder.kill()?;
+        Ok(observation)
     }
 
-    /// Where this journal lies.
-    pub fn home(&self) -> &StateDir {
-        &self.home
+    /// Tries to undo every fault, newest first, and returns the first error.
+    pub(crate) fn undo_all(&self) -> Result<()> {
+        let results: Vec<_> =
+            self.records()?.iter().rev().map(|record| self.undo(record)).collect();
+        results.into_iter().try_for_each(|result| result.map(drop))
+    }
+
+    /// Returns the journal's directories.
+    pub fn state(&self) -> &StateDir {
+        &self.state
     }
 
     fn path(&self, record: &Record) -> PathBuf {
         let survives = record.spec.survives_reboot();
-        let folder = if survives { self.home.lasting() } else { self.home.volatile() };
-        faults(folder).join(format!("{}.json", record.name))
+        let dir = if survives { self.state.lasting() } else { self.state.volatile() };
+        faults(dir).join(format!("{}.json", record.name))
     }
 }
 
-fn faults(folder: &Path) -> PathBuf {
-    folder.join("faults")
+fn faults(dir: &Path) -> PathBuf {
+    dir.join("faults")
 }

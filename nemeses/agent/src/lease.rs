@@ -1,15 +1,14 @@
-//! Until when faults may be in force on this node without another word from the controller.
+//! The lease that limits how long faults stay active without contact from the controller.
 
-use std::fs;
-use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 
+use crate::sys::files;
 use crate::{AgentError, Result, StateDir};
 
-/// A moment by the boot-time clock, in a file. That clock is never set, and goes on while a laptop sleeps.
+/// An expiry time in a file. It uses `CLOCK_BOOTTIME`, which clock jumps do not affect.
 #[derive(Debug, Clone)]
 pub struct Lease {
     path: PathBuf,
@@ -17,48 +16,33 @@ pub struct Lease {
 
 impl Lease {
     /// The lease of a node.
-    pub fn new(home: &StateDir) -> Self {
-        Self { path: home.volatile().join("lease") }
+    pub fn new(state: &StateDir) -> Self {
+        Self { path: state.volatile().join("lease") }
     }
 
-    /// Lets faults be in force for another while, from now on.
+    /// Sets the expiry to `ttl` from now.
     ///
     /// # Errors
-    /// If that cannot be written.
+    /// If the file cannot be written.
     pub fn renew(&self, ttl: Duration) -> Result<()> {
-        let until = (uptime()? + ttl).as_millis().to_string();
-        let part = self.path.with_extension("part");
-        let write = fs::write(&part, until).and_then(|()| fs::rename(&part, &self.path));
-        write.map_err(|error| AgentError::new(format!("write {}", self.path.display()), error))
+        let until = (uptime()? + ttl).as_millis();
+        files::write_json(&self.path, &until).map_err(AgentError::at("write", &self.path))
     }
 
-    /// Lets it run out now.
+    /// Expires the lease now.
     ///
     /// # Errors
-    /// If its file cannot be removed.
+    /// If the file cannot be removed.
     pub fn end(&self) -> Result<()> {
-        match fs::remove_file(&self.path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(AgentError::new(format!("remove {}", self.path.display()), error))
-            }
-            _ => Ok(()),
-        }
+        files::remove(&self.path)
     }
 
-    /// How long it still lasts; zero if it ran out or was never taken.
+    /// Returns the remaining time, which is zero if there is no lease.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// If the clock cannot be read.
     pub fn left(&self) -> Result<Duration> {
-        let failed = |reason: &dyn std::fmt::Display| {
-            AgentError::new(format!("read {}", self.path.display()), reason)
-        };
-        let text = match fs::read_to_string(&self.path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Duration::ZERO),
-            Err(error) => return Err(failed(&error)),
-        };
-        let until = text.trim().parse().map_err(|error| failed(&error))?;
+        let until = files::read_json(&self.path).unwrap_or(0);
         Ok(Duration::from_millis(until).saturating_sub(uptime()?))
     }
 }

@@ -1,26 +1,24 @@
-//! What hurts on a node.
+//! Node-side fault injection.
 //!
-//! One small program is put on each node and spoken to over its SSH channel, a JSON object a line
-//! ([`Request`], [`Reply`]); it opens no port. Each fault is a [`Primitive`], and each goes the same
-//! way ([`Agent`]):
+//! The controller uploads this small static program to each node and exchanges JSON lines with it
+//! over SSH ([`Request`], [`Reply`]). It opens no port. Each fault is a [`Primitive`], which the
+//! [`Agent`] takes through the same steps:
 //!
-//! 1. *plan*: look at the node, touch nothing, and say all that undoing will take;
-//! 2. *record*: write that to the node's own journal, synced ([`Journal`]);
-//! 3. *apply*, *prove*, hold, *undo*, *prove undone*.
+//! 1. Plan: inspect the node and build an undo record, changing nothing.
+//! 2. Record: sync the undo record to the node's [`Journal`].
+//! 3. Apply, verify, undo, and verify the undo.
 //!
-//! A fault lives under a lease that whoever asked for it must renew ([`Lease`]). A second process,
-//! the keeper ([`keep`]), undoes everything from the journal when the lease runs out, whatever
-//! became of the connection, the controller or the agent. So [`Primitive::undo`] gets nothing but
-//! the record, and may be asked twice.
+//! Faults last only while the controller renews a [`Lease`]. When it expires, a separate process
+//! ([`run_watchdog`]) undoes everything in the journal, even if the connection, the controller and
+//! the agent are all gone.
 //!
-//! # A new primitive
-//! A file with a type that is its own specification and implements [`Primitive`], its module below,
-//! and a line in `registry.rs`. Nothing else changes.
+//! To add a fault, implement [`Primitive`] and add a line to `registry.rs`.
 
 mod agent;
 pub mod clock;
 pub mod disk;
 mod error;
+mod holder;
 mod journal;
 mod lease;
 mod network;
@@ -37,6 +35,7 @@ pub use agent::Agent;
 pub use clock::system::SystemClock;
 pub use clock::vdso;
 pub use error::{AgentError, Result};
+pub use holder::Holder;
 pub use journal::{Journal, Record};
 pub use lease::Lease;
 pub use network::cut::{Answer, Backend, Cut, Protocol, Scope, Spare};
@@ -54,4 +53,4 @@ pub use registry::{Spec, Undo};
 pub use serve::serve;
 pub use state_dir::StateDir;
 pub use sys::process::{Process, ProcessStatus};
-pub use watchdog::{heal, keep};
+pub use watchdog::{heal, run_watchdog};

@@ -1,33 +1,33 @@
-//! The program that is put on each node. Its roles are for deposed, not for people:
-//! `serve`, `keep`, `hold NAME`, `heal`, and `ready`, which does nothing but show that it runs here.
+//! The agent executable. Its subcommands are internal: `serve`, `watchdog`, `hold NAME`, `heal`,
+//! and `ready`, which only shows that the program can run on this node.
 
 use std::io::Write;
 use std::process::ExitCode;
 
-use deposed_agent::{Agent, AgentError, StateDir, heal, keep, serve};
+use deposed_agent::{AgentError, Holder, StateDir, heal, run_watchdog, serve};
 
 fn main() -> ExitCode {
-    let mut words: Vec<String> = std::env::args().skip(1).collect();
-    let home = match words.first().map(String::as_str) {
-        Some("--home") if words.len() > 2 => {
-            let folders: Vec<String> = words.drain(..3).skip(1).collect();
-            StateDir::new(&folders[0], &folders[1])
+    let mut args: Vec<String> = std::env::args().skip(1).collect();
+    let state = match args.first().map(String::as_str) {
+        Some("--home") if args.len() > 2 => {
+            let dirs: Vec<String> = args.drain(..3).skip(1).collect();
+            StateDir::new(&dirs[0], &dirs[1])
         }
         _ => StateDir::default(),
     };
-    let done = match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["serve"] => serve(&home, std::io::stdin().lock(), std::io::stdout().lock())
+    let done = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["serve"] => serve(&state, std::io::stdin().lock(), std::io::stdout().lock())
             .map_err(|error| AgentError::new("speak to the controller", error)),
-        ["keep"] => keep(&home),
-        ["hold", name] => Agent::new(home).hold(name),
-        ["heal"] => heal(&home),
+        ["watchdog"] => run_watchdog(&state),
+        ["hold", name] => Holder::new(&state, name).run(),
+        ["heal"] => heal(&state),
         ["ready"] => Ok(()),
-        _ => Err(AgentError::new("start", "its roles are serve, keep, hold NAME, heal and ready")),
+        _ => Err(AgentError::new("start", "expected serve, watchdog, hold NAME, heal or ready")),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            let _ = writeln!(std::io::stderr(), "{failure}");
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "{error}");
             ExitCode::FAILURE
         }
     }

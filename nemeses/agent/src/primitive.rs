@@ -1,4 +1,4 @@
-//! What each fault must be able to do on a node.
+//! The interface that every node-side fault implements.
 
 use std::path::Path;
 
@@ -7,68 +7,62 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Result, StateDir};
 
-/// What was seen on the node.
+/// Evidence about a fault, as observed on the node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Observation {
-    /// Whether it is as it should be: in force after [`Primitive::apply`], gone after
+    /// Whether the expected state was observed: active after [`Primitive::apply`], or gone after
     /// [`Primitive::undo`].
     pub holds: bool,
-    /// For people, with figures; what speaks against it where it does not hold.
+    /// A human-readable description of the evidence, or of the problem.
     pub summary: String,
-    /// For machines. An object.
+    /// The measurements, as a JSON object.
     pub figures: serde_json::Value,
 }
 
-/// One way to hurt a node. A value of the type is the specification of one injection, as it travels
-/// from the controller.
+/// A node-side fault. A value of the type specifies one injection and is sent by the controller.
 pub trait Primitive: Serialize + DeserializeOwned {
-    /// All that undoing takes, written to the journal before anything is applied: what is to be
-    /// changed, how it was before, the names of what is going to be made. A process is named by pid
-    /// *and* start time ([`crate::Process`]).
+    /// Everything needed to undo the fault. It is journaled before the fault is applied.
     type Undo: Serialize + DeserializeOwned;
 
-    /// Whether the fault survives a reboot of the node (a file, a setting on disk). Its record then
-    /// survives one as well. Others vanish with the machine's memory, and so do their records.
+    /// Whether the fault survives a reboot, in which case its record is kept on disk.
     const SURVIVES_REBOOT: bool = false;
 
-    /// Whether the fault lives only while a process holds it: see [`Primitive::hold`].
+    /// Whether the fault needs a background process. See [`Primitive::hold`].
     const HELD: bool = false;
 
-    /// Looks at the node and says what undoing will take; touches nothing. Refuses with a reason
-    /// where the node cannot suffer this.
-    fn plan(&self, home: &StateDir) -> Result<Self::Undo>;
+    /// Builds the undo record without changing anything. Fails if the node cannot support the
+    /// fault.
+    fn plan(&self, state: &StateDir) -> Result<Self::Undo>;
 
-    /// Applies it. May fail half-way: it is undone then. Asked once for each record.
+    /// Applies the fault. If this fails halfway, the agent undoes it.
     fn apply(&self, undo: &Self::Undo) -> Result<()>;
 
-    /// For a fault with [`Primitive::HELD`]: called after [`Primitive::apply`] in a process of its
-    /// own, which outlives the agent and is killed (SIGKILL) before [`Primitive::undo`]. It must
-    /// make an empty file at `ready` once the fault is in force, and return only on failure.
+    /// Sustains a [`Primitive::HELD`] fault. Runs after [`Primitive::apply`] in a *holder* process,
+    /// which outlives the agent and is killed before [`Primitive::undo`]. It must create the file
+    /// `ready` once the fault is active, and return only on failure.
     fn hold(&self, _undo: &Self::Undo, _ready: &Path) -> Result<()> {
         Ok(())
     }
 
-    /// For a fault with [`Primitive::HELD`]: called just before its holder is killed, if it is alive or
-    /// not, to spare the node the sight of that. [`Primitive::undo`] must do without it.
+    /// Prepares for the holder to be killed. [`Primitive::undo`] must work even if this fails.
     fn release(_undo: &Self::Undo) -> Result<()> {
         Ok(())
     }
 
-    /// What can be seen of it now. Called any number of times while it is in force. Figures that
-    /// count (packets, switches, offsets) count from the beginning, so that two looks can be
+    /// Observes the active fault. Counters are cumulative, so that two observations can be
     /// compared.
     fn prove(&self, undo: &Self::Undo) -> Result<Observation>;
 
-    /// Called before [`Primitive::undo`] where a controller asks for that, and so has seen what came of the fault;
-    /// not where the node undoes it by itself.
+    /// Called before [`Primitive::undo`] when the controller requests the undo, but not when the
+    /// watchdog does.
     fn accept(_undo: &Self::Undo) -> Result<()> {
         Ok(())
     }
 
-    /// Undoes it from the record alone: after the agent was killed, by another process, half-way
-    /// applied or not at all, a second time. Touches nothing that is not ours.
+    /// Undoes the fault from its record alone. Must be idempotent, and must work in another process
+    /// and after a partial or missing [`Primitive::apply`].
     fn undo(undo: &Self::Undo) -> Result<()>;
 
-    /// Whether it is gone.
+    /// Observes whether the fault is gone.
     fn prove_undone(undo: &Self::Undo) -> Result<Observation>;
 }

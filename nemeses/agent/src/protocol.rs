@@ -1,56 +1,56 @@
-//! What is said over the channel: a JSON object a line, a reply for each request, in order.
+//! The controller-agent protocol: one JSON object per line, and one reply per request, in order.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{AgentError, Observation, Spec};
 
-/// What the controller asks for. Every request may be sent again when its reply was lost.
+/// A request from the controller. Every request can be retried after a lost reply.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub enum Request {
-    /// Let faults be in force for so long from now on.
+    /// Renews the lease.
     Renew {
-        /// In milliseconds.
+        /// The time until expiry, in milliseconds.
         ttl_ms: u64,
     },
-    /// Say whether a fault could be applied; touches nothing.
+    /// Checks whether a fault could be applied, changing nothing.
     Check {
-        /// What would be done.
+        /// The fault.
         spec: Spec,
     },
-    /// Plan, record and apply a fault. If one of that name is in force, it is undone first.
+    /// Journals and applies a fault, first undoing any active fault of the same name.
     Apply {
         /// Unique among the injections of a run, safe as a file name: `pause-3`.
         name: String,
-        /// What to do.
+        /// The fault.
         spec: Spec,
     },
-    /// Say what can be seen of a fault in force.
+    /// Observes an active fault.
     Prove {
-        /// Its name.
+        /// The injection's name.
         name: String,
     },
-    /// Undo a fault and say what can be seen of that.
+    /// Undoes a fault and observes the result.
     Undo {
-        /// Its name.
+        /// The injection's name.
         name: String,
     },
-    /// Undo every fault there is.
+    /// Undoes all faults.
     UndoAll,
-    /// Name the faults that are in force.
+    /// Lists the active faults.
     List,
 }
 
-/// What the agent answers.
+/// The agent's reply to a [`Request`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reply {
-    /// It is done.
+    /// The request succeeded.
     Done,
-    /// What was seen.
+    /// The result of `Prove` or `Undo`.
     Seen(Observation),
-    /// The faults that are in force.
+    /// The names of the active faults.
     Faults(Vec<String>),
-    /// It was not done, or not all of it.
+    /// The request failed, possibly after taking partial effect.
     Failed(AgentError),
 }

@@ -1,4 +1,4 @@
-//! Every primitive there is: one line each.
+//! The list of all primitives, and dispatch to them.
 
 use std::path::Path;
 
@@ -7,24 +7,23 @@ use serde::{Deserialize, Serialize};
 use crate::primitive::{Observation, Primitive};
 use crate::{Result, StateDir};
 
-/// Makes [`Spec`] and [`Undo`] and what passes through them to the primitives. In JSON both are an
-/// object with one member, named after the fault: `{"stop":{…}}`.
+/// Generates the [`Spec`] and [`Undo`] enums. Both serialize as `{"stop": {...}}` and so on.
 macro_rules! primitives {
     ($($(#[$doc:meta])* $name:ident($primitive:ty),)*) => {
-        /// What is to be done to a node.
+        /// A fault to inject on a node.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum Spec { $($(#[$doc])* $name($primitive),)* }
 
-        /// How to undo it.
+        /// The undo record of a [`Spec`].
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum Undo { $($(#[$doc])* $name(<$primitive as Primitive>::Undo),)* }
 
         impl Spec {
             /// See [`Primitive::plan`].
-            pub(crate) fn plan(&self, home: &StateDir) -> Result<Undo> {
-                match self { $(Self::$name(it) => Ok(Undo::$name(it.plan(home)?)),)* }
+            pub(crate) fn plan(&self, state: &StateDir) -> Result<Undo> {
+                match self { $(Self::$name(it) => Ok(Undo::$name(it.plan(state)?)),)* }
             }
 
             /// See [`Primitive::apply`].
@@ -87,11 +86,11 @@ macro_rules! primitives {
 }
 
 primitives! {
-    /// Processes stand still (SIGSTOP).
+    /// Pauses processes with SIGSTOP.
     Stop(crate::process::stop::Stop),
-    /// SystemClock clocks of processes go wrong.
+    /// Skews the wall clock of selected processes.
     Clock(crate::clock::Clock),
-    /// The wall clock of a machine goes wrong.
+    /// Skews the machine's wall clock.
     SystemClock(crate::clock::system::SystemClock),
     /// Processes are killed (SIGKILL), and later started again.
     Kill(crate::process::kill::Kill),
@@ -107,9 +106,9 @@ primitives! {
     Supervisor(crate::process::supervisor::Supervisor),
     /// Processes get little memory or processor time.
     Limit(crate::process::limit::Limit),
-    /// Links are bad, by the kernel's emulator.
+    /// Degrades links with the kernel's netem.
     Netem(crate::network::netem::Netem),
-    /// Links are bad, by a queue of netfilter.
+    /// Degrades links through a netfilter queue.
     Nfqueue(crate::network::nfqueue::Nfqueue),
     /// The power of a disk is cut, and its store is down until it is undone.
     PowerCut(crate::disk::PowerCut),
@@ -117,12 +116,12 @@ primitives! {
     DiskFull(crate::disk::DiskFull),
     /// A store's data is damaged or gone, and the store is down until that is undone.
     Damage(crate::disk::Damage),
-    /// A file system of our own lies over a disk.
+    /// Mounts a FUSE pass-through over the data directory.
     DiskLayer(crate::disk::Layer),
-    /// What is done to a disk fails, or takes long, in a layer over it.
+    /// Injects I/O errors or latency into that pass-through.
     DiskTrouble(crate::disk::IoFault),
 }
 
 fn mismatch() -> crate::AgentError {
-    crate::AgentError::new("read a record", "its undo is of another fault than its specification")
+    crate::AgentError::new("read a record", "the undo record belongs to a different fault")
 }

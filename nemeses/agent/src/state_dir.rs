@@ -1,8 +1,12 @@
-//! Where the agent keeps what it knows, on the node.
+//! The directories in which the agent keeps its state on a node.
 
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::thread::JoinHandle;
 
-/// Two folders: one that a reboot empties, and one that it does not.
+use crate::{AgentError, Result};
+
+/// A volatile directory, which a reboot empties, and a persistent one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateDir {
     volatile: PathBuf,
@@ -16,19 +20,34 @@ impl Default for StateDir {
 }
 
 impl StateDir {
-    /// Other folders than usual: for tests.
+    /// Uses the given directories instead of `/run/deposed` and `/var/lib/deposed-agent`.
     pub fn new(volatile: impl Into<PathBuf>, lasting: impl Into<PathBuf>) -> Self {
         Self { volatile: volatile.into(), lasting: lasting.into() }
     }
 
-    /// What a reboot empties, in memory where `/run` is. Locks, the lease, records of faults that
-    /// vanish with the machine's memory.
+    /// Returns the directory for locks, the lease and records of faults that end with a reboot.
     pub fn volatile(&self) -> &Path {
         &self.volatile
     }
 
-    /// What survives a reboot: the program itself, records of faults that survive one too.
+    /// Returns the directory for the executable and records of faults that survive a reboot.
     pub fn lasting(&self) -> &Path {
         &self.lasting
+    }
+
+    /// Returns whether any state is kept below `dir`, where a disk fault would disturb it.
+    pub(crate) fn is_inside(&self, dir: &Path) -> bool {
+        self.volatile.starts_with(dir) || self.lasting.starts_with(dir)
+    }
+
+    /// Starts another instance of this program on the same state, detached from the connection.
+    /// Returns the thread that reaps it.
+    pub(crate) fn spawn_agent(&self, args: &[&str]) -> Result<JoinHandle<()>> {
+        let failed = |error| AgentError::new(format!("start the agent with {args:?}"), error);
+        let mut command = Command::new(std::env::current_exe().map_err(failed)?);
+        command.arg("--home").args([&self.volatile, &self.lasting]).args(args).current_dir("/");
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        let mut child = command.spawn().map_err(failed)?;
+        Ok(std::thread::spawn(move || drop(child.wait())))
     }
 }

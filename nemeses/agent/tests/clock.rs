@@ -1,4 +1,4 @@
-//! Clock faults of processes as the agent applies, proves and undoes them. Needs the right to trace.
+//! Process clock faults through the agent. Needs permission to use ptrace.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -15,10 +15,10 @@ use node::{Node, until};
 
 const SECOND: i64 = 1_000_000_000;
 
-/// Tells the time for each line it reads.
-const TELL: &str = "BEGIN { $| = 1 } printf qq(%d\n), time * 1e9";
+/// A Perl program that prints the time for each input line.
+const PRINT_TIME: &str = "BEGIN { $| = 1 } printf qq(%d\n), time * 1e9";
 
-/// A store, as far as clocks are concerned: a session of its own that tells the time.
+/// A process in its own session that reports its wall clock.
 struct Store {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
@@ -31,23 +31,23 @@ impl Store {
             session.args(program).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let mut store = Self { child, lines };
-        store.ask();
+        store.offset_s();
         store
     }
 
     fn perl() -> Self {
-        Self::new(&["perl", "-MTime::HiRes=time", "-ne", TELL])
+        Self::new(&["perl", "-MTime::HiRes=time", "-ne", PRINT_TIME])
     }
 
     fn process(&self) -> Process {
         Process::of(self.child.id()).unwrap()
     }
 
-    /// How far its clock is ahead, to the second.
-    fn ask(&mut self) -> i64 {
+    /// Returns the clock's offset in whole seconds.
+    fn offset_s(&mut self) -> i64 {
         writeln!(self.child.stdin.as_ref().unwrap()).unwrap();
-        let told: i64 = self.lines.next().unwrap().unwrap().parse().unwrap();
-        let off = (told - now_ns()) as f64 / SECOND as f64;
+        let reported: i64 = self.lines.next().unwrap().unwrap().parse().unwrap();
+        let off = (reported - now_ns()) as f64 / SECOND as f64;
         off.round() as i64
     }
 
@@ -63,14 +63,12 @@ impl Drop for Store {
     }
 }
 
-/// The clock jumps in all processes of the store and in nobody else's, is read from inside, and is
-/// right again after it.
 #[test]
-fn a_jump_hits_the_store_and_is_undone() {
+fn jump_affects_only_the_store_and_is_undone() {
     let (mut node, mut store, mut bystander) = (Node::new(), Store::perl(), Store::perl());
     let seen = node.apply(store.moved(ClockChange::Jump { offset_ms: -600_000 }));
     assert!(seen.summary.contains("jump: clock -"), "{}", seen.summary);
-    assert_eq!((store.ask(), bystander.ask()), (-600, 0));
+    assert_eq!((store.offset_s(), bystander.offset_s()), (-600, 0));
     let figures = &seen.figures["processes"][0];
     let (offset, error) =
         (figures["offset_ns"].as_i64().unwrap(), figures["error_ns"].as_u64().unwrap());
@@ -80,17 +78,17 @@ fn a_jump_hits_the_store_and_is_undone() {
     });
     let gone = node.undo();
     assert!(gone.summary.contains("1 process"), "{}", gone.summary);
-    assert_eq!((store.ask(), bystander.ask()), (0, 0));
+    assert_eq!((store.offset_s(), bystander.offset_s()), (0, 0));
     assert!(node.is_clean());
 }
 
-/// Virtual machines ask the kernel's functions for the time, too. (Go is met with etcd, in the labs.) Needs a JDK
+/// Go is covered by the etcd tests. Needs a JDK
 /// and Erlang: `apt-get install default-jdk-headless erlang-base`.
 #[test]
 #[ignore = "needs java and erl"]
-fn virtual_machines_are_hit() {
-    let folder = tempfile::tempdir().unwrap();
-    let java = folder.path().join("Tell.java");
+fn java_and_erlang_are_affected() {
+    let dir = tempfile::tempdir().unwrap();
+    let java = dir.path().join("Tell.java");
     let tell = "public class Tell { public static void main(String[] a) throws Exception {
         while (System.in.read() > 0) System.out.println(System.currentTimeMillis() * 1000000); } }";
     std::fs::write(&java, tell).unwrap();
@@ -101,80 +99,76 @@ fn virtual_machines_are_hit() {
         let (mut node, mut store) = (Node::new(), Store::new(program));
         let seen = node.apply(store.moved(ClockChange::Jump { offset_ms: -600_000 }));
         assert!(seen.holds, "{}", seen.summary);
-        assert_eq!(store.ask(), -600, "{}", program[0]);
+        assert_eq!(store.offset_s(), -600, "{}", program[0]);
         node.undo();
-        assert_eq!(store.ask(), 0, "{}", program[0]);
+        assert_eq!(store.offset_s(), 0, "{}", program[0]);
     }
 }
 
-/// A strobe goes there and back; a drift gains with time; a scramble leaves no time alone.
 #[test]
-fn other_motions() {
+fn strobe_drift_and_scramble_take_effect() {
     let (mut node, mut store) = (Node::new(), Store::perl());
     node.apply(store.moved(ClockChange::Strobe { offset_ms: 100_000, period_ms: 30 }));
     for wanted in [100, 0, 100] {
-        until("the strobe is there", || store.ask() == wanted);
+        until("the strobe is there", || store.offset_s() == wanted);
     }
     node.undo();
-    assert_eq!(store.ask(), 0);
+    assert_eq!(store.offset_s(), 0);
 
     let first = node.apply(store.moved(ClockChange::Drift { rate_ppm: 900_000.0 }));
-    until("a drift has gained", || store.ask() >= 1);
+    until("a drift has gained", || store.offset_s() >= 1);
     let then = node.prove();
     assert!(then.holds, "{}", then.summary);
-    let offset =
-        |sight: &deposed_agent::Observation| sight.figures["processes"][0]["offset_ns"].as_i64();
+    let offset = |observation: &deposed_agent::Observation| {
+        observation.figures["processes"][0]["offset_ns"].as_i64()
+    };
     assert!(offset(&then) > offset(&first));
     node.undo();
-    assert_eq!(store.ask(), 0);
+    assert_eq!(store.offset_s(), 0);
 
     let scramble = ClockChange::Scramble { max_ms: 100_000, period_ms: 50, seed: 1 };
     node.apply(store.moved(scramble));
-    until("the clock is ahead", || store.ask() > 5);
-    until("the clock is behind", || store.ask() < -5);
+    until("the clock is ahead", || store.offset_s() > 5);
+    until("the clock is behind", || store.offset_s() < -5);
     node.undo();
-    assert_eq!(store.ask(), 0);
+    assert_eq!(store.offset_s(), 0);
 }
 
-/// What the store begins, in its own place or as a child in another session, is found and moved.
 #[test]
-fn new_programs_are_followed() {
+fn new_processes_are_patched() {
     let begins = [
-        format!("exec perl -MTime::HiRes=time -ne '{TELL}'"),
-        format!("setsid perl -MTime::HiRes=time -ne '{TELL}' <&0 & wait"),
+        format!("exec perl -MTime::HiRes=time -ne '{PRINT_TIME}'"),
+        format!("setsid perl -MTime::HiRes=time -ne '{PRINT_TIME}' <&0 & wait"),
     ];
     for begin in begins {
         let script = format!("read l; date +%s%N; read l; date +%s%N; {begin}");
         let (mut node, mut store) = (Node::new(), Store::new(&["bash", "-c", &script]));
         node.apply(store.moved(ClockChange::Jump { offset_ms: 50_000 }));
-        store.ask();
-        until("the new program is moved", || store.ask() == 50);
+        store.offset_s();
+        until("the new program is moved", || store.offset_s() == 50);
         assert!(node.prove().holds);
         node.undo();
-        assert_eq!(store.ask(), 0);
+        assert_eq!(store.offset_s(), 0);
     }
 }
 
-/// The agent is killed and nobody renews: the clock is right again when the lease is over.
 #[test]
-fn the_clock_is_right_after_the_agents_death() {
+fn watchdog_restores_the_clock() {
     let (mut node, mut store) = (Node::new(), Store::perl());
     node.apply(store.moved(ClockChange::Strobe { offset_ms: 70_000, period_ms: 20 }));
     node.renew(Duration::from_secs(1));
     node.kill_agent();
     until("it is undone", || node.is_clean());
     for _ in 0..5 {
-        assert_eq!(store.ask(), 0);
+        assert_eq!(store.offset_s(), 0);
         std::thread::sleep(Duration::from_millis(15));
     }
     let maps = std::fs::read_to_string(format!("/proc/{}/maps", store.child.id())).unwrap();
     assert!(!maps.contains(".cell"));
 }
 
-/// A fault that does not last is not believed: a cell that somebody set back, a process that somebody
-/// restored, a holder that died.
 #[test]
-fn a_clock_somebody_set_right_is_not_believed() {
+fn reset_clock_fails_verification() {
     let (mut node, store) = (Node::new(), Store::perl());
     node.apply(store.moved(ClockChange::Jump { offset_ms: 9_000 }));
     let cell = std::fs::read_dir(node.home().volatile())
@@ -184,7 +178,7 @@ fn a_clock_somebody_set_right_is_not_believed() {
         .unwrap();
     deposed_agent::clock::Cell::open(&cell).unwrap().set(Default::default()).unwrap();
     let seen = node.prove();
-    assert!(!seen.holds && seen.summary.contains("says nothing"), "{}", seen.summary);
+    assert!(!seen.holds && seen.summary.contains("no offset is set"), "{}", seen.summary);
     node.undo();
 }
 

@@ -1,4 +1,4 @@
-//! What happens to disks, in a mount namespace with a disk of its own. Needs root and loop devices.
+//! Disk faults, on a loop device in a private mount namespace. Needs root.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -16,11 +16,10 @@ use nix::sys::signal::Signal;
 use node::{Node, until};
 use tempfile::TempDir;
 
-/// A mount namespace with a disk at `data`, and a store on it that writes all the time: what it synced
-/// and what it did not, a line at a time. What is run here is in a pid namespace, which ends with it: a
-/// process that stayed would keep the disk.
+/// A mount namespace with a disk at `data`. Commands run in a PID namespace, so that none can
+/// outlive the test and keep the disk attached.
 struct Machine {
-    folder: TempDir,
+    dir: TempDir,
     holder: Child,
     /// The first process inside.
     inner: u32,
@@ -29,18 +28,18 @@ struct Machine {
 const STORE: &str = "n=0; while :; do n=$((n+1)); echo $n >>unsynced
 if [ $n = 3 ]; then echo acknowledged >synced; sync synced .; echo ok >../ready; fi; sleep 0.01; done";
 
-/// A shell notes its pid as it is known outside, where /proc is of.
-const WHO: &str = "read -r pid rest </proc/self/stat; echo $pid >../pid";
+/// Records a shell's host pid, as read from the host's `/proc`.
+const RECORD_PID: &str = "read -r pid rest </proc/self/stat; echo $pid >../pid";
 
 impl Machine {
     fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let script = "mount --make-rprivate /; truncate -s 64M img; mkfs.ext4 -q -F img; mkdir data
             mount -o loop,noatime img data && echo up; exec sleep 1000";
         let mut holder = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "unshare", "--mount", "--pid", "--fork", "--kill-child"])
             .args(["sh", "-c", script])
-            .current_dir(folder.path())
+            .current_dir(dir.path())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()
@@ -50,11 +49,11 @@ impl Machine {
         assert_eq!(line, "up\n", "these tests need root, unshare, mkfs.ext4 and loop devices");
         let children = format!("/proc/{0}/task/{0}/children", holder.id());
         let inner = std::fs::read_to_string(children).unwrap().trim().parse().unwrap();
-        Self { folder, holder, inner }
+        Self { dir, holder, inner }
     }
 
     fn path(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
     fn enter(&self) -> [String; 4] {
@@ -77,7 +76,7 @@ impl Machine {
     /// Starts the store and waits until it has synced something.
     fn store(&self) -> Process {
         let pid = self.sh(&format!(
-            "cd data; setsid -f sh -c '{WHO}; {STORE}' >/dev/null 2>&1 </dev/null
+            "cd data; setsid -f sh -c '{RECORD_PID}; {STORE}' >/dev/null 2>&1 </dev/null
              cd ..; until [ -e ready ]; do sleep 0.01; done; cat pid"
         ));
         Process::of(pid.parse().unwrap()).unwrap()
@@ -86,6 +85,7 @@ impl Machine {
     fn cut(&self, store: Process) -> Spec {
         Spec::PowerCut(PowerCut {
             processes: vec![store],
+            owned: vec![],
             data: self.path().join("data"),
             start: Some(format!("echo started >>{}/log", self.path().display())),
         })
@@ -99,10 +99,8 @@ impl Drop for Machine {
     }
 }
 
-/// What was synced survives, what was not is gone, the store is down; undone, the disk takes writes and
-/// the store was started.
 #[test]
-fn what_was_not_synced_is_gone() {
+fn power_cut_discards_unsynced_writes() {
     let machine = Machine::new();
     let store = machine.store();
     let mut node = machine.agent();
@@ -118,10 +116,8 @@ fn what_was_not_synced_is_gone() {
     assert_eq!(machine.sh("echo x >data/new && sync data/new && cat data/new"), "x");
 }
 
-/// The agent dies at once, with the disk cut off and the store killed by nobody: the node recovers when
-/// the lease is over.
 #[test]
-fn the_disk_is_back_after_the_agents_death() {
+fn watchdog_undoes_a_power_cut() {
     let machine = Machine::new();
     let store = machine.store();
     let mut node = machine.agent();
@@ -134,31 +130,37 @@ fn the_disk_is_back_after_the_agents_death() {
     assert_eq!(machine.sh("echo x >data/new && sync data/new && cat data/new"), "x");
 }
 
-/// A disk that others use, or that is the machine's own, is left alone.
 #[test]
-fn disks_of_others_are_refused() {
+fn shared_file_systems_are_refused() {
     let machine = Machine::new();
     let store = machine.store();
     let mut node = machine.agent();
     machine.sh("cd data; setsid -f sleep 1000 >/dev/null 2>&1 </dev/null");
     let refusal = node.try_apply(machine.cut(store)).unwrap_err();
     assert!(refusal.reason.contains("uses the same disk"), "{refusal}");
-    let own = PowerCut { processes: vec![store], data: "/etc".into(), start: None };
+    let own = PowerCut { processes: vec![store], owned: vec![], data: "/etc".into(), start: None };
     let refusal = node.try_apply(Spec::PowerCut(own)).unwrap_err();
-    assert!(refusal.reason.contains("one of its own"), "{refusal}");
+    assert!(refusal.reason.contains("dedicated file system"), "{refusal}");
+    // The store's files are foreign to a data directory beside them.
+    let data = machine.path().join("data/not-yet-created");
+    let cut = PowerCut { processes: vec![], owned: vec![], data: data.clone(), start: None };
+    for spec in [Spec::PowerCut(cut), Spec::DiskFull(DiskFull { data, owned: vec![], start: None })]
+    {
+        let refusal = node.try_apply(spec).unwrap_err();
+        assert!(refusal.reason.contains("does not belong to the store"), "{refusal}");
+    }
     assert!(store.lives());
 }
 
-/// A full disk takes nothing more, not even what is freed; and it has its room again.
 #[test]
-fn a_full_disk_takes_nothing() {
+fn full_disk_stays_full_until_undone() {
     let machine = Machine::new();
     machine.sh("dd if=/dev/zero of=data/old bs=1M count=8 conv=fsync");
     let mut node = machine.agent();
     let write = "dd if=/dev/zero of=data/new bs=64k count=4 conv=fsync 2>&1; rm -f data/new";
     let data = machine.path().join("data");
     let start = Some(format!("echo started >>{}/log", machine.path().display()));
-    let seen = node.apply(Spec::DiskFull(DiskFull { data, start }));
+    let seen = node.apply(Spec::DiskFull(DiskFull { data, owned: vec![], start }));
     assert!(seen.summary.contains("MiB taken, no room"), "{}", seen.summary);
     assert!(machine.sh(write).contains("No space left"));
     machine.sh("rm data/old; sync data");
@@ -170,14 +172,14 @@ fn a_full_disk_takes_nothing() {
     assert_eq!(machine.sh("cat log; ls -A data | grep -v lost+found"), "started");
 }
 
-/// Where the data of a machine is, how it is stopped and how it is started, as notes in its log.
+/// Returns a layer whose start and stop scripts only append to `log`.
 fn layer(machine: &Machine) -> Spec {
     let note = |word: &str| format!("echo {word} >>{}/log", machine.path().display());
     let data = machine.path().join("data");
     Spec::DiskLayer(Layer { data, stop: note("stopped"), start: note("started") })
 }
 
-/// What programs do to files, all of it; prints what there is afterwards.
+/// A script that exercises every kind of file operation and prints the resulting tree.
 const WORK: &str = "set -e; cd data; umask 027; cp -a /usr/share/common-licenses /etc/alternatives .
 mkdir -p a/b; echo one >a/b/file; echo two >>a/b/file; ln a/b/file a/hard; ln -s b/file a/soft; mv a/b/file a/moved
 chmod 640 a/moved; chown 7:8 a/hard; mkfifo a/fifo; truncate -s 3 a/hard
@@ -189,9 +191,8 @@ setpriv --reuid 7 --regid 8 --clear-groups touch mine; chmod 755 .
 touch -hd @1000000001 a/soft; touch -d @1000000000 a/big; stat -c %Y a/soft a/big alternatives/README
 find . -name lost+found -prune -o -printf '%P %y %m %n %U %G %l\\n' | sort; find . -type f -exec cksum {} + | sort";
 
-/// What is done through the layer is done to what lies beneath, the same as without.
 #[test]
-fn a_layer_passes_everything_through() {
+fn layer_behaves_like_the_underlying_file_system() {
     let (with, without) = (Machine::new(), Machine::new());
     let mut node = with.agent();
     node.apply(layer(&with));
@@ -208,9 +209,8 @@ fn a_layer_passes_everything_through() {
     assert!(with.sh("cat log").ends_with("stopped\nstarted"), "{}", with.sh("cat log"));
 }
 
-/// What is to fail fails, nothing else does, and it counts what others met; a sync takes its time.
 #[test]
-fn trouble_is_what_was_asked_for() {
+fn io_fault_affects_only_the_selected_operations() {
     let machine = Machine::new();
     let data = machine.path().join("data");
     machine.sh("echo old >data/file");
@@ -223,37 +223,34 @@ fn trouble_is_what_was_asked_for() {
     ];
     for (wrong, _) in &tries {
         machine.sh("cat data/file");
-        let trouble = IoFault { data: data.clone(), fail: vec![*wrong], fsync_ms: 0 };
-        let seen = node.apply(Spec::DiskTrouble(trouble));
-        assert!(seen.summary.contains("the store met 0"), "{}", seen.summary);
+        let fault = IoFault { data: data.clone(), fail: vec![*wrong], fsync_ms: 0 };
+        let seen = node.apply(Spec::DiskTrouble(fault));
+        assert!(seen.summary.contains(": 0 requests"), "{}", seen.summary);
         for (what, script) in &tries {
-            let said = machine.sh(&format!("({script}) 2>&1"));
-            assert_eq!(said.contains("Input/output error"), what == wrong, "{wrong:?} {said}");
+            let output = machine.sh(&format!("({script}) 2>&1"));
+            assert_eq!(output.contains("Input/output error"), what == wrong, "{wrong:?} {output}");
         }
-        until("it is counted", || !node.prove().summary.contains("met 0"));
+        until("it is counted", || !node.prove().summary.contains(": 0 requests"));
         node.undo();
         for (_, script) in &tries {
-            let said = machine.sh(&format!("({script}) 2>&1"));
-            assert!(!said.contains("error"), "{said}");
+            let output = machine.sh(&format!("({script}) 2>&1"));
+            assert!(!output.contains("error"), "{output}");
         }
     }
     node.apply(Spec::DiskTrouble(IoFault { data, fail: vec![], fsync_ms: 400 }));
     let took = || {
-        let (start, said) = (Instant::now(), machine.sh("sync data/file; cat data/file"));
-        (start.elapsed() >= Duration::from_millis(400), said)
+        let (start, output) = (Instant::now(), machine.sh("sync data/file; cat data/file"));
+        (start.elapsed() >= Duration::from_millis(400), output)
     };
     assert_eq!(took(), (true, "new".to_owned()));
     node.undo();
     until("a sync takes no time", || !took().0);
-    // Nor does a store that waits keep anybody waiting when it is over.
     node.undo_as("layer-1");
     assert_eq!(machine.sh("ls -A data | grep -v lost+found; cat data/file"), "file\nnew");
 }
 
-/// A server that dies leaves requests that fail and none that hang, and the keeper takes its mount away;
-/// also if it only stands still.
 #[test]
-fn a_dead_layer_hangs_nobody() {
+fn watchdog_unmounts_a_dead_or_stopped_layer() {
     for signal in [Signal::SIGKILL, Signal::SIGSTOP] {
         let machine = Machine::new();
         machine.sh("echo old >data/file");
@@ -264,10 +261,10 @@ fn a_dead_layer_hangs_nobody() {
         holder.signal(signal).unwrap();
         if signal == Signal::SIGKILL {
             until("it is gone", || !holder.lives());
-            let said = machine.sh("cat data/file 2>&1");
-            assert!(said.contains("connect"), "{said}");
+            let output = machine.sh("cat data/file 2>&1");
+            assert!(output.contains("connect"), "{output}");
             let seen = node.prove();
-            assert!(seen.summary.contains("the process that holds it is gone"), "{seen:?}");
+            assert!(seen.summary.contains("holder process has exited"), "{seen:?}");
         }
         node.kill_agent();
         node.end_lease();
@@ -277,7 +274,7 @@ fn a_dead_layer_hangs_nobody() {
     }
 }
 
-/// Damage of the data of a store that lives on it as long as `file` says what it should.
+/// Returns a corruption of a store that runs only while `file` is absent or intact.
 fn damage(machine: &Machine, harm: Corruption, seed: u64) -> Spec {
     let there = |script: &str| format!("cd {}; {script}", machine.path().display());
     Spec::Damage(Damage {
@@ -292,9 +289,8 @@ fn damage(machine: &Machine, harm: Corruption, seed: u64) -> Spec {
     })
 }
 
-/// A store that was started and lives on damaged data is left with it; one that does not is given back what it had.
 #[test]
-fn damage_stays_unless_the_store_gives_up_on_it() {
+fn corruption_is_reverted_only_if_the_store_fails() {
     let machine = Machine::new();
     let mut node = machine.agent();
     machine.sh("mkdir data/store; printf right >data/store/file; echo other >data/store/other");
@@ -308,7 +304,7 @@ fn damage_stays_unless_the_store_gives_up_on_it() {
         flips.push(machine.sh("cksum <data/store/file; stat -c %s data/store/file"));
         start(&machine);
         node.undo();
-        assert_eq!(whole(&machine), "right\nother", "what it gave up on");
+        assert_eq!(whole(&machine), "right\nother", "the backup is restored");
         let seen =
             node.apply(damage(&machine, Corruption::Truncate { files: "file".into() }, seed));
         let length = machine.sh("stat -c %s data/store/file");
@@ -325,7 +321,7 @@ fn damage_stays_unless_the_store_gives_up_on_it() {
     assert!(seen.summary.contains("/other is 0x"), "{}", seen.summary);
     start(&machine);
     node.undo();
-    assert!(!whole(&machine).contains("other"), "what it does not look at");
+    assert!(!whole(&machine).contains("other"), "harmless corruption stays");
     for nothing in ["none", "zeroes"] {
         machine.sh("truncate -s 1M data/store/zeroes");
         let refusal =
@@ -334,10 +330,8 @@ fn damage_stays_unless_the_store_gives_up_on_it() {
     }
 }
 
-/// What was allocated ahead and is not in use yet is not damaged, for that would change nothing that is read; it is
-/// as long as it was when it is given back, even after the store tried to mend it.
 #[test]
-fn what_is_in_use_is_damaged() {
+fn preallocated_space_is_not_corrupted() {
     let machine = Machine::new();
     let mut node = machine.agent();
     machine.sh("mkdir data/store; truncate -s 40M data/store/file; chown 7:8 data/store/file");
@@ -359,10 +353,8 @@ fn what_is_in_use_is_damaged() {
     }
 }
 
-/// Where no controller waits any more whether the store gets ready, it is given back what it had, though it may run
-/// for now; but not one that has written to the damaged file since, which would lose that.
 #[test]
-fn a_node_that_is_left_alone_gives_the_store_its_data_back() {
+fn watchdog_restores_data_unless_it_was_overwritten() {
     let machine = Machine::new();
     machine.sh("mkdir data/store; echo other >data/store/other");
     for (harm, meanwhile, left) in [
@@ -385,25 +377,25 @@ fn a_node_that_is_left_alone_gives_the_store_its_data_back() {
     }
 }
 
-/// Data that is gone is gone, and a store that was not started without has it again; also if nobody but the
-/// keeper undoes it.
 #[test]
-fn wiped_data_is_gone() {
+fn wipe_empties_the_directory_in_place() {
     let machine = Machine::new();
     let mut node = machine.agent();
     machine.sh("mkdir -m 700 data/store; chown 7:8 data/store; echo wrong >data/store/file");
+    let inode = machine.sh("stat -c %i data/store");
     node.apply(damage(&machine, Corruption::Wipe, 0));
+    assert_eq!(machine.sh("stat -c %i data/store"), inode);
     assert_eq!(machine.sh("ls -A data/store; stat -c '%a %u %g' data/store"), "700 7 8");
     node.kill_agent();
     node.end_lease();
     until("it is undone", || node.is_clean());
-    // It could live on nothing, for there is no file it could dislike; but nobody waits whether it does.
+    // Without a controller to confirm readiness, the watchdog restores the backup.
     let left = machine.sh("ls -A data | grep -v lost+found; ls -A data/store; tail -n 1 log");
     assert_eq!(left, "store\nfile\nstarted");
 }
 
 impl Machine {
-    /// What a reboot leaves of an agent: its lasting folder and what is on the disk.
+    /// Simulates a reboot by removing the agent's processes, mounts and volatile state.
     fn reboot(&self, node: &mut Node) {
         node.kill_agent();
         let home = node.home().volatile().display().to_string();
@@ -420,7 +412,7 @@ impl Machine {
         std::fs::remove_dir_all(node.home().volatile()).unwrap();
     }
 
-    /// Has the node healed as `deposed heal` does, from a cold start.
+    /// Heals the node as `deposed heal` does.
     fn heal(&self, node: &Node) {
         let [program, rest @ ..] = self.enter();
         let home = node.home();
@@ -436,9 +428,8 @@ impl Machine {
     }
 }
 
-/// What outlives a reboot of the node is undone from a cold start; what does not needs no undoing.
 #[test]
-fn a_reboot_is_healed_from_a_cold_start() {
+fn heal_undoes_persistent_faults_after_a_reboot() {
     let machine = Machine::new();
     machine.sh("mkdir data/store; printf right >data/store/file");
     let data = machine.path().join("data/store");
@@ -461,4 +452,27 @@ fn a_reboot_is_healed_from_a_cold_start() {
         machine.sh("cat data/store/file; ls -A data | grep deposed; tail -n 1 log"),
         "rightstarted"
     );
+}
+
+/// The writer acknowledges each block before syncing it, and spends nearly all its time in fsync.
+/// A cut that lets the sync finish would never lose the acknowledged block.
+#[test]
+fn power_cut_interrupts_a_sync_in_progress() {
+    const WRITER: &str = r#"open F, ">wal"; open A, ">../acked";
+        for (1..1e5) { syswrite F, "x" x 512; syswrite A, "x"; F->sync }"#;
+    let machine = Machine::new();
+    std::fs::write(machine.path().join("writer"), WRITER).unwrap();
+    let mut node = machine.agent();
+    let size = |file: &str| machine.sh(&format!("stat -c %s {file}")).parse::<u64>().unwrap_or(0);
+    let lossy_cuts = (0..60).filter(|_| {
+        machine.sh(&format!("rm -f acked; cd data; setsid -f sh -c '{RECORD_PID}; exec perl ../writer' >/dev/null 2>&1"));
+        until("the writer is running", || size("acked") > 10);
+        let writer = Process::of(machine.sh("cat pid").parse().unwrap()).unwrap();
+        node.try_apply(machine.cut(writer)).unwrap();
+        node.undo();
+        let (acknowledged, kept) = (size("acked"), size("data/wal") / 512);
+        assert!(kept + 1 >= acknowledged, "synced blocks were lost: {kept} of {acknowledged}");
+        kept < acknowledged
+    });
+    assert_eq!(lossy_cuts.take(5).count(), 5);
 }

@@ -1,5 +1,4 @@
-//! Bad links by the kernel's own emulator, in a machine of its own whose kernel has one, which takes a minute
-//! and some packages. Ask for it with `--ignored`.
+//! The netem fault, in an emulated machine whose kernel supports it. Run with `--ignored`.
 
 #![cfg(target_arch = "x86_64")]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -17,14 +16,14 @@ use deposed_agent::{Reply, Request, Spec};
 use node::until;
 use virtual_machine::VirtualMachine;
 
-/// Three addresses at the other end of a cable: the bad links lead to the first two of them, in both
-/// families.
+/// Addresses behind a veth pair: two degraded peers and an unaffected one.
 const BAD: [&str; 2] = ["10.98.0.2", "fd98::2"];
 const ALSO_BAD: &str = "10.98.0.3";
 const GOOD: &str = "10.98.0.4";
 
-/// Lays a cable to a network of its own (by no applet of busybox, as its shell would), in which somebody serves a file on two ports.
-const CABLE: &str = "unshare -n sh -c 'echo $$ >/tmp/there; exec sleep 100000' >/dev/null 2>&1 & \
+/// Creates the peers' namespace, with a web server on ports 22 and 80. `/bin/ip` avoids the busybox
+/// applet.
+const SETUP: &str = "unshare -n sh -c 'echo $$ >/tmp/there; exec sleep 100000' >/dev/null 2>&1 & \
     until [ -s /tmp/there ]; do sleep 0.1; done; there=$(cat /tmp/there); \
     /bin/ip link add eth0 type veth peer name eth0 netns $there; \
     /bin/ip addr add 10.98.0.1/24 dev eth0; /bin/ip addr add fd98::1/64 dev eth0 nodad; /bin/ip link set eth0 up; \
@@ -33,28 +32,27 @@ const CABLE: &str = "unshare -n sh -c 'echo $$ >/tmp/there; exec sleep 100000' >
     mkdir /tmp/web; echo hello >/tmp/web/index.html; \
     for port in 22 80; do httpd -p $port -h /tmp/web; done'";
 
-/// What ping saw of some packets.
+/// The statistics of a ping.
 #[derive(Debug)]
 struct Ping {
     answered: u32,
-    /// The fastest, in milliseconds.
+    /// The minimum round-trip time, in milliseconds.
     least: f64,
-    /// What it said.
     #[allow(dead_code, reason = "for whoever reads why a test failed")]
-    said: String,
+    output: String,
 }
 
 fn ping(machine: &mut VirtualMachine, to: &str, count: u32) -> Ping {
-    let said = machine.sh(&format!("ping -q -c {count} -i 0.05 -W 5 {to} 2>&1"));
+    let output = machine.sh(&format!("ping -q -c {count} -i 0.05 -W 5 {to} 2>&1"));
     let before = |what: &str| {
-        let text = said.split(what).next().unwrap_or_default();
+        let text = output.split(what).next().unwrap_or_default();
         text.rsplit([' ', '\n']).next().unwrap_or_default().parse().unwrap_or(0)
     };
-    let times = said.split("min/avg/max = ").nth(1).and_then(|times| times.split('/').next());
+    let times = output.split("min/avg/max = ").nth(1).and_then(|times| times.split('/').next());
     Ping {
         answered: before(" packets received"),
         least: times.map_or(f64::INFINITY, |least| least.parse().unwrap()),
-        said,
+        output,
     }
 }
 
@@ -72,16 +70,13 @@ fn bad(shape: Shape) -> Spec {
     Spec::Netem(links(shape))
 }
 
-/// Links are bad that should be, in both families, and others are not; what is spared is spared; a device that
-/// somebody set up is left alone; and whoever undoes it, agent, keeper or a heal from a cold start, leaves
-/// the device as it was.
 #[test]
 #[ignore = "boots an emulated machine: a minute, and packages for it"]
-fn links_are_made_bad_by_the_kernel_and_mended() {
+fn netem_degrades_only_the_selected_links_and_is_always_removed() {
     let programs = ["/sbin/tc", "/sbin/ip"];
     let modules = ["veth", "sch_prio", "sch_netem", "cls_flower"];
     let mut machine = VirtualMachine::boot(&programs, &modules);
-    assert_eq!(machine.sh(CABLE), "");
+    assert_eq!(machine.sh(SETUP), "");
     let queues = "/bin/tc qdisc show dev eth0; /bin/tc filter show dev eth0";
     let before = machine.sh(queues);
     assert!(before.contains("qdisc noqueue 0: root"), "{before}");
@@ -92,7 +87,7 @@ fn links_are_made_bad_by_the_kernel_and_mended() {
         assert!(good.answered == 10 && good.least < 80.0, "{good:?}");
     };
     untouched(&mut machine);
-    // Something always goes over every link, so that there is something to see.
+    // Background traffic provides the evidence.
     for to in [BAD[0], ALSO_BAD, GOOD] {
         machine.sh(&format!("{{ ping -i 0.2 {to} >/dev/null 2>&1 & }}"));
     }
@@ -109,10 +104,13 @@ fn links_are_made_bad_by_the_kernel_and_mended() {
     }
     let good = ping(&mut machine, GOOD, 10);
     assert!(good.answered == 10 && good.least < 80.0, "{good:?}");
-    // Somebody takes one of the filters away: the link is good again, and that is seen.
+    // Verification notices a removed filter.
     machine.sh("/bin/tc filter del dev eth0 parent de05: protocol ipv6 prio 4");
-    let doubted = machine.node.prove();
-    assert!(!doubted.holds && doubted.summary.contains("to 10.98.0.2 is not there"), "{doubted:?}");
+    let unverified = machine.node.prove();
+    assert!(
+        !unverified.holds && unverified.summary.contains("to 10.98.0.2 is not there"),
+        "{unverified:?}"
+    );
     machine.node.undo();
     untouched(&mut machine);
 
@@ -136,7 +134,7 @@ fn links_are_made_bad_by_the_kernel_and_mended() {
     machine.node.undo();
     untouched(&mut machine);
 
-    // The controller's SSH passes as if nothing were there, to the peer of which it is said.
+    // SSH is exempt, but only to the specified peer.
     machine.node.apply(bad(Shape { delay_ms: 5000.0, ..Shape::default() }));
     let fetch = |machine: &mut VirtualMachine, from: &str| {
         machine.sh(&format!("timeout 4 wget -q -O - http://{from}/ 2>/dev/null"))
@@ -146,20 +144,20 @@ fn links_are_made_bad_by_the_kernel_and_mended() {
     assert_eq!(fetch(&mut machine, "10.98.0.3:22"), "");
     assert_eq!(fetch(&mut machine, "10.98.0.4:80"), "hello");
 
-    // The agent dies, nobody renews: the keeper is left.
+    // The watchdog heals after the agent is killed.
     machine.node.renew(Duration::from_secs(3));
     machine.sh("kill -9 $(pgrep -f 'deposed-agent serve')");
-    until("the keeper is done", || machine.sh("find /run/deposed -name '*.json'").is_empty());
+    until("the watchdog is done", || machine.sh("find /run/deposed -name '*.json'").is_empty());
     untouched(&mut machine);
 
-    // Everything dies at once: a heal is left.
+    // `heal` works after the watchdog is killed too.
     machine.node.renew(Duration::from_secs(600));
     machine.node.apply(bad(delay));
     machine.sh("kill -9 $(pidof deposed-agent)");
     assert_eq!(machine.sh("deposed-agent heal && echo healed"), "healed");
     untouched(&mut machine);
 
-    // What cannot be seen, what cannot be reached, and what is somebody else's is refused.
+    // Unverifiable shapes, unroutable peers and custom qdiscs are refused.
     machine.node.renew(Duration::from_secs(600));
     let doubled = Shape { duplicate_pct: 50.0, ..Shape::default() };
     let refused = machine.node.try_apply(bad(doubled)).unwrap_err();
@@ -172,6 +170,6 @@ fn links_are_made_bad_by_the_kernel_and_mended() {
     machine.sh("/bin/tc qdisc add dev eth0 root handle 1: netem delay 1ms");
     let own = machine.sh(queues);
     let refused = machine.node.try_apply(bad(delay)).unwrap_err();
-    assert!(refused.reason.contains("somebody has set them up (netem 1:)"), "{refused}");
+    assert!(refused.reason.contains("it has a custom configuration (netem 1:)"), "{refused}");
     assert_eq!(machine.sh(queues), own);
 }

@@ -1,4 +1,4 @@
-//! The program as it runs on a node: what is applied is undone, whoever dies.
+//! The agent's journal, lease and watchdog: faults are undone whichever process dies.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -10,13 +10,13 @@ use deposed_agent::{Journal, Process, ProcessStatus, Reply, Request, Spec, State
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
-/// A node of its own: folders that only this test's agents use.
+/// Private state directories for one test.
 struct Node {
-    folder: TempDir,
+    dir: TempDir,
 }
 
-/// A conversation with an agent.
-struct Talk {
+/// A connection to an agent.
+struct Connection {
     agent: Child,
     requests: ChildStdin,
     replies: BufReader<ChildStdout>,
@@ -24,11 +24,11 @@ struct Talk {
 
 impl Node {
     fn new() -> Self {
-        Self { folder: tempfile::tempdir().unwrap() }
+        Self { dir: tempfile::tempdir().unwrap() }
     }
 
     fn home(&self) -> StateDir {
-        StateDir::new(self.folder.path().join("run"), self.folder.path().join("lib"))
+        StateDir::new(self.dir.path().join("run"), self.dir.path().join("lib"))
     }
 
     fn program(&self, role: &str) -> Command {
@@ -37,12 +37,12 @@ impl Node {
         program
     }
 
-    fn talk(&self) -> Talk {
+    fn connect(&self) -> Connection {
         let mut serve = self.program("serve");
         let mut agent = serve.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let requests = agent.stdin.take().unwrap();
         let replies = BufReader::new(agent.stdout.take().unwrap());
-        Talk { agent, requests, replies }
+        Connection { agent, requests, replies }
     }
 
     fn records(&self) -> usize {
@@ -50,7 +50,7 @@ impl Node {
     }
 }
 
-impl Talk {
+impl Connection {
     fn ask(&mut self, request: &Request) -> Reply {
         writeln!(self.requests, "{}", serde_json::to_string(request).unwrap()).unwrap();
         let mut line = String::new();
@@ -63,11 +63,11 @@ impl Talk {
         assert_eq!(self.ask(&Request::Renew { ttl_ms }), Reply::Done);
     }
 
-    fn stop(&mut self, victim: &Victim) {
-        let spec = Spec::Stop(Stop { processes: vec![victim.process] });
+    fn stop(&mut self, target: &Target) {
+        let spec = Spec::Stop(Stop { processes: vec![target.process] });
         assert_eq!(self.ask(&Request::Apply { name: "pause-1".into(), spec }), Reply::Done);
         match self.ask(&Request::Prove { name: "pause-1".into() }) {
-            Reply::Seen(sight) => assert!(sight.holds, "{sight:?}"),
+            Reply::Seen(observation) => assert!(observation.holds, "{observation:?}"),
             other => panic!("{other:?}"),
         }
     }
@@ -78,13 +78,13 @@ impl Talk {
     }
 }
 
-/// A process to hurt.
-struct Victim {
+/// A target process.
+struct Target {
     child: Child,
     process: Process,
 }
 
-impl Victim {
+impl Target {
     fn new() -> Self {
         let child = Command::new("sleep").arg("1000").spawn().unwrap();
         let process = Process::of(child.id()).unwrap();
@@ -92,14 +92,13 @@ impl Victim {
     }
 }
 
-impl Drop for Victim {
+impl Drop for Target {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Waits, for as long as a busy machine may need.
 #[track_caller]
 fn until(what: &str, mut is: impl FnMut() -> bool) -> Duration {
     let start = Instant::now();
@@ -110,145 +109,136 @@ fn until(what: &str, mut is: impl FnMut() -> bool) -> Duration {
     start.elapsed()
 }
 
-fn stopped(victim: &Victim) -> bool {
-    matches!(victim.process.look(), ProcessStatus::Stopped { .. })
+fn stopped(target: &Target) -> bool {
+    matches!(target.process.look(), ProcessStatus::Stopped { .. })
 }
 
-/// Applied, seen, undone, seen, and nothing left to undo.
 #[test]
-fn a_fault_is_applied_proven_undone_and_proven_undone() {
-    let (node, victim) = (Node::new(), Victim::new());
-    let mut talk = node.talk();
-    talk.renew(Duration::from_secs(60));
-    talk.stop(&victim);
-    assert!(stopped(&victim));
+fn fault_is_applied_verified_and_undone() {
+    let (node, target) = (Node::new(), Target::new());
+    let mut connection = node.connect();
+    connection.renew(Duration::from_secs(60));
+    connection.stop(&target);
+    assert!(stopped(&target));
     assert_eq!(node.records(), 1);
     for _ in 0..2 {
-        match talk.ask(&Request::Undo { name: "pause-1".into() }) {
-            Reply::Seen(sight) => assert!(sight.holds, "{sight:?}"),
+        match connection.ask(&Request::Undo { name: "pause-1".into() }) {
+            Reply::Seen(observation) => assert!(observation.holds, "{observation:?}"),
             other => panic!("{other:?}"),
         }
-        assert_eq!((stopped(&victim), node.records()), (false, 0));
+        assert_eq!((stopped(&target), node.records()), (false, 0));
     }
-    talk.renew(Duration::ZERO);
+    connection.renew(Duration::ZERO);
 }
 
-/// Nothing is applied without a lease: there would be nobody to undo it.
 #[test]
 fn nothing_is_applied_without_a_lease() {
-    let (node, victim) = (Node::new(), Victim::new());
-    let spec = Spec::Stop(Stop { processes: vec![victim.process] });
-    match node.talk().ask(&Request::Apply { name: "pause-1".into(), spec }) {
+    let (node, target) = (Node::new(), Target::new());
+    let spec = Spec::Stop(Stop { processes: vec![target.process] });
+    match node.connect().ask(&Request::Apply { name: "pause-1".into(), spec }) {
         Reply::Failed(failure) => assert!(failure.reason.contains("lease"), "{failure}"),
         other => panic!("{other:?}"),
     }
-    assert!(!stopped(&victim));
+    assert!(!stopped(&target));
 }
 
-/// Nobody renews: the keeper undoes everything when the lease runs out, not before, whether the agent
-/// lives, was killed, or its channel was closed.
 #[test]
-fn the_keeper_heals_when_the_lease_runs_out() {
+fn watchdog_heals_only_after_the_lease_expires() {
     let ttl = Duration::from_secs(3);
-    let ends: [fn(Talk); 3] = [std::mem::forget, Talk::kill, drop];
+    let ends: [fn(Connection); 3] = [std::mem::forget, Connection::kill, drop];
     let mut running = Vec::new();
     for end in ends {
-        let (node, victim) = (Node::new(), Victim::new());
-        let mut talk = node.talk();
-        talk.renew(Duration::from_secs(60));
-        talk.stop(&victim);
+        let (node, target) = (Node::new(), Target::new());
+        let mut connection = node.connect();
+        connection.renew(Duration::from_secs(60));
+        connection.stop(&target);
         let renewed = Instant::now();
-        talk.renew(ttl);
-        end(talk);
-        running.push((node, victim, renewed));
+        connection.renew(ttl);
+        end(connection);
+        running.push((node, target, renewed));
     }
-    for (node, victim, renewed) in running {
-        until("it runs again", || !stopped(&victim));
+    for (node, target, renewed) in running {
+        until("it runs again", || !stopped(&target));
         assert!(renewed.elapsed() >= ttl, "too early: {:?}", renewed.elapsed());
         until("it is forgotten", || node.records() == 0);
     }
 }
 
-/// A keeper that is killed is replaced when the lease is renewed next.
 #[test]
-fn a_killed_keeper_is_replaced() {
-    let (node, victim) = (Node::new(), Victim::new());
-    let mut talk = node.talk();
-    talk.renew(Duration::from_secs(60));
-    talk.stop(&victim);
+fn killed_watchdog_is_replaced() {
+    let (node, target) = (Node::new(), Target::new());
+    let mut connection = node.connect();
+    connection.renew(Duration::from_secs(60));
+    connection.stop(&target);
     let home = node.home().volatile().display().to_string();
-    let keeper = || {
+    let watchdog = || {
         let mut all = std::fs::read_dir("/proc").unwrap().flatten();
         all.find_map(|entry| {
             let words = std::fs::read_to_string(entry.path().join("cmdline")).ok()?;
             let pid = entry.file_name().to_str()?.parse().ok()?;
-            (words.contains(&home) && words.ends_with("keep\0")).then(|| Process::of(pid))?
+            (words.contains(&home) && words.ends_with("watchdog\0")).then(|| Process::of(pid))?
         })
     };
-    until("there is a keeper", || keeper().is_some());
-    let first = keeper().unwrap();
+    until("there is a watchdog", || watchdog().is_some());
+    let first = watchdog().unwrap();
     first.signal(Signal::SIGKILL).unwrap();
     until("it is dead", || !first.lives());
-    talk.renew(Duration::from_secs(1));
-    talk.kill();
-    until("it runs again", || !stopped(&victim));
+    connection.renew(Duration::from_secs(1));
+    connection.kill();
+    until("it runs again", || !stopped(&target));
 }
 
-/// From a cold start everything in the journal is undone; and what was stopped by somebody else stays
-/// stopped.
 #[test]
-fn a_cold_heal_undoes_what_is_ours_only() {
-    let (node, victim, other) = (Node::new(), Victim::new(), Victim::new());
+fn heal_undoes_only_journaled_changes() {
+    let (node, target, other) = (Node::new(), Target::new(), Target::new());
     other.process.signal(Signal::SIGSTOP).unwrap();
     until("it is stopped", || stopped(&other));
-    let mut talk = node.talk();
-    talk.renew(Duration::from_secs(60));
-    let spec = Spec::Stop(Stop { processes: vec![victim.process, other.process] });
-    assert_eq!(talk.ask(&Request::Apply { name: "pause-1".into(), spec }), Reply::Done);
-    talk.kill();
+    let mut connection = node.connect();
+    connection.renew(Duration::from_secs(60));
+    let spec = Spec::Stop(Stop { processes: vec![target.process, other.process] });
+    assert_eq!(connection.ask(&Request::Apply { name: "pause-1".into(), spec }), Reply::Done);
+    connection.kill();
     for _ in 0..2 {
         assert!(node.program("heal").status().unwrap().success());
-        assert_eq!((stopped(&victim), stopped(&other), node.records()), (false, true, 0));
+        assert_eq!((stopped(&target), stopped(&other), node.records()), (false, true, 0));
     }
-    node.talk().renew(Duration::ZERO);
+    node.connect().renew(Duration::ZERO);
 }
 
-/// What cannot be understood is answered, not acted upon, and does not end the conversation.
 #[test]
-fn nonsense_is_answered() {
+fn invalid_requests_get_an_error() {
     let node = Node::new();
-    let mut talk = node.talk();
-    writeln!(talk.requests, "what?").unwrap();
+    let mut connection = node.connect();
+    writeln!(connection.requests, "what?").unwrap();
     let mut line = String::new();
-    talk.replies.read_line(&mut line).unwrap();
+    connection.replies.read_line(&mut line).unwrap();
     assert!(line.contains("read a request"), "{line}");
-    assert_eq!(talk.ask(&Request::List), Reply::Faults(vec![]));
+    assert_eq!(connection.ask(&Request::List), Reply::Faults(vec![]));
     let spec = Spec::Stop(Stop { processes: vec![] });
-    let reply = talk.ask(&Request::Apply { name: "../pause".into(), spec });
+    let reply = connection.ask(&Request::Apply { name: "../pause".into(), spec });
     assert!(matches!(reply, Reply::Failed(_)), "{reply:?}");
 }
 
-/// A new connection is the only one: what was sent over an earlier one, and not read until now, is never done.
 #[test]
-fn an_agent_takes_over_from_the_one_before() {
-    let (node, held, spared) = (Node::new(), Victim::new(), Victim::new());
-    let mut before = node.talk();
+fn new_agent_discards_stale_requests() {
+    let (node, held, spared) = (Node::new(), Target::new(), Target::new());
+    let mut before = node.connect();
     before.renew(Duration::from_secs(60));
     before.stop(&held);
-    // It stands still as its node would, and the request waits.
+    // Simulate a frozen node, on which a request stays buffered.
     let agent = Process::of(before.agent.id()).unwrap();
     agent.signal(Signal::SIGSTOP).unwrap();
     let spec = Spec::Stop(Stop { processes: vec![spared.process] });
     let late = Request::Apply { name: "pause-2".into(), spec };
     writeln!(before.requests, "{}", serde_json::to_string(&late).unwrap()).unwrap();
 
-    let mut talk = node.talk();
-    talk.renew(Duration::from_secs(60));
+    let mut connection = node.connect();
+    connection.renew(Duration::from_secs(60));
     let _ = agent.signal(Signal::SIGCONT);
     before.agent.wait().unwrap();
-    assert!(!stopped(&spared), "what nobody wants any more was done");
-    assert!(stopped(&held), "what was in force before is in force");
-    assert_eq!(talk.ask(&Request::List), Reply::Faults(vec!["pause-1".into()]));
-    talk.renew(Duration::ZERO);
+    assert!(!stopped(&spared), "the stale request was executed");
+    assert!(stopped(&held), "the earlier fault stays active");
+    assert_eq!(connection.ask(&Request::List), Reply::Faults(vec!["pause-1".into()]));
+    connection.renew(Duration::ZERO);
     until("nothing is left to undo", || node.records() == 0);
 }

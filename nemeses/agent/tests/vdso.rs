@@ -1,4 +1,4 @@
-//! The clock of a process, moved from outside and watched from inside. Needs the right to trace.
+//! vDSO patching, checked against the time that the target reports. Needs permission to use ptrace.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -11,11 +11,10 @@ use deposed_agent::vdso;
 
 const SECOND: i64 = 1_000_000_000;
 
-/// What a program's numbers are rounded by: `clock_gettime`, `gettimeofday`, the coarse clock, which
-/// the kernel sets with every tick, and `time`, which is of that.
-const ROUNDED: [i64; 4] = [0, 1_000, 20_000_000, SECOND + 20_000_000];
+/// The resolution of `clock_gettime`, `gettimeofday`, the coarse clock and `time`, in nanoseconds.
+const RESOLUTION: [i64; 4] = [0, 1_000, 20_000_000, SECOND + 20_000_000];
 
-/// A program that says what time it is whenever it is asked.
+/// A process that reports its clocks on request.
 struct Watch {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
@@ -35,9 +34,7 @@ impl Watch {
         watch
     }
 
-    /// A C program that says what each function of the C library tells. With `spin=N`, as many threads
-    /// do nothing but tell the time, and are interrupted by a signal whose handler does so too; with
-    /// `fork`, a child of it answers each time.
+    /// Compiles and starts `watch.c` in the given mode.
     fn new(mode: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
@@ -53,7 +50,7 @@ impl Watch {
         Self::run(program.to_str().unwrap(), &[mode])
     }
 
-    /// What it says when it is asked, and when that was.
+    /// Returns the reported times, between the true times before and after.
     fn ask(&mut self) -> (i64, Vec<i64>, i64) {
         let before = now_ns();
         writeln!(self.child.stdin.as_ref().unwrap()).unwrap();
@@ -61,13 +58,13 @@ impl Watch {
         (before, line.split(' ').map(|word| word.parse().unwrap()).collect(), now_ns())
     }
 
-    /// Every number it says is a time of day in nanoseconds, to within what it was rounded by.
+    /// Asserts that every clock is ahead by `by` nanoseconds.
     #[track_caller]
     fn assert_ahead(&mut self, by: i64) {
-        let (before, told, after) = self.ask();
-        for (told, rounded) in told.iter().zip(ROUNDED) {
+        let (before, reported, after) = self.ask();
+        for (reported, rounded) in reported.iter().zip(RESOLUTION) {
             let possible = before + by - rounded..=after + by;
-            assert!(possible.contains(told), "{told} is not in {possible:?}");
+            assert!(possible.contains(reported), "{reported} is not in {possible:?}");
         }
     }
 }
@@ -86,10 +83,8 @@ fn cell() -> (tempfile::TempDir, PathBuf, Cell) {
     (dir, path, cell)
 }
 
-/// A program sees the time it is told, and its own again; so does a reading from inside of
-/// it, to within the error it states.
 #[test]
-fn a_program_is_moved_and_comes_back() {
+fn patched_process_sees_the_offset_until_restored() {
     let mut watch = Watch::new("");
     let pid = watch.child.id();
     let (_dir, path, mut cell) = cell();
@@ -112,10 +107,8 @@ fn a_program_is_moved_and_comes_back() {
     assert!(!vdso::has_cell(pid, &path).unwrap());
 }
 
-/// Every function of the C library that tells the time of day is moved, and a program whose threads
-/// and signal handlers tell the time all the time survives being patched and restored.
 #[test]
-fn a_busy_program_survives() {
+fn busy_threads_and_signal_handlers_survive_patching() {
     let (_dir, path, mut cell) = cell();
     let mut watch = Watch::new("spin=3");
     let pid = watch.child.id();
@@ -129,23 +122,21 @@ fn a_busy_program_survives() {
     }
 }
 
-/// A clock that runs fast gains what it should, and time in it goes on from where it was.
 #[test]
-fn a_clock_runs_fast() {
+fn rate_change_accumulates() {
     let mut watch = Watch::new("");
     let (_dir, path, mut cell) = cell();
     vdso::patch(watch.child.id(), &path).unwrap();
     let base_ns = now_ns();
     cell.set(Setting { base_ns, offset_ns: 0, rate: Setting::rate_of_ppm(500_000.0) }).unwrap();
     std::thread::sleep(std::time::Duration::from_millis(100));
-    let (before, told, after) = watch.ask();
+    let (before, reported, after) = watch.ask();
     let half_more = |at: i64| base_ns + (at - base_ns) * 3 / 2;
-    assert!((half_more(before) - 1..=half_more(after)).contains(&told[0]));
+    assert!((half_more(before) - 1..=half_more(after)).contains(&reported[0]));
 }
 
-/// A child has the clock of its parent.
 #[test]
-fn children_inherit() {
+fn children_inherit_the_patch() {
     let mut watch = Watch::new("fork");
     let (_dir, path, mut cell) = cell();
     vdso::patch(watch.child.id(), &path).unwrap();
@@ -153,9 +144,8 @@ fn children_inherit() {
     watch.assert_ahead(90 * SECOND);
 }
 
-/// A stopped process can be patched, read and restored, and is stopped after it as before.
 #[test]
-fn a_stopped_process_stays_stopped() {
+fn stopped_process_stays_stopped() {
     let mut watch = Watch::new("");
     let pid = watch.child.id();
     let signal = |name: &str| {
@@ -193,9 +183,8 @@ fn a_stopped_process_stays_stopped() {
     watch.assert_ahead(0);
 }
 
-/// What cannot be patched is left alone, and the reason is said.
 #[test]
-fn refusals_are_said() {
+fn failed_patch_leaves_the_process_intact() {
     let mut watch = Watch::new("");
     let pid = watch.child.id();
     let (dir, path, _cell) = cell();

@@ -1,6 +1,6 @@
-// Says, for each line it reads, what each function of the C library tells of the time of day, in
-// nanoseconds. With `spin=N`, N threads do nothing but tell the time meanwhile, and a signal interrupts
-// them a thousand times a second, to tell the time once more. With `fork`, a child of it answers.
+// For each input line, prints the wall clock in nanoseconds from each C library function. With
+// `spin=N`, N threads and a 1 kHz signal handler read the clock continuously. With `fork`, a child
+// prints.
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
@@ -40,7 +40,7 @@ static void spin_threads(int threads) {
     }
 }
 
-static void tell(void) {
+static void print_time(void) {
     struct timespec fine, coarse;
     struct timeval val;
     clock_gettime(CLOCK_REALTIME, &fine);
@@ -60,9 +60,9 @@ int main(int argc, char **argv) {
         if (c != '\n')
             continue;
         if (strcmp(mode, "fork") != 0) {
-            tell();
+            print_time();
         } else if (fork() == 0) {
-            tell();
+            print_time();
             _exit(0);
         } else {
             wait(NULL);

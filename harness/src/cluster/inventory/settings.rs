@@ -18,7 +18,8 @@ pub(super) struct Settings {
     pub(super) host_keys: Option<HostKeyPolicy>,
     pub(super) known_hosts: Option<PathBuf>,
     pub(super) clock: Option<ClockOwner>,
-    #[serde(alias = "warden")] pub(super) lab_socket: Option<PathBuf>,
+    #[serde(alias = "warden")]
+    pub(super) lab_socket: Option<PathBuf>,
 }
 
 impl Settings {

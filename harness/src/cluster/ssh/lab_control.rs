@@ -60,7 +60,8 @@ impl MachineControl for LabControl {
     }
 
     async fn look(&self) -> Result<Machine, MachineError> {
-        let MachineStatus { held, processes, loss } = self.ask("look at", ControlClient::status).await?;
+        let MachineStatus { held, processes, loss } =
+            self.ask("look at", ControlClient::status).await?;
         let held = held.map(|how| match how {
             deposed_lab::Hold::Frozen => Hold::Frozen,
             deposed_lab::Hold::Off => Hold::Off,

@@ -1,6 +1,6 @@
-//! What patched processes of a node share: a page that says how their clocks differ from the
-//! kernel's. It is a file, so that one write moves the clocks of all of them at once, and so that
-//! whoever finds it later can set them right without knowing them.
+//! The clock cell: a shared page that holds the current clock offset and rate.
+//!
+//! Patched processes map it from a file, so a single write changes or resets all their clocks.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -11,8 +11,8 @@ use std::sync::atomic::{Ordering, fence};
 /// Size of the page, in bytes.
 const SIZE: usize = 4096;
 
-/// Where the slots begin, their size and their number. The number of the one in force is at 0; it
-/// is less than 256, so that no reader sees half of it written.
+/// The layout of the slots. Byte 0 holds the active slot's index, which is therefore written
+/// atomically.
 const SLOTS_AT: u64 = 64;
 const SLOT_SIZE: u64 = 32;
 const SLOTS: u8 = 126;
@@ -21,26 +21,26 @@ const SLOTS: u8 = 126;
 /// `t + offset + (t - base) * rate`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Setting {
-    /// How far ahead it is at `base_ns`, in nanoseconds.
+    /// The offset at `base_ns`, in nanoseconds.
     pub offset_ns: i64,
     /// A time of the kernel's clock, in nanoseconds since 1970.
     pub base_ns: i64,
-    /// How much faster it runs, in units of 2^-32.
+    /// The rate difference, in units of 2^-32.
     pub rate: i64,
 }
 
 impl Setting {
-    /// A rate in parts per million, in the units of a setting.
+    /// Converts parts per million to the unit of [`Setting::rate`].
     pub fn rate_of_ppm(ppm: f64) -> i64 {
         (ppm / 1e6 * 2_f64.powi(32)) as i64
     }
 
-    /// Its rate in parts per million.
+    /// Returns the rate difference in parts per million.
     pub fn ppm(&self) -> f64 {
         self.rate as f64 / 2_f64.powi(32) * 1e6
     }
 
-    /// How far ahead of the kernel's clock it is when that shows `at_ns`.
+    /// Returns the offset in nanoseconds at the kernel time `at_ns`.
     pub fn offset_at(&self, at_ns: i64) -> i64 {
         let gained = (i128::from(at_ns - self.base_ns) * i128::from(self.rate)) >> 32;
         self.offset_ns + gained as i64
@@ -56,19 +56,18 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Makes one that changes nothing. Everybody may read it: processes open it with the rights of
-    /// whoever they run as.
+    /// Creates a neutral cell. It is world-readable, because patched processes open it themselves.
     pub fn create(path: &Path) -> io::Result<Self> {
         let file =
             OpenOptions::new().read(true).write(true).create_new(true).mode(0o644).open(path)?;
-        // Whatever the umask is.
+        // Override the umask.
         file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
-        // All of it, now: a page that could not be had later would kill who reads it.
+        // Allocate the page now: a failed allocation later would kill the reader with SIGBUS.
         file.write_all_at(&[0; SIZE], 0)?;
         Ok(Self { file, path: path.to_owned(), slot: 0 })
     }
 
-    /// Opens one that somebody else made.
+    /// Opens an existing cell.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         let mut slot = [0];
@@ -76,7 +75,7 @@ impl Cell {
         Ok(Self { file, path: path.to_owned(), slot: slot[0] % SLOTS })
     }
 
-    /// Where it is.
+    /// Returns the cell's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -90,14 +89,14 @@ impl Cell {
             bytes.copy_from_slice(&word.to_le_bytes());
         }
         self.file.write_all_at(&slot, SLOTS_AT + SLOT_SIZE * u64::from(next))?;
-        // Not before the slot, whatever order the processor prefers.
+        // The slot must become visible before its index.
         fence(Ordering::SeqCst);
         self.file.write_all_at(&[next], 0)?;
         self.slot = next;
         Ok(())
     }
 
-    /// What is in force.
+    /// Reads the active setting.
     pub fn setting(&self) -> io::Result<Setting> {
         let mut words = [[0; 8]; 3];
         for (index, word) in words.iter_mut().enumerate() {
@@ -113,9 +112,8 @@ impl Cell {
 mod tests {
     use super::*;
 
-    /// What is set is in force, for whoever opens the cell later too, however often it is set.
     #[test]
-    fn settings_are_in_force() {
+    fn latest_setting_is_visible_to_other_readers() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("cell");
         let mut cell = Cell::create(&path).unwrap();
@@ -129,9 +127,8 @@ mod tests {
         assert!(Cell::create(&path).is_err(), "a cell in use is not made anew");
     }
 
-    /// Offset and rate add up as the code in the process adds them.
     #[test]
-    fn offsets_add_up() {
+    fn offset_and_rate_add_up() {
         let ten_percent =
             Setting { offset_ns: 5_000, base_ns: 1_000_000, rate: Setting::rate_of_ppm(100_000.0) };
         assert_eq!(ten_percent.offset_at(1_000_000), 5_000);

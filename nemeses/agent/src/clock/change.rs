@@ -1,4 +1,4 @@
-//! How a clock is moved while a fault is held.
+//! The kinds of clock change: jump, strobe, drift and scramble.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -8,40 +8,40 @@ use serde::{Deserialize, Serialize};
 
 use super::cell::Setting;
 
-/// How the clock of a node is moved.
+/// A change to a node's clock during a fault.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "motion", rename_all = "kebab-case")]
 pub enum ClockChange {
-    /// It is set once.
+    /// A constant offset.
     Jump {
-        /// How far ahead, in milliseconds; behind if negative.
+        /// The offset in milliseconds; positive is ahead.
         offset_ms: i64,
     },
-    /// It jumps there and back.
+    /// Alternation between an offset and the true time.
     Strobe {
-        /// How far ahead, in milliseconds; behind if negative.
+        /// The offset in milliseconds; positive is ahead.
         offset_ms: i64,
-        /// How long it stays on each side, in milliseconds.
+        /// The time spent in each state, in milliseconds.
         period_ms: u64,
     },
-    /// It runs too fast, or too slow if negative.
+    /// A changed rate.
     Drift {
-        /// By how much, in parts per million.
+        /// The rate difference in parts per million; positive is faster.
         rate_ppm: f64,
     },
-    /// It is set anew, again and again.
+    /// A new random offset in every period.
     Scramble {
-        /// How far ahead or behind at most, in milliseconds.
+        /// The maximum absolute offset, in milliseconds.
         max_ms: u64,
-        /// How often, in milliseconds.
+        /// The period, in milliseconds.
         period_ms: u64,
-        /// Decides how far each time.
+        /// The random seed.
         seed: u64,
     },
 }
 
 impl ClockChange {
-    /// How long one setting is in force; `None` if for the whole time.
+    /// Returns the interval between settings, or `None` if there is only one.
     pub fn period(&self) -> Option<Duration> {
         match self {
             Self::Jump { .. } | Self::Drift { .. } => None,
@@ -51,7 +51,8 @@ impl ClockChange {
         }
     }
 
-    /// How far ahead the clock may be, in nanoseconds, when the fault has been in force for at most so long.
+    /// Returns the range of possible offsets, in nanoseconds, for a fault that lasts at most
+    /// `held`.
     pub fn reach(&self, held: Duration) -> RangeInclusive<i64> {
         let between = |ns: i64| ns.min(0)..=ns.max(0);
         let ns = |ms: i64| ms.saturating_mul(1_000_000);
@@ -65,23 +66,22 @@ impl ClockChange {
 
     /// The setting of a period, counted from 0, of a fault that began at `base_ns`.
     pub fn setting(&self, period: u64, base_ns: i64) -> Setting {
-        let still = |offset_ms: i64| Setting {
+        let constant = |offset_ms: i64| Setting {
             offset_ns: offset_ms.saturating_mul(1_000_000),
             base_ns,
             rate: 0,
         };
         match self {
-            Self::Jump { offset_ms } => still(*offset_ms),
+            Self::Jump { offset_ms } => constant(*offset_ms),
             Self::Strobe { offset_ms, .. } => {
-                still(if period.is_multiple_of(2) { *offset_ms } else { 0 })
+                constant(if period.is_multiple_of(2) { *offset_ms } else { 0 })
             }
             Self::Drift { rate_ppm } => {
                 Setting { offset_ns: 0, base_ns, rate: Setting::rate_of_ppm(*rate_ppm) }
             }
             Self::Scramble { max_ms, seed, .. } => {
-                let width = max_ms.saturating_mul(2).saturating_add(1);
-                let drawn = mix(seed.wrapping_add(period)) % width;
-                still(drawn as i64 - *max_ms as i64)
+                let max = *max_ms as i64;
+                constant(fastrand::Rng::with_seed(seed.wrapping_add(period)).i64(-max..=max))
             }
         }
     }
@@ -102,30 +102,19 @@ impl fmt::Display for ClockChange {
     }
 }
 
-/// The finaliser of SplitMix64 (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators,
-/// OOPSLA 2014): neighbouring numbers become unrelated ones.
-fn mix(number: u64) -> u64 {
-    let mut z = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ z >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ z >> 31
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A strobe is there in even periods and right in odd ones.
     #[test]
-    fn a_strobe_goes_there_and_back() {
+    fn strobe_alternates_with_the_true_time() {
         let strobe = ClockChange::Strobe { offset_ms: -30, period_ms: 5 };
         let offsets: Vec<i64> = (0..4).map(|p| strobe.setting(p, 9).offset_ns).collect();
         assert_eq!(offsets, [-30_000_000, 0, -30_000_000, 0]);
     }
 
-    /// A scramble stays within its limits, uses both sides, and is the same for the same seed.
     #[test]
-    fn a_scramble_is_bounded_and_repeatable() {
+    fn scramble_is_bounded_and_repeatable() {
         let scramble = |seed| ClockChange::Scramble { max_ms: 100, period_ms: 1, seed };
         let offsets: Vec<i64> =
             (0..200).map(|p| scramble(4).setting(p, 0).offset_ns / 1_000_000).collect();

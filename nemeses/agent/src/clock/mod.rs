@@ -1,16 +1,14 @@
-//! The wall clock of the store's processes goes wrong, on a node that shares its clock with others.
+//! Clock skew for selected processes, on nodes whose system clock must not be changed.
 //!
-//! The processes are patched (see [`vdso`]) to add to the kernel's time what a [`Cell`] says, and
-//! from then on their clocks move together with one write to it. A holder sets the cell as the
-//! [`ClockChange`] wants it, patches what the store starts meanwhile, and reads the clock from inside of
-//! a process twice a second. To undo it, the cell is set to nothing first: that puts all of them
-//! right at once, and who has the cell mapped is who is to be restored.
+//! The processes are patched (see [`vdso`]) to add the offset in a shared [`Cell`] to the kernel's
+//! time. The holder updates the cell, patches new processes and samples their clock. Undoing resets
+//! the cell, which corrects all clocks at once, and then unpatches every process that maps it.
 
 pub(crate) mod system;
 pub mod vdso;
 
 mod cell;
-mod motion;
+mod change;
 pub(crate) mod readings;
 pub(crate) mod scope;
 
@@ -29,61 +27,59 @@ use crate::clock::vdso::Reading;
 use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
 
 pub use cell::{Cell, Setting};
-pub use motion::ClockChange;
-use readings::{READ_EVERY, Readings};
+pub use change::ClockChange;
+use readings::{Readings, SAMPLE_INTERVAL};
 use scope::Member;
 
-/// How often the holder looks for new processes, unless looking is expensive: then so seldom that
-/// it takes one part in [`LOOK_SHARE`] of a processor.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-const LOOK_SHARE: u32 = 25;
+/// The minimum interval between scans for new processes. It is stretched to [`IDLE_RATIO`] times
+/// the duration of a scan, to bound CPU use.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const IDLE_RATIO: u32 = 25;
 
-/// How long new processes may take to be patched, and a moving clock to be caught away from where
-/// it should be.
-const PROVE_WITHIN: Duration = Duration::from_secs(2);
+/// The timeout for observing the requested offset in every process.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long the holder may take to give back a thread of the store.
-const RELEASE_WITHIN: Duration = Duration::from_secs(2);
+/// The timeout for the holder to detach from the store's threads.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long processes may take to be restored, and how often it is tried: who is patched may have a child
-/// between a look and the next, or be about to end or to become another program.
-const UNDO_WITHIN: Duration = Duration::from_secs(2);
-const UNDO_EVERY: Duration = Duration::from_millis(2);
+/// Unpatching is retried, because patched processes may fork, exec or exit meanwhile.
+const UNDO_TIMEOUT: Duration = Duration::from_secs(2);
+const UNDO_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Moves the clock of the store's processes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Clock {
     /// The store's processes. All of their sessions are meant, and what descends from those.
     pub processes: Vec<Process>,
-    /// How it moves.
+    /// The change to apply.
     #[serde(flatten)]
     pub motion: ClockChange,
 }
 
-/// Where the cell is, and whose clocks it moves.
+/// The undo record of a [`Clock`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moved {
+pub struct ClockUndo {
     cell: PathBuf,
     sessions: BTreeSet<u32>,
 }
 
-impl Moved {
+impl ClockUndo {
     fn readings(&self) -> Readings {
         Readings::beside(&self.cell)
     }
 
-    /// A file that is locked by whoever borrows threads of the store while the holder lives, and that is there
-    /// until the holder is to end.
-    fn leave(&self) -> PathBuf {
-        self.cell.with_extension("leave")
+    /// Returns the file that must be locked while tracing the store. Removing it forbids further
+    /// tracing.
+    fn trace_lock(&self) -> PathBuf {
+        self.cell.with_extension("lock")
     }
 
-    /// The leave to borrow threads, as long as it is kept; `None` if the holder is about to end.
-    fn take_leave(&self) -> Option<Flock<File>> {
-        let path = self.leave();
-        let leave = Flock::lock(File::open(&path).ok()?, FlockArg::LockExclusive).ok()?;
-        // It may have been taken away while it was waited for.
-        path.exists().then_some(leave)
+    /// Takes the trace lock. Returns `None` if the holder is about to be killed.
+    fn lock_tracing(&self) -> Option<Flock<File>> {
+        let path = self.trace_lock();
+        let trace_lock = Flock::lock(File::open(&path).ok()?, FlockArg::LockExclusive).ok()?;
+        // The file may have been removed during the wait.
+        path.exists().then_some(trace_lock)
     }
 }
 
@@ -102,7 +98,7 @@ fn refused(error: vdso::Error) -> AgentError {
     AgentError::new("move the clock of the store's processes", error)
 }
 
-/// Whatever a process that ends meanwhile would have been is no matter.
+/// Turns the error for an exited process into `None`.
 fn unless_gone<T>(result: std::result::Result<T, vdso::Error>) -> Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
@@ -112,11 +108,11 @@ fn unless_gone<T>(result: std::result::Result<T, vdso::Error>) -> Result<Option<
 }
 
 impl Primitive for Clock {
-    type Undo = Moved;
+    type Undo = ClockUndo;
 
     const HELD: bool = true;
 
-    fn plan(&self, home: &StateDir) -> Result<Moved> {
+    fn plan(&self, home: &StateDir) -> Result<ClockUndo> {
         let attempted = "move the clock of the store's processes";
         let sessions: BTreeSet<u32> =
             self.processes.iter().filter_map(|process| scope::session_of(*process)).collect();
@@ -134,31 +130,31 @@ impl Primitive for Clock {
             unless_gone(vdso::check(member.process.pid))?;
         }
         let name = format!("clock-{}-{}", std::process::id(), now_ns());
-        Ok(Moved { cell: home.volatile().join(name).with_extension("cell"), sessions })
+        Ok(ClockUndo { cell: home.volatile().join(name).with_extension("cell"), sessions })
     }
 
-    fn apply(&self, undo: &Moved) -> Result<()> {
-        let making = format!("make {}", undo.cell.display());
-        if let Some(folder) = undo.cell.parent() {
-            fs::create_dir_all(folder).map_err(failed(&making))?;
+    fn apply(&self, undo: &ClockUndo) -> Result<()> {
+        let action = format!("make {}", undo.cell.display());
+        if let Some(dir) = undo.cell.parent() {
+            fs::create_dir_all(dir).map_err(failed(&action))?;
             // The store opens the cell as whoever it runs as.
-            let mut permissions = fs::metadata(folder).map_err(failed(&making))?.permissions();
+            let mut permissions = fs::metadata(dir).map_err(failed(&action))?.permissions();
             permissions.set_mode(permissions.mode() | 0o111);
-            fs::set_permissions(folder, permissions).map_err(failed(&making))?;
+            fs::set_permissions(dir, permissions).map_err(failed(&action))?;
         }
-        Cell::create(&undo.cell).map_err(failed(&making))?;
-        File::create(undo.leave()).map_err(failed(&making))?;
+        Cell::create(&undo.cell).map_err(failed(&action))?;
+        File::create(undo.trace_lock()).map_err(failed(&action))?;
         let mut patched = BTreeSet::new();
-        while follow(undo, &mut patched)? > 0 {}
+        while patch_new(undo, &mut patched)? > 0 {}
         Ok(())
     }
 
-    fn hold(&self, undo: &Moved, ready: &Path) -> Result<()> {
+    fn hold(&self, undo: &ClockUndo, ready: &Path) -> Result<()> {
         let setting = format!("set {}", undo.cell.display());
         let mut cell = Cell::open(&undo.cell).map_err(failed(&setting))?;
         let (start, base_ns) = (Instant::now(), now_ns());
         cell.set(self.motion.setting(0, base_ns)).map_err(failed(&setting))?;
-        File::create(ready).map_err(failed("say that the clock is moved"))?;
+        File::create(ready).map_err(failed("signal readiness"))?;
         std::thread::scope(|scope| {
             scope.spawn(|| watch(undo));
             let Some(period) = self.motion.period() else { return Ok(()) };
@@ -171,48 +167,50 @@ impl Primitive for Clock {
         })
     }
 
-    /// Waits until the holder has no thread of the store borrowed, and lets it borrow none any more: one whose
-    /// borrower is killed goes on with registers that are not its own.
-    fn release(undo: &Moved) -> Result<()> {
-        let path = undo.leave();
-        let end = Instant::now() + RELEASE_WITHIN;
+    /// Stops the holder from tracing. If it were killed while borrowing a thread, that thread would
+    /// resume with the wrong registers.
+    fn release(undo: &ClockUndo) -> Result<()> {
+        let path = undo.trace_lock();
+        let end = Instant::now() + RELEASE_TIMEOUT;
         while let Ok(file) = File::open(&path) {
             // Kept until the file is gone.
-            let leave = Flock::lock(file, FlockArg::LockExclusiveNonblock);
-            if leave.is_ok() || Instant::now() > end {
-                return fs::remove_file(&path).map_err(failed("take the leave of the holder"));
+            let trace_lock = Flock::lock(file, FlockArg::LockExclusiveNonblock);
+            if trace_lock.is_ok() || Instant::now() > end {
+                return fs::remove_file(&path).map_err(failed("remove the trace lock"));
             }
             std::thread::sleep(Duration::from_millis(1));
         }
         Ok(())
     }
 
-    fn prove(&self, undo: &Moved) -> Result<Observation> {
-        let deadline = Instant::now() + PROVE_WITHIN;
+    fn prove(&self, undo: &ClockUndo) -> Result<Observation> {
+        let deadline = Instant::now() + VERIFY_TIMEOUT;
         loop {
-            let looks = look(undo)?;
-            let doubts: Vec<&String> =
-                looks.iter().filter_map(|look| look.as_ref().err()).collect();
-            let seen: Vec<Seen> =
-                looks.iter().filter_map(|look| look.as_ref().ok()).copied().collect();
-            let bites = seen.iter().any(|seen| seen.setting != Setting::default());
-            let holds = doubts.is_empty() && bites;
+            let checks = check(undo)?;
+            let problems: Vec<&String> =
+                checks.iter().filter_map(|check| check.as_ref().err()).collect();
+            let verified: Vec<Verified> =
+                checks.iter().filter_map(|check| check.as_ref().ok()).copied().collect();
+            let has_offset = verified.iter().any(|verified| verified.setting != Setting::default());
+            let holds = problems.is_empty() && has_offset;
             if !holds && Instant::now() < deadline {
-                std::thread::sleep(LOOK_EVERY / 2);
+                std::thread::sleep(POLL_INTERVAL / 2);
                 continue;
             }
-            let summary = match (doubts.first(), widest(seen.iter().map(|seen| seen.reading))) {
-                (Some(doubt), _) => (*doubt).clone(),
-                (None, Some(reading)) if bites => {
-                    format!("{}: clock {reading} in {}", self.motion, count(seen.len()))
-                }
-                (None, Some(reading)) => {
-                    format!("the cell says nothing: clock {} in {}", reading, count(seen.len()))
-                }
-                (None, None) => "nothing of the store runs".into(),
-            };
-            let latest = widest(seen.iter().map(|seen| seen.reading));
-            let processes: Vec<Value> = seen.iter().map(Seen::figures).collect();
+            let summary =
+                match (problems.first(), largest(verified.iter().map(|verified| verified.reading)))
+                {
+                    (Some(problem), _) => (*problem).clone(),
+                    (None, Some(reading)) if has_offset => {
+                        format!("{}: clock {reading} in {}", self.motion, count(verified.len()))
+                    }
+                    (None, Some(reading)) => {
+                        format!("no offset is set: clock {} in {}", reading, count(verified.len()))
+                    }
+                    (None, None) => "the store is not running".into(),
+                };
+            let latest = largest(verified.iter().map(|verified| verified.reading));
+            let processes: Vec<Value> = verified.iter().map(Verified::figures).collect();
             let figures = json!({
                 "asked": self.motion,
                 "processes": processes,
@@ -222,14 +220,14 @@ impl Primitive for Clock {
         }
     }
 
-    fn undo(undo: &Moved) -> Result<()> {
-        let removing = format!("set {} to nothing", undo.cell.display());
+    fn undo(undo: &ClockUndo) -> Result<()> {
+        let removing = format!("reset {}", undo.cell.display());
         match Cell::open(&undo.cell) {
             Ok(mut cell) => cell.set(Setting::default()).map_err(failed(&removing))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(failed(&removing)(error)),
         }
-        let end = Instant::now() + UNDO_WITHIN;
+        let end = Instant::now() + UNDO_TIMEOUT;
         loop {
             let patched = patched(undo);
             if patched.is_empty() || Instant::now() > end {
@@ -238,17 +236,13 @@ impl Primitive for Clock {
             for pid in patched {
                 unless_gone(vdso::restore(pid, &undo.cell))?;
             }
-            std::thread::sleep(UNDO_EVERY);
+            std::thread::sleep(UNDO_INTERVAL);
         }
-        let removing = format!("remove {}", undo.cell.display());
-        undo.readings().remove().map_err(failed(&removing))?;
-        match fs::remove_file(&undo.cell) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(&removing)(error)),
-            _ => Ok(()),
-        }
+        undo.readings().remove()?;
+        crate::sys::files::remove(&undo.cell)
     }
 
-    fn prove_undone(undo: &Moved) -> Result<Observation> {
+    fn prove_undone(undo: &ClockUndo) -> Result<Observation> {
         let patched = patched(undo);
         let mut readings = Vec::new();
         for member in scope::members(&undo.sessions) {
@@ -258,14 +252,14 @@ impl Primitive for Clock {
         }
         let wrong = readings.iter().find(|(_, r)| r.offset_ns.unsigned_abs() > r.error_ns);
         let summary = match (patched.first(), wrong) {
-            (Some(pid), _) => format!("pid {pid} still has the cell"),
+            (Some(pid), _) => format!("pid {pid} is still patched"),
             (None, Some((pid, reading))) => format!("the clock of pid {pid} is still {reading}"),
-            (None, None) => match widest(readings.iter().map(|(_, reading)| *reading)) {
+            (None, None) => match largest(readings.iter().map(|(_, reading)| *reading)) {
                 Some(reading) => format!("clock {} in {}", reading, count(readings.len())),
-                None => "nothing of the store runs, and nobody has the cell".into(),
+                None => "the store is not running, and no process is patched".into(),
             },
         };
-        let latest = widest(readings.iter().map(|(_, reading)| *reading));
+        let latest = largest(readings.iter().map(|(_, reading)| *reading));
         let latest: Vec<Value> = latest.iter().map(Reading::figure).collect();
         let figures: Vec<Value> = readings.iter().map(|(pid, r)| process(*pid, r)).collect();
         Ok(Observation {
@@ -280,8 +274,8 @@ fn count(processes: usize) -> String {
     format!("{processes} process{}", if processes == 1 { "" } else { "es" })
 }
 
-/// The reading that is furthest from the kernel's time.
-fn widest(readings: impl Iterator<Item = Reading>) -> Option<Reading> {
+/// Returns the reading with the largest absolute offset.
+fn largest(readings: impl Iterator<Item = Reading>) -> Option<Reading> {
     readings.max_by_key(|reading| reading.offset_ns.unsigned_abs())
 }
 
@@ -289,8 +283,8 @@ fn process(pid: u32, reading: &Reading) -> Value {
     json!({ "pid": pid, "offset_ns": reading.offset_ns, "error_ns": reading.error_ns })
 }
 
-/// Patches who belongs and is not in `known`, and returns how many that were.
-fn follow(undo: &Moved, known: &mut BTreeSet<Member>) -> Result<usize> {
+/// Patches the target processes that are not in `known` and returns their number.
+fn patch_new(undo: &ClockUndo, known: &mut BTreeSet<Member>) -> Result<usize> {
     let members = scope::members(&undo.sessions);
     known.retain(|member| members.contains(member));
     let new: Vec<Member> = members.into_iter().filter(|member| !known.contains(member)).collect();
@@ -301,39 +295,38 @@ fn follow(undo: &Moved, known: &mut BTreeSet<Member>) -> Result<usize> {
     Ok(new.len())
 }
 
-/// Patches what the store starts, and reads a clock now and then. What cannot be patched or read
-/// now is tried again with the next look; whether all is well, [`Primitive::prove`] finds out.
-fn watch(undo: &Moved) {
+/// Patches new processes and samples the clock. Failures are retried at the next scan and reported
+/// by [`Primitive::prove`].
+fn watch(undo: &ClockUndo) {
     let (mut known, readings) = (BTreeSet::new(), undo.readings());
     let mut due = Instant::now();
-    // Without leave it is about to be killed.
-    while let Some(leave) = undo.take_leave() {
-        let looked = Instant::now();
-        let _ = follow(undo, &mut known);
+    while let Some(trace_lock) = undo.lock_tracing() {
+        let scanned = Instant::now();
+        let _ = patch_new(undo, &mut known);
         let reader = known.first().map(|member| member.process.pid);
-        if looked >= due {
-            due += READ_EVERY;
+        if scanned >= due {
+            due += SAMPLE_INTERVAL;
             if let Some(Ok(reading)) = reader.map(vdso::read_clock) {
-                readings.keep(reading.offset_ns, reading.error_ns);
+                readings.record(reading.offset_ns, reading.error_ns);
             }
         }
-        drop(leave);
-        std::thread::sleep(LOOK_EVERY.max(looked.elapsed() * LOOK_SHARE));
+        drop(trace_lock);
+        std::thread::sleep(POLL_INTERVAL.max(scanned.elapsed() * IDLE_RATIO));
     }
     loop {
         std::thread::park();
     }
 }
 
-/// A clock that shows what it should.
+/// A clock reading that matches the cell's setting.
 #[derive(Clone, Copy)]
-struct Seen {
+struct Verified {
     pid: u32,
     reading: Reading,
     setting: Setting,
 }
 
-impl Seen {
+impl Verified {
     fn figures(&self) -> Value {
         let mut figures = process(self.pid, &self.reading);
         figures["asked_ns"] = json!(self.setting.offset_at(self.reading.at_ns));
@@ -341,21 +334,21 @@ impl Seen {
     }
 }
 
-/// Looks at the clocks of all who belong: what each shows, or what is wrong with it.
-fn look(undo: &Moved) -> Result<Vec<std::result::Result<Seen, String>>> {
+/// Reads the clock of each target process and compares it with the cell.
+fn check(undo: &ClockUndo) -> Result<Vec<std::result::Result<Verified, String>>> {
     let setting = || {
         let cell = Cell::open(&undo.cell).and_then(|cell| cell.setting());
         cell.map_err(failed(&format!("read {}", undo.cell.display())))
     };
-    // Nobody else is to have borrowed what is looked at.
-    let _leave = undo.take_leave();
-    let mut looks = Vec::new();
+    // A process can have only one tracer.
+    let _lock = undo.lock_tracing();
+    let mut checks = Vec::new();
     for member in scope::members(&undo.sessions) {
         let pid = member.process.pid;
         match unless_gone(vdso::is_patched(pid, &undo.cell))? {
             None => continue,
             Some(false) => {
-                looks.push(Err(format!("pid {pid} sees the true time")));
+                checks.push(Err(format!("pid {pid} sees the true time")));
                 continue;
             }
             Some(true) => {}
@@ -363,7 +356,7 @@ fn look(undo: &Moved) -> Result<Vec<std::result::Result<Seen, String>>> {
         let before = setting()?;
         let Some(reading) = unless_gone(vdso::read_clock(pid))? else { continue };
         if setting()? != before {
-            looks.push(Err(format!("the clock of pid {pid} moved whenever it was read")));
+            checks.push(Err(format!("the clock of pid {pid} moved whenever it was read")));
             continue;
         }
         let asked = before.offset_at(reading.at_ns);
@@ -371,17 +364,17 @@ fn look(undo: &Moved) -> Result<Vec<std::result::Result<Seen, String>>> {
         let gained =
             ((i128::from(before.rate) * i128::from(reading.error_ns)) >> 32).unsigned_abs();
         let allowed = u128::from(reading.error_ns) + gained + 2;
-        looks.push(if u128::from(reading.offset_ns.abs_diff(asked)) <= allowed {
-            Ok(Seen { pid, reading, setting: before })
+        checks.push(if u128::from(reading.offset_ns.abs_diff(asked)) <= allowed {
+            Ok(Verified { pid, reading, setting: before })
         } else {
             Err(format!("the clock of pid {pid} is {reading}, not {asked} ns"))
         });
     }
-    Ok(looks)
+    Ok(checks)
 }
 
-/// Everybody on the node who has the cell mapped.
-fn patched(undo: &Moved) -> Vec<u32> {
+/// Lists all processes that map the cell.
+fn patched(undo: &ClockUndo) -> Vec<u32> {
     let has = |pid: &u32| vdso::has_cell(*pid, &undo.cell).unwrap_or(false);
     scope::everybody().into_iter().filter(has).collect()
 }

@@ -1,96 +1,92 @@
-//! The data of a store is damaged while it is down: a bit is flipped, a file is cut short, or all of it is
-//! gone.
+//! Corruption of a stopped store's data: a flipped bit, a truncated file or a wiped directory.
 //!
-//! A controller that heals starts the store on what is there first, for that is the fault, and waits whether it
-//! gets ready. One that runs when it then asks for the undo is left with what it has. One that does not gave up, and is
-//! given back what it had: the file or the folder that was put aside, beside the folder of its data. So is one of which
-//! no controller waited whether it gets ready (a wiped member may fall over its peers long after its start), unless it
-//! runs and has written to the damaged file since: then it made it its own.
+//! The original data is backed up beside the data directory. To heal, the controller first starts
+//! the store on the corrupted data and waits for it. If the store is running when the undo arrives,
+//! it has recovered and the backup is discarded; otherwise the backup is restored. The watchdog
+//! cannot check readiness, so it always restores, unless the store is running and has written to
+//! the corrupted file.
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::{FileExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::sys::files::{read_json, write_json};
 use crate::sys::tool::run_script;
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
-/// The most that is cut off of what a file holds, in bytes.
-const CUT_MAX: u64 = 64 << 10;
+/// The maximum number of used bytes that truncation removes.
+const TRUNCATE_MAX: u64 = 64 << 10;
 
-/// How much of a file is looked at at a time, in bytes.
 const BLOCK: u64 = 64 << 10;
 
-/// The most files that are looked at.
 const FILES_MAX: usize = 100_000;
 
-/// What is done to the data.
+/// A kind of data corruption.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Corruption {
     /// A bit of a file is flipped.
     Flip {
-        /// Which files: a path below the data in which `*` stands for anything and `?` for one letter.
+        /// A pattern for paths in the data directory. `*` matches any text and `?` one byte.
         files: String,
     },
     /// The end of a file is cut off.
     Truncate {
-        /// Which files.
+        /// A pattern, as for `Flip`.
         files: String,
     },
-    /// All of it is gone.
+    /// The data directory is emptied.
     Wipe,
 }
 
 /// Damages the data of a store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Damage {
-    /// Where it is.
+    /// The store's data directory.
     pub data: PathBuf,
-    /// How.
+    /// The kind of corruption.
     pub harm: Corruption,
-    /// Chooses file and place.
+    /// The random seed that selects the file and offset.
     pub seed: u64,
     /// An idempotent script for `/bin/sh` that kills the store and returns when it is gone.
     pub stop: String,
-    /// One that starts it and does not wait for it.
+    /// A script that starts the store without waiting for it.
     pub start: String,
-    /// One that succeeds if it runs.
+    /// A script that succeeds if the store is running.
     pub runs: String,
 }
 
-/// What the store may have to be given back.
+/// The undo record of a [`Damage`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Damaged {
+pub struct DamageUndo {
     data: PathBuf,
-    aside: PathBuf,
+    backup: PathBuf,
     stop: String,
     start: String,
     runs: String,
 }
 
-/// What was changed, written down before. What was there lies beside this note.
+/// A modification, recorded in the backup directory before it is made.
 ///
-/// As a disk that forgets, damage leaves the time at which a file was last written as it is: one that
-/// differs says that the store has written since.
+/// Corruption preserves a file's mtime (`written`), so a different mtime means that the store has
+/// written to the file since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Change {
-    /// A byte of a file.
     Byte { file: PathBuf, written: SystemTime, offset: u64, was: u8, is: u8 },
-    /// The length of a file.
     Length { file: PathBuf, written: SystemTime, was: u64, is: u64 },
-    /// Everything.
     Everything { files: usize },
 }
 
 impl Change {
     /// Whether a file has been written to since it was damaged.
-    fn was_written_over(&self) -> bool {
+    fn was_overwritten(&self) -> bool {
         match self {
             Self::Byte { file, written, .. } | Self::Length { file, written, .. } => {
                 fs::metadata(file)
@@ -102,44 +98,31 @@ impl Change {
     }
 }
 
-/// A generator of numbers (splitmix64), good enough to choose.
-struct Dice(u64);
-
-impl Dice {
-    /// A number below `end`.
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % end.max(1)
-    }
-}
-
-/// Whether a path fits a pattern of `*` and `?`.
-fn fits(pattern: &[u8], path: &[u8]) -> bool {
+/// Matches a path against a pattern with `*` and `?`.
+fn glob_matches(pattern: &[u8], path: &[u8]) -> bool {
     match (pattern.first(), path.first()) {
         (None, None) => true,
         (Some(b'*'), _) => {
-            fits(&pattern[1..], path) || (!path.is_empty() && fits(pattern, &path[1..]))
+            glob_matches(&pattern[1..], path)
+                || (!path.is_empty() && glob_matches(pattern, &path[1..]))
         }
-        (Some(b'?'), Some(_)) => fits(&pattern[1..], &path[1..]),
-        (Some(a), Some(b)) if a == b => fits(&pattern[1..], &path[1..]),
+        (Some(b'?'), Some(_)) => glob_matches(&pattern[1..], &path[1..]),
+        (Some(a), Some(b)) if a == b => glob_matches(&pattern[1..], &path[1..]),
         _ => false,
     }
 }
 
-/// Every file below a folder, by its path from there, in order.
-fn files_below(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
-    while let Some(next) = folders.pop() {
+/// Lists the files below a directory as sorted relative paths.
+fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let (mut files, mut dirs) = (Vec::new(), vec![dir.to_owned()]);
+    while let Some(next) = dirs.pop() {
         for entry in fs::read_dir(next)? {
             let (entry, path) = entry.map(|entry| (entry.file_type(), entry.path()))?;
             let kind = entry?;
             if kind.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             } else if kind.is_file() && files.len() < FILES_MAX {
-                files.extend(path.strip_prefix(folder).map(Path::to_owned));
+                files.extend(path.strip_prefix(dir).map(Path::to_owned));
             }
         }
     }
@@ -147,12 +130,14 @@ fn files_below(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Writes a file and syncs it with its name.
-fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::create(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+/// Moves all entries of one directory into another.
+fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        fs::rename(entry.path(), to.join(entry.file_name()))?;
+    }
+    Ok(())
 }
 
 fn byte_at(file: &Path, offset: u64) -> io::Result<u8> {
@@ -165,8 +150,8 @@ fn length(file: &Path) -> io::Result<u64> {
     Ok(fs::metadata(file)?.len())
 }
 
-/// How much of a file is in use: stores allocate logs ahead, of which what follows is nothing but zeroes
-/// that nobody reads.
+/// Returns a file's length without trailing zeroes. Stores preallocate their logs, and corrupting
+/// the unused part would have no effect.
 fn used(file: &File) -> io::Result<u64> {
     let mut end = file.metadata()?.len();
     let mut block = vec![0; BLOCK as usize];
@@ -182,7 +167,7 @@ fn used(file: &File) -> io::Result<u64> {
     Ok(0)
 }
 
-/// Copies what a file has in use, and is as long, with its owner and rights; synced.
+/// Copies a file durably, with its length, owner, mode and mtime.
 fn copy(from: &File, to: &Path) -> io::Result<()> {
     let found = from.metadata()?;
     let mut copy = File::create(to)?;
@@ -194,22 +179,22 @@ fn copy(from: &File, to: &Path) -> io::Result<()> {
     copy.sync_all()
 }
 
-impl Damaged {
-    fn note(&self) -> PathBuf {
-        self.aside.join("change.json")
+impl DamageUndo {
+    fn change_file(&self) -> PathBuf {
+        self.backup.join("change.json")
     }
 
     fn old_file(&self) -> PathBuf {
-        self.aside.join("file")
+        self.backup.join("file")
     }
 
     fn old_data(&self) -> PathBuf {
-        self.aside.join("data")
+        self.backup.join("data")
     }
 
-    /// Says, for a moment, that the store was given back what it had.
-    fn given_back(&self) -> PathBuf {
-        self.aside.with_extension("given-back")
+    /// Returns the marker file by which `undo` tells `prove_undone` that it restored the backup.
+    fn restored(&self) -> PathBuf {
+        self.backup.with_extension("restored")
     }
 
     fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> AgentError + use<E> {
@@ -221,85 +206,86 @@ impl Damaged {
         run_script(&self.runs).is_ok()
     }
 
-    /// What was changed, if anything was.
     fn change(&self) -> Option<Change> {
-        serde_json::from_slice(&fs::read(self.note()).ok()?).ok()
+        read_json(&self.change_file())
     }
 
-    /// Writes down what is about to be changed.
-    fn put_down(&self, change: &Change) -> io::Result<()> {
-        write_synced(&self.note(), &serde_json::to_vec(change)?)
+    fn record(&self, change: &Change) -> io::Result<()> {
+        write_json(&self.change_file(), change)
     }
 
-    /// Damages what is there, which nobody uses.
-    fn damage(&self, harm: &Corruption, dice: &mut Dice) -> io::Result<()> {
-        fs::create_dir_all(&self.aside)?;
+    /// Backs up and corrupts the data. The store must be stopped.
+    fn damage(&self, harm: &Corruption, rng: &mut Rng) -> io::Result<()> {
+        fs::create_dir_all(&self.backup)?;
         let pattern = match harm {
             Corruption::Wipe => return self.wipe(),
             Corruption::Flip { files } | Corruption::Truncate { files } => files,
         };
         let mut files = files_below(&self.data)?;
         files.retain(|file| {
-            fits(pattern.as_bytes(), file.as_os_str().as_encoded_bytes())
+            glob_matches(pattern.as_bytes(), file.as_os_str().as_encoded_bytes())
                 && File::open(self.data.join(file))
                     .and_then(|file| used(&file))
                     .is_ok_and(|n| n > 0)
         });
         if files.is_empty() {
-            let reason = format!("no file that fits `{pattern}` has anything but zeroes in it");
+            let reason = format!("no file matching `{pattern}` contains data");
             return Err(io::Error::other(reason));
         }
-        let file = self.data.join(&files[dice.below(files.len() as u64) as usize]);
+        let file = self.data.join(&files[rng.usize(..files.len())]);
         let open = File::options().read(true).write(true).open(&file)?;
         copy(&open, &self.old_file())?;
         let (used, written) = (used(&open)?, open.metadata()?.modified()?);
         if let Corruption::Flip { .. } = harm {
-            let offset = dice.below(used);
+            let offset = rng.u64(..used);
             let was = byte_at(&file, offset)?;
-            let is = was ^ (1 << dice.below(8));
-            self.put_down(&Change::Byte { file, written, offset, was, is })?;
+            let is = was ^ (1 << rng.u64(..8));
+            self.record(&Change::Byte { file, written, offset, was, is })?;
             open.write_all_at(&[is], offset)?;
         } else {
-            let (was, is) = (length(&file)?, used - 1 - dice.below(used.min(CUT_MAX)));
-            self.put_down(&Change::Length { file, written, was, is })?;
+            let (was, is) = (length(&file)?, used - 1 - rng.u64(..used.min(TRUNCATE_MAX)));
+            self.record(&Change::Length { file, written, was, is })?;
             open.set_len(is)?;
         }
         open.set_modified(written)?;
         open.sync_all()
     }
 
-    fn wipe(&self) -> io::Result<()> {
-        let found = fs::metadata(&self.data)?;
-        self.put_down(&Change::Everything { files: files_below(&self.data)?.len() })?;
-        fs::rename(&self.data, self.old_data())?;
-        fs::create_dir(&self.data)?;
-        chown(&self.data, Some(found.uid()), Some(found.gid()))?;
-        fs::set_permissions(&self.data, Permissions::from_mode(found.mode() & 0o7777))
+    /// Returns the name of the backup while entries are being moved into or out of it.
+    fn partial_data(&self) -> PathBuf {
+        self.backup.join("partial")
     }
 
-    /// Puts back what was changed. Can be gone on with from anywhere.
-    fn put_back(&self) -> io::Result<()> {
+    /// Empties the data directory in place, because its identity is the proof of ownership.
+    fn wipe(&self) -> io::Result<()> {
+        self.record(&Change::Everything { files: files_below(&self.data)?.len() })?;
+        move_entries(&self.data, &self.partial_data())?;
+        fs::rename(self.partial_data(), self.old_data())
+    }
+
+    /// Restores the backup. Safe to repeat after an interruption at any point.
+    fn restore(&self) -> io::Result<()> {
         match self.change() {
             Some(Change::Byte { file, .. } | Change::Length { file, .. })
                 if self.old_file().exists() =>
             {
-                // Beside it, where it can be put in place at once; the other one may be on another disk.
+                // The backup may be on another file system, so copy first and rename afterwards.
                 let mut beside = file.clone().into_os_string();
                 beside.push(".deposed-old");
                 copy(&File::open(self.old_file())?, beside.as_ref())?;
                 fs::rename(beside, &file)?;
-                file.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())?;
+                file.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())?;
             }
-            // In two steps, each whole.
-            Some(Change::Everything { .. }) if self.old_data().exists() => {
-                let new = self.aside.join("new");
-                if self.data.exists() {
-                    if new.exists() {
-                        fs::remove_dir_all(&new)?;
-                    }
-                    fs::rename(&self.data, &new)?;
+            Some(Change::Everything { .. }) => {
+                if self.old_data().exists() {
+                    let discarded = self.backup.join("discarded");
+                    let _ = fs::remove_dir_all(&discarded);
+                    move_entries(&self.data, &discarded)?;
+                    fs::rename(self.old_data(), self.partial_data())?;
                 }
-                fs::rename(self.old_data(), &self.data)?;
+                if self.partial_data().exists() {
+                    move_entries(&self.partial_data(), &self.data)?;
+                }
             }
             _ => {}
         }
@@ -308,11 +294,11 @@ impl Damaged {
 }
 
 impl Primitive for Damage {
-    type Undo = Damaged;
+    type Undo = DamageUndo;
 
     const SURVIVES_REBOOT: bool = true;
 
-    fn plan(&self, home: &StateDir) -> Result<Damaged> {
+    fn plan(&self, state: &StateDir) -> Result<DamageUndo> {
         let refused = |reason: &dyn std::fmt::Display| {
             AgentError::new(format!("damage {}", self.data.display()), reason)
         };
@@ -320,24 +306,24 @@ impl Primitive for Damage {
         let (Some(beside), Some(name)) = (data.parent(), data.file_name()) else {
             return Err(refused(&"it is the root of the node's file systems"));
         };
-        if [home.volatile(), home.lasting()].iter().any(|path| path.starts_with(&data)) {
+        if state.is_inside(&data) {
             return Err(refused(&"the agent keeps its own records there"));
         }
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
         if self.harm == Corruption::Wipe && device(&data) != device(beside) {
-            return Err(refused(&"it is mounted by itself; let the store use a folder below it"));
+            return Err(refused(&"it is a mount point; let the store use a subdirectory"));
         }
-        let aside = beside.join(format!(".deposed-aside-{}", name.display()));
+        let backup = beside.join(format!(".deposed-backup-{}", name.display()));
         let (stop, start, runs) = (self.stop.clone(), self.start.clone(), self.runs.clone());
-        Ok(Damaged { data, aside, stop, start, runs })
+        Ok(DamageUndo { data, backup, stop, start, runs })
     }
 
-    fn apply(&self, undo: &Damaged) -> Result<()> {
+    fn apply(&self, undo: &DamageUndo) -> Result<()> {
         run_script(&undo.stop)?;
-        undo.damage(&self.harm, &mut Dice(self.seed)).map_err(undo.failed("damage"))
+        undo.damage(&self.harm, &mut Rng::with_seed(self.seed)).map_err(undo.failed("damage"))
     }
 
-    fn prove(&self, undo: &Damaged) -> Result<Observation> {
+    fn prove(&self, undo: &DamageUndo) -> Result<Observation> {
         let change = undo.change();
         let (holds, summary) = match &change {
             None => (false, "nothing was changed".to_owned()),
@@ -357,36 +343,36 @@ impl Primitive for Damage {
         Ok(Observation { holds, summary, figures: json!({ "change": change }) })
     }
 
-    /// A store that runs got ready, or the controller would have stopped it.
-    fn accept(undo: &Damaged) -> Result<()> {
-        match undo.aside.exists() && undo.runs() {
-            true => fs::remove_dir_all(&undo.aside).map_err(undo.failed("forget what was in")),
+    /// Discards the backup if the store is running: the controller stops one that is not ready.
+    fn accept(undo: &DamageUndo) -> Result<()> {
+        match undo.backup.exists() && undo.runs() {
+            true => fs::remove_dir_all(&undo.backup).map_err(undo.failed("delete the backup of")),
             false => Ok(()),
         }
     }
 
-    fn undo(undo: &Damaged) -> Result<()> {
-        if undo.aside.exists() {
-            let its_own = undo.change().is_some_and(|change| change.was_written_over());
-            if !(its_own && undo.runs()) {
+    fn undo(undo: &DamageUndo) -> Result<()> {
+        if undo.backup.exists() {
+            let overwritten = undo.change().is_some_and(|change| change.was_overwritten());
+            if !(overwritten && undo.runs()) {
                 run_script(&undo.stop)?;
-                undo.put_back().map_err(undo.failed("put back what was in"))?;
-                let _ = fs::write(undo.given_back(), "");
+                undo.restore().map_err(undo.failed("restore"))?;
+                let _ = fs::write(undo.restored(), "");
             }
-            fs::remove_dir_all(&undo.aside).map_err(undo.failed("forget what was in"))?;
+            fs::remove_dir_all(&undo.backup).map_err(undo.failed("delete the backup of"))?;
         }
         run_script(&undo.start)
     }
 
-    fn prove_undone(undo: &Damaged) -> Result<Observation> {
-        let gone = !undo.aside.exists();
-        let given_back = fs::remove_file(undo.given_back()).is_ok();
+    fn prove_undone(undo: &DamageUndo) -> Result<Observation> {
+        let gone = !undo.backup.exists();
+        let restored = fs::remove_file(undo.restored()).is_ok();
         Ok(Observation {
             holds: gone,
-            summary: match (gone, given_back) {
-                (false, _) => "what it had is still put aside",
-                (true, true) => "it did not run on that and has what it had again",
-                (true, false) => "it lives on what is left",
+            summary: match (gone, restored) {
+                (false, _) => "the backup has not been removed",
+                (true, true) => "the store did not recover, so its data was restored",
+                (true, false) => "the store recovered from the damage",
             }
             .into(),
             figures: json!({}),
@@ -396,11 +382,19 @@ impl Primitive for Damage {
 
 #[cfg(test)]
 mod tests {
-    /// `*` stands for anything, folders too.
     #[test]
-    fn patterns_fit() {
-        let fits = |pattern: &str, path: &str| super::fits(pattern.as_bytes(), path.as_bytes());
-        assert!(fits("*", "a/b") && fits("*.wal", "member/wal/0-0.wal") && fits("a?c", "abc"));
-        assert!(!fits("*.wal", "a.wal.tmp") && !fits("a?c", "ac") && !fits("", "a"));
+    fn patterns_match_across_directories() {
+        let glob_matches =
+            |pattern: &str, path: &str| super::glob_matches(pattern.as_bytes(), path.as_bytes());
+        assert!(
+            glob_matches("*", "a/b")
+                && glob_matches("*.wal", "member/wal/0-0.wal")
+                && glob_matches("a?c", "abc")
+        );
+        assert!(
+            !glob_matches("*.wal", "a.wal.tmp")
+                && !glob_matches("a?c", "ac")
+                && !glob_matches("", "a")
+        );
     }
 }

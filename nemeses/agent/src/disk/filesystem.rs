@@ -1,4 +1,4 @@
-//! A mounted file system: which one a path is on, who uses it, and how it is cut off.
+//! Finding, shutting down and remounting the file system that holds a store's data.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,24 +9,24 @@ use std::path::{Path, PathBuf};
 use nix::mount::{MsFlags, mount, umount};
 use serde::{Deserialize, Serialize};
 
-/// A file system of a block device, as it was found mounted.
+use crate::StateDir;
+
+/// A mounted file system on a block device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FileSystem {
-    /// Where.
+    /// The mount point.
     pub(super) point: PathBuf,
-    /// Its type.
     pub(super) kind: String,
-    /// A device node of it.
     pub(super) device: PathBuf,
     /// Options of the mount and of the file system, as `/proc/self/mountinfo` has them.
     options: (String, String),
 }
 
-/// Where a device node may be.
+/// The directories searched for a device node.
 const DEVICES: [&str; 3] = ["/dev", "/dev/mapper", "/dev/block"];
 
 /// A line of `/proc/self/mountinfo`, as far as it matters.
-struct Line<'a> {
+struct MountInfo<'a> {
     device: (u64, u64),
     root: &'a str,
     point: String,
@@ -36,12 +36,12 @@ struct Line<'a> {
     super_options: &'a str,
 }
 
-fn parse_line(line: &str) -> Option<Line<'_>> {
+fn parse_line(line: &str) -> Option<MountInfo<'_>> {
     let (mount, file_system) = line.split_once(" - ")?;
     let mount: Vec<&str> = mount.split(' ').collect();
     let mut file_system = file_system.split(' ');
     let (major, minor) = mount.get(2)?.split_once(':')?;
-    Some(Line {
+    Some(MountInfo {
         device: (major.parse().ok()?, minor.parse().ok()?),
         root: mount.get(3)?,
         // Blanks in paths are written as octal numbers; there are hardly any other escapes.
@@ -53,7 +53,7 @@ fn parse_line(line: &str) -> Option<Line<'_>> {
     })
 }
 
-/// A block device of that number, by a name that is there.
+/// Finds the device node with the given major and minor number.
 fn device_node(source: &str, number: (u64, u64)) -> Option<PathBuf> {
     let is = |path: &Path| {
         fs::metadata(path).is_ok_and(|found| {
@@ -66,17 +66,59 @@ fn device_node(source: &str, number: (u64, u64)) -> Option<PathBuf> {
     if is(&named) {
         return Some(named);
     }
-    let entries = DEVICES.iter().filter_map(|folder| fs::read_dir(folder).ok()).flatten().flatten();
+    let entries = DEVICES.iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
     entries.map(|entry| entry.path()).find(|path| is(path))
 }
 
+/// Finds a file below `dir` that belongs neither to the `owned` directories nor to deposed.
+fn foreign_file(dir: &Path, owned: &[PathBuf]) -> io::Result<Option<PathBuf>> {
+    if owned.iter().any(|owned| dir.starts_with(owned)) {
+        return Ok(None);
+    }
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        if name == "lost+found" || name.as_encoded_bytes().starts_with(b".deposed") {
+            continue;
+        }
+        if !entry.file_type()?.is_dir() {
+            return Ok(Some(entry.path()));
+        }
+        if let Some(file) = foreign_file(&entry.path(), owned)? {
+            return Ok(Some(file));
+        }
+    }
+    Ok(None)
+}
+
 impl FileSystem {
-    /// The file system that a path is on; the reason why it is not one that can be cut off by itself.
-    pub(super) fn of(path: &Path) -> Result<Self, String> {
-        let path =
-            fs::canonicalize(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    /// Finds the file system of `data`, which need not exist yet, and checks that a fault may
+    /// disturb it: every file on it must be inside `data` or one of the `owned` directories.
+    pub(super) fn dedicated(
+        data: &Path,
+        owned: &[PathBuf],
+        state: &StateDir,
+    ) -> Result<Self, String> {
+        let file_system = Self::of(data)?;
+        if state.is_inside(&file_system.point) {
+            return Err("the agent's own state is on the same file system".into());
+        }
+        let owned = owned.iter().map(PathBuf::as_path).chain([data]);
+        let owned: Vec<_> = owned.filter_map(|dir| dir.canonicalize().ok()).collect();
+        match foreign_file(&file_system.point, &owned).map_err(|error| error.to_string())? {
+            None => Ok(file_system),
+            Some(file) => Err(format!(
+                "{} is on the same file system and does not belong to the store; give the store a \
+                 dedicated file system",
+                file.display()
+            )),
+        }
+    }
+
+    fn of(path: &Path) -> Result<Self, String> {
+        let path = path.ancestors().find_map(|dir| dir.canonicalize().ok()).unwrap_or_default();
         let text = fs::read_to_string("/proc/self/mountinfo").map_err(|error| error.to_string())?;
-        // The last of several at one place hides the others.
+        // Of several mounts at one point, the last is visible.
         let lines = text.lines().filter_map(parse_line);
         let found = lines
             .filter(|line| path.starts_with(&line.point))
@@ -85,12 +127,12 @@ impl FileSystem {
         let (point, kind) = (found.point.clone(), found.kind);
         if point == "/" || found.root != "/" {
             return Err(format!(
-                "{} is on a file system with other things; give it one of its own",
+                "{} is on a shared file system; give the store a dedicated file system",
                 path.display()
             ));
         }
         if !matches!(kind, "ext4" | "xfs") {
-            return Err(format!("{point} is {kind}, and only ext4 and xfs can be cut off"));
+            return Err(format!("{point} is {kind}, but only ext4 and xfs are supported"));
         }
         let device = device_node(found.source, found.device)
             .ok_or_else(|| format!("no device node of {point} is found below /dev"))?;
@@ -98,56 +140,56 @@ impl FileSystem {
         Ok(Self { point: point.into(), kind: kind.to_owned(), device, options })
     }
 
-    /// Whether it is mounted where it was.
+    /// Returns whether anything is mounted at the mount point.
     pub(super) fn is_mounted(&self) -> bool {
         let text = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         text.lines().filter_map(parse_line).any(|line| Path::new(&line.point) == self.point)
     }
 
-    /// Whether it can be written to, lastingly.
-    pub(super) fn works(&self) -> bool {
+    /// Returns whether a file can be created and synced.
+    pub(super) fn is_writable(&self) -> bool {
         let probe = self.point.join(".deposed-probe");
         let written = File::create(&probe).and_then(|file| file.sync_all());
         written.and_then(|()| fs::remove_file(&probe)).is_ok()
     }
 
-    /// A process other than `known` that uses it, by pid.
-    pub(super) fn stranger(&self, known: impl Fn(u32) -> bool) -> Option<u32> {
+    /// Finds a process that uses the file system and is not `known`.
+    pub(super) fn foreign_user(&self, known: impl Fn(u32) -> bool) -> Option<u32> {
         let own = fs::metadata(&self.point).ok()?.dev();
         let on_it = |path: PathBuf| fs::metadata(path).is_ok_and(|found| found.dev() == own);
         let uses = |pid: &u32| {
-            let folder = PathBuf::from(format!("/proc/{pid}"));
-            let files = fs::read_dir(folder.join("fd")).into_iter().flatten().flatten();
-            on_it(folder.join("cwd"))
-                || on_it(folder.join("exe"))
+            let dir = PathBuf::from(format!("/proc/{pid}"));
+            let files = fs::read_dir(dir.join("fd")).into_iter().flatten().flatten();
+            on_it(dir.join("cwd"))
+                || on_it(dir.join("exe"))
                 || files.map(|entry| entry.path()).any(on_it)
         };
         let entries = fs::read_dir("/proc").ok()?.flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        // Known is looked up after the use was seen: what was begun meanwhile is nobody's stranger.
+        // Evaluate `known` last, so that it covers children forked during the scan.
         pids.filter(uses).find(|pid| !known(*pid))
     }
 
-    /// Cuts it off: nothing that was not written to the device will be, and every use of it fails.
+    /// Shuts the file system down: pending writes are discarded, and all further I/O fails.
     pub(super) fn shut_down(&self) -> io::Result<()> {
         /// `_IOR('X', 125, __u32)`, the same for all file systems that have it.
         const SHUTDOWN: libc::c_ulong = 0x8004_587d;
-        /// Nor is the log written.
+        /// Do not flush the journal either.
         const NO_LOG_FLUSH: u32 = 2;
-        let folder = File::open(&self.point)?;
+        let dir = File::open(&self.point)?;
         let how = NO_LOG_FLUSH;
         #[expect(unsafe_code, reason = "file systems are shut down by ioctl only")]
         // SAFETY: the request reads a number of 32 bits, which outlives the call.
-        let result = unsafe { libc::ioctl(folder.as_raw_fd(), SHUTDOWN as _, &raw const how) };
+        let result = unsafe { libc::ioctl(dir.as_raw_fd(), SHUTDOWN as _, &raw const how) };
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
-    /// Unmounts it. Who still uses it makes that fail.
+    /// Unmounts the file system. Fails with `EBUSY` while it is in use.
     pub(super) fn unmount(&self) -> nix::Result<()> {
         umount(&self.point)
     }
 
-    /// Mounts it as it was.
+    /// Mounts the file system with its original options.
     pub(super) fn mount(&self) -> nix::Result<()> {
         let mut flags = MsFlags::empty();
         for option in self.options.0.split(',') {
@@ -164,7 +206,7 @@ impl FileSystem {
             };
         }
         let own = self.options.1.split(',').filter(|option| !matches!(*option, "rw" | "ro"));
-        // What the kernel tells of a file system that was cut off.
+        // "shutdown" is a status that the kernel reports, not a mount option.
         let own: Vec<&str> = own.filter(|option| !option.contains("shutdown")).collect();
         mount(Some(&self.device), &self.point, Some(&*self.kind), flags, Some(&*own.join(",")))
     }
@@ -174,9 +216,8 @@ impl FileSystem {
 mod tests {
     use super::*;
 
-    /// Lines are read with and without optional fields, and with blanks in paths.
     #[test]
-    fn lines_of_mountinfo() {
+    fn parses_mountinfo_lines() {
         let line = "36 35 7:12 / /var/lib/my\\040data rw,noatime shared:1 - ext4 /dev/loop12 rw,x";
         let read = parse_line(line).unwrap();
         assert_eq!((read.device, read.root, &*read.point), ((7, 12), "/", "/var/lib/my data"));
@@ -185,9 +226,8 @@ mod tests {
         assert!(parse_line("36 35 7:12 / /x rw").is_none());
     }
 
-    /// The root file system is never one that can be cut off, nor is one in memory.
     #[test]
-    fn what_others_need_is_refused() {
+    fn root_and_virtual_file_systems_are_refused() {
         assert!(FileSystem::of(Path::new("/etc")).is_err());
         assert!(FileSystem::of(Path::new("/proc/self")).is_err());
         assert!(FileSystem::of(Path::new("/nowhere")).is_err());

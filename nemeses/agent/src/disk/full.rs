@@ -1,6 +1,4 @@
-//! A disk is full: a file of ours takes all that is left of it, and what is freed meanwhile.
-//!
-//! A store that ends for it is started again when the disk has room.
+//! A full disk: a filler file takes all free space, including space that is freed later.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -13,36 +11,38 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::filesystem::FileSystem;
+use crate::sys::files;
 use crate::sys::tool::run_script;
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
-/// What a program could not write any more counts as full, in bytes.
+/// The disk counts as full when a write of this many bytes fails.
 const PROBE: usize = 64 << 10;
 
-/// How much is taken at once, and how little is still taken.
-const CHUNK: u64 = 1 << 30;
-const CRUMB: u64 = 4 << 10;
+/// The largest and the smallest allocation, in bytes.
+const MAX_CHUNK: u64 = 1 << 30;
+const MIN_CHUNK: u64 = 4 << 10;
 
-/// How often what was freed is taken.
-const TAKE_EVERY: Duration = Duration::from_millis(50);
+const REFILL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Fills the disk that holds a store's data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskFull {
-    /// Where its data is.
+    /// The store's data directory.
     pub data: PathBuf,
-    /// An idempotent script for `/bin/sh` that starts it again and does not wait for it.
+    /// The store's other data directories. A file outside these and `data` prevents the fault.
+    pub owned: Vec<PathBuf>,
+    /// An idempotent shell script that starts the store, in case the full disk made it exit.
     pub start: Option<String>,
 }
 
-/// What takes the room, and what may have to be started again.
+/// The undo record of a [`DiskFull`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Filled {
+pub struct DiskFullUndo {
     file_system: FileSystem,
     start: Option<String>,
 }
 
-impl Filled {
+impl DiskFullUndo {
     fn filler(&self) -> PathBuf {
         self.file_system.point.join(".deposed-full")
     }
@@ -51,11 +51,11 @@ impl Filled {
         self.file_system.point.join(".deposed-probe")
     }
 
-    /// Takes what is left.
+    /// Extends the filler file until no space is left.
     fn fill(&self) -> io::Result<()> {
         let file = File::options().create(true).append(true).open(self.filler())?;
-        let (mut chunk, mut length) = (CHUNK, file.metadata()?.len());
-        while chunk >= CRUMB {
+        let (mut chunk, mut length) = (MAX_CHUNK, file.metadata()?.len());
+        while chunk >= MIN_CHUNK {
             match fallocate(&file, FallocateFlags::empty(), length as i64, chunk as i64) {
                 Ok(()) => length += chunk,
                 Err(Errno::ENOSPC) => chunk /= 2,
@@ -66,7 +66,7 @@ impl Filled {
         Ok(())
     }
 
-    /// Tries to write as a program would.
+    /// Writes and syncs a probe file.
     fn try_write(&self) -> io::Result<()> {
         let written = File::create(self.probe())
             .and_then(|mut file| file.write_all(&[0x55; PROBE]).and_then(|()| file.sync_all()));
@@ -76,43 +76,38 @@ impl Filled {
 }
 
 impl Primitive for DiskFull {
-    type Undo = Filled;
+    type Undo = DiskFullUndo;
 
     const SURVIVES_REBOOT: bool = true;
     const HELD: bool = true;
 
-    fn plan(&self, home: &StateDir) -> Result<Filled> {
-        let refused =
-            |reason| AgentError::new(format!("fill the disk of {}", self.data.display()), reason);
-        let file_system = FileSystem::of(&self.data).map_err(refused)?;
-        if [home.volatile(), home.lasting()].iter().any(|path| path.starts_with(&file_system.point))
-        {
-            return Err(refused("the agent keeps its own records there".to_owned()));
-        }
-        Ok(Filled { file_system, start: self.start.clone() })
+    fn plan(&self, state: &StateDir) -> Result<DiskFullUndo> {
+        let file_system = FileSystem::dedicated(&self.data, &self.owned, state)
+            .map_err(AgentError::at("fill the disk of", &self.data))?;
+        Ok(DiskFullUndo { file_system, start: self.start.clone() })
     }
 
-    fn apply(&self, undo: &Filled) -> Result<()> {
+    fn apply(&self, undo: &DiskFullUndo) -> Result<()> {
         undo.fill()
             .map_err(|error| AgentError::new(format!("fill {}", undo.filler().display()), error))
     }
 
-    fn hold(&self, undo: &Filled, ready: &Path) -> Result<()> {
-        File::create(ready).map_err(|error| AgentError::new("say that the disk is full", error))?;
+    fn hold(&self, undo: &DiskFullUndo, ready: &Path) -> Result<()> {
+        File::create(ready).map_err(|error| AgentError::new("signal readiness", error))?;
         loop {
             self.apply(undo)?;
-            std::thread::sleep(TAKE_EVERY);
+            std::thread::sleep(REFILL_INTERVAL);
         }
     }
 
-    fn prove(&self, undo: &Filled) -> Result<Observation> {
-        // What was freed this very moment is taken the next.
+    fn prove(&self, undo: &DiskFullUndo) -> Result<Observation> {
+        // Space that was just freed is taken at the next refill.
         let mut written = undo.try_write();
         for _ in 0..20 {
             if written.is_err() {
                 break;
             }
-            std::thread::sleep(TAKE_EVERY);
+            std::thread::sleep(REFILL_INTERVAL);
             written = undo.try_write();
         }
         let taken = fs::metadata(undo.filler()).map_or(0, |found| found.len());
@@ -128,24 +123,19 @@ impl Primitive for DiskFull {
         })
     }
 
-    fn undo(undo: &Filled) -> Result<()> {
-        match fs::remove_file(undo.filler()) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(AgentError::new(format!("remove {}", undo.filler().display()), error));
-            }
-            _ => {}
-        }
+    fn undo(undo: &DiskFullUndo) -> Result<()> {
+        files::remove(&undo.filler())?;
         undo.start.as_deref().map_or(Ok(()), run_script)
     }
 
-    fn prove_undone(undo: &Filled) -> Result<Observation> {
+    fn prove_undone(undo: &DiskFullUndo) -> Result<Observation> {
         let written = undo.try_write();
         let holds = written.is_ok() && !undo.filler().exists();
         Ok(Observation {
             holds,
             summary: match written {
-                Ok(()) if holds => "the disk takes writes".into(),
-                Ok(()) => "what filled the disk is still there".into(),
+                Ok(()) if holds => "the disk accepts writes".into(),
+                Ok(()) => "the filler file still exists".into(),
                 Err(error) => error.to_string(),
             },
             figures: json!({}),

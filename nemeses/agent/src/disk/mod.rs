@@ -1,4 +1,4 @@
-//! What happens to the disk that a store's data is on.
+//! Disk faults: power loss, a full disk, corrupted files, and failing or slow I/O.
 
 mod damage;
 mod filesystem;
@@ -6,7 +6,7 @@ mod full;
 mod layer;
 mod power_cut;
 
-pub use damage::{Corruption, Damage, Damaged};
-pub use full::{DiskFull, Filled};
-pub use layer::{IoFault, IoKind, Laid, Layer, Troubled};
-pub use power_cut::{Cut, PowerCut};
+pub use damage::{Corruption, Damage};
+pub use full::DiskFull;
+pub use layer::{IoFault, IoKind, Layer};
+pub use power_cut::PowerCut;

@@ -1,14 +1,11 @@
-//! The power of a disk is cut: what was written and not synced is gone.
+//! Power loss on a store's disk: everything that was not synced is discarded.
 //!
-//! The file system of the store's data is shut down, the store is killed, and the file system is
-//! mounted again, which recovers it as after a power cut; all of that within a second, so that the
-//! disk never depends on anybody who could die. The store stays down until the fault is undone.
-//!
-//! Two files tell whether it worked: one that was synced must be there after it, and one that was
-//! only written must not.
+//! The store is killed, and its file system is shut down and at once remounted, which replays the
+//! journal. The store stays down until the fault is undone. Two canary files verify the effect: the
+//! synced one must survive, and the unsynced one must not.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -21,16 +18,16 @@ use serde_json::json;
 
 use super::filesystem::FileSystem;
 use crate::clock::scope;
-use crate::process::stop::stop;
+use crate::sys::files;
 use crate::sys::tool::run_script;
-use crate::{AgentError, Observation, Primitive, Process, ProcessStatus, Result, StateDir};
+use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
 
 /// Length of the file that is written and not synced.
 const UNSYNCED: usize = 256 << 10;
 
-/// How long killed processes may take to let go of their files.
-const LET_GO_WITHIN: Duration = Duration::from_secs(8);
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// The timeout for killed processes to release their files.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long the device is held open while its file system is not mounted, in seconds: some devices
 /// (loop devices) vanish when nobody has them open.
@@ -41,21 +38,23 @@ const GUARD_S: &str = "60";
 pub struct PowerCut {
     /// All processes of the store.
     pub processes: Vec<Process>,
-    /// Where its data is.
+    /// The store's data directory.
     pub data: PathBuf,
-    /// An idempotent script for `/bin/sh` that starts it again and does not wait for it.
+    /// The store's other data directories. A file outside these and `data` prevents the fault.
+    pub owned: Vec<PathBuf>,
+    /// An idempotent shell script that starts the store without waiting for it.
     pub start: Option<String>,
 }
 
-/// What is to be mounted and started again.
+/// The undo record of a [`PowerCut`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cut {
+pub struct PowerCutUndo {
     file_system: FileSystem,
     processes: Vec<Process>,
     start: Option<String>,
 }
 
-impl Cut {
+impl PowerCutUndo {
     fn synced(&self) -> PathBuf {
         self.file_system.point.join(".deposed-synced")
     }
@@ -70,22 +69,22 @@ impl Cut {
     }
 
     /// Kills the store, and unmounts once nobody uses the disk any more.
-    fn take_away(&self) -> Result<()> {
-        let deadline = Instant::now() + LET_GO_WITHIN;
+    fn kill_and_unmount(&self) -> Result<()> {
+        let deadline = Instant::now() + UNMOUNT_TIMEOUT;
         loop {
             self.processes.iter().try_for_each(|process| process.signal(Signal::SIGKILL))?;
-            let alive = self.processes.iter().any(|process| process.look() != ProcessStatus::Gone);
+            let alive = self.processes.iter().any(|process| process.lives());
             match if alive { Err(Errno::EBUSY) } else { self.file_system.unmount() } {
-                Err(Errno::EBUSY) if Instant::now() < deadline => std::thread::sleep(LOOK_EVERY),
+                Err(Errno::EBUSY) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
                 result => return result.map_err(self.failed("unmount")),
             }
         }
     }
 
-    /// Unmounts, if need be, and mounts again, with somebody who has the device open meanwhile.
+    /// Remounts the file system. A child process keeps the device open, even if the agent dies.
     fn remount(&self) -> Result<()> {
         let device =
-            File::open(&self.file_system.device).map_err(self.failed("hold the disk of"))?;
+            File::open(&self.file_system.device).map_err(self.failed("open the device of"))?;
         let guard = Command::new("sleep")
             .arg(GUARD_S)
             .stdin(device)
@@ -94,10 +93,10 @@ impl Cut {
             .current_dir("/")
             .process_group(0)
             .spawn();
-        let mut guard = guard.map_err(self.failed("hold the disk of"))?;
+        let mut guard = guard.map_err(self.failed("open the device of"))?;
         let mounted = (|| {
             if self.file_system.is_mounted() {
-                self.take_away()?;
+                self.kill_and_unmount()?;
             }
             self.file_system.mount().map_err(self.failed("mount"))
         })();
@@ -109,76 +108,65 @@ impl Cut {
     }
 }
 
-/// Writes a file anew, and syncs it with its name if it is to last.
-fn write(path: &Path, bytes: &[u8], lasting: bool) -> io::Result<()> {
-    let mut file = File::create(path)?;
-    file.write_all(bytes)?;
-    if lasting {
-        file.sync_all()?;
-        if let Some(folder) = path.parent() {
-            File::open(folder)?.sync_all()?;
-        }
-    }
-    Ok(())
-}
-
 fn length(path: &Path) -> u64 {
     fs::metadata(path).map_or(0, |found| found.len())
 }
 
 impl Primitive for PowerCut {
-    type Undo = Cut;
+    type Undo = PowerCutUndo;
 
-    fn plan(&self, home: &StateDir) -> Result<Cut> {
+    fn plan(&self, state: &StateDir) -> Result<PowerCutUndo> {
         let refused = |reason: String| {
             AgentError::new(format!("cut the power of {}", self.data.display()), reason)
         };
-        let file_system = FileSystem::of(&self.data).map_err(refused)?;
-        let point = &file_system.point;
-        let own = [
-            std::env::current_exe().unwrap_or_default(),
-            home.volatile().into(),
-            home.lasting().into(),
-        ];
-        if let Some(path) = own.iter().find(|path| path.starts_with(point)) {
-            return Err(refused(format!("{} is on the same disk", path.display())));
-        }
-        // The store may have begun others since somebody looked.
+        let file_system = FileSystem::dedicated(&self.data, &self.owned, state).map_err(refused)?;
+        // The store may have forked since the controller listed its processes.
         let sessions = self.processes.iter().filter_map(|process| scope::session_of(*process));
         let sessions = sessions.collect();
         let known = |pid| {
             let is_member = |member: &scope::Member| member.process.pid == pid;
-            // What ended before the members were looked at is not among them, so it is asked last.
+            // A process may exit during the scan, so check that last.
             scope::members(&sessions).iter().any(is_member) || Process::of(pid).is_none()
         };
-        if let Some(pid) = file_system.stranger(known) {
+        // Without processes this is a check before setup, which cannot yet tell users apart.
+        if !self.processes.is_empty()
+            && let Some(pid) = file_system.foreign_user(known)
+        {
             let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
             return Err(refused(format!("{} (pid {pid}) uses the same disk", name.trim())));
         }
-        Ok(Cut { file_system, processes: self.processes.clone(), start: self.start.clone() })
+        Ok(PowerCutUndo {
+            file_system,
+            processes: self.processes.clone(),
+            start: self.start.clone(),
+        })
     }
 
-    fn apply(&self, undo: &Cut) -> Result<()> {
-        write(&undo.synced(), b"synced", true).map_err(undo.failed("write to"))?;
-        write(&undo.unsynced(), &vec![0x55; UNSYNCED], false).map_err(undo.failed("write to"))?;
-        // With the power everything ends at once. A store that ran on would see its disk fail first.
-        stop(&self.processes)?;
+    fn apply(&self, undo: &PowerCutUndo) -> Result<()> {
+        files::write_json(&undo.synced(), &true).map_err(undo.failed("write to"))?;
+        fs::write(undo.unsynced(), vec![0x55; UNSYNCED]).map_err(undo.failed("write to"))?;
+        // SIGSTOP keeps the processes from reacting to each other's death, and after SIGKILL no
+        // thread returns to user space to see the disk fail. Wait for neither: a thread inside
+        // fsync takes a signal only when the sync is complete, which would hide lost writes.
+        for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
+            self.processes.iter().try_for_each(|process| process.signal(signal))?;
+        }
         undo.file_system.shut_down().map_err(undo.failed("shut down"))?;
         undo.remount()
     }
 
-    fn prove(&self, undo: &Cut) -> Result<Observation> {
+    fn prove(&self, undo: &PowerCutUndo) -> Result<Observation> {
         let alive: Vec<u32> = self
             .processes
             .iter()
-            .filter(|process| process.look() != ProcessStatus::Gone)
+            .filter(|process| process.lives())
             .map(|process| process.pid)
             .collect();
-        let synced = length(&undo.synced()) == b"synced".len() as u64;
+        let synced = files::read_json(&undo.synced()) == Some(true);
         let left = length(&undo.unsynced());
         let mounted = undo.file_system.is_mounted();
-        let doubt = if !alive.is_empty() {
-            Some(format!("still there: {alive:?}"))
+        let problem = if !alive.is_empty() {
+            Some(format!("processes still running: {alive:?}"))
         } else if !mounted {
             Some("the disk is not mounted".into())
         } else if !synced {
@@ -190,38 +178,32 @@ impl Primitive for PowerCut {
         };
         let lost = UNSYNCED as u64 - left;
         Ok(Observation {
-            holds: doubt.is_none(),
-            summary: doubt.unwrap_or_else(|| {
-                format!("{lost} of {UNSYNCED} unsynced bytes gone, what was synced is there")
+            holds: problem.is_none(),
+            summary: problem.unwrap_or_else(|| {
+                format!("{lost} of {UNSYNCED} unsynced bytes gone, synced data intact")
             }),
             figures: json!({ "unsynced": UNSYNCED, "lost": lost, "processes": self.processes }),
         })
     }
 
-    fn undo(undo: &Cut) -> Result<()> {
-        if !undo.file_system.is_mounted() || !undo.file_system.works() {
+    fn undo(undo: &PowerCutUndo) -> Result<()> {
+        if !undo.file_system.is_mounted() || !undo.file_system.is_writable() {
             undo.remount()?;
         }
-        for file in [undo.synced(), undo.unsynced()] {
-            match fs::remove_file(&file) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(AgentError::new(format!("remove {}", file.display()), error));
-                }
-                _ => {}
-            }
-        }
-        // It stands still where the cut failed half-way.
+        files::remove(&undo.synced())?;
+        files::remove(&undo.unsynced())?;
+        // The store is still stopped if the injection failed halfway.
         undo.processes.iter().try_for_each(|process| process.signal(Signal::SIGCONT))?;
         undo.start.as_deref().map_or(Ok(()), run_script)
     }
 
-    fn prove_undone(undo: &Cut) -> Result<Observation> {
-        let works = undo.file_system.is_mounted() && undo.file_system.works();
+    fn prove_undone(undo: &PowerCutUndo) -> Result<Observation> {
+        let is_writable = undo.file_system.is_mounted() && undo.file_system.is_writable();
         Ok(Observation {
-            holds: works,
-            summary: match works {
-                true => "the disk is mounted and takes writes".into(),
-                false => "the disk takes no writes".into(),
+            holds: is_writable,
+            summary: match is_writable {
+                true => "the disk is mounted and accepts writes".into(),
+                false => "the disk rejects writes".into(),
             },
             figures: json!({}),
         })

@@ -1,6 +1,8 @@
-//! What the kernel's netfilter is told, and says, over netlink (`linux/netfilter/nfnetlink.h`).
+//! A minimal nfnetlink client (`linux/netfilter/nfnetlink.h`), shared by nftables and packet
+//! queues. The nfq crate covers only the latter.
 //!
-//! The kernel does what it is told before a message counts as sent, so its answers are there by then.
+//! The kernel processes requests synchronously, so responses are available as soon as a send
+//! returns.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -11,17 +13,17 @@ use nix::sys::socket::{
     socket,
 };
 
-/// The message that says how a request went: 0, or an error of the system's, negated.
+/// `NLMSG_ERROR`, which carries 0 or a negated errno.
 const ERROR: u16 = 2;
 
 const REQUEST: u16 = 1;
 
-/// Asks for a message that says how it went, and not only if it went wrong.
+/// `NLM_F_ACK`: requests a response on success too.
 pub(crate) const ACKNOWLEDGE: u16 = 4;
 
-/// Head of a message, and netfilter's own behind it.
-const HEAD: usize = 16;
-const OWN_HEAD: usize = 4;
+/// The sizes of `nlmsghdr` and of the `nfgenmsg` that follows it.
+const NETLINK_HEADER: usize = 16;
+const NETFILTER_HEADER: usize = 4;
 
 /// A connection to netfilter.
 pub(crate) struct Netfilter(OwnedFd);
@@ -38,14 +40,13 @@ impl Netfilter {
         Ok(Self(socket))
     }
 
-    /// Tells the kernel some messages.
     pub(crate) fn send(&self, messages: &[u8]) -> io::Result<()> {
         let kernel = NetlinkAddr::new(0, 0);
         sendto(self.0.as_raw_fd(), messages, &kernel, MsgFlags::empty())?;
         Ok(())
     }
 
-    /// The next message, if there is one already. What does not fit into `buffer` is cut off.
+    /// Receives a message without blocking, truncated to the size of `buffer`.
     pub(crate) fn receive<'a>(&self, buffer: &'a mut [u8]) -> nix::Result<Option<Answer<'a>>> {
         match recv(self.0.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT) {
             Ok(length) => Ok(Some(Answer(&buffer[..length]))),
@@ -61,44 +62,43 @@ impl AsFd for Netfilter {
     }
 }
 
-/// What netfilter said.
+/// A message from the kernel.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Answer<'a>(&'a [u8]);
 
 impl<'a> Answer<'a> {
-    /// A message that was read elsewhere.
     #[cfg(test)]
     pub(crate) const fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
-    /// How a request went, if it says that.
+    /// Returns the result of a request, if this is an acknowledgement.
     pub(crate) fn outcome(&self) -> Option<io::Result<()>> {
         if self.kind()? != ERROR {
             return None;
         }
-        let code = self.0.get(HEAD..HEAD + 4).and_then(|bytes| bytes.try_into().ok());
+        let code =
+            self.0.get(NETLINK_HEADER..NETLINK_HEADER + 4).and_then(|bytes| bytes.try_into().ok());
         Some(match code.map_or(-libc::EPROTO, i32::from_ne_bytes) {
             0 => Ok(()),
             code => Err(io::Error::from_raw_os_error(-code)),
         })
     }
 
-    /// What kind of message it is.
     pub(crate) fn kind(&self) -> Option<u16> {
         Some(u16::from_ne_bytes(self.0.get(4..6)?.try_into().ok()?))
     }
 
-    /// Which resource it is about, and its attributes.
+    /// Returns the resource id and the attributes.
     pub(crate) fn body(&self) -> Option<(u16, impl Iterator<Item = (u16, &'a [u8])>)> {
         let length = u32::from_ne_bytes(self.0.get(..4)?.try_into().ok()?) as usize;
-        let body = self.0.get(HEAD..length)?;
-        let resource = u16::from_be_bytes(body.get(2..OWN_HEAD)?.try_into().ok()?);
-        Some((resource, attributes(&body[OWN_HEAD..])))
+        let body = self.0.get(NETLINK_HEADER..length)?;
+        let resource = u16::from_be_bytes(body.get(2..NETFILTER_HEADER)?.try_into().ok()?);
+        Some((resource, attributes(&body[NETFILTER_HEADER..])))
     }
 }
 
-/// The attributes in some bytes.
+/// Iterates over the type and payload of encoded attributes.
 fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         let length = usize::from(u16::from_ne_bytes(bytes.get(..2)?.try_into().ok()?));
@@ -126,31 +126,30 @@ impl Attributes {
         self
     }
 
-    /// A number, which netfilter wants with its highest byte first.
+    /// Appends a big-endian integer.
     pub(crate) fn number(self, kind: u16, number: u32) -> Self {
         self.bytes(kind, &number.to_be_bytes())
     }
 
-    /// A text, which ends with a zero.
+    /// Appends a NUL-terminated string.
     pub(crate) fn text(self, kind: u16, text: &str) -> Self {
         self.bytes(kind, &[text.as_bytes(), &[0]].concat())
     }
 
-    /// Attributes within one.
     pub(crate) fn nested(self, kind: u16, attributes: &Self) -> Self {
         const NESTED: u16 = 1 << 15;
         self.bytes(kind | NESTED, &attributes.0)
     }
 
-    /// The same, and these.
+    /// Appends other attributes.
     pub(crate) fn and(mut self, attributes: &Self) -> Self {
         self.0.extend(&attributes.0);
         self
     }
 
-    /// A request of some kind with them, about a family of addresses and a resource.
+    /// Encodes a request with these attributes.
     pub(crate) fn message(self, kind: u16, flags: u16, family: u8, resource: u16) -> Vec<u8> {
-        let length = (HEAD + OWN_HEAD + self.0.len()) as u32;
+        let length = (NETLINK_HEADER + NETFILTER_HEADER + self.0.len()) as u32;
         let mut bytes = length.to_ne_bytes().to_vec();
         bytes.extend(kind.to_ne_bytes());
         bytes.extend((REQUEST | flags).to_ne_bytes());
@@ -166,9 +165,8 @@ impl Attributes {
 mod tests {
     use super::*;
 
-    /// What is written is read again, and what is cut short is nothing.
     #[test]
-    fn attributes_are_read_as_they_were_written() {
+    fn attributes_round_trip_and_truncation_is_detected() {
         let inner = Attributes::new().number(1, 258);
         let message = Attributes::new().text(7, "abc").nested(9, &inner).message(5, 0, 2, 29_501);
         let answer = Answer::new(&message);

@@ -1,11 +1,11 @@
-//! Programs of the node.
+//! Running external programs on the node.
 
 use std::io::Write;
 use std::process::{Child, Command, Stdio};
 
 use crate::{AgentError, Result};
 
-/// Where system programs are, for logins whose PATH lacks them.
+/// A fixed search path, since a login's `PATH` may lack the system directories.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// A program about to be run.
@@ -34,13 +34,14 @@ impl Tool {
         self
     }
 
-    /// What it reads; at most what a pipe takes (64 KiB) before it has said much.
+    /// Sets stdin. It is written before output is read, so the two must not both exceed a pipe's
+    /// capacity.
     pub(crate) fn input(mut self, text: String) -> Self {
         self.input = text;
         self
     }
 
-    /// Lets what it prints go nowhere, so that nobody waits for a daemon it leaves behind.
+    /// Discards the output, so that a daemon inheriting it does not block the caller.
     pub(crate) fn quiet(mut self) -> Self {
         self.quiet = true;
         self
@@ -52,39 +53,38 @@ impl Tool {
         let command = self.command.stdin(Stdio::piped()).stdout(output()).stderr(output());
         let mut child = command.spawn().map_err(failed)?;
         if let Some(mut stdin) = child.stdin.take() {
-            // One that does not read to the end says why itself.
+            // If the program exits early, its stderr explains why.
             let _ = stdin.write_all(self.input.as_bytes());
         }
         Ok(Running { name: self.name, child })
     }
 
-    /// Runs it to its end, which must be a good one, and returns what it printed.
+    /// Runs the program and returns its stdout. Fails on a non-zero exit status.
     pub(crate) fn run(self) -> Result<String> {
         self.start()?.end()
     }
 
-    /// Whether it ran to a good end.
     pub(crate) fn succeeds(self) -> bool {
         self.run().is_ok()
     }
 }
 
-/// Runs a script of the store's for `/bin/sh`, to a good end. What it starts stays.
+/// Runs one of the store's shell scripts. Daemons that it starts keep running.
 pub(crate) fn run_script(script: &str) -> Result<()> {
-    // The keeper is spared when memory is short; what it starts is not to be.
+    // The store must not inherit the watchdog's OOM protection.
     let script = format!("echo 0 >/proc/self/oom_score_adj 2>/dev/null\n{script}");
     Tool::new("/bin/sh").args(["-c", &script]).quiet().run().map(drop)
 }
 
 impl Running {
-    /// Waits for its end, which must be a good one, and returns what it printed.
+    /// Waits for the program and returns its stdout. Fails on a non-zero exit status.
     pub(crate) fn end(self) -> Result<String> {
         let attempted = format!("run {}", self.name);
         let output = self.child.wait_with_output().map_err(|e| AgentError::new(&attempted, e))?;
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
-        let said = String::from_utf8_lossy(&output.stderr);
-        Err(AgentError::new(attempted, format!("{}: {}", output.status, said.trim())))
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        Err(AgentError::new(attempted, format!("{}: {}", output.status, stderr.trim())))
     }
 }

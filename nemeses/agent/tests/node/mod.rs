@@ -1,4 +1,4 @@
-//! An agent as it runs on a node, in folders that only one test uses.
+//! Test helpers: an agent with private state directories, and network namespaces.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use deposed_agent::{AgentError, Journal, Lease, Observation, Reply, Request, Spec, StateDir};
 use tempfile::TempDir;
 
-/// A conversation with an agent, which has been given a lease.
+/// A connection to an agent that has a lease.
 pub(crate) struct Node {
-    folder: TempDir,
+    dir: TempDir,
     agent: Child,
     requests: ChildStdin,
     replies: BufReader<ChildStdout>,
@@ -21,29 +21,29 @@ impl Node {
         Self::inside(&[])
     }
 
-    /// An agent that a command brings to where it is to act: `nsenter` and its arguments.
+    /// Starts an agent through a wrapper command such as `nsenter`.
     pub(crate) fn inside(enter: &[&str]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let (volatile, lasting) = (folder.path().join("run"), folder.path().join("lib"));
+        let dir = tempfile::tempdir().unwrap();
+        let (volatile, lasting) = (dir.path().join("run"), dir.path().join("lib"));
         let program = env!("CARGO_BIN_EXE_deposed-agent");
         let mut words = enter.iter().copied().chain([program]);
         let mut command = Command::new(words.next().unwrap_or(program));
         command.args(words).arg("--home").args([volatile, lasting]).arg("serve");
-        let mut node = Self::behind(folder, &mut command);
+        let mut node = Self::behind(dir, &mut command);
         node.renew(Duration::from_secs(120));
         node
     }
 
-    /// An agent that is spoken to through a command. It has no lease yet.
-    pub(crate) fn behind(folder: TempDir, command: &mut Command) -> Self {
+    /// Connects to an agent on a command's stdin and stdout, without taking a lease.
+    pub(crate) fn behind(dir: TempDir, command: &mut Command) -> Self {
         let mut agent = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let requests = agent.stdin.take().unwrap();
         let replies = BufReader::new(agent.stdout.take().unwrap());
-        Self { folder, agent, requests, replies }
+        Self { dir, agent, requests, replies }
     }
 
     pub(crate) fn home(&self) -> StateDir {
-        StateDir::new(self.folder.path().join("run"), self.folder.path().join("lib"))
+        StateDir::new(self.dir.path().join("run"), self.dir.path().join("lib"))
     }
 
     pub(crate) fn ask(&mut self, request: &Request) -> Reply {
@@ -62,7 +62,6 @@ impl Node {
         self.try_apply_as("test-1", spec)
     }
 
-    /// The same, under another name than usual.
     pub(crate) fn try_apply_as(&mut self, name: &str, spec: Spec) -> Result<(), AgentError> {
         match self.ask(&Request::Apply { name: name.into(), spec }) {
             Reply::Done => Ok(()),
@@ -71,42 +70,40 @@ impl Node {
         }
     }
 
-    /// Applies a fault and has it seen.
+    /// Applies a fault and asserts that it is verified.
     pub(crate) fn apply(&mut self, spec: Spec) -> Observation {
         self.try_apply(spec).unwrap();
-        let sight = self.prove();
-        assert!(sight.holds, "{sight:?}");
-        sight
+        let observation = self.prove();
+        assert!(observation.holds, "{observation:?}");
+        observation
     }
 
     pub(crate) fn prove(&mut self) -> Observation {
         self.seen(&Request::Prove { name: "test-1".into() })
     }
 
-    /// What there is to see, or why there is nothing.
     pub(crate) fn try_prove(&mut self) -> Result<Observation, AgentError> {
         match self.ask(&Request::Prove { name: "test-1".into() }) {
-            Reply::Seen(sight) => Ok(sight),
+            Reply::Seen(observation) => Ok(observation),
             Reply::Failed(failure) => Err(failure),
             other => panic!("{other:?}"),
         }
     }
 
-    /// Undoes it and has that seen.
+    /// Undoes the fault and asserts that the undo is verified.
     pub(crate) fn undo(&mut self) -> Observation {
         self.undo_as("test-1")
     }
 
-    /// The same, under another name than usual.
     pub(crate) fn undo_as(&mut self, name: &str) -> Observation {
-        let sight = self.seen(&Request::Undo { name: name.into() });
-        assert!(sight.holds, "{sight:?}");
-        sight
+        let observation = self.seen(&Request::Undo { name: name.into() });
+        assert!(observation.holds, "{observation:?}");
+        observation
     }
 
     fn seen(&mut self, request: &Request) -> Observation {
         match self.ask(request) {
-            Reply::Seen(sight) => sight,
+            Reply::Seen(observation) => observation,
             other => panic!("{other:?}"),
         }
     }
@@ -135,10 +132,9 @@ impl Drop for Node {
             let _ = self.agent.kill();
         }
         let _ = self.agent.wait();
-        // A keeper that outlived the folder would make it anew. It locks a file for as long as it lives, and
-        // looks at the lease every second.
+        // Wait for the watchdog to exit, or it would recreate the temporary directory.
         let _ = Lease::new(&self.home()).end();
-        let place = File::open(self.home().volatile().join("keeper"));
+        let place = File::open(self.home().volatile().join("watchdog"));
         let is_kept = || place.as_ref().is_ok_and(|place| place.try_lock().is_err());
         let end = Instant::now() + Duration::from_secs(3);
         while is_kept() && Instant::now() < end {
@@ -187,7 +183,7 @@ impl Drop for Place {
     }
 }
 
-/// Waits, for as long as a busy machine may need.
+/// Polls a condition, with a timeout that allows for a busy machine.
 #[track_caller]
 pub(crate) fn until(what: &str, mut is: impl FnMut() -> bool) {
     let start = Instant::now();

@@ -1,11 +1,10 @@
-//! What an emulated machine boots: a kernel of Debian's, and a file system in memory with a few of this
-//! machine's programs.
+//! Builds the initramfs of an emulated machine from busybox and programs of the host.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What is in its file system, besides busybox.
+/// The contents of an initramfs.
 pub(crate) struct Image<'a> {
     /// The first process, a script.
     pub(crate) init: &'a str,
@@ -17,18 +16,17 @@ pub(crate) struct Image<'a> {
     pub(crate) files: &'a [(&'a str, &'a [u8], u32)],
 }
 
-/// What stands for a daemon that keeps the clock right: its name is all that counts.
+/// A process with a time-sync daemon's name, which is all that the agent checks.
 const CHRONYD: &str = "#!/bin/sh\nwhile :; do sleep 1; done\n";
 
 impl Image<'_> {
-    /// Packs it in a folder and says how to boot it; its first serial port is written to `console` there.
-    /// It is emulated without any help of this machine's processor, and dies with the thread that starts
-    /// it.
-    pub(crate) fn emulator(&self, folder: &Path) -> Command {
+    /// Packs the image in `dir` and returns the QEMU command. The console is logged to
+    /// `dir/console`, and the guest dies with the thread that starts it.
+    pub(crate) fn emulator(&self, dir: &Path) -> Command {
         install();
         let (kernel, release) = kernel();
-        let image = folder.join("initrd");
-        self.write(&folder.join("root"), &image, &release);
+        let image = dir.join("initrd");
+        self.write(&dir.join("root"), &image, &release);
         let mut command = Command::new("setpriv");
         command
             .args(["--pdeathsig", "KILL", "qemu-system-x86_64", "-accel", "tcg", "-m", "384"])
@@ -37,15 +35,14 @@ impl Image<'_> {
             .arg(kernel)
             .arg("-initrd")
             .arg(image)
-            .args(["-serial", &format!("file:{}", folder.join("console").display())]);
+            .args(["-serial", &format!("file:{}", dir.join("console").display())]);
         command
     }
 
     fn write(&self, root: &Path, image: &Path, release: &str) {
-        for folder in
-            ["bin", "sbin", "usr", "proc", "sys", "dev", "run", "var/lib", "tmp", "modules"]
+        for dir in ["bin", "sbin", "usr", "proc", "sys", "dev", "run", "var/lib", "tmp", "modules"]
         {
-            std::fs::create_dir_all(root.join(folder)).unwrap();
+            std::fs::create_dir_all(root.join(dir)).unwrap();
         }
         let scripts = [("init", self.init, 0o755), ("bin/chronyd", CHRONYD, 0o755)];
         let scripts = scripts.map(|(path, text, mode)| (path, text.as_bytes(), mode));
@@ -94,7 +91,7 @@ fn install() {
     ];
     let has = |program: &str| {
         let path = std::env::var("PATH").unwrap_or_default();
-        std::env::split_paths(&path).any(|folder| folder.join(program).exists())
+        std::env::split_paths(&path).any(|dir| dir.join(program).exists())
     };
     let lacking = needed.iter().filter(|(program, _)| !has(program)).map(|(_, package)| *package);
     let kernel = std::fs::read_dir("/boot").is_ok_and(|mut files| {

@@ -1,5 +1,5 @@
-//! A machine of its own: it has a clock that may be set, and a kernel with everything Debian has. It boots
-//! in some seconds, and dies with its test.
+//! A minimal emulated machine with Debian's kernel, for faults that the host cannot or must not
+//! run.
 
 mod image;
 
@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 use crate::node::Node;
 use image::Image;
 
-/// The first process. Its console is the first serial port; the agent is behind the second, a shell
-/// behind the third.
+/// The init script. The three serial ports carry the console, the agent and a shell.
 const INIT: &str = r#"#!/bin/busybox sh
 /bin/busybox --install -s /bin 2>/dev/null
 export PATH=/bin:/sbin:/usr/bin:/usr/sbin
@@ -29,29 +28,28 @@ while :; do sleep 1; done
 "#;
 
 /// How long an emulated machine may take to boot on a busy one.
-const BOOT_WITHIN: Duration = Duration::from_secs(300);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) struct VirtualMachine {
-    /// Its agent.
+    /// The connection to the guest's agent.
     pub(crate) node: Node,
     to: UnixStream,
     from: BufReader<UnixStream>,
 }
 
 impl VirtualMachine {
-    /// Boots one with some programs of this machine and some modules of its kernel, by name, in the order
-    /// in which they are loaded.
+    /// Boots a guest with the given host programs and kernel modules, loaded in order.
     pub(crate) fn boot(programs: &[&str], modules: &[&str]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let programs = [&[env!("CARGO_BIN_EXE_deposed-agent")], programs].concat();
         let image = Image { init: INIT, programs: &programs, modules, files: &[] };
-        let mut command = image.emulator(folder.path());
-        let socket = folder.path().join("shell");
+        let mut command = image.emulator(dir.path());
+        let socket = dir.path().join("shell");
         let shell = format!("unix:{},server=on,wait=off", socket.display());
         command.args(["-no-reboot", "-serial", "stdio", "-serial", &shell]);
-        let console = folder.path().join("console");
-        let node = Node::behind(folder, &mut command);
-        let end = Instant::now() + BOOT_WITHIN;
+        let console = dir.path().join("console");
+        let node = Node::behind(dir, &mut command);
+        let end = Instant::now() + BOOT_TIMEOUT;
         let to = loop {
             match UnixStream::connect(&socket) {
                 Ok(stream) => break stream,
@@ -59,7 +57,7 @@ impl VirtualMachine {
             }
             std::thread::sleep(Duration::from_millis(20));
         };
-        to.set_read_timeout(Some(BOOT_WITHIN)).unwrap();
+        to.set_read_timeout(Some(BOOT_TIMEOUT)).unwrap();
         let from = BufReader::new(to.try_clone().unwrap());
         let mut machine = Self { node, to, from };
         let mut line = String::new();
@@ -70,23 +68,27 @@ impl VirtualMachine {
         machine
     }
 
-    /// What a script of one line prints there.
+    /// Runs a one-line script in the guest and returns its output.
     pub(crate) fn sh(&mut self, script: &str) -> String {
         writeln!(self.to, "{{ {script}; }}; echo; echo '<end>'").unwrap();
-        let mut said = String::new();
-        while !said.ends_with("<end>\n") {
-            assert_ne!(self.from.read_line(&mut said).unwrap(), 0, "it is gone, and said {said}");
+        let mut output = String::new();
+        while !output.ends_with("<end>\n") {
+            assert_ne!(
+                self.from.read_line(&mut output).unwrap(),
+                0,
+                "it is gone, and said {output}"
+            );
         }
-        said.trim_end_matches("<end>\n").trim().to_owned()
+        output.trim_end_matches("<end>\n").trim().to_owned()
     }
 
-    /// How far its wall clock is ahead of this machine's, in seconds, and how far off that may be.
+    /// Returns the guest's clock offset from the host and the measurement error, in seconds.
     pub(crate) fn ahead(&mut self) -> (f64, f64) {
         let now = || deposed_agent::clock::now_ns() as f64 / 1e9;
         let before = now();
-        let said = self.sh("/bin/date +%s.%N");
+        let output = self.sh("/bin/date +%s.%N");
         let after = now();
-        let there: f64 = said.parse().unwrap_or_else(|_| panic!("no time: {said}"));
+        let there: f64 = output.parse().unwrap_or_else(|_| panic!("no time: {output}"));
         (there - (before + after) / 2.0, (after - before) / 2.0)
     }
 }

@@ -1,58 +1,59 @@
-//! Whether a machine's clock is its own: whatever shares the kernel shares the clock.
+//! The safety check before setting a system clock, which everything on the same kernel shares.
 
 use std::collections::BTreeSet;
 use std::fs;
 
-use super::machine::boot_id;
-use crate::Result;
+use crate::{AgentError, Result};
 
-/// What is refused.
+/// The action named in a refusal.
 pub(super) const ATTEMPTED: &str = "set the clock of this machine";
 
 /// `CAP_SYS_TIME`, as a bit of `CapEff`.
 const CAP_SYS_TIME: u64 = 1 << 25;
 
-/// The namespaces a machine begins with, by their inodes (`include/linux/proc_ns.h` of the kernel), which
-/// are the same on all machines. Who is in others is in a container.
-const FIRST: [(&str, &str); 3] =
+/// The fixed inode numbers of the initial namespaces (`include/linux/proc_ns.h`). Any other
+/// indicates a container.
+const INITIAL_NAMESPACES: [(&str, &str); 3] =
     [("pid", "pid:[4026531836]"), ("user", "user:[4026531837]"), ("uts", "uts:[4026531838]")];
 
-/// What container engines leave where their containers can see it.
-const MARKS: [&str; 3] = ["/.dockerenv", "/run/.containerenv", "/run/systemd/container"];
+/// Marker files that container engines create.
+const MARKER_FILES: [&str; 3] = ["/.dockerenv", "/run/.containerenv", "/run/systemd/container"];
 
-/// What is to be known of a machine and of this program's place in it.
+/// Facts that show whether this node shares its kernel.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Surroundings {
-    boot: String,
+pub(super) struct Environment {
+    boot_id: String,
     effective: u64,
-    /// Links of `/proc/self/ns`, in the order of [`FIRST`].
+    /// Links of `/proc/self/ns`, in the order of [`INITIAL_NAMESPACES`].
     namespaces: Vec<String>,
-    /// Whether the first process has the same file system.
-    at_home: bool,
-    /// Marks of containers.
+    /// Whether the agent is in the mount namespace of PID 1.
+    in_root_mount_namespace: bool,
     marks: Vec<&'static str>,
     /// Processes in another pid namespace than this one.
-    elsewhere: Vec<u32>,
+    containerized: Vec<u32>,
 }
 
-impl Surroundings {
-    /// Looks around. Tries nothing.
-    pub(super) fn look() -> Result<Self> {
+impl Environment {
+    /// Collects the facts, changing nothing.
+    pub(super) fn detect() -> Result<Self> {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
         let effective = effective.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok());
         let pid = link("/proc/self/ns/pid");
         Ok(Self {
-            boot: boot_id()?,
+            boot_id: boot_id()?,
             effective: effective.unwrap_or_default(),
-            namespaces: FIRST
+            namespaces: INITIAL_NAMESPACES
                 .iter()
                 .map(|(kind, _)| link(&format!("/proc/self/ns/{kind}")))
                 .collect(),
-            at_home: !link("/proc/1/ns/mnt").is_empty()
+            in_root_mount_namespace: !link("/proc/1/ns/mnt").is_empty()
                 && link("/proc/1/ns/mnt") == link("/proc/self/ns/mnt"),
-            marks: MARKS.into_iter().filter(|mark| fs::symlink_metadata(mark).is_ok()).collect(),
-            elsewhere: crate::clock::scope::everybody()
+            marks: MARKER_FILES
+                .into_iter()
+                .filter(|mark| fs::symlink_metadata(mark).is_ok())
+                .collect(),
+            containerized: crate::clock::scope::everybody()
                 .into_iter()
                 .filter(|process| {
                     let theirs = link(&format!("/proc/{process}/ns/pid"));
@@ -63,32 +64,42 @@ impl Surroundings {
     }
 }
 
+/// Returns the kernel's boot id, which is the same in all of its containers.
+pub(super) fn boot_id() -> Result<String> {
+    let path = "/proc/sys/kernel/random/boot_id".as_ref();
+    Ok(fs::read_to_string(path).map_err(AgentError::at("read", path))?.trim().to_owned())
+}
+
 fn link(path: &str) -> String {
     fs::read_link(path).map(|to| to.to_string_lossy().into_owned()).unwrap_or_default()
 }
 
-/// Why the clock must not be set, if it must not.
-pub(super) fn refusal(around: &Surroundings, others: &BTreeSet<String>) -> Option<String> {
-    let shared = "so its clock is not its own: say clock = \"shared\" for this node";
-    if others.contains(&around.boot) {
+/// Returns the reason why the clock must not be set, if any. `others` holds other machines' boot
+/// ids.
+pub(super) fn refusal(environment: &Environment, others: &BTreeSet<String>) -> Option<String> {
+    let shared = "so its clock is not its own: set clock = \"shared\" for this node";
+    if others.contains(&environment.boot_id) {
         return Some(format!("another node or the controller runs on the same machine, {shared}"));
     }
-    let inside = FIRST.iter().zip(&around.namespaces).find(|((_, first), own)| first != own);
-    if inside.is_some() || around.namespaces.len() < FIRST.len() {
+    let inside = INITIAL_NAMESPACES
+        .iter()
+        .zip(&environment.namespaces)
+        .find(|((_, first), own)| first != own);
+    if inside.is_some() || environment.namespaces.len() < INITIAL_NAMESPACES.len() {
         let kind = inside.map_or("?", |((kind, _), _)| kind);
         return Some(format!("this is a container (another {kind} namespace), {shared}"));
     }
-    if !around.at_home {
+    if !environment.in_root_mount_namespace {
         return Some(format!("the first process has another file system, {shared}"));
     }
-    if let Some(mark) = around.marks.first() {
+    if let Some(mark) = environment.marks.first() {
         return Some(format!("this is a container (there is {mark}), {shared}"));
     }
-    if let Some(process) = around.elsewhere.first() {
+    if let Some(process) = environment.containerized.first() {
         return Some(format!("there are containers on it (pid {process} is in one), {shared}"));
     }
-    if around.effective & CAP_SYS_TIME == 0 {
-        return Some(format!("the right to (CAP_SYS_TIME) is missing, {shared}"));
+    if environment.effective & CAP_SYS_TIME == 0 {
+        return Some(format!("CAP_SYS_TIME is missing, {shared}"));
     }
     None
 }
@@ -97,45 +108,43 @@ pub(super) fn refusal(around: &Surroundings, others: &BTreeSet<String>) -> Optio
 mod tests {
     use super::*;
 
-    fn alone() -> Surroundings {
-        Surroundings {
-            boot: "b".into(),
+    fn exclusive() -> Environment {
+        Environment {
+            boot_id: "b".into(),
             effective: CAP_SYS_TIME,
-            namespaces: FIRST.iter().map(|(_, first)| (*first).to_owned()).collect(),
-            at_home: true,
-            ..Surroundings::default()
+            namespaces: INITIAL_NAMESPACES.iter().map(|(_, first)| (*first).to_owned()).collect(),
+            in_root_mount_namespace: true,
+            ..Environment::default()
         }
     }
 
-    /// One thing that speaks against it is enough, and is named.
     #[test]
-    fn whatever_is_shared_is_refused() {
+    fn every_sign_of_sharing_is_refused() {
         let others = BTreeSet::from(["a".to_owned()]);
-        assert_eq!(refusal(&alone(), &others), None);
-        let mut inside = alone();
+        assert_eq!(refusal(&exclusive(), &others), None);
+        let mut inside = exclusive();
         inside.namespaces[0] = "pid:[4026532199]".into();
         let cases = [
-            (Surroundings { boot: "a".into(), ..alone() }, "on the same machine"),
+            (Environment { boot_id: "a".into(), ..exclusive() }, "on the same machine"),
             (inside, "another pid namespace"),
-            (Surroundings { namespaces: Vec::new(), ..alone() }, "another ? namespace"),
-            (Surroundings { at_home: false, ..alone() }, "another file system"),
-            (Surroundings { marks: vec!["/.dockerenv"], ..alone() }, "there is /.dockerenv"),
-            (Surroundings { elsewhere: vec![71], ..alone() }, "pid 71 is in one"),
-            (Surroundings { effective: !CAP_SYS_TIME, ..alone() }, "CAP_SYS_TIME"),
+            (Environment { namespaces: Vec::new(), ..exclusive() }, "another ? namespace"),
+            (Environment { in_root_mount_namespace: false, ..exclusive() }, "another file system"),
+            (Environment { marks: vec!["/.dockerenv"], ..exclusive() }, "there is /.dockerenv"),
+            (Environment { containerized: vec![71], ..exclusive() }, "pid 71 is in one"),
+            (Environment { effective: !CAP_SYS_TIME, ..exclusive() }, "CAP_SYS_TIME"),
         ];
-        for (around, because) in cases {
-            let reason = refusal(&around, &others).expect(because);
+        for (environment, because) in cases {
+            let reason = refusal(&environment, &others).expect(because);
             assert!(reason.contains(because) && reason.contains("\"shared\""), "{reason}");
         }
     }
 
-    /// What it looks at is there, on this machine too; the tests' own boot is always among the others.
     #[test]
-    fn the_machine_of_the_tests_is_looked_at_and_refused() {
-        let around = Surroundings::look().unwrap();
-        assert_eq!(around.namespaces.len(), FIRST.len());
-        assert!(around.namespaces.iter().all(|link| link.contains(":[")), "{around:?}");
-        let others = BTreeSet::from([around.boot.clone()]);
-        assert!(refusal(&around, &others).is_some());
+    fn test_machine_is_refused() {
+        let environment = Environment::detect().unwrap();
+        assert_eq!(environment.namespaces.len(), INITIAL_NAMESPACES.len());
+        assert!(environment.namespaces.iter().all(|link| link.contains(":[")), "{environment:?}");
+        let others = BTreeSet::from([environment.boot_id.clone()]);
+        assert!(refusal(&environment, &others).is_some());
     }
 }

@@ -1,16 +1,15 @@
-//! The clocks of the machine and what disciplines them: the only file that sets a clock for real.
+//! Access to the kernel's clocks and adjtimex(2). This is the only code that sets a real clock.
 
-use std::fs;
 use std::io;
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-use super::guard::{self, Surroundings};
+use super::guard::{self, Environment, boot_id};
 use crate::{AgentError, Result};
 
-/// How often clocks are read together, to take the reading that was least interrupted.
+/// The number of attempts to read the clocks; the fastest is used.
 const READINGS: u32 = 7;
 
 /// The kernel's ticks a second as adjtimex(2) counts them: the same on every machine we run on.
@@ -29,16 +28,15 @@ const PPM: f64 = 65_536.0;
 pub(super) struct Clocks {
     /// The time of day, in nanoseconds since 1970.
     pub(super) real_ns: i64,
-    /// `CLOCK_MONOTONIC_RAW`: nobody sets it, and no discipline makes it faster or slower. It stands
-    /// still while the machine sleeps.
+    /// `CLOCK_MONOTONIC_RAW`, which cannot be set or slewed, and stops during suspend.
     pub(super) raw_ns: i64,
-    /// How long the machine has slept since it was booted.
+    /// The total time spent in suspend.
     pub(super) slept_ns: i64,
-    /// How far apart they may have been read.
+    /// The time that reading the clocks took.
     pub(super) error_ns: u64,
 }
 
-/// What makes the clock run at its rate, as adjtimex(2) has it.
+/// The clock discipline parameters of adjtimex(2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Discipline {
     /// Microseconds a tick.
@@ -54,16 +52,13 @@ pub(super) struct Discipline {
 }
 
 impl Discipline {
-    /// How many nanoseconds the time of day gains in one of the raw clock.
+    /// Returns the wall clock's rate relative to the raw clock.
     pub(super) fn rate(&self) -> f64 {
         (self.tick * TICKS_PER_SECOND) as f64 / 1e6 + self.freq as f64 / PPM / 1e6
     }
 
-    /// The same, so much faster. Says that the clock is not synchronised: the kernel then does not copy
-    /// it to the hardware clock, which is where a reboot gets the time from.
-    ///
-    /// # Errors
-    /// If the kernel cannot make a clock that fast or slow.
+    /// Speeds the clock up by `ppm` and marks it unsynchronized, so that the kernel does not copy
+    /// the wrong time to the hardware clock. Fails beyond the kernel's limit of 10 %.
     pub(super) fn faster(&self, ppm: f64) -> Result<Self> {
         let rate = self.rate() * (1.0 + ppm / 1e6);
         let tick = (rate * TICK_US).round();
@@ -79,48 +74,32 @@ impl Discipline {
 
 /// A machine with a clock that can be set.
 pub(super) trait Machine {
-    /// Which boot of which machine this is.
-    fn boot(&self) -> Result<String>;
+    fn boot_id(&self) -> Result<String>;
 
-    /// What the clocks show.
     fn clocks(&self) -> Result<Clocks>;
 
-    /// What is in force.
     fn discipline(&self) -> Result<Discipline>;
 
-    /// Puts another one in force.
     fn set_discipline(&self, discipline: &Discipline) -> Result<()>;
 
-    /// Moves the time of day by so many microseconds, from one moment to the next.
+    /// Steps the wall clock by `us` microseconds.
     fn step(&self, us: i64) -> Result<()>;
 }
 
-/// The machine this program runs on. Whoever has one may set its clock: there are two ways to get it.
-pub(super) struct This(());
+/// Permission to set this machine's clock. Both constructors check that it is safe.
+pub(super) struct RealMachine(());
 
-impl This {
-    /// The machine, if its clock is its own as far as can be seen, and it is none of the `others`,
-    /// which are named by their boots.
-    ///
-    /// # Errors
-    /// With whatever speaks against it.
-    pub(super) fn alone(others: &std::collections::BTreeSet<String>) -> Result<Self> {
-        let refusal = guard::refusal(&Surroundings::look()?, others);
+impl RealMachine {
+    /// Fails unless the node has the kernel to itself and its boot id is not among `others`.
+    pub(super) fn exclusive(others: &std::collections::BTreeSet<String>) -> Result<Self> {
+        let refusal = guard::refusal(&Environment::detect()?, others);
         refusal.map_or(Ok(Self(())), |reason| Err(AgentError::new(guard::ATTEMPTED, reason)))
     }
 
-    /// The machine, if it was not booted anew since its clock was set. Who shares the clock only since
-    /// then wants it to be right too.
-    pub(super) fn still(boot: &str) -> Result<Option<Self>> {
+    /// Grants access for restoring the clock, unless the machine has rebooted since `boot`.
+    pub(super) fn same_boot(boot: &str) -> Result<Option<Self>> {
         Ok((boot_id()? == boot).then_some(Self(())))
     }
-}
-
-/// Which boot of which machine this is. The same in every container.
-pub(super) fn boot_id() -> Result<String> {
-    const PATH: &str = "/proc/sys/kernel/random/boot_id";
-    let text = fs::read_to_string(PATH).map_err(|e| AgentError::new(format!("read {PATH}"), e))?;
-    Ok(text.trim().to_owned())
 }
 
 fn read(clock: ClockId) -> Result<i64> {
@@ -128,18 +107,18 @@ fn read(clock: ClockId) -> Result<i64> {
     Ok(Duration::from(now).as_nanos() as i64)
 }
 
-/// Asks adjtimex(2), which also changes what `modes` names.
-fn adjtimex(attempted: &str, mut asked: libc::timex) -> Result<libc::timex> {
+/// Calls adjtimex(2), which sets the fields selected by `modes` and returns all of them.
+fn adjtimex(attempted: &str, mut request: libc::timex) -> Result<libc::timex> {
     // SAFETY: the pointer is to a live value of the layout the call defines, which it fills.
     #[expect(unsafe_code, reason = "adjtimex has no safe wrapper")]
-    let state = unsafe { libc::adjtimex(&raw mut asked) };
+    let state = unsafe { libc::adjtimex(&raw mut request) };
     match state {
         -1 => Err(AgentError::new(attempted, io::Error::last_os_error())),
-        _ => Ok(asked),
+        _ => Ok(request),
     }
 }
 
-fn nothing() -> libc::timex {
+fn zeroed_timex() -> libc::timex {
     // SAFETY: it consists of integers alone, for which zeros are values.
     #[expect(unsafe_code, reason = "libc has no constructor for it")]
     unsafe {
@@ -147,8 +126,8 @@ fn nothing() -> libc::timex {
     }
 }
 
-impl Machine for This {
-    fn boot(&self) -> Result<String> {
+impl Machine for RealMachine {
+    fn boot_id(&self) -> Result<String> {
         boot_id()
     }
 
@@ -172,7 +151,7 @@ impl Machine for This {
     }
 
     fn discipline(&self) -> Result<Discipline> {
-        let timex = adjtimex("read what disciplines the clock", nothing())?;
+        let timex = adjtimex("read the clock discipline", zeroed_timex())?;
         let libc::timex { tick, freq, status, maxerror, esterror, .. } = timex;
         Ok(Discipline { tick, freq, status, maxerror, esterror })
     }
@@ -184,15 +163,16 @@ impl Machine for This {
             | libc::ADJ_STATUS
             | libc::ADJ_MAXERROR
             | libc::ADJ_ESTERROR;
-        let asked = libc::timex { modes, tick, freq, status, maxerror, esterror, ..nothing() };
-        adjtimex("change the rate of the clock", asked).map(drop)
+        let request =
+            libc::timex { modes, tick, freq, status, maxerror, esterror, ..zeroed_timex() };
+        adjtimex("change the rate of the clock", request).map(drop)
     }
 
     fn step(&self, us: i64) -> Result<()> {
         let time =
             libc::timeval { tv_sec: us.div_euclid(1_000_000), tv_usec: us.rem_euclid(1_000_000) };
-        let asked = libc::timex { modes: libc::ADJ_SETOFFSET, time, ..nothing() };
-        adjtimex(&format!("move the clock by {us} µs"), asked).map(drop)
+        let request = libc::timex { modes: libc::ADJ_SETOFFSET, time, ..zeroed_timex() };
+        adjtimex(&format!("move the clock by {us} µs"), request).map(drop)
     }
 }
 
@@ -217,14 +197,13 @@ mod tests {
         assert!(refused.to_string().contains("at most 10 %"), "{refused}");
     }
 
-    /// Clocks are read together, and in their order; reading changes nothing.
     #[test]
-    fn clocks_are_read() {
-        let this = This(());
+    fn clocks_are_readable() {
+        let this = RealMachine(());
         let (first, then) = (this.clocks().unwrap(), this.clocks().unwrap());
         assert!(then.raw_ns >= first.raw_ns && first.real_ns > 1_600_000_000_000_000_000);
         assert!((0.8..1.2).contains(&this.discipline().unwrap().rate()));
-        assert!(This::still("another boot").unwrap().is_none());
-        assert!(This::still(&this.boot().unwrap()).unwrap().is_some());
+        assert!(RealMachine::same_boot("another boot").unwrap().is_none());
+        assert!(RealMachine::same_boot(&this.boot_id().unwrap()).unwrap().is_some());
     }
 }

@@ -1,15 +1,11 @@
-//! The wall clock of a machine goes wrong, where the machine owns its clock.
+//! Changes to the real system clock, on machines that do not share their kernel.
 //!
-//! What shares a kernel shares its clock, so this is refused wherever a look around finds a reason
-//! to ([`guard`]). What keeps the clock right stands still meanwhile ([`sync`]). Jumps are made by
-//! `ADJ_SETOFFSET`, drifts by the tick and the frequency of adjtimex(2), so that timers and system calls
-//! see them as they see a clock that is wrong.
+//! Time-sync daemons are paused during the fault. Jumps use `ADJ_SETOFFSET`, and drift uses the
+//! tick and frequency of adjtimex(2), so kernel timers are affected as well.
 //!
-//! The true time is computed, never remembered: what the time of day was when all was well, and how far
-//! the raw clock, which nobody sets, has come since, at the rate the clock had then. So it does not
-//! matter who undoes this, or when. After a reboot there is nothing to undo: the time of day is then
-//! what the hardware clock says, which the kernel does not write while ours says that it is not
-//! synchronised, and the daemons are new.
+//! The true time is derived from a baseline reading plus the raw monotonic time elapsed since, so
+//! any process can restore it at any later moment. A reboot restores it from the hardware clock,
+//! which the kernel does not update while the system clock is marked unsynchronized.
 
 mod guard;
 mod machine;
@@ -25,56 +21,55 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::clock::readings::{READ_EVERY, Readings};
+use crate::clock::readings::{Readings, SAMPLE_INTERVAL};
 use crate::clock::vdso::Reading;
 use crate::clock::{Cell, ClockChange, Setting, now_ns};
 use crate::process::stop::stop;
 use crate::{AgentError, Observation, Primitive, Process, ProcessStatus, Result, StateDir};
-use machine::{Clocks, Discipline, Machine, This};
+use machine::{Clocks, Discipline, Machine, RealMachine};
 
-/// How far a clock that was set may be from where it should be, besides what reading it takes: steps
-/// are of whole microseconds, and rates are not exact.
+/// Tolerances for the granularity of steps and rates.
 const STEP_NS: u64 = 500_000;
 const RATE_ERROR: f64 = 2e-5;
 
-/// By how much the kernel may round a frequency, in its own units.
+/// The kernel's rounding of `timex.freq`.
 const FREQ: u64 = 2;
 
-/// How far off a clock may be that is right again: its daemons may correct it at once.
-const RIGHT_NS: u64 = 5_000_000;
+/// The tolerance for a restored clock.
+const RESTORED_TOLERANCE_NS: u64 = 5_000_000;
 
-/// How often it is set right: whoever reads it in between may be interrupted for long.
+/// Restoring is retried, because preemption can make a reading inaccurate.
 const RESTORE_TRIES: u32 = 3;
 
-/// How long a moving clock may take to be caught where it should be.
-const PROVE_WITHIN: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// The timeout for observing the requested offset.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Moves the clock of the machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SystemClock {
-    /// The boots of machines that are not to be moved: the controller's and those of all other nodes.
+    /// The boot ids of the controller and all other nodes, whose clocks must not change.
     pub others: BTreeSet<String>,
-    /// How it moves.
+    /// The change to apply.
     #[serde(flatten)]
     pub motion: ClockChange,
 }
 
-/// How the clock was when it was right, and who kept it so.
+/// The undo record of a [`SystemClock`]: the state of the clock before the fault.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Right {
-    boot: String,
+pub struct Baseline {
+    boot_id: String,
     clocks: Clocks,
     discipline: Discipline,
     daemons: Vec<Process>,
-    /// Says what the clock is set to.
+    /// The cell that holds the requested setting.
     cell: PathBuf,
 }
 
-impl Right {
+impl Baseline {
     fn new(machine: &impl Machine, cell: PathBuf) -> Result<Self> {
         Ok(Self {
-            boot: machine.boot()?,
+            boot_id: machine.boot_id()?,
             clocks: machine.clocks()?,
             discipline: machine.discipline()?,
             daemons: Vec::new(),
@@ -89,7 +84,7 @@ impl Right {
         self.clocks.real_ns + raw + gained as i64 + (now.slept_ns - self.clocks.slept_ns)
     }
 
-    /// How far the clock is off now.
+    /// Measures the clock's offset from the true time.
     fn read(&self, machine: &impl Machine) -> Result<Reading> {
         let now = machine.clocks()?;
         let at_ns = self.true_ns(&now);
@@ -97,28 +92,26 @@ impl Right {
         Ok(Reading { at_ns, offset_ns: now.real_ns - at_ns, error_ns })
     }
 
-    /// Sets it.
     fn set(&self, machine: &impl Machine, setting: Setting) -> Result<()> {
         machine.set_discipline(&self.discipline.faster(setting.ppm())?)?;
         let now = self.read(machine)?;
         machine.step((setting.offset_at(now.at_ns) - now.offset_ns) / 1000)
     }
 
-    /// Sets it right.
     fn restore(&self, machine: &impl Machine) -> Result<()> {
         for _ in 0..RESTORE_TRIES {
             self.set(machine, Setting::default())?;
             let now = self.read(machine)?;
             if now.offset_ns.unsigned_abs() <= now.error_ns + STEP_NS {
-                break;
+                // A step clears the synchronized flag, so restore the discipline last.
+                return machine.set_discipline(&self.discipline);
             }
         }
-        // A step makes it unsynchronised: that it was not comes last.
-        machine.set_discipline(&self.discipline)
+        Err(AgentError::new("restore the clock", format!("it is still {}", self.read(machine)?)))
     }
 
-    /// What speaks against the clock being set as the cell says, and what it showed.
-    fn look(&self, machine: &impl Machine) -> Result<(Reading, Setting, Option<String>)> {
+    /// Returns a reading, the requested setting and any discrepancy between them.
+    fn check(&self, machine: &impl Machine) -> Result<(Reading, Setting, Option<String>)> {
         let setting = || {
             let read = Cell::open(&self.cell).and_then(|cell| cell.setting());
             read.map_err(|e| AgentError::new(format!("read {}", self.cell.display()), e))
@@ -130,18 +123,18 @@ impl Right {
         let lasted = (reading.at_ns - self.clocks.real_ns).unsigned_abs();
         let allowed = reading.error_ns + STEP_NS + (lasted as f64 * RATE_ERROR) as u64;
         let wanted = self.discipline.faster(before.ppm())?;
-        let doubt = if after != before {
+        let problem = if after != before {
             Some("the clock moved whenever it was read".to_owned())
         } else if reading.offset_ns.abs_diff(asked) > allowed {
             Some(format!("the clock is {reading}, not {asked} ns"))
         } else if discipline.tick != wanted.tick || discipline.freq.abs_diff(wanted.freq) > FREQ {
             Some(format!("the clock runs at {:.9} of its rate", discipline.rate()))
         } else if before == Setting::default() {
-            Some(format!("the cell says nothing: clock {reading}"))
+            Some(format!("no offset is set: clock {reading}"))
         } else {
             None
         };
-        Ok((reading, before, doubt))
+        Ok((reading, before, problem))
     }
 
     fn readings(&self) -> Readings {
@@ -150,33 +143,33 @@ impl Right {
 }
 
 impl Primitive for SystemClock {
-    type Undo = Right;
+    type Undo = Baseline;
 
     const HELD: bool = true;
 
-    fn plan(&self, home: &StateDir) -> Result<Right> {
-        let machine = This::alone(&self.others)?;
+    fn plan(&self, home: &StateDir) -> Result<Baseline> {
+        let machine = RealMachine::exclusive(&self.others)?;
         let name = format!("wall-{}-{}", std::process::id(), now_ns());
-        let right = Right::new(&machine, home.volatile().join(name).with_extension("cell"))?;
+        let baseline = Baseline::new(&machine, home.volatile().join(name).with_extension("cell"))?;
         if let ClockChange::Drift { rate_ppm } = self.motion {
-            right.discipline.faster(rate_ppm)?;
+            baseline.discipline.faster(rate_ppm)?;
         }
         let running = |daemon: &Process| daemon.look() == ProcessStatus::Running;
-        Ok(Right { daemons: sync::daemons().into_iter().filter(running).collect(), ..right })
+        Ok(Baseline { daemons: sync::daemons().into_iter().filter(running).collect(), ..baseline })
     }
 
-    fn apply(&self, undo: &Right) -> Result<()> {
-        let making =
+    fn apply(&self, undo: &Baseline) -> Result<()> {
+        let action =
             |error: io::Error| AgentError::new(format!("make {}", undo.cell.display()), error);
-        if let Some(folder) = undo.cell.parent() {
-            fs::create_dir_all(folder).map_err(making)?;
+        if let Some(dir) = undo.cell.parent() {
+            fs::create_dir_all(dir).map_err(action)?;
         }
-        Cell::create(&undo.cell).map_err(making)?;
+        Cell::create(&undo.cell).map_err(action)?;
         stop(&undo.daemons)
     }
 
-    fn hold(&self, undo: &Right, ready: &Path) -> Result<()> {
-        let machine = This::alone(&self.others)?;
+    fn hold(&self, undo: &Baseline, ready: &Path) -> Result<()> {
+        let machine = RealMachine::exclusive(&self.others)?;
         let mut cell = Cell::open(&undo.cell)
             .map_err(|e| AgentError::new(format!("open {}", undo.cell.display()), e))?;
         let base_ns = undo.read(&machine)?.at_ns;
@@ -187,7 +180,7 @@ impl Primitive for SystemClock {
             undo.set(&machine, setting)
         };
         set(0)?;
-        File::create(ready).map_err(|e| AgentError::new("say that the clock is moved", e))?;
+        File::create(ready).map_err(|e| AgentError::new("signal readiness", e))?;
         let start = Instant::now();
         let (mut read_at, readings) = (start, undo.readings());
         let period = self.motion.period();
@@ -205,34 +198,38 @@ impl Primitive for SystemClock {
                 next = Some((number + 1, start + period * (number + 1) as u32));
             }
             if now >= read_at {
-                read_at += READ_EVERY;
+                read_at += SAMPLE_INTERVAL;
                 let reading = undo.read(&machine)?;
-                readings.keep(reading.offset_ns, reading.error_ns);
+                readings.record(reading.offset_ns, reading.error_ns);
             }
         }
     }
 
-    fn prove(&self, undo: &Right) -> Result<Observation> {
-        let machine = still(undo)?;
-        let deadline = Instant::now() + PROVE_WITHIN;
-        let (reading, setting, doubt) = loop {
-            let (reading, setting, doubt) = undo.look(&machine)?;
-            if doubt.is_none() || Instant::now() > deadline {
-                break (reading, setting, doubt);
+    fn prove(&self, undo: &Baseline) -> Result<Observation> {
+        let machine = same_boot(undo)?;
+        let deadline = Instant::now() + VERIFY_TIMEOUT;
+        let (reading, setting, problem) = loop {
+            let (reading, setting, problem) = undo.check(&machine)?;
+            if problem.is_none() || Instant::now() > deadline {
+                break (reading, setting, problem);
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         };
         let running =
             sync::daemons().into_iter().find(|daemon| daemon.look() == ProcessStatus::Running);
         let running = running.map(|daemon| {
-            format!("{} (pid {}) keeps it right", sync::name(daemon.pid), daemon.pid)
+            format!(
+                "{} (pid {}) is running and may correct the clock",
+                sync::name(daemon.pid),
+                daemon.pid
+            )
         });
-        let doubt = running.or(doubt);
+        let problem = running.or(problem);
         let stopped = match undo.daemons.len() {
             0 => String::new(),
-            n => format!(", {n} of time synchronisation stopped"),
+            n => format!(", {n} time-sync processes paused"),
         };
-        let summary = doubt
+        let summary = problem
             .clone()
             .unwrap_or_else(|| format!("{}: the machine's clock {reading}{stopped}", self.motion));
         let figures = json!({
@@ -243,32 +240,32 @@ impl Primitive for SystemClock {
             "stopped": undo.daemons,
             "readings_ago_ms_ns_ns": undo.readings().figures(Some(reading)),
         });
-        Ok(Observation { holds: doubt.is_none(), summary, figures })
+        Ok(Observation { holds: problem.is_none(), summary, figures })
     }
 
-    fn undo(undo: &Right) -> Result<()> {
-        // Half-way applied, the cell may never have been made, and the clock not have been touched.
-        if let (Some(machine), true) = (This::still(&undo.boot)?, undo.cell.exists()) {
+    fn undo(undo: &Baseline) -> Result<()> {
+        // Without a cell, the clock was never changed.
+        if let (Some(machine), true) = (RealMachine::same_boot(&undo.boot_id)?, undo.cell.exists())
+        {
             undo.restore(&machine)?;
         }
         undo.daemons.iter().try_for_each(|daemon| daemon.signal(Signal::SIGCONT))?;
-        let removing = |e: io::Error| AgentError::new(format!("remove {}", undo.cell.display()), e);
-        undo.readings().remove().map_err(removing)?;
-        match fs::remove_file(&undo.cell) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(removing(error)),
-            _ => Ok(()),
-        }
+        undo.readings().remove()?;
+        crate::sys::files::remove(&undo.cell)
     }
 
-    fn prove_undone(undo: &Right) -> Result<Observation> {
-        let Some(machine) = This::still(&undo.boot)? else {
-            let summary = "the machine was booted anew: its clock is what its hardware clock said";
+    fn prove_undone(undo: &Baseline) -> Result<Observation> {
+        let Some(machine) = RealMachine::same_boot(&undo.boot_id)? else {
+            let summary = "the machine has rebooted and taken the time from its hardware clock";
             return Ok(Observation { holds: true, summary: summary.into(), figures: json!({}) });
         };
         let reading = undo.read(&machine)?;
-        let still = undo.daemons.iter().find(|d| matches!(d.look(), ProcessStatus::Stopped { .. }));
-        let wrong = reading.offset_ns.unsigned_abs() > reading.error_ns + RIGHT_NS;
-        let summary = match still {
+        let paused =
+            undo.daemons.iter().find(|d| matches!(d.look(), ProcessStatus::Stopped { .. }));
+        // `undo` verified the time before it resumed the daemons, which may have corrected it since.
+        let wrong = undo.daemons.is_empty()
+            && reading.offset_ns.unsigned_abs() > reading.error_ns + RESTORED_TOLERANCE_NS;
+        let summary = match paused {
             _ if wrong => format!("the machine's clock is still {reading}"),
             Some(daemon) => format!("{} is still stopped", sync::name(daemon.pid)),
             None => format!("the machine's clock {reading}"),
@@ -278,14 +275,14 @@ impl Primitive for SystemClock {
             "error_ns": reading.error_ns,
             "readings_ago_ms_ns_ns": [reading.figure()],
         });
-        Ok(Observation { holds: !wrong && still.is_none(), summary, figures })
+        Ok(Observation { holds: !wrong && paused.is_none(), summary, figures })
     }
 }
 
-/// The machine whose clock was set, unless it was booted anew.
-fn still(undo: &Right) -> Result<This> {
-    let gone = || AgentError::new("look at the clock of the machine", "it was booted anew");
-    This::still(&undo.boot)?.ok_or_else(gone)
+/// Returns the machine, or fails if it has rebooted.
+fn same_boot(undo: &Baseline) -> Result<RealMachine> {
+    let gone = || AgentError::new("read the machine's clock", "the machine has rebooted");
+    RealMachine::same_boot(&undo.boot_id)?.ok_or_else(gone)
 }
 
 #[cfg(test)]
@@ -294,13 +291,13 @@ mod tests {
 
     use super::*;
 
-    /// A machine of which only the raw clock goes by itself.
-    struct Pretended {
+    /// A simulated clock, since tests must never set the real one.
+    struct SimulatedClock {
         clocks: RefCell<Clocks>,
         discipline: RefCell<Discipline>,
     }
 
-    impl Pretended {
+    impl SimulatedClock {
         fn new() -> Self {
             let clocks =
                 Clocks { real_ns: 1_700_000_000 * S, raw_ns: 5 * S, slept_ns: 0, error_ns: 100 };
@@ -327,8 +324,8 @@ mod tests {
         }
     }
 
-    impl Machine for Pretended {
-        fn boot(&self) -> Result<String> {
+    impl Machine for SimulatedClock {
+        fn boot_id(&self) -> Result<String> {
             Ok("b".into())
         }
 
@@ -356,15 +353,13 @@ mod tests {
 
     const S: i64 = 1_000_000_000;
 
-    fn off_ms(right: &Right, machine: &Pretended) -> i64 {
-        let ns = right.read(machine).unwrap().offset_ns;
+    fn off_ms(baseline: &Baseline, machine: &SimulatedClock) -> i64 {
+        let ns = baseline.read(machine).unwrap().offset_ns;
         (ns as f64 / 1e6).round() as i64
     }
 
-    /// Whatever was done to a clock, and however long that took, it is right again by arithmetic alone,
-    /// runs at its old rate, and says of itself what it said.
     #[test]
-    fn a_clock_is_right_again_whatever_was_done_to_it() {
+    fn every_change_is_restored_exactly() {
         let motions = [
             ClockChange::Jump { offset_ms: -600_000 },
             ClockChange::Strobe { offset_ms: 5_000, period_ms: 10 },
@@ -372,61 +367,63 @@ mod tests {
             ClockChange::Scramble { max_ms: 90_000, period_ms: 10, seed: 3 },
         ];
         for motion in motions {
-            let machine = Pretended::new();
-            let (before, folder) = (machine.discipline().unwrap(), tempfile::tempdir().unwrap());
-            let right = Right::new(&machine, folder.path().join("wall.cell")).unwrap();
-            let mut cell = Cell::create(&right.cell).unwrap();
+            let machine = SimulatedClock::new();
+            let (before, dir) = (machine.discipline().unwrap(), tempfile::tempdir().unwrap());
+            let baseline = Baseline::new(&machine, dir.path().join("wall.cell")).unwrap();
+            let mut cell = Cell::create(&baseline.cell).unwrap();
             machine.pass(S);
-            let base_ns = right.read(&machine).unwrap().at_ns;
+            let base_ns = baseline.read(&machine).unwrap().at_ns;
             for number in 0..5 {
                 let setting = motion.setting(number, base_ns);
                 cell.set(setting).unwrap();
-                right.set(&machine, setting).unwrap();
+                baseline.set(&machine, setting).unwrap();
                 machine.pass(S);
-                let (reading, _, doubt) = right.look(&machine).unwrap();
-                let bites = setting != Setting::default();
-                assert_eq!(doubt.is_none(), bites, "{motion} {number}: {reading} {doubt:?}");
+                let (reading, _, problem) = baseline.check(&machine).unwrap();
+                let has_offset = setting != Setting::default();
+                assert_eq!(
+                    problem.is_none(),
+                    has_offset,
+                    "{motion} {number}: {reading} {problem:?}"
+                );
                 assert_ne!(machine.discipline().unwrap().status & libc::STA_UNSYNC, 0);
             }
             machine.sleep(3600 * S);
             machine.pass(100 * S);
-            right.restore(&machine).unwrap();
-            assert_eq!(off_ms(&right, &machine), 0, "{motion}");
+            baseline.restore(&machine).unwrap();
+            assert_eq!(off_ms(&baseline, &machine), 0, "{motion}");
             assert_eq!(machine.discipline().unwrap(), before);
             let elapsed = machine.clocks().unwrap().real_ns - 1_700_000_000 * S;
             assert_eq!((elapsed as f64 / 1e9).round() as i64 - 3700, 6, "{motion}");
         }
     }
 
-    /// Drifts gain what they should; somebody who sets the clock or its rate is found out.
     #[test]
-    fn a_clock_that_somebody_set_is_not_believed() {
-        let (machine, folder) = (Pretended::new(), tempfile::tempdir().unwrap());
-        let right = Right::new(&machine, folder.path().join("wall.cell")).unwrap();
-        let mut cell = Cell::create(&right.cell).unwrap();
+    fn outside_changes_are_detected() {
+        let (machine, dir) = (SimulatedClock::new(), tempfile::tempdir().unwrap());
+        let baseline = Baseline::new(&machine, dir.path().join("wall.cell")).unwrap();
+        let mut cell = Cell::create(&baseline.cell).unwrap();
         let drift = ClockChange::Drift { rate_ppm: -100_000.0 + 500.0 };
-        let setting = drift.setting(0, right.read(&machine).unwrap().at_ns);
+        let setting = drift.setting(0, baseline.read(&machine).unwrap().at_ns);
         cell.set(setting).unwrap();
-        right.set(&machine, setting).unwrap();
+        baseline.set(&machine, setting).unwrap();
         machine.pass(10 * S);
-        assert_eq!(off_ms(&right, &machine), -995);
-        let doubt = || right.look(&machine).unwrap().2;
-        assert_eq!(doubt(), None);
+        assert_eq!(off_ms(&baseline, &machine), -995);
+        let problem = || baseline.check(&machine).unwrap().2;
+        assert_eq!(problem(), None);
         machine.step(995_000).unwrap();
-        assert!(doubt().unwrap().contains("the clock is"), "{:?}", doubt());
+        assert!(problem().unwrap().contains("the clock is"), "{:?}", problem());
         machine.step(-995_000).unwrap();
-        let slower = right.discipline.faster(-90_000.0).unwrap();
+        let slower = baseline.discipline.faster(-90_000.0).unwrap();
         machine.set_discipline(&slower).unwrap();
-        assert!(doubt().unwrap().contains("of its rate"), "{:?}", doubt());
+        assert!(problem().unwrap().contains("of its rate"), "{:?}", problem());
     }
 
-    /// The machine the tests run on is the controller's: it is refused before anything is done.
     #[test]
-    fn the_machine_of_the_controller_is_refused() {
-        let others = BTreeSet::from([machine::boot_id().unwrap()]);
+    fn controller_machine_is_refused() {
+        let others = BTreeSet::from([guard::boot_id().unwrap()]);
         let wall = SystemClock { others, motion: ClockChange::Jump { offset_ms: 1 } };
-        let folder = tempfile::tempdir().unwrap();
-        let home = StateDir::new(folder.path().join("run"), folder.path().join("lib"));
+        let dir = tempfile::tempdir().unwrap();
+        let home = StateDir::new(dir.path().join("run"), dir.path().join("lib"));
         let refused = wall.plan(&home).unwrap_err();
         assert!(refused.reason.contains("on the same machine"), "{refused}");
     }

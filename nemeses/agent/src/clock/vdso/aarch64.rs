@@ -1,34 +1,26 @@
-//! AArch64.
+//! The replacement clock functions and the calling conventions for AArch64. See `x86_64.rs` for the
+//! contract of each item.
 
-#![expect(
-    unsafe_code,
-    reason = "what a patched process runs is written in the processor's language"
-)]
+#![expect(unsafe_code, reason = "the injected code is written in assembly")]
 
 pub(in crate::clock::vdso) use libc::user_regs_struct as Registers;
 
-/// The functions of the vDSO that tell the time of day. The order is that of [`code`].
 pub(in crate::clock::vdso) const FUNCTIONS: [&str; 2] =
     ["__kernel_clock_gettime", "__kernel_gettimeofday"];
 
-/// The instruction that enters the kernel: `svc #0`.
+/// `svc #0`.
 pub(in crate::clock::vdso) const SYSTEM_CALL: &[u8] = &[0x01, 0x00, 0x00, 0xd4];
 
-/// Instructions lie at multiples of this many bytes.
 pub(in crate::clock::vdso) const ALIGNMENT: usize = 4;
 
-/// The instruction that stops a process for its tracer: `brk #0`.
+/// `brk #0`.
 pub(in crate::clock::vdso) const BREAKPOINT: &[u8] = &[0x00, 0x00, 0x20, 0xd4];
 
-/// Length of a [`jump`].
 pub(in crate::clock::vdso) const JUMP: usize = 16;
 
 const CODE_SIZE: usize = 512;
 
-// What patched functions run. It is copied into another process, so it refers to nothing outside.
-// Like the functions it stands for it may use x0 to x17.
-//
-// The cell is described where the code for x86-64 is.
+// Position-independent code that is copied into the target. It may clobber x0 to x17.
 std::arch::global_asm!(
     r#"
     .pushsection .rodata.deposed_clock, "a", @progbits
@@ -118,8 +110,6 @@ unsafe extern "C" {
     safe static CODE: [u8; CODE_SIZE];
 }
 
-/// The code, for a cell at an address of the process it is copied to, and where in it each of
-/// [`FUNCTIONS`] begins.
 pub(in crate::clock::vdso) fn code(cell: u64) -> (Vec<u8>, [u64; FUNCTIONS.len()]) {
     let mut code = CODE.to_vec();
     let entry = |index: usize| {
@@ -134,7 +124,7 @@ pub(in crate::clock::vdso) fn code(cell: u64) -> (Vec<u8>, [u64; FUNCTIONS.len()
 /// `ldr x16, #8; br x16`, before the address.
 const LOAD_AND_BRANCH: [u8; 8] = [0x50, 0x00, 0x00, 0x58, 0x00, 0x02, 0x1f, 0xd6];
 
-/// A jump to an address. It uses x16, which is there for that.
+/// Encodes a jump through the scratch register x16.
 pub(in crate::clock::vdso) fn jump(to: u64) -> [u8; JUMP] {
     let mut bytes = [0; JUMP];
     bytes[..8].copy_from_slice(&LOAD_AND_BRANCH);
@@ -142,13 +132,11 @@ pub(in crate::clock::vdso) fn jump(to: u64) -> [u8; JUMP] {
     bytes
 }
 
-/// Where a [`jump`] goes, if these bytes begin with one.
 pub(in crate::clock::vdso) fn jump_target(bytes: &[u8]) -> Option<u64> {
     let to = u64::from_le_bytes(bytes.get(8..16)?.try_into().ok()?);
     bytes.starts_with(&jump(to)).then_some(to)
 }
 
-/// Makes a stopped thread enter the kernel, by the instruction at an address.
 pub(in crate::clock::vdso) fn prepare_system_call(
     registers: &mut Registers,
     instruction: u64,
@@ -160,8 +148,6 @@ pub(in crate::clock::vdso) fn prepare_system_call(
     registers.regs[..6].copy_from_slice(&arguments);
 }
 
-/// Makes a stopped thread call a function, on a stack that ends at a page's end, to return to an
-/// address, which belongs where [`return_on_stack`] says.
 pub(in crate::clock::vdso) fn prepare_call(
     registers: &mut Registers,
     function: u64,
@@ -175,23 +161,19 @@ pub(in crate::clock::vdso) fn prepare_call(
     registers.regs[..2].copy_from_slice(&arguments);
 }
 
-/// Where on such a stack a call leaves its return address, if not in a register.
 pub(in crate::clock::vdso) fn return_on_stack(_stack_end: u64) -> Option<u64> {
     None
 }
 
-/// What a system call or function returned.
 pub(in crate::clock::vdso) fn returned(registers: &Registers) -> i64 {
     registers.regs[0] as i64
 }
 
-/// Where a thread is, and where its stack ends.
 pub(in crate::clock::vdso) fn position(registers: &Registers) -> (u64, u64) {
     (registers.pc, registers.sp)
 }
 
-/// Whether a word of a stack, followed by others, is where a signal interrupted the thread: the kernel
-/// saves the processor's state, that of a 64-bit program, right behind it.
+/// A signal frame stores PSTATE right after the program counter.
 pub(in crate::clock::vdso) fn is_saved_position(words: &[u64]) -> bool {
     const MODE: u64 = 0x1f;
     matches!(words, [_, state, ..] if state >> 32 == 0 && state & MODE == 0)

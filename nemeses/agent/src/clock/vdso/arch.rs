@@ -1,4 +1,4 @@
-//! The processor: registers, jumps, and the code that a patched process runs.
+//! Selects the architecture-specific code.
 
 #[cfg(target_arch = "x86_64")]
 #[path = "x86_64.rs"]
@@ -9,8 +9,6 @@ mod processor;
 mod processor;
 
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-compile_error!(
-    "the clock of a process is moved by machine code, which is there for x86-64 and aarch64"
-);
+compile_error!("process clock faults are implemented only for x86-64 and aarch64");
 
 pub(super) use processor::*;

@@ -1,21 +1,20 @@
-//! The vDSO of a process as it lies in memory: an ELF shared object of one or two pages.
+//! Symbol lookup in a process's in-memory vDSO. An ELF crate would replace only one function here.
 
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
-use super::machine;
+use super::arch;
 
-/// Largest vDSO that is believed, in bytes. There are two pages of it in Linux 6.
+/// The maximum number of bytes to copy. Linux 6 has two pages.
 const SIZE_MAX: u64 = 1 << 16;
 
 /// A copy of a process's vDSO.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Image {
-    /// Where it begins in that process.
+    /// The load address in the process.
     base: u64,
-    /// What is there.
     bytes: Vec<u8>,
 }
 
@@ -30,8 +29,7 @@ const DT_SYMTAB: u64 = 6;
 const SYMBOL: u64 = 24;
 
 impl Image {
-    /// Copies it from a process; `None` if that has none (a process that is ending, a thread of the
-    /// kernel).
+    /// Copies a process's vDSO. Returns `None` for kernel threads and exiting processes.
     pub(super) fn of(pid: u32) -> io::Result<Option<Self>> {
         let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
         let Some(range) = maps.lines().find_map(|line| {
@@ -45,12 +43,11 @@ impl Image {
         Ok(Some(Self { base: range.start, bytes }))
     }
 
-    /// Where it begins in the process.
     pub(super) fn base(&self) -> u64 {
         self.base
     }
 
-    /// Whether it is of the word size this program is made for.
+    /// Returns whether this is a 64-bit ELF image.
     pub(super) fn is_native(&self) -> bool {
         const ELFCLASS64: u8 = 2;
         self.bytes.starts_with(b"\x7fELF") && self.bytes.get(4) == Some(&ELFCLASS64)
@@ -104,21 +101,21 @@ impl Image {
         })
     }
 
-    /// Address of an instruction in it that enters the kernel.
+    /// Finds the address of a system call instruction.
     pub(super) fn system_call(&self) -> Option<u64> {
-        let wanted = machine::SYSTEM_CALL;
-        let mut places = (0..self.bytes.len()).step_by(machine::ALIGNMENT);
+        let wanted = arch::SYSTEM_CALL;
+        let mut places = (0..self.bytes.len()).step_by(arch::ALIGNMENT);
         let at = places.find(|at| self.bytes[*at..].starts_with(wanted))?;
         Some(self.base + at as u64)
     }
 
-    /// What is at some addresses of the process.
+    /// Returns the bytes in an address range of the process.
     pub(super) fn bytes(&self, range: Range<u64>) -> Option<&[u8]> {
         let from = range.start.checked_sub(self.base)? as usize;
         self.bytes.get(from..from + (range.end - range.start) as usize)
     }
 
-    /// A little-endian number of so many bytes.
+    /// Reads a little-endian integer of `len` bytes.
     fn number(&self, at: u64, len: usize) -> Option<u64> {
         let bytes = self.bytes.get(at as usize..(at as usize).checked_add(len)?)?;
         Some(bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte)))
@@ -135,13 +132,11 @@ pub(super) fn parse_range(text: &str) -> Option<Range<u64>> {
 mod tests {
     use super::*;
 
-    /// The functions of this process's own vDSO are found, each inside of it, and what is not there
-    /// is not.
     #[test]
-    fn functions_of_this_process() {
+    fn finds_functions_in_own_vdso() {
         let image = Image::of(std::process::id()).unwrap().unwrap();
         assert!(image.is_native());
-        for name in machine::FUNCTIONS {
+        for name in arch::FUNCTIONS {
             let range = image.function(name).unwrap_or_else(|| panic!("no {name}"));
             assert!(image.bytes(range).is_some_and(|bytes| !bytes.is_empty()));
         }
@@ -150,9 +145,8 @@ mod tests {
         assert!(image.system_call().is_some());
     }
 
-    /// Nonsense is refused, not followed out of bounds.
     #[test]
-    fn nonsense_has_no_functions() {
+    fn malformed_images_have_no_functions() {
         for fill in [0, 0x7f, 0xff] {
             let image = Image { base: 0x7000, bytes: vec![fill; 4096] };
             assert_eq!(image.function("__vdso_time"), None);

@@ -1,24 +1,19 @@
-//! Other processes' way to the time: the *vDSO*, a few functions that the kernel maps into every
-//! process so that it can read the clock without entering the kernel.
+//! Changing the time that another process sees, by patching its vDSO through ptrace.
 //!
-//! A process is patched by overwriting the first bytes of `clock_gettime`, `gettimeofday` and `time`
-//! in its own copy of the vDSO with a jump to code that asks the kernel and then adds what a shared
-//! [`Cell`](crate::clock::Cell) says. Every program that reads the time in the usual way is reached: C
-//! libraries, Go's runtime, virtual machines. Only clocks that show the time of day are moved;
-//! `CLOCK_MONOTONIC` never jumps on a real machine either.
+//! The first bytes of `clock_gettime`, `gettimeofday` and `time` are replaced by a jump to code
+//! that makes the system call and adds the offset in a shared [`Cell`](crate::clock::Cell). This
+//! covers C libraries, Go and language VMs. `CLOCK_MONOTONIC` is unchanged, as in a real clock
+//! jump.
 //!
-//! Not reached: programs that make the system call themselves, timers that the kernel keeps
-//! (timerfd, absolute waits on the time of day), and a process that has just begun a new program,
-//! until it is patched anew. Interrupting a thread can end its wait early (`EINTR` from
-//! `epoll_wait`), as stopping and continuing a process does.
-//!
-//! [`ptrace`] is the only file that speaks to the kernel about other processes, [`machine`] the only
-//! one that knows the processor.
+//! Direct system calls and kernel timers are not affected, and an exec removes the patch. Patching
+//! can make a blocking call return `EINTR`, as SIGSTOP does.
 
+mod arch;
+mod error;
 mod image;
-mod machine;
 mod patch;
 mod ptrace;
 mod tracee;
 
-pub use patch::{Error, Reading, check, has_cell, is_patched, patch, read_clock, restore};
+pub use error::Error;
+pub use patch::{Reading, check, has_cell, is_patched, patch, read_clock, restore};

@@ -1,27 +1,22 @@
-//! ptrace(2) and waitpid(2), as far as they are needed here, with errors instead of -1.
-//!
-//! The wrappers of the nix crate do not suffice: they know no real-time signals, and a stopped thread
-//! that was about to get one would lose it.
+//! Wrappers for ptrace(2) and waitpid(2). Those of the nix crate would lose real-time signals.
 
 #![expect(unsafe_code, reason = "ptrace takes untyped pointers; every call of it is in this file")]
 
 use std::io;
 
-use super::machine::Registers;
+use super::arch::Registers;
 
-/// A thread, by its number.
+/// A thread id.
 pub(super) type Tid = libc::pid_t;
 
-/// What waiting for a thread has found.
+/// The state of a traced thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// Nothing yet.
     Running,
-    /// It is about to be given a signal.
+    /// A signal-delivery stop.
     Signal(i32),
-    /// It stands still because it was told to, or with the rest of its process.
+    /// An interrupt stop or a group stop.
     Stop,
-    /// It has ended.
     Gone,
 }
 
@@ -36,38 +31,35 @@ fn request(request: libc::c_uint, tid: Tid, address: u64, data: u64) -> io::Resu
     check(unsafe { libc::ptrace(request, tid, address, data) })
 }
 
-/// Becomes the tracer of a thread, without stopping it. Ends with the calling thread.
+/// Attaches without stopping the thread. Tracing ends when the calling thread exits.
 pub(super) fn seize(tid: Tid) -> io::Result<()> {
     request(libc::PTRACE_SEIZE, tid, 0, 0)
 }
 
-/// Tells a thread to stop.
 pub(super) fn interrupt(tid: Tid) -> io::Result<()> {
     request(libc::PTRACE_INTERRUPT, tid, 0, 0)
 }
 
-/// Lets a stopped thread go on, with a signal or 0.
+/// Resumes a thread, delivering `signal` unless it is 0.
 pub(super) fn resume(tid: Tid, signal: i32) -> io::Result<()> {
     request(libc::PTRACE_CONT, tid, 0, signal as u64)
 }
 
-/// Lets a stopped thread do one instruction.
 pub(super) fn step(tid: Tid) -> io::Result<()> {
     request(libc::PTRACE_SINGLESTEP, tid, 0, 0)
 }
 
-/// Ceases to be the tracer of a stopped thread.
 pub(super) fn detach(tid: Tid) -> io::Result<()> {
     request(libc::PTRACE_DETACH, tid, 0, 0)
 }
 
-/// Writes a word into the memory of a stopped thread, even where that may not write itself.
+/// Writes a word of memory, even to a read-only page.
 pub(super) fn poke(tid: Tid, address: u64, word: u64) -> io::Result<()> {
     request(libc::PTRACE_POKEDATA, tid, address, word)
 }
 
-/// Looks once what has become of a thread.
-pub(super) fn look(tid: Tid) -> io::Result<Wait> {
+/// Polls a thread's state without blocking.
+pub(super) fn poll(tid: Tid) -> io::Result<Wait> {
     let mut status = 0;
     // SAFETY: `status` outlives the call.
     match unsafe { libc::waitpid(tid, &raw mut status, libc::WNOHANG | libc::__WALL) } {

@@ -1,4 +1,4 @@
-//! A process that stands still, and a thread of it that does something for us meanwhile.
+//! Stopping a process and running injected calls on one of its threads.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -7,24 +7,21 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
-use super::machine::{self, Registers};
-use super::patch::Error;
+use super::arch::{self, Registers};
+use super::error::Error;
 use super::ptrace::{self, Tid, Wait};
 
-/// How long a thread may take to stop. One that waits for a disk stops only after that, and one
-/// that waits for a child to begin a program only then.
-const STOP_WITHIN: Duration = Duration::from_secs(2);
+/// The timeout for a thread to stop, which disk I/O or vfork can delay.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a thread may take for what it does for us: a few microseconds of work on a machine
-/// that may be busy.
-const WORK_WITHIN: Duration = Duration::from_secs(4);
+/// The timeout for an injected call.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Signals that tell of what the thread itself does; those must get through.
+/// Signals caused by the thread's own instructions, which must not be blocked.
 const SYNCHRONOUS: [i32; 6] =
     [libc::SIGILL, libc::SIGTRAP, libc::SIGBUS, libc::SIGFPE, libc::SIGSEGV, libc::SIGSYS];
 
-/// All others, as the kernel keeps them: signal `n` as bit `n - 1`. Those of them that no thread can
-/// block come all the same.
+/// The mask of all other signals, with signal `n` at bit `n - 1`.
 const ASYNCHRONOUS: u64 = {
     let mut mask = u64::MAX;
     let mut index = 0;
@@ -35,8 +32,7 @@ const ASYNCHRONOUS: u64 = {
     mask
 };
 
-/// Runs `work` in a thread that may become a tracer. Whatever it leaves attached or about to stop,
-/// the kernel lets go when that thread ends.
+/// Runs `work` on a temporary thread, whose exit makes the kernel detach any remaining tracees.
 pub(super) fn as_tracer<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| match scope.spawn(work).join() {
         Ok(result) => result,
@@ -44,24 +40,24 @@ pub(super) fn as_tracer<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     })
 }
 
-/// Waits until a thread is seen to do something else than run.
+/// Waits for a thread to stop or exit. Returns `None` on timeout.
 fn wait(tid: Tid, within: Duration) -> io::Result<Option<Wait>> {
-    /// A stop takes some ten microseconds: so many looks before the processor is given up.
-    const EAGER_LOOKS: u32 = 2000;
+    /// A stop takes only microseconds, so spin before sleeping.
+    const SPINS: u32 = 2000;
     let deadline = Instant::now() + within;
-    let mut looks = 0;
+    let mut polls = 0;
     loop {
-        match ptrace::look(tid)? {
+        match ptrace::poll(tid)? {
             Wait::Running if Instant::now() >= deadline => return Ok(None),
-            Wait::Running if looks < EAGER_LOOKS => std::hint::spin_loop(),
+            Wait::Running if polls < SPINS => std::hint::spin_loop(),
             Wait::Running => std::thread::sleep(Duration::from_micros(100)),
             other => return Ok(Some(other)),
         }
-        looks += 1;
+        polls += 1;
     }
 }
 
-/// Some or all threads of a process, stopped. They go on when this is dropped.
+/// Stopped threads of a process. They resume on drop.
 pub(super) struct Stopped {
     pid: u32,
     threads: BTreeSet<Tid>,
@@ -72,7 +68,7 @@ impl Stopped {
     pub(super) fn all(pid: u32) -> Result<Self, Error> {
         let mut stopped = Self { pid, threads: BTreeSet::new() };
         let mut ended = BTreeSet::new();
-        // A thread that still runs may start another: look until there is no new one.
+        // Running threads can spawn more, so repeat until no new one appears.
         loop {
             let new: Vec<Tid> = tids(pid)?
                 .into_iter()
@@ -106,7 +102,7 @@ impl Stopped {
         let failed = self.failed("stop a thread");
         match ptrace::seize(tid) {
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => return Ok(false),
-            // Threads that have ended and wait for the others cannot be traced either.
+            // Zombie threads also give EPERM.
             Err(error) if error.raw_os_error() == Some(libc::EPERM) => {
                 return if is_zombie(self.pid, tid) {
                     Ok(false)
@@ -118,7 +114,7 @@ impl Stopped {
         }
         ptrace::interrupt(tid).map_err(&failed)?;
         loop {
-            match wait(tid, STOP_WITHIN).map_err(&failed)? {
+            match wait(tid, STOP_TIMEOUT).map_err(&failed)? {
                 Some(Wait::Stop) => break,
                 // A signal was on its way: it is delivered, and the stop comes next.
                 Some(Wait::Signal(signal)) => ptrace::resume(tid, signal).map_err(&failed)?,
@@ -130,37 +126,36 @@ impl Stopped {
         Ok(true)
     }
 
-    /// Sees to it that no thread is at one of these addresses, nor in a handler of a signal that came
-    /// there, so that the bytes there may be changed; `false` if that cannot be had now.
+    /// Moves all threads out of `ranges`, so that the code there can be changed. Returns `false` if
+    /// that is not possible now.
     pub(super) fn clear(&self, ranges: &[Range<u64>]) -> Result<bool, Error> {
         for tid in &self.threads {
-            if !self.leads_out(*tid, ranges).map_err(self.failed("look at a thread"))? {
+            if !self.step_out(*tid, ranges).map_err(self.failed("inspect a thread"))? {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    /// Lets a thread that is at one of these addresses go on to the end of what it does there.
-    /// `false` if it does not end soon, or if the innermost part of its stack looks as if a signal
-    /// had interrupted it there. (Bare addresses mean nothing: stacks are full of old ones.)
-    fn leads_out(&self, tid: Tid, ranges: &[Range<u64>]) -> io::Result<bool> {
-        /// Telling the time takes some hundred instructions.
+    /// Single-steps a thread out of `ranges`. Returns `false` if that takes too long, or if a
+    /// signal frame on its stack would return there.
+    fn step_out(&self, tid: Tid, ranges: &[Range<u64>]) -> io::Result<bool> {
+        /// Reading the clock takes a few hundred instructions.
         const STEPS_MAX: u32 = 5000;
-        /// A signal frame with the largest registers there are, and what a handler needs.
-        const STACK_LOOK: usize = 16 << 10;
+        /// Enough for the largest signal frame and a handler's own frames.
+        const STACK_SCAN_BYTES: usize = 16 << 10;
         let hit = |address: u64| ranges.iter().any(|range| range.contains(&address));
-        let (at, _) = machine::position(&ptrace::registers(tid)?);
+        let (at, _) = arch::position(&ptrace::registers(tid)?);
         if hit(at) {
             let blocked = ptrace::blocked(tid)?;
             ptrace::set_blocked(tid, blocked | ASYNCHRONOUS)?;
             let left = (|| {
                 for _ in 0..STEPS_MAX {
                     ptrace::step(tid)?;
-                    if wait(tid, WORK_WITHIN)? != Some(Wait::Signal(libc::SIGTRAP)) {
+                    if wait(tid, CALL_TIMEOUT)? != Some(Wait::Signal(libc::SIGTRAP)) {
                         return Ok(false);
                     }
-                    if !hit(machine::position(&ptrace::registers(tid)?).0) {
+                    if !hit(arch::position(&ptrace::registers(tid)?).0) {
                         return Ok(true);
                     }
                 }
@@ -171,14 +166,13 @@ impl Stopped {
                 return left;
             }
         }
-        let (_, stack) = machine::position(&ptrace::registers(tid)?);
+        let (_, stack) = arch::position(&ptrace::registers(tid)?);
         let memory = File::open(format!("/proc/{}/mem", self.pid))?;
-        let mut words = vec![0; STACK_LOOK];
-        // What cannot be read is no stack.
+        let mut words = vec![0; STACK_SCAN_BYTES];
         let read = memory.read_at(&mut words, stack & !7).unwrap_or(0);
         let words = words[..read].chunks_exact(8).filter_map(|word| word.try_into().ok());
         let words: Vec<u64> = words.map(u64::from_le_bytes).collect();
-        let interrupted = |index| hit(words[index]) && machine::is_saved_position(&words[index..]);
+        let interrupted = |index| hit(words[index]) && arch::is_saved_position(&words[index..]);
         Ok(!(0..words.len()).any(interrupted))
     }
 
@@ -207,17 +201,17 @@ impl Drop for Stopped {
     }
 }
 
-/// A stopped thread that works for us. When this is dropped it is as it was before.
+/// A thread that runs injected calls. Its registers and signal mask are restored on drop.
 pub(super) struct Borrowed<'a> {
     stopped: &'a mut Stopped,
     tid: Tid,
     saved: Registers,
     blocked: u64,
-    /// Signals that came in spite of everything (SIGSTOP), for later.
+    /// Unblockable signals that arrived meanwhile and are re-sent on drop.
     deferred: Vec<i32>,
 }
 
-/// When a call was begun and when it was seen to be over.
+/// Clock readings from just before and just after a call.
 pub(super) struct Span<T> {
     pub(super) before: T,
     pub(super) after: T,
@@ -228,7 +222,7 @@ impl Borrowed<'_> {
         self.stopped.failed(attempted)
     }
 
-    /// Writes bytes into the process, even where it may not write itself.
+    /// Writes to the process's memory, even to read-only pages.
     pub(super) fn write(&self, address: u64, bytes: &[u8]) -> Result<(), Error> {
         let failed = self.failed("write into the memory");
         for (index, chunk) in bytes.chunks(8).enumerate() {
@@ -253,7 +247,7 @@ impl Borrowed<'_> {
         Ok(bytes)
     }
 
-    /// Has the thread make a system call, by the instruction at an address.
+    /// Injects a system call through the instruction at `instruction`.
     pub(super) fn system_call(
         &mut self,
         instruction: u64,
@@ -262,11 +256,11 @@ impl Borrowed<'_> {
         arguments: [u64; 6],
     ) -> Result<u64, Error> {
         let mut registers = self.saved;
-        machine::prepare_system_call(&mut registers, instruction, number, arguments);
+        arch::prepare_system_call(&mut registers, instruction, number, arguments);
         ptrace::set_registers(self.tid, &registers).map_err(self.failed("set registers"))?;
-        self.go(ptrace::step)?;
+        self.run_to_trap(ptrace::step)?;
         let registers = ptrace::registers(self.tid).map_err(self.failed("read registers"))?;
-        let result = machine::returned(&registers);
+        let result = arch::returned(&registers);
         if (-4095..0).contains(&result) {
             let source = io::Error::from_raw_os_error(-result as i32);
             return Err(Error::Call { pid: self.stopped.pid, name, source });
@@ -285,47 +279,47 @@ impl Borrowed<'_> {
         clock: impl Fn() -> T,
     ) -> Result<(i64, Span<T>), Error> {
         let mut registers = self.saved;
-        machine::prepare_call(&mut registers, function, arguments, stack_end, return_to);
-        if let Some(at) = machine::return_on_stack(stack_end) {
+        arch::prepare_call(&mut registers, function, arguments, stack_end, return_to);
+        if let Some(at) = arch::return_on_stack(stack_end) {
             self.write(at, &return_to.to_le_bytes())?;
         }
         ptrace::set_registers(self.tid, &registers).map_err(self.failed("set registers"))?;
         let before = clock();
-        self.go(|tid| ptrace::resume(tid, 0))?;
+        self.run_to_trap(|tid| ptrace::resume(tid, 0))?;
         let after = clock();
         let registers = ptrace::registers(self.tid).map_err(self.failed("read registers"))?;
-        let (at, _) = machine::position(&registers);
+        let (at, _) = arch::position(&registers);
         if !(return_to..=return_to + 4).contains(&at) {
-            return Err(Error::Strayed { pid: self.stopped.pid, at });
+            return Err(Error::UnexpectedStop { pid: self.stopped.pid, at });
         }
-        Ok((machine::returned(&registers), Span { before, after }))
+        Ok((arch::returned(&registers), Span { before, after }))
     }
 
-    /// Lets the thread go on until it has done what it was prepared for.
-    fn go(&mut self, start: impl Fn(Tid) -> io::Result<()>) -> Result<(), Error> {
-        start(self.tid).map_err(self.failed("let a thread go on"))?;
+    /// Runs the thread until its next SIGTRAP.
+    fn run_to_trap(&mut self, start: impl Fn(Tid) -> io::Result<()>) -> Result<(), Error> {
+        start(self.tid).map_err(self.failed("resume a thread"))?;
         loop {
-            match wait(self.tid, WORK_WITHIN).map_err(self.failed("wait for a thread"))? {
+            match wait(self.tid, CALL_TIMEOUT).map_err(self.failed("wait for a thread"))? {
                 Some(Wait::Signal(libc::SIGTRAP)) => return Ok(()),
                 Some(Wait::Signal(signal)) if SYNCHRONOUS.contains(&signal) => {
                     return Err(Error::Faulted { pid: self.stopped.pid, signal });
                 }
                 Some(Wait::Signal(signal)) => self.deferred.push(signal),
-                // The rest of the process was stopped (SIGSTOP); what is asked for goes first.
+                // Finish the call even if the process has received SIGSTOP.
                 Some(Wait::Stop) => {}
                 Some(Wait::Gone) => return Err(Error::Gone { pid: self.stopped.pid }),
                 Some(Wait::Running) | None => {
                     return Err(Error::Stuck { pid: self.stopped.pid });
                 }
             }
-            start(self.tid).map_err(self.failed("let a thread go on"))?;
+            start(self.tid).map_err(self.failed("resume a thread"))?;
         }
     }
 }
 
 impl Drop for Borrowed<'_> {
     fn drop(&mut self) {
-        // Each fails only if the thread has been killed, which is no concern of ours.
+        // These fail only if the thread has been killed.
         let _ = ptrace::set_registers(self.tid, &self.saved);
         let _ = ptrace::set_blocked(self.tid, self.blocked);
         for signal in &self.deferred {
@@ -334,7 +328,7 @@ impl Drop for Borrowed<'_> {
     }
 }
 
-/// The threads of a process, the first one first.
+/// Lists a process's threads, starting with the main thread.
 fn tids(pid: u32) -> Result<Vec<Tid>, Error> {
     let gone = |_| Error::Gone { pid };
     let entries = fs::read_dir(format!("/proc/{pid}/task")).map_err(gone)?;
@@ -349,7 +343,7 @@ fn is_zombie(pid: u32, tid: Tid) -> bool {
     stat.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with(['Z', 'X']))
 }
 
-/// Who traces a process already; 0 if nobody.
+/// Returns the pid of a process's tracer, or 0.
 fn tracer(pid: u32) -> u32 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("TracerPid:"));

@@ -1,23 +1,20 @@
-//! x86-64.
+//! The replacement clock functions and the calling conventions for x86-64.
 
-#![expect(
-    unsafe_code,
-    reason = "what a patched process runs is written in the processor's language"
-)]
+#![expect(unsafe_code, reason = "the injected code is written in assembly")]
 
 pub(in crate::clock::vdso) use libc::user_regs_struct as Registers;
 
-/// The functions of the vDSO that tell the time of day. The order is that of [`code`].
+/// The vDSO functions to patch, in the order of the entry points of [`code`].
 pub(in crate::clock::vdso) const FUNCTIONS: [&str; 3] =
     ["__vdso_clock_gettime", "__vdso_gettimeofday", "__vdso_time"];
 
-/// The instruction that enters the kernel.
+/// `syscall`.
 pub(in crate::clock::vdso) const SYSTEM_CALL: &[u8] = &[0x0f, 0x05];
 
-/// Instructions lie at multiples of this many bytes.
+/// The alignment of instructions, in bytes.
 pub(in crate::clock::vdso) const ALIGNMENT: usize = 1;
 
-/// The instruction that stops a process for its tracer.
+/// `int3`.
 pub(in crate::clock::vdso) const BREAKPOINT: &[u8] = &[0xcc];
 
 /// Length of a [`jump`].
@@ -25,13 +22,12 @@ pub(in crate::clock::vdso) const JUMP: usize = 12;
 
 const CODE_SIZE: usize = 512;
 
-// What patched functions run. It is copied into another process, so it refers to nothing outside.
-// Like the functions it stands for it may use rax, rcx, rdx, rsi, rdi and r8 to r11.
+// Position-independent code that is copied into the target. It may clobber rax, rcx, rdx, rsi, rdi
+// and r8 to r11.
 //
-// The cell holds, in 64-bit words, the number of the slot in force, and from byte 64 on slots of
-// four: offset and base in nanoseconds, and a rate in units of 2^-32. The kernel's time `t` becomes
-// `t + offset + (t - base) * rate`. A writer fills another slot before it changes the number; so a
-// reader that finds the same number before and after has read one slot and not two.
+// The cell starts with the index of the active slot. Slots of four 64-bit words start at byte 64:
+// offset and base in nanoseconds, and a rate in units of 2^-32. The kernel time `t` becomes `t +
+// offset + (t - base) * rate`. As in a seqlock, a reader retries if the index changed.
 std::arch::global_asm!(
     r#"
     .pushsection .rodata.deposed_clock, "a", @progbits
@@ -130,8 +126,7 @@ unsafe extern "C" {
     safe static CODE: [u8; CODE_SIZE];
 }
 
-/// The code, for a cell at an address of the process it is copied to, and where in it each of
-/// [`FUNCTIONS`] begins.
+/// Returns the code for a cell mapped at `cell`, and the offset of each entry point.
 pub(in crate::clock::vdso) fn code(cell: u64) -> (Vec<u8>, [u64; FUNCTIONS.len()]) {
     let mut code = CODE.to_vec();
     let entry = |index: usize| {
@@ -143,27 +138,27 @@ pub(in crate::clock::vdso) fn code(cell: u64) -> (Vec<u8>, [u64; FUNCTIONS.len()
     (code, entries)
 }
 
-/// A jump to an address. It uses rax, which no function is given anything in.
+/// Encodes a jump through rax, which carries no argument.
 pub(in crate::clock::vdso) fn jump(to: u64) -> [u8; JUMP] {
     let mut bytes = [0x48, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xe0];
     bytes[2..10].copy_from_slice(&to.to_le_bytes());
     bytes
 }
 
-/// Where a [`jump`] goes, if these bytes begin with one.
+/// Decodes the target of a [`jump`].
 pub(in crate::clock::vdso) fn jump_target(bytes: &[u8]) -> Option<u64> {
     let to = u64::from_le_bytes(bytes.get(2..10)?.try_into().ok()?);
     bytes.starts_with(&jump(to)).then_some(to)
 }
 
-/// Makes a stopped thread enter the kernel, by the instruction at an address.
+/// Sets the registers for a system call through the instruction at `instruction`.
 pub(in crate::clock::vdso) fn prepare_system_call(
     registers: &mut Registers,
     instruction: u64,
     number: libc::c_long,
     arguments: [u64; 6],
 ) {
-    // Not in a system call: the kernel is not to begin an interrupted one again.
+    // Prevent the kernel from restarting an interrupted system call.
     registers.orig_rax = u64::MAX;
     registers.rip = instruction;
     registers.rax = number as u64;
@@ -171,8 +166,7 @@ pub(in crate::clock::vdso) fn prepare_system_call(
         arguments;
 }
 
-/// Makes a stopped thread call a function, on a stack that ends at a page's end, to return to an
-/// address, which belongs where [`return_on_stack`] says.
+/// Sets the registers for a function call on a fresh stack.
 pub(in crate::clock::vdso) fn prepare_call(
     registers: &mut Registers,
     function: u64,
@@ -184,28 +178,28 @@ pub(in crate::clock::vdso) fn prepare_call(
     registers.orig_rax = u64::MAX;
     registers.rip = function;
     registers.rsp = stack_end - 8;
-    // String instructions count upwards in every function.
+    // The ABI requires a clear direction flag.
     registers.eflags &= !DIRECTION_FLAG;
     [registers.rdi, registers.rsi] = arguments;
 }
 
-/// Where on such a stack a call leaves its return address, if not in a register.
+/// Returns the stack address for the return address, or `None` if a register holds it.
 pub(in crate::clock::vdso) fn return_on_stack(stack_end: u64) -> Option<u64> {
     Some(stack_end - 8)
 }
 
-/// What a system call or function returned.
+/// Returns the result of a system call or function.
 pub(in crate::clock::vdso) fn returned(registers: &Registers) -> i64 {
     registers.rax as i64
 }
 
-/// Where a thread is, and where its stack ends.
+/// Returns the instruction pointer and the stack pointer.
 pub(in crate::clock::vdso) fn position(registers: &Registers) -> (u64, u64) {
     (registers.rip, registers.rsp)
 }
 
-/// Whether a word of a stack, followed by others, is where a signal interrupted the thread: the kernel
-/// saves the flags and the code segment right behind it.
+/// Returns whether these stack words look like the saved instruction pointer of a signal frame,
+/// which is followed by the flags and the code segment.
 pub(in crate::clock::vdso) fn is_saved_position(words: &[u64]) -> bool {
     const USER_CODE_SEGMENT: u64 = 0x33;
     const FLAGS: u64 = (1 << 22) - 1;
@@ -220,17 +214,15 @@ pub(in crate::clock::vdso) fn is_saved_position(words: &[u64]) -> bool {
 mod tests {
     use super::*;
 
-    /// A jump is recognised by where it goes, and other code is not one.
     #[test]
-    fn jumps_are_recognised() {
+    fn jumps_round_trip() {
         assert_eq!(jump_target(&jump(0x7f12_3456_789a)), Some(0x7f12_3456_789a));
         assert_eq!(jump_target(&[0x55, 0x48, 0x89, 0xe5, 0, 0, 0, 0, 0, 0, 0, 0]), None);
         assert_eq!(jump_target(&[0x48]), None);
     }
 
-    /// The code knows its cell, and its functions begin inside of it.
     #[test]
-    fn code_is_whole() {
+    fn code_embeds_the_cell_address_and_entry_points() {
         let (code, entries) = code(0x1234);
         assert_eq!(code[..8], 0x1234_u64.to_le_bytes());
         assert!(entries.iter().all(|entry| (24..CODE_SIZE as u64).contains(entry)));

@@ -1,14 +1,12 @@
-//! A layer over the folder of a store's data: a file system of our own (FUSE) that passes everything
-//! through until trouble is wanted.
+//! I/O errors and slow syncs, injected by a FUSE pass-through mounted over the data directory.
 //!
-//! A process keeps what it has open, so the store is stopped before the layer is mounted and started on
-//! it; and stopped again before it is taken away. While it lies there it changes nothing but time: the
-//! holder of the fault answers each request with what lies beneath. When that process dies, requests fail
-//! at once (`ENOTCONN`) rather than hang, and undoing unmounts what is left of it.
+//! Open files bypass a new mount, so the store is restarted when the [`Layer`] is mounted and when
+//! it is removed. In between, any number of [`IoFault`]s can be applied. If the FUSE server dies,
+//! requests fail with `ENOTCONN` instead of hanging.
 
+mod injector;
+mod inodes;
 mod pass_through;
-mod server;
-mod wire;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -21,44 +19,45 @@ use nix::sys::stat::{Mode, umask};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use self::server::{Notes, Server};
+pub use self::injector::IoKind;
+use self::injector::{ControlFiles, Injector, Settings};
+use self::inodes::Inodes;
 use crate::sys::tool::run_script;
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
-/// The type of its file system, as mounts name it.
+/// The file system type in `/proc/mounts`.
 const KIND: &str = "fuse.deposed";
 
-/// How long a layer may take to make the trouble that is wanted.
-const TROUBLE_WITHIN: Duration = Duration::from_secs(3);
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// The timeout for the server to activate a requested fault.
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Lays a layer over a store's data.
+/// Mounts the pass-through over a store's data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layer {
-    /// Where its data is.
+    /// The store's data directory.
     pub data: PathBuf,
     /// An idempotent script for `/bin/sh` that kills the store and returns when it is gone.
     pub stop: String,
-    /// One that starts it and does not wait for it.
+    /// A script that starts the store without waiting for it.
     pub start: String,
 }
 
-/// What is to be taken away.
+/// The undo record of a [`Layer`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Laid {
+pub struct LayerUndo {
     data: PathBuf,
-    notes: Notes,
+    control: ControlFiles,
     stop: String,
     start: String,
 }
 
-/// The notes of the layer over some data.
-fn notes(home: &StateDir, data: &Path) -> Notes {
+fn control(state: &StateDir, data: &Path) -> ControlFiles {
     let name = data.to_string_lossy().trim_matches('/').replace('/', "-");
-    Notes(home.volatile().join("layers").join(name))
+    ControlFiles(state.volatile().join("layers").join(name))
 }
 
-/// How many layers lie over a folder.
+/// Counts the pass-through mounts on a directory.
 fn layers(data: &Path) -> usize {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let is_one = |line: &&str| {
@@ -69,13 +68,13 @@ fn layers(data: &Path) -> usize {
 }
 
 impl Primitive for Layer {
-    type Undo = Laid;
+    type Undo = LayerUndo;
 
     const HELD: bool = true;
 
-    fn plan(&self, home: &StateDir) -> Result<Laid> {
+    fn plan(&self, state: &StateDir) -> Result<LayerUndo> {
         let failed = |reason: &dyn std::fmt::Display| {
-            AgentError::new(format!("lay a layer over {}", self.data.display()), reason)
+            AgentError::new(format!("mount a FUSE layer over {}", self.data.display()), reason)
         };
         let data = fs::canonicalize(&self.data).map_err(|error| failed(&error))?;
         let device = File::options().read(true).write(true).open("/dev/fuse");
@@ -84,149 +83,129 @@ impl Primitive for Layer {
         if layers(&data) > 0 {
             return Err(failed(&"there is one already"));
         }
-        if [home.volatile(), home.lasting()].iter().any(|path| path.starts_with(&data)) {
+        if state.is_inside(&data) {
             return Err(failed(&"the agent keeps its own records there"));
         }
-        let notes = notes(home, &data);
-        Ok(Laid { data, notes, stop: self.stop.clone(), start: self.start.clone() })
+        let control = control(state, &data);
+        Ok(LayerUndo { data, control, stop: self.stop.clone(), start: self.start.clone() })
     }
 
-    fn apply(&self, undo: &Laid) -> Result<()> {
-        undo.notes.remove().map_err(|error| AgentError::new("remove old notes", error))?;
+    fn apply(&self, undo: &LayerUndo) -> Result<()> {
+        undo.control.remove()?;
         run_script(&undo.stop)
     }
 
-    fn hold(&self, undo: &Laid, ready: &Path) -> Result<()> {
-        let failed = |what: &str, error: io::Error| {
-            AgentError::new(format!("{what} {}", undo.data.display()), error)
-        };
-        let server =
-            Server::mount(&undo.data).map_err(|error| failed("mount a layer over", error))?;
-        let server = Arc::new(server);
-        // Modes are masked before they are sent here.
+    fn hold(&self, undo: &LayerUndo, ready: &Path) -> Result<()> {
+        let failed = AgentError::at("serve a FUSE layer over", &undo.data);
+        let inodes = Arc::new(Inodes::new(&undo.data).map_err(&failed)?);
+        let injector = Arc::new(Injector::default());
+        // The kernel has already applied the caller's umask to each request.
         let mask = umask(Mode::empty()).bits();
-        server.serve();
+        let session = pass_through::mount(&undo.data, KIND, &inodes, &injector).map_err(&failed)?;
         run_script(&format!("umask {mask:04o}\n{}", undo.start))?;
-        fs::write(ready, "").map_err(|error| failed("say that a layer is over", error))?;
-        server.watch(&undo.notes).map_err(|error| failed("keep notes of the layer over", error))
+        fs::write(ready, "").map_err(&failed)?;
+        let drop_caches = || {
+            for inode in inodes.numbers() {
+                // This fails for inodes that the kernel has not cached.
+                let _ = session.notifier().inval_inode(inode, 0, 0);
+            }
+        };
+        injector.watch(&undo.control, drop_caches).map_err(failed)
     }
 
-    fn prove(&self, undo: &Laid) -> Result<Observation> {
+    fn prove(&self, undo: &LayerUndo) -> Result<Observation> {
         let layers = layers(&undo.data);
         Ok(Observation {
             holds: layers == 1,
-            summary: format!("{layers} layers over {}", undo.data.display()),
+            summary: format!("{layers} FUSE layers over {}", undo.data.display()),
             figures: json!({}),
         })
     }
 
     /// The store must not see its disk vanish: it is killed first.
-    fn release(undo: &Laid) -> Result<()> {
+    fn release(undo: &LayerUndo) -> Result<()> {
         run_script(&undo.stop)?;
         umount(&undo.data)
             .map_err(|errno| AgentError::new(format!("unmount {}", undo.data.display()), errno))
     }
 
-    fn undo(undo: &Laid) -> Result<()> {
-        let failed = |what: &str, error: &dyn std::fmt::Display| {
-            AgentError::new(format!("{what} {}", undo.data.display()), error)
-        };
+    fn undo(undo: &LayerUndo) -> Result<()> {
         if layers(&undo.data) > 0 {
             run_script(&undo.stop)?;
         }
         while layers(&undo.data) > 0 {
-            // Nobody answers there any more: an ordinary end might wait for ever.
-            umount2(&undo.data, MntFlags::MNT_DETACH).map_err(|e| failed("unmount", &e))?;
+            // The server is gone, so a normal unmount could block forever.
+            umount2(&undo.data, MntFlags::MNT_DETACH)
+                .map_err(AgentError::at("unmount", &undo.data))?;
         }
-        undo.notes.remove().map_err(|e| failed("remove notes on", &e))?;
+        undo.control.remove()?;
         run_script(&undo.start)
     }
 
-    fn prove_undone(undo: &Laid) -> Result<Observation> {
+    fn prove_undone(undo: &LayerUndo) -> Result<Observation> {
         let layers = layers(&undo.data);
         Ok(Observation {
             holds: layers == 0,
-            summary: format!("{layers} layers over {}", undo.data.display()),
+            summary: format!("{layers} FUSE layers over {}", undo.data.display()),
             figures: json!({}),
         })
     }
 }
 
-/// What is done to files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum IoKind {
-    /// Reads of what the kernel does not remember; when trouble begins it remembers nothing.
-    Read,
-    /// Whatever changes files and folders.
-    Write,
-    /// Syncs of either.
-    Fsync,
-}
-
-impl IoKind {
-    /// `read`, `write`, `fsync`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Write => "write",
-            Self::Fsync => "fsync",
-        }
-    }
-}
-
-/// IoFault with the data of a store that runs on a [`Layer`].
+/// Injects I/O errors or sync latency into a mounted [`Layer`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IoFault {
-    /// Where the data is.
+    /// The store's data directory.
     pub data: PathBuf,
-    /// What fails, with `EIO`.
+    /// The operations that fail with `EIO`.
     pub fail: Vec<IoKind>,
-    /// How long each sync waits before it is done, in milliseconds.
+    /// The delay added to each sync, in milliseconds.
     pub fsync_ms: u64,
 }
 
-/// Whom to tell that there is to be no trouble any more.
+/// The undo record of an [`IoFault`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Troubled {
+pub struct IoFaultUndo {
     data: PathBuf,
-    notes: Notes,
+    control: ControlFiles,
 }
 
-impl Troubled {
-    /// A file of ours, to be read and written.
+impl IoFaultUndo {
     fn probe(&self) -> PathBuf {
         self.data.join(".deposed-probe")
     }
 
-    /// Whether there is a layer, and somebody who answers for it.
-    fn answers(&self) -> bool {
+    /// Returns whether the layer is mounted and its server is alive.
+    fn is_served(&self) -> bool {
         let listed = fs::read_dir(&self.data);
         let dead = [Some(libc::ENOTCONN), Some(libc::ECONNABORTED)];
         let is_dead = listed.is_err_and(|error| dead.contains(&error.raw_os_error()));
         layers(&self.data) > 0 && !is_dead
     }
 
-    /// Has the layer make this trouble, and waits until it does.
-    fn have(&self, trouble: &IoFault) -> Result<()> {
+    /// Requests a fault and waits until the server has activated it.
+    fn activate(&self, settings: &Settings) -> Result<()> {
         let failed = |reason: &dyn std::fmt::Display| {
-            AgentError::new(format!("tell the layer over {}", self.data.display()), reason)
+            AgentError::new(
+                format!("configure the FUSE layer over {}", self.data.display()),
+                reason,
+            )
         };
-        self.notes.want(trouble).map_err(|error| failed(&error))?;
-        let end = Instant::now() + TROUBLE_WITHIN;
-        while self.answers() && self.notes.state().trouble != *trouble {
+        self.control.request(settings).map_err(|error| failed(&error))?;
+        let end = Instant::now() + ACTIVATION_TIMEOUT;
+        while self.is_served() && self.control.status().settings != *settings {
             if Instant::now() > end {
-                return Err(failed(&format!("it did not act within {TROUBLE_WITHIN:?}")));
+                return Err(failed(&format!("it did not act within {ACTIVATION_TIMEOUT:?}")));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
-    /// Does what a program would, and says what came of it and how long it took.
-    fn try_out(&self, what: IoKind) -> (io::Result<()>, Duration) {
+    /// Performs one operation on the probe file and times it.
+    fn try_io(&self, kind: IoKind) -> (io::Result<()>, Duration) {
         let start = Instant::now();
-        let done = match what {
+        let done = match kind {
             IoKind::Read => fs::read(self.probe()).map(drop),
             IoKind::Write => File::options()
                 .write(true)
@@ -239,80 +218,84 @@ impl Troubled {
 }
 
 impl Primitive for IoFault {
-    type Undo = Troubled;
+    type Undo = IoFaultUndo;
 
-    // A file of ours is on the disk.
+    // The probe file is on the disk.
     const SURVIVES_REBOOT: bool = true;
 
-    fn plan(&self, home: &StateDir) -> Result<Troubled> {
+    fn plan(&self, state: &StateDir) -> Result<IoFaultUndo> {
         let failed = |reason: &dyn std::fmt::Display| {
-            AgentError::new(format!("make trouble in {}", self.data.display()), reason)
+            AgentError::new(format!("inject I/O faults in {}", self.data.display()), reason)
         };
         let data = fs::canonicalize(&self.data).map_err(|error| failed(&error))?;
         if layers(&data) == 0 {
-            return Err(failed(&"no layer lies over it"));
+            return Err(failed(&"no FUSE layer is mounted there"));
         }
-        let notes = notes(home, &data);
-        Ok(Troubled { data, notes })
+        let control = control(state, &data);
+        Ok(IoFaultUndo { data, control })
     }
 
-    fn apply(&self, undo: &Troubled) -> Result<()> {
+    fn apply(&self, undo: &IoFaultUndo) -> Result<()> {
         fs::write(undo.probe(), b"probe")
             .map_err(|error| AgentError::new(format!("write {}", undo.probe().display()), error))?;
-        undo.have(self)
+        undo.activate(&Settings { fail: self.fail.clone(), fsync_ms: self.fsync_ms })
     }
 
-    fn prove(&self, undo: &Troubled) -> Result<Observation> {
-        let mut doubts = Vec::new();
-        for what in &self.fail {
-            match undo.try_out(*what).0 {
+    fn prove(&self, undo: &IoFaultUndo) -> Result<Observation> {
+        let mut problems = Vec::new();
+        for kind in &self.fail {
+            match undo.try_io(*kind).0 {
                 Err(error) if error.raw_os_error() == Some(libc::EIO) => {}
-                Err(error) => doubts.push(format!("{what:?} fails otherwise: {error}")),
-                Ok(()) => doubts.push(format!("{what:?} still works")),
+                Err(error) => problems.push(format!("{kind:?} fails otherwise: {error}")),
+                Ok(()) => problems.push(format!("{kind:?} still works")),
             }
         }
         let mut took_ms = 0;
         if self.fsync_ms > 0 {
-            let (done, took) = undo.try_out(IoKind::Fsync);
+            let (done, took) = undo.try_io(IoKind::Fsync);
             took_ms = took.as_millis() as u64;
             if let Err(error) = done {
-                doubts.push(format!("a sync fails: {error}"));
+                problems.push(format!("a sync fails: {error}"));
             } else if took_ms < self.fsync_ms {
-                doubts.push(format!("a sync takes {took_ms} ms only"));
+                problems.push(format!("a sync takes {took_ms} ms only"));
             }
         }
-        let hurt = undo.notes.state().hurt;
-        let told = match self.fsync_ms {
+        let affected = undo.control.status().affected;
+        let summary = match self.fsync_ms {
             0 => {
-                let uses: Vec<&str> = self.fail.iter().map(|what| what.as_str()).collect();
-                format!("input/output errors of {}: the store met {hurt}", uses.join(", "))
+                let kinds: Vec<&str> = self.fail.iter().map(|kind| kind.as_str()).collect();
+                format!(
+                    "input/output errors on {}: {affected} requests of the store failed",
+                    kinds.join(", ")
+                )
             }
-            _ => format!("a sync takes {took_ms} ms: the store waited for {hurt}"),
+            _ => format!("a sync takes {took_ms} ms: {affected} syncs of the store were delayed"),
         };
         Ok(Observation {
-            holds: doubts.is_empty(),
-            summary: if doubts.is_empty() { told } else { doubts.join("; ") },
-            figures: json!({ "hurt": hurt, "sync_ms": took_ms }),
+            holds: problems.is_empty(),
+            summary: if problems.is_empty() { summary } else { problems.join("; ") },
+            figures: json!({ "hurt": affected, "sync_ms": took_ms }),
         })
     }
 
-    fn undo(undo: &Troubled) -> Result<()> {
-        if undo.answers() {
-            undo.have(&IoFault::default())?;
+    fn undo(undo: &IoFaultUndo) -> Result<()> {
+        if undo.is_served() {
+            undo.activate(&Settings::default())?;
         }
         match fs::remove_file(undo.probe()) {
-            Err(error) if undo.answers() && error.kind() != io::ErrorKind::NotFound => {
+            Err(error) if undo.is_served() && error.kind() != io::ErrorKind::NotFound => {
                 Err(AgentError::new(format!("remove {}", undo.probe().display()), error))
             }
             _ => Ok(()),
         }
     }
 
-    fn prove_undone(undo: &Troubled) -> Result<Observation> {
-        let quiet = !undo.answers() || undo.notes.state().trouble == IoFault::default();
+    fn prove_undone(undo: &IoFaultUndo) -> Result<Observation> {
+        let healed = !undo.is_served() || undo.control.status().settings == Settings::default();
         Ok(Observation {
-            holds: quiet,
-            summary: if quiet { "no trouble any more" } else { "there still is trouble" }.into(),
+            holds: healed,
+            summary: if healed { "I/O works normally" } else { "the I/O fault is still active" }
+                .into(),
             figures: json!({}),
         })
     }

@@ -1,431 +1,433 @@
-//! A file system that is another one: every request is done to a folder that lies beneath.
-//!
-//! Each file the kernel knows of is held by a descriptor that only names it (`O_PATH`), and everything
-//! is done through `/proc/self/fd`, so what lies beneath is reached although something is mounted over it.
+//! A FUSE file system that forwards each request to the directory underneath, subject to the
+//! active I/O fault. Locks are left to the kernel; extended attributes are not supported.
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, File, Metadata, OpenOptions};
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{
-    DirBuilderExt, DirEntryExt, FileExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt,
+    DirBuilderExt, DirEntryExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown,
     lchown, symlink,
 };
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use nix::fcntl::{AT_FDCWD, FallocateFlags, RenameFlags, fallocate, readlinkat, renameat2};
+use fuser::{
+    BackgroundSession, BsdFileFlags, Config, FileAttr, FileHandle, FileType, Filesystem,
+    FopenFlags, Generation, INodeNo, LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr,
+    ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs,
+    ReplyWrite, Request, Session, SessionACL, TimeOrNow, WriteFlags,
+};
+use nix::fcntl::{self, AT_FDCWD, AtFlags, FallocateFlags};
+use nix::mount::MsFlags;
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
-use nix::sys::statvfs::fstatvfs;
+use nix::sys::statvfs::statvfs;
 use nix::sys::time::TimeSpec;
 
-use super::wire::{Reply, Request, opcode};
+use super::injector::{Injector, IoKind};
+use super::inodes::Inodes;
 
-/// The folder that is passed through, by the number the kernel has for it.
-const ROOT: u64 = 1;
+/// The time for which the kernel may cache names and attributes.
+const TTL: Duration = Duration::from_secs(1);
 
-/// Files of our own are named so.
-const OURS: &[u8] = b".deposed-";
-
-/// A pass-through.
-pub(super) struct PassThrough {
-    tree: Mutex<Tree>,
-    handles: Mutex<Handles>,
+/// Mounts the pass-through over `dir` with the type `fs_type`, and serves it in the background.
+pub(super) fn mount(
+    dir: &Path,
+    fs_type: &str,
+    inodes: &Arc<Inodes>,
+    injector: &Arc<Injector>,
+) -> io::Result<BackgroundSession> {
+    // Mounting directly avoids any dependency on a `fusermount` program on the node.
+    let device = File::options().read(true).write(true).open("/dev/fuse")?;
+    let options = format!(
+        "fd={},rootmode=40000,user_id=0,group_id=0,default_permissions,allow_other",
+        device.as_raw_fd()
+    );
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    nix::mount::mount(Some("deposed"), dir, Some(fs_type), flags, Some(&*options))?;
+    let (inodes, injector) = (Arc::clone(inodes), Arc::clone(injector));
+    let mut config = Config::default();
+    config.n_threads = Some(4);
+    let file_system = PassThrough { inodes, injector, handles: Mutex::default() };
+    Session::from_fd(file_system, device.into(), SessionACL::All, config)?.spawn()
 }
 
-/// Files the kernel knows of.
-struct Tree {
-    nodes: HashMap<u64, Node>,
-    /// By device and inode.
-    numbers: HashMap<(u64, u64), u64>,
-    last: u64,
+struct PassThrough {
+    inodes: Arc<Inodes>,
+    injector: Arc<Injector>,
+    /// Open files by descriptor number.
+    handles: Mutex<HashMap<u64, Arc<Handle>>>,
 }
 
-struct Node {
-    file: Arc<File>,
-    /// How often the kernel was told of it and has not forgotten it.
-    known: u64,
-    key: (u64, u64),
-    ours: bool,
-}
-
-/// What is open.
-#[derive(Default)]
-struct Handles {
-    open: HashMap<u64, Arc<Open>>,
-    last: u64,
-}
-
-struct Open {
+struct Handle {
     file: File,
-    /// What is in it, if it is a folder: inode, type, name.
-    entries: Mutex<Vec<(u64, u32, OsString)>>,
+    /// A directory's entries as of the last read from offset 0, which keeps offsets stable.
+    entries: Mutex<Vec<(u64, FileType, OsString)>>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// Evaluates a fallible expression, or replies with its error and returns.
+macro_rules! or_reply {
+    ($reply:ident, $result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(error) => return $reply.error(io::Error::from(error).into()),
+        }
+    };
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A way to what a descriptor names, for as long as that is open.
-fn path_of(file: &File) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
-}
-
-/// Opens what only names a file, links too.
-fn name_only(path: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_NOFOLLOW).open(path)
-}
-
-/// Opens as a program asked, but for what only its own descriptor is to have.
-fn open_as(path: &Path, flags: u32, mode: u32) -> io::Result<File> {
-    let flags = flags.cast_signed();
-    let access = flags & libc::O_ACCMODE;
-    let kept =
-        flags & (libc::O_CREAT | libc::O_EXCL | libc::O_TRUNC | libc::O_SYNC | libc::O_DSYNC);
-    OpenOptions::new()
-        .read(access != libc::O_WRONLY)
-        .write(access != libc::O_RDONLY)
-        .custom_flags(kept)
-        .mode(mode)
-        .open(path)
-}
-
 impl PassThrough {
-    /// Passes a folder through.
-    pub(super) fn new(folder: &Path) -> io::Result<Self> {
-        let file = name_only(folder)?;
-        let found = file.metadata()?;
-        let key = (found.dev(), found.ino());
-        let root = Node { file: Arc::new(file), known: 1, key, ours: false };
-        Ok(Self {
-            tree: Mutex::new(Tree {
-                nodes: HashMap::from([(ROOT, root)]),
-                numbers: HashMap::from([(key, ROOT)]),
-                last: ROOT,
-            }),
-            handles: Mutex::default(),
-        })
+    /// Applies the active fault to a request, then returns the path of its inode.
+    fn path(&self, kind: IoKind, ino: INodeNo) -> io::Result<PathBuf> {
+        self.injector.intercept(kind, self.inodes.get(ino)?.is_probe)?;
+        self.inodes.path(ino)
     }
 
-    /// Every file the kernel knows of.
-    pub(super) fn nodes(&self) -> Vec<u64> {
-        locked(&self.tree).nodes.keys().copied().collect()
+    /// Applies the active fault to a request, then returns its open file.
+    fn handle(&self, kind: IoKind, ino: INodeNo, fh: FileHandle) -> io::Result<Arc<Handle>> {
+        self.injector.intercept(kind, self.inodes.get(ino)?.is_probe)?;
+        self.find_handle(fh)
     }
 
-    /// Whether a file is one of ours.
-    pub(super) fn is_ours(&self, node: u64) -> bool {
-        locked(&self.tree).nodes.get(&node).is_some_and(|node| node.ours)
+    fn find_handle(&self, fh: FileHandle) -> io::Result<Arc<Handle>> {
+        lock(&self.handles).get(&fh.0).cloned().ok_or(io::Error::from_raw_os_error(libc::EBADF))
     }
 
-    /// Does what is asked for.
-    ///
-    /// # Errors
-    /// With what the program that asked is told.
-    pub(super) fn answer(&self, request: &Request<'_>) -> io::Result<Reply> {
-        let mut body = request.body;
-        match request.opcode {
-            opcode::INIT => Reply::init(body),
-            opcode::LOOKUP => self.entry(request.node, body.name()?),
-            opcode::FORGET => Ok(self.forget(request.node, body.u64()?)),
-            opcode::BATCH_FORGET => {
-                let count = body.u32()?;
-                body.skip(4)?;
-                for _ in 0..count {
-                    let node = body.u64()?;
-                    self.forget(node, body.u64()?);
-                }
-                Ok(Reply::default())
-            }
-            opcode::GETATTR => Ok(Reply::default().attr(&self.node(request.node)?.metadata()?)),
-            opcode::SETATTR => self.set_attributes(request),
-            opcode::READLINK => {
-                let link = readlinkat(&*self.node(request.node)?, "")?;
-                Ok(Reply::default().bytes(link.as_bytes()))
-            }
-            opcode::SYMLINK => {
-                let (name, target) = (body.name()?, body.name()?);
-                self.make(request, name, |path| symlink(target, path))
-            }
-            opcode::MKNOD => {
-                let (mode, device) = (body.u32()?, body.u32()?);
-                body.skip(8)?;
-                let kind = SFlag::from_bits_truncate(mode & libc::S_IFMT);
-                let mode = Mode::from_bits_truncate(mode);
-                let name = body.name()?;
-                self.make(request, name, |path| Ok(mknod(path, kind, mode, device.into())?))
-            }
-            opcode::MKDIR => {
-                let mode = body.u32()?;
-                body.skip(4)?;
-                let name = body.name()?;
-                self.make(request, name, |path| fs::DirBuilder::new().mode(mode).create(path))
-            }
-            opcode::UNLINK => {
-                fs::remove_file(self.child(request.node, body.name()?)?.1)?;
-                Ok(Reply::default())
-            }
-            opcode::RMDIR => {
-                fs::remove_dir(self.child(request.node, body.name()?)?.1)?;
-                Ok(Reply::default())
-            }
-            opcode::RENAME | opcode::RENAME2 => {
-                let folder = body.u64()?;
-                let mut flags = RenameFlags::empty();
-                if request.opcode == opcode::RENAME2 {
-                    flags = RenameFlags::from_bits_retain(body.u32()?);
-                    body.skip(4)?;
-                }
-                let (_from, from) = self.child(request.node, body.name()?)?;
-                let (_to, to) = self.child(folder, body.name()?)?;
-                renameat2(AT_FDCWD, &from, AT_FDCWD, &to, flags)?;
-                Ok(Reply::default())
-            }
-            opcode::LINK => {
-                let old = self.node(body.u64()?)?;
-                let name = body.name()?;
-                let (_folder, path) = self.child(request.node, name)?;
-                let follow = nix::fcntl::AtFlags::AT_SYMLINK_FOLLOW;
-                nix::unistd::linkat(AT_FDCWD, &path_of(&old), AT_FDCWD, &path, follow)?;
-                self.entry(request.node, name)
-            }
-            opcode::CREATE => {
-                let (flags, mode) = (body.u32()?, body.u32()?);
-                body.skip(8)?;
-                let name = body.name()?;
-                let (folder, path) = self.child(request.node, name)?;
-                let file = open_as(&path, flags | libc::O_CREAT as u32, mode)?;
-                own(&path, request, &folder.metadata()?)?;
-                let entry = self.entry(request.node, name)?;
-                Ok(entry.open(self.opened(file)))
-            }
-            opcode::OPEN => {
-                let file = open_as(&path_of(&*self.node(request.node)?), body.u32()?, 0)?;
-                Ok(Reply::default().open(self.opened(file)))
-            }
-            opcode::OPENDIR => {
-                let file = File::open(path_of(&*self.node(request.node)?))?;
-                Ok(Reply::default().open(self.opened(file)))
-            }
-            opcode::READ => {
-                let (open, at) = (self.open(body.u64()?)?, body.u64()?);
-                let mut bytes = vec![0; body.u32()? as usize];
-                let mut length = 0;
-                while length < bytes.len() {
-                    match open.file.read_at(&mut bytes[length..], at + length as u64)? {
-                        0 => break,
-                        read => length += read,
-                    }
-                }
-                Ok(Reply::default().bytes(&bytes[..length]))
-            }
-            opcode::WRITE => {
-                let (open, at) = (self.open(body.u64()?)?, body.u64()?);
-                let length = body.u32()?;
-                body.skip(20)?;
-                open.file.write_all_at(body.bytes(length as usize)?, at)?;
-                Ok(Reply::default().u32(length).u32(0))
-            }
-            opcode::FSYNC | opcode::FSYNCDIR => {
-                const DATA_ONLY: u32 = 1;
-                let open = self.open(body.u64()?)?;
-                match body.u32()? & DATA_ONLY {
-                    0 => open.file.sync_all()?,
-                    _ => open.file.sync_data()?,
-                }
-                Ok(Reply::default())
-            }
-            opcode::FALLOCATE => {
-                let (open, at, length) = (self.open(body.u64()?)?, body.u64()?, body.u64()?);
-                let flags = FallocateFlags::from_bits_retain(body.u32()?.cast_signed());
-                fallocate(&open.file, flags, at.cast_signed(), length.cast_signed())?;
-                Ok(Reply::default())
-            }
-            opcode::READDIR => self.list(request),
-            opcode::RELEASE | opcode::RELEASEDIR => {
-                let handle = body.u64()?;
-                let released = locked(&self.handles).open.remove(&handle);
-                drop(released);
-                Ok(Reply::default())
-            }
-            opcode::STATFS => {
-                let room = fstatvfs(&*self.node(request.node)?)?;
-                let reply = Reply::default()
-                    .u64(room.blocks())
-                    .u64(room.blocks_free())
-                    .u64(room.blocks_available())
-                    .u64(room.files())
-                    .u64(room.files_free())
-                    .u32(room.block_size() as u32)
-                    .u32(room.name_max() as u32)
-                    .u32(room.fragment_size() as u32);
-                Ok(reply.bytes(&[0; 28]))
-            }
-            opcode::INTERRUPT | opcode::DESTROY => Ok(Reply::default()),
-            // The kernel does without: it asks for attributes instead, and locks files by itself.
-            _ => Err(io::Error::from_raw_os_error(libc::ENOSYS)),
-        }
+    fn open_file(&self, path: &Path, flags: i32, mode: u32) -> io::Result<FileHandle> {
+        // The kernel implements flags such as O_APPEND and O_DIRECT on its side.
+        let file = File::options()
+            .read(flags & libc::O_ACCMODE != libc::O_WRONLY)
+            .write(flags & libc::O_ACCMODE != libc::O_RDONLY)
+            .custom_flags(flags & (libc::O_CREAT | libc::O_EXCL | libc::O_TRUNC | libc::O_SYNC))
+            .mode(mode)
+            .open(path)?;
+        let number = file.as_raw_fd() as u64;
+        lock(&self.handles).insert(number, Arc::new(Handle { file, entries: Mutex::default() }));
+        Ok(FileHandle(number))
     }
 
-    fn node(&self, number: u64) -> io::Result<Arc<File>> {
-        let tree = locked(&self.tree);
-        let node = tree.nodes.get(&number);
-        Ok(Arc::clone(&node.ok_or_else(|| io::Error::from_raw_os_error(libc::ESTALE))?.file))
-    }
-
-    /// A way to a name in a folder, and the folder, which has to be kept as long as the way is used.
-    fn child(&self, folder: u64, name: &OsStr) -> io::Result<(Arc<File>, PathBuf)> {
-        let folder = self.node(folder)?;
-        let path = path_of(&folder).join(name);
-        Ok((folder, path))
-    }
-
-    /// What has that name, which the kernel knows from now on.
-    fn entry(&self, folder: u64, name: &OsStr) -> io::Result<Reply> {
-        let (_folder, path) = self.child(folder, name)?;
-        let file = name_only(&path)?;
-        let found = file.metadata()?;
-        let key = (found.dev(), found.ino());
-        let ours = name.as_bytes().starts_with(OURS);
-        let mut tree = locked(&self.tree);
-        let number = match tree.numbers.get(&key).copied() {
-            Some(number) => number,
-            None => {
-                tree.last += 1;
-                let number = tree.last;
-                tree.numbers.insert(key, number);
-                tree.nodes.insert(number, Node { file: Arc::new(file), known: 0, key, ours });
-                number
-            }
-        };
-        if let Some(node) = tree.nodes.get_mut(&number) {
-            node.known += 1;
-        }
-        Ok(Reply::default().entry(number, &found))
-    }
-
-    fn forget(&self, number: u64, times: u64) -> Reply {
-        let mut tree = locked(&self.tree);
-        if let Some(node) = tree.nodes.get_mut(&number).filter(|_| number != ROOT) {
-            node.known = node.known.saturating_sub(times);
-            if node.known == 0 {
-                let key = node.key;
-                tree.nodes.remove(&number);
-                tree.numbers.remove(&key);
-            }
-        }
-        Reply::default()
-    }
-
-    /// Makes something under a name, for whoever asked.
-    fn make(
+    /// Creates a directory entry with `create` and gives it to the requesting user.
+    fn add_entry<T>(
         &self,
-        request: &Request<'_>,
+        parent: INodeNo,
         name: &OsStr,
-        make: impl FnOnce(&Path) -> io::Result<()>,
-    ) -> io::Result<Reply> {
-        let (folder, path) = self.child(request.node, name)?;
-        make(&path)?;
-        own(&path, request, &folder.metadata()?)?;
-        self.entry(request.node, name)
-    }
-
-    fn opened(&self, file: File) -> u64 {
-        let mut handles = locked(&self.handles);
-        handles.last += 1;
-        let handle = handles.last;
-        handles.open.insert(handle, Arc::new(Open { file, entries: Mutex::default() }));
-        handle
-    }
-
-    fn open(&self, handle: u64) -> io::Result<Arc<Open>> {
-        let handles = locked(&self.handles);
-        let open = handles.open.get(&handle);
-        Ok(Arc::clone(open.ok_or_else(|| io::Error::from_raw_os_error(libc::EBADF))?))
-    }
-
-    fn set_attributes(&self, request: &Request<'_>) -> io::Result<Reply> {
-        let mut body = request.body;
-        let (valid, _) = (body.u32()?, body.u32()?);
-        let (handle, size, _lock_owner) = (body.u64()?, body.u64()?, body.u64()?);
-        let (atime, mtime, _ctime) = (body.u64()?, body.u64()?, body.u64()?);
-        let (atime_ns, mtime_ns, _ctime_ns) = (body.u32()?, body.u32()?, body.u32()?);
-        let (mode, _, uid, gid) = (body.u32()?, body.u32()?, body.u32()?, body.u32()?);
-        let is_set = |bit: u32| valid & (1 << bit) != 0;
-        let node = self.node(request.node)?;
-        let path = path_of(&node);
-        if is_set(0) {
-            fs::set_permissions(&path, fs::Permissions::from_mode(mode & 0o7777))?;
-        }
-        if is_set(1) || is_set(2) {
-            std::os::unix::fs::chown(&path, is_set(1).then_some(uid), is_set(2).then_some(gid))?;
-        }
-        if is_set(3) {
-            match is_set(6) {
-                true => self.open(handle)?.file.set_len(size)?,
-                false => OpenOptions::new().write(true).open(&path)?.set_len(size)?,
-            }
-        }
-        if is_set(4) || is_set(5) {
-            let time = |set, now, seconds: u64, nanoseconds: u32| match (set, now) {
-                (false, _) => TimeSpec::UTIME_OMIT,
-                (true, true) => TimeSpec::UTIME_NOW,
-                (true, false) => TimeSpec::new(seconds.cast_signed(), nanoseconds.into()),
-            };
-            let (atime, mtime) = (
-                time(is_set(4), is_set(7), atime, atime_ns),
-                time(is_set(5), is_set(8), mtime, mtime_ns),
-            );
-            utimensat(AT_FDCWD, &path, &atime, &mtime, UtimensatFlags::FollowSymlink)?;
-        }
-        Ok(Reply::default().attr(&node.metadata()?))
-    }
-
-    /// A part of what is in a folder. It is looked at anew whenever it is read from the start.
-    fn list(&self, request: &Request<'_>) -> io::Result<Reply> {
-        let mut body = request.body;
-        let (open, from, room) = (self.open(body.u64()?)?, body.u64()?, body.u32()? as usize);
-        let mut entries = locked(&open.entries);
-        if from == 0 {
-            let own = open.file.metadata()?.ino();
-            entries.clear();
-            entries.extend([".", ".."].map(|name| (own, libc::DT_DIR.into(), name.into())));
-            for entry in fs::read_dir(path_of(&open.file))? {
-                let entry = entry?;
-                let kind = entry.file_type().map_or(libc::DT_UNKNOWN, kind_of);
-                entries.push((entry.ino(), kind.into(), entry.file_name()));
-            }
-        }
-        let mut reply = Reply::default();
-        for (at, (ino, kind, name)) in entries.iter().enumerate().skip(from as usize) {
-            match reply.dirent((*ino, *kind, name), at as u64 + 1, room) {
-                Ok(more) => reply = more,
-                Err(full) => return Ok(full),
-            }
-        }
-        Ok(reply)
+        owner: Owner,
+        create: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> io::Result<(FileAttr, T)> {
+        let dir = self.path(IoKind::Write, parent)?;
+        let created = create(&dir.join(name))?;
+        let group = (dir.metadata()?.mode() & libc::S_ISGID == 0).then_some(owner.gid);
+        lchown(dir.join(name), Some(owner.uid), group)?;
+        Ok((self.inodes.lookup(parent, name)?, created))
     }
 }
 
-/// Gives what was made to whoever asked for it, in a folder that may have a group for all.
-fn own(path: &Path, request: &Request<'_>, folder: &Metadata) -> io::Result<()> {
-    let group = (folder.mode() & libc::S_ISGID == 0).then_some(request.gid);
-    lchown(path, Some(request.uid), group)
-}
+impl Filesystem for PassThrough {
+    fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let attr = or_reply!(reply, self.inodes.lookup(parent, name));
+        reply.entry(&TTL, &attr, Generation(0));
+    }
 
-fn kind_of(kind: fs::FileType) -> u8 {
-    if kind.is_dir() {
-        libc::DT_DIR
-    } else if kind.is_file() {
-        libc::DT_REG
-    } else if kind.is_symlink() {
-        libc::DT_LNK
-    } else if kind.is_fifo() {
-        libc::DT_FIFO
-    } else if kind.is_socket() {
-        libc::DT_SOCK
-    } else {
-        libc::DT_UNKNOWN
+    fn forget(&self, _: &Request, ino: INodeNo, lookups: u64) {
+        self.inodes.forget(ino, lookups);
+    }
+
+    fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
+        let attr = or_reply!(reply, self.inodes.attr(ino));
+        reply.attr(&TTL, &attr);
+    }
+
+    fn setattr(
+        &self,
+        request: &Request,
+        ino: INodeNo,
+        mode: Option<u32>,
+        uid: Option<u32>,
+        gid: Option<u32>,
+        size: Option<u64>,
+        atime: Option<TimeOrNow>,
+        mtime: Option<TimeOrNow>,
+        _: Option<SystemTime>,
+        fh: Option<FileHandle>,
+        _: Option<SystemTime>,
+        _: Option<SystemTime>,
+        _: Option<SystemTime>,
+        _: Option<BsdFileFlags>,
+        _: bool,
+        reply: ReplyAttr,
+    ) {
+        let path = or_reply!(reply, self.path(IoKind::Write, ino));
+        if let Some(mode) = mode {
+            or_reply!(reply, fs::set_permissions(&path, PermissionsExt::from_mode(mode & 0o7777)));
+        }
+        if uid.or(gid).is_some() {
+            or_reply!(reply, chown(&path, uid, gid));
+        }
+        if let Some(size) = size {
+            or_reply!(reply, nix::unistd::truncate(&path, size.cast_signed()));
+        }
+        let [atime, mtime] = [atime, mtime].map(|time| match time {
+            None => TimeSpec::UTIME_OMIT,
+            Some(TimeOrNow::Now) => TimeSpec::UTIME_NOW,
+            Some(TimeOrNow::SpecificTime(time)) => {
+                time.duration_since(UNIX_EPOCH).unwrap_or_default().into()
+            }
+        });
+        or_reply!(reply, utimensat(AT_FDCWD, &path, &atime, &mtime, UtimensatFlags::FollowSymlink));
+        self.getattr(request, ino, fh, reply);
+    }
+
+    fn readlink(&self, _: &Request, ino: INodeNo, reply: ReplyData) {
+        let link = or_reply!(reply, self.inodes.get(ino));
+        or_reply!(reply, self.injector.intercept(IoKind::Read, link.is_probe));
+        let target = or_reply!(reply, fcntl::readlinkat(&*link.file, ""));
+        reply.data(target.as_encoded_bytes());
+    }
+
+    fn mknod(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        _: u32,
+        rdev: u32,
+        owner: Owner,
+        reply: ReplyEntry,
+    ) {
+        let (kind, mode) = (SFlag::from_bits_truncate(mode), Mode::from_bits_truncate(mode));
+        let create = |path: &Path| Ok(mknod(path, kind, mode, rdev.into())?);
+        let (attr, ()) = or_reply!(reply, self.add_entry(parent, name, owner, create));
+        reply.entry(&TTL, &attr, Generation(0));
+    }
+
+    fn mkdir(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        _: u32,
+        owner: Owner,
+        reply: ReplyEntry,
+    ) {
+        let create = |path: &Path| fs::DirBuilder::new().mode(mode).create(path);
+        let (attr, ()) = or_reply!(reply, self.add_entry(parent, name, owner, create));
+        reply.entry(&TTL, &attr, Generation(0));
+    }
+
+    fn symlink(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        owner: Owner,
+        reply: ReplyEntry,
+    ) {
+        let create = |path: &Path| symlink(target, path);
+        let (attr, ()) = or_reply!(reply, self.add_entry(parent, name, owner, create));
+        reply.entry(&TTL, &attr, Generation(0));
+    }
+
+    fn create(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        _: u32,
+        flags: i32,
+        _: bool,
+        owner: Owner,
+        reply: ReplyCreate,
+    ) {
+        let create = |path: &Path| self.open_file(path, flags | libc::O_CREAT, mode);
+        let (attr, fh) = or_reply!(reply, self.add_entry(parent, name, owner, create));
+        reply.created(&TTL, &attr, Generation(0), fh, FopenFlags::empty());
+    }
+
+    fn link(&self, request: &Request, ino: INodeNo, dir: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let from = or_reply!(reply, self.inodes.path(ino));
+        let to = or_reply!(reply, self.path(IoKind::Write, dir)).join(name);
+        let follow = AtFlags::AT_SYMLINK_FOLLOW;
+        or_reply!(reply, nix::unistd::linkat(AT_FDCWD, &from, AT_FDCWD, &to, follow));
+        self.lookup(request, dir, name, reply);
+    }
+
+    fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let dir = or_reply!(reply, self.path(IoKind::Write, parent));
+        or_reply!(reply, fs::remove_file(dir.join(name)));
+        reply.ok();
+    }
+
+    fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let dir = or_reply!(reply, self.path(IoKind::Write, parent));
+        or_reply!(reply, fs::remove_dir(dir.join(name)));
+        reply.ok();
+    }
+
+    fn rename(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        new_parent: INodeNo,
+        new_name: &OsStr,
+        flags: RenameFlags,
+        _: Option<Owner>,
+        reply: ReplyEmpty,
+    ) {
+        let from = or_reply!(reply, self.path(IoKind::Write, parent)).join(name);
+        let to = or_reply!(reply, self.inodes.path(new_parent)).join(new_name);
+        let flags = fcntl::RenameFlags::from_bits_retain(flags.bits());
+        or_reply!(reply, fcntl::renameat2(AT_FDCWD, &from, AT_FDCWD, &to, flags));
+        reply.ok();
+    }
+
+    fn open(&self, _: &Request, ino: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
+        let path = or_reply!(reply, self.inodes.path(ino));
+        let fh = or_reply!(reply, self.open_file(&path, flags.0, 0));
+        reply.opened(fh, FopenFlags::empty());
+    }
+
+    fn opendir(&self, request: &Request, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+        self.open(request, ino, flags, false, reply);
+    }
+
+    fn read(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        fh: FileHandle,
+        offset: u64,
+        size: u32,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        reply: ReplyData,
+    ) {
+        let handle = or_reply!(reply, self.handle(IoKind::Read, ino, fh));
+        let (mut bytes, mut length) = (vec![0; size as usize], 0);
+        // The kernel takes a short reply for the end of the file.
+        while let read @ 1.. =
+            or_reply!(reply, handle.file.read_at(&mut bytes[length..], offset + length as u64))
+        {
+            length += read;
+        }
+        reply.data(&bytes[..length]);
+    }
+
+    fn write(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        fh: FileHandle,
+        offset: u64,
+        data: &[u8],
+        _: WriteFlags,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        reply: ReplyWrite,
+    ) {
+        let handle = or_reply!(reply, self.handle(IoKind::Write, ino, fh));
+        or_reply!(reply, handle.file.write_all_at(data, offset));
+        reply.written(data.len() as u32);
+    }
+
+    fn fallocate(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        fh: FileHandle,
+        offset: u64,
+        length: u64,
+        mode: i32,
+        reply: ReplyEmpty,
+    ) {
+        let handle = or_reply!(reply, self.handle(IoKind::Write, ino, fh));
+        let flags = FallocateFlags::from_bits_retain(mode);
+        or_reply!(reply, fcntl::fallocate(&handle.file, flags, offset as i64, length as i64));
+        reply.ok();
+    }
+
+    fn fsync(&self, _: &Request, ino: INodeNo, fh: FileHandle, data_only: bool, reply: ReplyEmpty) {
+        let is_probe = or_reply!(reply, self.inodes.get(ino)).is_probe;
+        let handle = or_reply!(reply, self.find_handle(fh));
+        let injector = Arc::clone(&self.injector);
+        // A delayed sync must not occupy one of the session's threads.
+        std::thread::spawn(move || {
+            or_reply!(reply, injector.intercept(IoKind::Fsync, is_probe));
+            let sync = if data_only { File::sync_data } else { File::sync_all };
+            or_reply!(reply, sync(&handle.file));
+            reply.ok();
+        });
+    }
+
+    fn fsyncdir(&self, req: &Request, ino: INodeNo, fh: FileHandle, data: bool, reply: ReplyEmpty) {
+        self.fsync(req, ino, fh, data, reply);
+    }
+
+    fn readdir(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        fh: FileHandle,
+        offset: u64,
+        mut reply: ReplyDirectory,
+    ) {
+        let handle = or_reply!(reply, self.handle(IoKind::Read, ino, fh));
+        let mut entries = lock(&handle.entries);
+        if offset == 0 {
+            *entries = [".", ".."].map(|name| (ino.0, FileType::Directory, name.into())).into();
+            for entry in or_reply!(reply, self.inodes.path(ino).and_then(fs::read_dir)) {
+                let entry = or_reply!(reply, entry);
+                let kind = entry.file_type().ok().and_then(FileType::from_std);
+                entries.extend(kind.map(|kind| (entry.ino(), kind, entry.file_name())));
+            }
+        }
+        for ((ino, kind, name), next) in entries.iter().zip(1..).skip(offset as usize) {
+            if reply.add(INodeNo(*ino), next, *kind, name) {
+                break;
+            }
+        }
+        reply.ok();
+    }
+
+    fn release(
+        &self,
+        request: &Request,
+        ino: INodeNo,
+        fh: FileHandle,
+        flags: OpenFlags,
+        _: Option<LockOwner>,
+        _: bool,
+        reply: ReplyEmpty,
+    ) {
+        self.releasedir(request, ino, fh, flags, reply);
+    }
+
+    fn releasedir(&self, _: &Request, _: INodeNo, fh: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
+        lock(&self.handles).remove(&fh.0);
+        reply.ok();
+    }
+
+    fn statfs(&self, _: &Request, ino: INodeNo, reply: ReplyStatfs) {
+        let path = or_reply!(reply, self.inodes.path(ino));
+        let stat = or_reply!(reply, statvfs(&path));
+        reply.statfs(
+            stat.blocks(),
+            stat.blocks_free(),
+            stat.blocks_available(),
+            stat.files(),
+            stat.files_free(),
+            stat.block_size() as u32,
+            stat.name_max() as u32,
+            stat.fragment_size() as u32,
+        );
     }
 }

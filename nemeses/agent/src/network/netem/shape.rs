@@ -1,34 +1,34 @@
-//! What a bad link does to packets.
+//! The parameters of a degraded link, and a simulation of their effect on each packet.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// What happens to the packets of a link, in one direction. Probabilities are per packet, in percent.
+/// The impairment of one direction of a link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Shape {
-    /// How many are lost.
+    /// The percentage of packets that are dropped.
     pub loss_pct: f64,
-    /// How many come twice.
+    /// The percentage that are duplicated.
     pub duplicate_pct: f64,
-    /// How many have a bit flipped. The receiver's checksums find that, as a rule.
+    /// The percentage with a flipped bit, which the receiver's checksums usually detect.
     pub corrupt_pct: f64,
-    /// How many overtake those before them: they are not delayed.
+    /// The percentage that skip the delay and so overtake others.
     pub reorder_pct: f64,
-    /// How long they take, in milliseconds.
+    /// The delay, in milliseconds.
     pub delay_ms: f64,
-    /// By how much that varies at most, either way, in milliseconds, evenly.
+    /// The maximum uniform deviation from the delay, in milliseconds.
     pub jitter_ms: f64,
-    /// How much passes, in kilobits a second; everything if 0.
+    /// The bandwidth in kbit/s, or 0 for no limit.
     pub rate_kbit: f64,
 }
 
-/// Longest that packets wait for a link that passes less than is sent; what would wait longer is lost.
+/// The longest queueing delay on a rate-limited link. Excess packets are dropped.
 pub(super) const BACKLOG_MAX: Duration = Duration::from_secs(1);
 
 impl Shape {
-    /// What is wrong with it, if anything.
+    /// Returns the reason why the parameters are invalid, if they are.
     pub fn mistake(&self) -> Option<&'static str> {
         let percentages = [self.loss_pct, self.duplicate_pct, self.corrupt_pct, self.reorder_pct];
         let amounts = [self.delay_ms, self.jitter_ms, self.rate_kbit];
@@ -53,49 +53,46 @@ impl Shape {
     }
 }
 
-/// What becomes of one packet.
+/// The decision about one packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
-    /// It is lost.
+pub(crate) enum Verdict {
     Lost,
-    /// It goes on.
     Passes {
-        /// When, on the clock of the arrival.
+        /// The delivery time, on the same clock as the arrival time.
         at: Duration,
         /// Whether it overtakes others.
         early: bool,
         /// The bit to flip, counted from its beginning, if any.
         flip: Option<u64>,
-        /// Whether it comes twice.
-        twice: bool,
+        /// Whether it is duplicated.
+        duplicate: bool,
     },
 }
 
-/// A link of a [`Shape`]: what it does to each packet, from a seed.
+/// A seeded simulation of a link.
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
     shape: Shape,
-    random: u64,
-    /// Until when it is busy passing what came before.
+    rng: fastrand::Rng,
+    /// The time at which earlier packets will have been transmitted.
     busy_until: Duration,
 }
 
 impl Link {
-    /// A link that nothing has passed yet.
-    pub(crate) const fn new(shape: Shape, seed: u64) -> Self {
-        Self { shape, random: seed, busy_until: Duration::ZERO }
+    pub(crate) fn new(shape: Shape, seed: u64) -> Self {
+        Self { shape, rng: fastrand::Rng::with_seed(seed), busy_until: Duration::ZERO }
     }
 
-    /// What becomes of a packet of so many bytes that arrives `now`.
-    pub(crate) fn fate(&mut self, now: Duration, bytes: u64) -> Fate {
+    /// Decides on a packet that arrives at `now`.
+    pub(crate) fn verdict(&mut self, now: Duration, bytes: u64) -> Verdict {
         let Shape { loss_pct, duplicate_pct, corrupt_pct, reorder_pct, .. } = self.shape;
         if self.chance(loss_pct) {
-            return Fate::Lost;
+            return Verdict::Lost;
         }
         let sent = if self.shape.rate_kbit > 0.0 {
             let free = self.busy_until.max(now);
             if free - now > BACKLOG_MAX {
-                return Fate::Lost;
+                return Verdict::Lost;
             }
             self.busy_until =
                 free + Duration::from_secs_f64(bytes as f64 * 8.0 / (self.shape.rate_kbit * 1e3));
@@ -104,24 +101,15 @@ impl Link {
             now
         };
         let early = self.chance(reorder_pct);
-        let varied = self.shape.jitter_ms * (2.0 * self.draw() - 1.0);
+        let varied = self.shape.jitter_ms * (2.0 * self.rng.f64() - 1.0);
         let delay = if early { 0.0 } else { (self.shape.delay_ms + varied).max(0.0) };
-        let flip = self.chance(corrupt_pct).then(|| (self.draw() * bytes as f64 * 8.0) as u64);
-        let twice = self.chance(duplicate_pct);
-        Fate::Passes { at: sent + Duration::from_secs_f64(delay / 1e3), early, flip, twice }
+        let flip = self.chance(corrupt_pct).then(|| (self.rng.f64() * bytes as f64 * 8.0) as u64);
+        let duplicate = self.chance(duplicate_pct);
+        Verdict::Passes { at: sent + Duration::from_secs_f64(delay / 1e3), early, flip, duplicate }
     }
 
     fn chance(&mut self, percent: f64) -> bool {
-        percent > 0.0 && self.draw() * 100.0 < percent
-    }
-
-    /// A number from 0 to 1: SplitMix64.
-    fn draw(&mut self) -> f64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) >> 11) as f64 / (1_u64 << 53) as f64
+        percent > 0.0 && self.rng.f64() * 100.0 < percent
     }
 }
 
@@ -131,18 +119,17 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn fates(shape: Shape, packets: u32, every: Duration) -> Vec<Fate> {
+    fn verdicts(shape: Shape, packets: u32, every: Duration) -> Vec<Verdict> {
         let mut link = Link::new(shape, 7);
-        (0..packets).map(|n| link.fate(every * n, 1000)).collect()
+        (0..packets).map(|n| link.verdict(every * n, 1000)).collect()
     }
 
-    fn share(fates: &[Fate], is: impl Fn(&Fate) -> bool) -> f64 {
-        fates.iter().filter(|fate| is(fate)).count() as f64 / fates.len() as f64 * 100.0
+    fn share(verdicts: &[Verdict], is: impl Fn(&Verdict) -> bool) -> f64 {
+        verdicts.iter().filter(|verdict| is(verdict)).count() as f64 / verdicts.len() as f64 * 100.0
     }
 
-    /// Each mischief happens to as many packets as asked, and to none if not asked for.
     #[test]
-    fn shares_are_as_asked() {
+    fn probabilities_match_the_shape() {
         let shape = Shape {
             loss_pct: 30.0,
             duplicate_pct: 20.0,
@@ -151,34 +138,36 @@ mod tests {
             delay_ms: 50.0,
             ..Shape::default()
         };
-        let all = fates(shape, 100_000, MS);
-        assert!((share(&all, |f| *f == Fate::Lost) - 30.0).abs() < 1.0);
-        let passed: Vec<Fate> = all.into_iter().filter(|f| *f != Fate::Lost).collect();
+        let all = verdicts(shape, 100_000, MS);
+        assert!((share(&all, |f| *f == Verdict::Lost) - 30.0).abs() < 1.0);
+        let passed: Vec<Verdict> = all.into_iter().filter(|f| *f != Verdict::Lost).collect();
         let of = |is: fn(bool, bool, bool) -> bool| {
-            share(&passed, |fate| match fate {
-                Fate::Passes { early, flip, twice, .. } => is(*early, flip.is_some(), *twice),
-                Fate::Lost => false,
+            share(&passed, |verdict| match verdict {
+                Verdict::Passes { early, flip, duplicate, .. } => {
+                    is(*early, flip.is_some(), *duplicate)
+                }
+                Verdict::Lost => false,
             })
         };
         assert!((of(|early, _, _| early) - 5.0).abs() < 1.0);
         assert!((of(|_, flip, _| flip) - 10.0).abs() < 1.0);
-        assert!((of(|_, _, twice| twice) - 20.0).abs() < 1.0);
-        let quiet = fates(Shape { delay_ms: 1.0, ..Shape::default() }, 1000, MS);
-        let plain =
-            |f: &Fate| matches!(f, Fate::Passes { early: false, flip: None, twice: false, .. });
+        assert!((of(|_, _, duplicate| duplicate) - 20.0).abs() < 1.0);
+        let quiet = verdicts(Shape { delay_ms: 1.0, ..Shape::default() }, 1000, MS);
+        let plain = |f: &Verdict| {
+            matches!(f, Verdict::Passes { early: false, flip: None, duplicate: false, .. })
+        };
         assert_eq!(share(&quiet, plain), 100.0);
     }
 
-    /// Delays lie within delay and jitter, on both sides of the delay.
     #[test]
-    fn delays_lie_within_the_jitter() {
+    fn delays_stay_within_the_jitter() {
         let shape = Shape { delay_ms: 50.0, jitter_ms: 20.0, ..Shape::default() };
-        let delays: Vec<f64> = fates(shape, 10_000, MS)
+        let delays: Vec<f64> = verdicts(shape, 10_000, MS)
             .iter()
             .zip(0..)
-            .map(|(fate, n)| match fate {
-                Fate::Passes { at, .. } => (*at - MS * n).as_secs_f64() * 1e3,
-                Fate::Lost => panic!("nothing is lost"),
+            .map(|(verdict, n)| match verdict {
+                Verdict::Passes { at, .. } => (*at - MS * n).as_secs_f64() * 1e3,
+                Verdict::Lost => panic!("nothing is lost"),
             })
             .collect();
         assert!(delays.iter().all(|delay| (30.0..=70.0).contains(delay)));
@@ -187,24 +176,22 @@ mod tests {
         assert!(delays.iter().any(|d| *d < 35.0) && delays.iter().any(|d| *d > 65.0));
     }
 
-    /// A link that passes less than is sent passes what it can, and loses the rest.
     #[test]
-    fn a_narrow_link_passes_its_rate() {
+    fn rate_limit_drops_excess_packets() {
         // 1000 bytes each millisecond are 8000 kbit/s.
         let shape = Shape { rate_kbit: 800.0, ..Shape::default() };
-        let all = fates(shape, 20_000, MS);
+        let all = verdicts(shape, 20_000, MS);
         let last = all.iter().filter_map(|f| match f {
-            Fate::Passes { at, .. } => Some(*at),
-            Fate::Lost => None,
+            Verdict::Passes { at, .. } => Some(*at),
+            Verdict::Lost => None,
         });
         assert!(last.clone().max().unwrap() < Duration::from_secs(20) + BACKLOG_MAX * 2);
         let passed = last.count() as f64;
         assert!((passed - 2100.0).abs() < 50.0, "{passed}");
     }
 
-    /// Nonsense is named.
     #[test]
-    fn mistakes_are_named() {
+    fn invalid_shapes_are_explained() {
         let mistake = |shape: Shape| shape.mistake().unwrap_or_default();
         assert!(mistake(Shape::default()).contains("leaves every packet alone"));
         assert!(mistake(Shape { loss_pct: 101.0, ..Shape::default() }).contains("percentage"));

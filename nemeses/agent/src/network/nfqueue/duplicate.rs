@@ -1,4 +1,4 @@
-//! Packets that come twice: a copy is sent to this machine, as if it had come in.
+//! Packet duplication, by re-injecting a copy through a raw socket.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4, SocketAddrV6};
@@ -9,17 +9,17 @@ use nix::sys::socket::{
     setsockopt, socket, sockopt,
 };
 
-/// Marks copies, so that they are not fetched again.
+/// The firewall mark that keeps copies out of the queue.
 pub(super) const MARK: u32 = 0x0de9_05ed;
 
 /// Sends copies.
-pub(super) struct Twins {
+pub(super) struct Duplicator {
     v4: OwnedFd,
     v6: Option<OwnedFd>,
 }
 
-impl Twins {
-    /// Without IPv6 on this machine there are no packets of it to copy.
+impl Duplicator {
+    /// Opens the raw sockets. IPv6 is optional.
     pub(super) fn open() -> io::Result<Self> {
         let raw = |family| {
             // With this protocol the packet's own header is sent.
@@ -30,7 +30,7 @@ impl Twins {
         Ok(Self { v4: raw(AddressFamily::Inet)?, v6: raw(AddressFamily::Inet6).ok() })
     }
 
-    /// Sends a packet, from its IP header on, to where that says.
+    /// Sends an IP packet to the destination in its header.
     pub(super) fn send(&self, packet: &[u8]) -> io::Result<()> {
         let malformed = || io::Error::from(io::ErrorKind::InvalidData);
         let flags = MsgFlags::MSG_DONTWAIT;

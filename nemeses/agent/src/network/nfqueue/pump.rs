@@ -1,4 +1,4 @@
-//! Fetches packets from queues, holds them as long as their link says, and lets them go.
+//! The packet loop: receives queued packets and releases each one when it is due.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -7,34 +7,27 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use super::duplicate::Twins;
+use super::duplicate::Duplicator;
 use super::queues::{Packet, Queues};
-use crate::network::netem::{Fate, Link, Shape};
+use crate::network::netem::{Link, Shape, Verdict};
 
-/// How many packets are fetched before those that are due are let go.
+/// The maximum number of packets received between two releases.
 const BATCH: u32 = 64;
 
-/// How often what was done is told, while something is done.
-const TELL_EVERY: Duration = Duration::from_millis(200);
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What was done to the packets of a link.
+/// The packet counters of a link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Counts {
-    /// How many came. What came as one large packet counts once.
+    /// Packets received. A GSO packet counts once.
     pub(super) packets: u64,
-    /// How long they were together.
     pub(super) bytes: u64,
-    /// How many were lost.
     pub(super) lost: u64,
-    /// In how many a bit was flipped.
     pub(super) corrupted: u64,
-    /// How many overtook others.
     pub(super) reordered: u64,
-    /// How many came twice.
     pub(super) duplicated: u64,
-    /// How many were let go.
     pub(super) passed: u64,
-    /// How long those were held, together.
+    /// The total delay of the packets that passed.
     pub(super) held_ns: u64,
 }
 
@@ -48,15 +41,15 @@ struct Held {
     queue: u16,
     id: u32,
     changed: Option<Vec<u8>>,
-    twin: Option<Vec<u8>>,
+    copy: Option<Vec<u8>>,
 }
 
-/// Pumps for as long as it works, and has `tell` know now and then what was done.
+/// Runs the loop, publishing the counters periodically. Returns only on an error.
 pub(super) fn pump(
     shapes: &BTreeMap<u16, Shape>,
     seed: u64,
     ready: impl FnOnce() -> io::Result<()>,
-    mut tell: impl FnMut(&BTreeMap<u16, Counts>),
+    mut publish: impl FnMut(&BTreeMap<u16, Counts>),
 ) -> io::Result<()> {
     let mut queues = Queues::open()?;
     let mut links = BTreeMap::new();
@@ -64,13 +57,13 @@ pub(super) fn pump(
         queues.bind(*queue, shape.needs_contents())?;
         links.insert(*queue, Link::new(*shape, seed.wrapping_add(u64::from(*queue))));
     }
-    let twins = Twins::open()?;
+    let duplicator = Duplicator::open()?;
     ready()?;
     let start = Instant::now();
     let mut counts: BTreeMap<u16, Counts> =
         shapes.keys().map(|queue| (*queue, Counts::default())).collect();
-    tell(&counts);
-    let (mut told, mut told_at) = (counts.clone(), Duration::ZERO);
+    publish(&counts);
+    let (mut published, mut published_at) = (counts.clone(), Duration::ZERO);
     let mut held: BinaryHeap<Reverse<Held>> = BinaryHeap::new();
     let mut buffer = Vec::new();
     let mut order = 0;
@@ -85,18 +78,18 @@ pub(super) fn pump(
             let now = start.elapsed();
             counts.packets += 1;
             counts.bytes += packet.length;
-            let fate = link.fate(now, packet.length);
+            let verdict = link.verdict(now, packet.length);
             order += 1;
-            match fate {
-                Fate::Lost => {
+            match verdict {
+                Verdict::Lost => {
                     counts.lost += 1;
                     queues.decide(packet.queue, packet.id, false, None);
                 }
-                Fate::Passes { at, early, flip, twice } => {
+                Verdict::Passes { at, early, flip, duplicate } => {
                     counts.reordered += u64::from(early);
                     counts.corrupted += u64::from(flip.is_some());
-                    counts.duplicated += u64::from(twice);
-                    held.push(Reverse(hold(packet, at, now, order, flip, twice)));
+                    counts.duplicated += u64::from(duplicate);
+                    held.push(Reverse(hold(packet, at, now, order, flip, duplicate)));
                 }
             }
         }
@@ -108,9 +101,8 @@ pub(super) fn pump(
                 counts.passed += 1;
                 counts.held_ns += (now - next.since).as_nanos() as u64;
             }
-            if let Some(twin) = next.twin {
-                // A copy that cannot be sent is a packet that did not come twice.
-                if twins.send(&twin).is_err()
+            if let Some(copy) = next.copy {
+                if duplicator.send(&copy).is_err()
                     && let Some(counts) = counts.get_mut(&next.queue)
                 {
                     counts.duplicated -= 1;
@@ -118,12 +110,12 @@ pub(super) fn pump(
             }
         }
         queues.flush()?;
-        if counts != told && now >= told_at + TELL_EVERY {
-            tell(&counts);
-            (told, told_at) = (counts.clone(), now);
+        if counts != published && now >= published_at + PUBLISH_INTERVAL {
+            publish(&counts);
+            (published, published_at) = (counts.clone(), now);
         }
         let due = held.peek().map(|Reverse(next)| next.until.saturating_sub(start.elapsed()));
-        queues.wait(due.unwrap_or(TELL_EVERY).min(TELL_EVERY))?;
+        queues.wait(due.unwrap_or(PUBLISH_INTERVAL).min(PUBLISH_INTERVAL))?;
     }
 }
 
@@ -133,15 +125,15 @@ fn hold(
     since: Duration,
     order: u64,
     flip: Option<u64>,
-    twice: bool,
+    duplicate: bool,
 ) -> Held {
     let Packet { queue, id, mut contents, .. } = packet;
-    let twin = twice.then(|| contents.clone());
+    let copy = duplicate.then(|| contents.clone());
     let changed = flip.map(|bit| {
         if let Some(byte) = contents.get_mut((bit / 8) as usize) {
             *byte ^= 1 << (bit % 8);
         }
         contents
     });
-    Held { until, order, since, queue, id, changed, twin }
+    Held { until, order, since, queue, id, changed, copy }
 }

@@ -1,8 +1,5 @@
-//! The kernel's queues of packets, over netlink (`linux/netfilter/nfnetlink_queue.h`).
-//!
-//! A rule of iptables sends packets into a numbered queue. Whoever has bound the queue is sent each
-//! packet's head and must say what is to become of it. When nobody has bound it any more the packets
-//! pass, if the rule says so (`--queue-bypass`).
+//! The netfilter queue protocol (`linux/netfilter/nfnetlink_queue.h`): the kernel sends each queued
+//! packet to the bound socket and waits for a verdict.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -34,17 +31,16 @@ const LENGTH_MAX: u16 = 3;
 const MASK: u16 = 4;
 const FLAGS: u16 = 5;
 
-/// What does not fit is let through, and large packets are not cut to pieces first.
+/// Flags to accept packets on overflow, and to queue GSO packets unsegmented.
 const FAIL_OPEN: u32 = 1;
-const UNCUT: u32 = 4;
+const GSO: u32 = 4;
 
-/// How many packets a queue holds.
 const QUEUE_MAX: u32 = 1 << 16;
 
-/// How much the kernel may have for us that we have not fetched, in bytes.
+/// The size of the socket's receive buffer, in bytes.
 const BUFFER: usize = 32 << 20;
 
-/// Length of the head that is fetched where only lengths count.
+/// The number of bytes copied per packet when the contents are not needed.
 const HEAD: u32 = 64;
 
 /// Largest packet, and what surrounds it in a message.
@@ -53,13 +49,11 @@ const MESSAGE_MAX: usize = (64 << 10) + 512;
 /// A packet that waits in the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Packet {
-    /// Which queue it is in.
     pub(super) queue: u16,
-    /// Its number there.
     pub(super) id: u32,
-    /// Its length in bytes.
+    /// The full length in bytes.
     pub(super) length: u64,
-    /// Its contents from the network header on, or only their beginning.
+    /// The packet from its IP header on, possibly truncated.
     pub(super) contents: Vec<u8>,
 }
 
@@ -105,15 +99,14 @@ impl Queues {
         Ok(Self { netfilter, verdicts: Vec::new() })
     }
 
-    /// Takes a queue over. With `contents` whole packets are fetched, and large ones are cut to what
-    /// the network takes first; without, only heads.
+    /// Binds a queue. With `contents`, packets are segmented and copied whole.
     pub(super) fn bind(&self, queue: u16, contents: bool) -> io::Result<()> {
         const BIND: u8 = 1;
         const COPY_PACKET: u8 = 2;
         let range = if contents { 0xffff } else { HEAD };
         let mut parameters = range.to_be_bytes().to_vec();
         parameters.push(COPY_PACKET);
-        let flags = if contents { FAIL_OPEN } else { FAIL_OPEN | UNCUT };
+        let flags = if contents { FAIL_OPEN } else { FAIL_OPEN | GSO };
         self.configure(queue, &[(COMMAND, &[BIND, 0, 0, 0])])?;
         self.configure(
             queue,
@@ -121,7 +114,7 @@ impl Queues {
                 (PARAMETERS, &parameters),
                 (LENGTH_MAX, &QUEUE_MAX.to_be_bytes()),
                 (FLAGS, &flags.to_be_bytes()),
-                (MASK, &(FAIL_OPEN | UNCUT).to_be_bytes()),
+                (MASK, &(FAIL_OPEN | GSO).to_be_bytes()),
             ],
         )
     }
@@ -132,8 +125,7 @@ impl Queues {
             .fold(Attributes::new(), |all, (kind, payload)| all.bytes(*kind, payload));
         self.netfilter.send(&message(CONFIGURE, ACKNOWLEDGE, queue, attributes))?;
         let mut buffer = vec![0; MESSAGE_MAX];
-        // Packets of queues that are bound already may come in between; the kernel sends them into
-        // a buffer that is emptied only after this, so they pass (see FAIL_OPEN) or are lost.
+        // Skip packets from queues that are already bound.
         while let Some(answer) = self.netfilter.receive(&mut buffer)? {
             if let Some(outcome) = answer.outcome() {
                 return outcome;
@@ -169,8 +161,7 @@ impl Queues {
         }
     }
 
-    /// Decides about a packet, with other contents if there are any. Told to the kernel by
-    /// [`Queues::flush`].
+    /// Buffers a verdict, optionally with replacement contents, until [`Queues::flush`].
     pub(super) fn decide(&mut self, queue: u16, id: u32, passes: bool, contents: Option<&[u8]>) {
         let mut header = u32::from(passes).to_be_bytes().to_vec();
         header.extend(id.to_be_bytes());
@@ -182,7 +173,6 @@ impl Queues {
         self.verdicts.extend(message(VERDICT, 0, queue, decision));
     }
 
-    /// Tells the kernel what was decided.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         if self.verdicts.is_empty() {
             return Ok(());
@@ -197,9 +187,8 @@ impl Queues {
 mod tests {
     use super::*;
 
-    /// A packet as the kernel sends it is read, with the length it had before it was cut.
     #[test]
-    fn packets_are_read() {
+    fn parses_packets_with_their_full_length() {
         let packet = Attributes::new()
             .bytes(PACKET_HEADER, &[0, 0, 1, 2, 8, 0, 3])
             .number(WHOLE_LENGTH, 1500)
@@ -211,9 +200,8 @@ mod tests {
         assert_eq!(packet, expected);
     }
 
-    /// What is cut short or something else is no packet.
     #[test]
-    fn other_messages_are_no_packets() {
+    fn ignores_other_and_truncated_messages() {
         let verdict = Attributes::new().bytes(VERDICT_HEADER, &[0; 8]);
         assert_eq!(parse_packet(Answer::new(&message(VERDICT, 0, 1, verdict))), None);
         let packet = Attributes::new().bytes(PACKET_HEADER, &[0; 7]);
