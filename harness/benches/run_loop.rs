@@ -44,10 +44,9 @@ impl ClientFactory for Idle {
 fn register() -> impl Generator + 'static {
     independent(2, (0_i64..).map(Value::from), |_key| {
         let (read, write): (Arc<str>, Arc<str>) = ("read".into(), "write".into());
-        let reads =
-            from_fn(move |_, _| Some(Invocation { f: Arc::clone(&read), value: Value::Nil }));
+        let reads = from_fn(move |_, _| Some(Invocation::new(Arc::clone(&read), Value::Nil)));
         let writes = from_fn(move |_, rng| {
-            Some(Invocation { f: Arc::clone(&write), value: rng.random_range(0..i64::MAX).into() })
+            Some(Invocation::new(Arc::clone(&write), rng.random_range(0..i64::MAX).into()))
         });
         mix(vec![(1, reads.boxed()), (1, writes.boxed())]).limit(200).boxed()
     })

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use deposed_checkers::Verdict;
+use deposed_core::Workload;
 use deposed_core::{Client, ClientError, ClientFactory, FaultContext, Lane, Node, System};
 use deposed_history::Header;
 use deposed_nemeses::{
     Injection, Injections, Journal, LaneOptions, LaneSpec, heal_all, heal_run, lanes,
 };
 use deposed_report::{Ending, Environment, Host, Line, Plan};
-use deposed_workloads::Workload;
 
 use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::logs::{self, Logs};
@@ -276,7 +276,7 @@ async fn perform(
                 rig.ready().await.map_err(|failures| failures.to_string())
             }
         })),
-        final_generator: generators.last,
+        final_generator: generators.final_reads,
         clients,
         concurrency: workload_options.concurrency,
         nodes,
@@ -409,7 +409,7 @@ async fn judge(
         &plan.system.guarantees.clone().unwrap_or_default(),
         plan.faults.required.clone(),
     );
-    let crash_patterns = resolved.system.db().crash_patterns();
+    let crash_patterns = resolved.system.info().crash_patterns.clone();
     let (limits, progress, ended) = (resolved.settings.check, progress.clone(), ending.clone());
     let concluded = tokio::task::spawn_blocking(move || {
         let case = Case {
@@ -442,7 +442,7 @@ fn environment(plan: &mut Plan, system: &dyn System, described: &BTreeMap<String
         packages: said.packages.clone(),
     };
     let versions = described.values().filter_map(|said| {
-        system.packages().values().find_map(|package| said.packages.get(package))
+        system.info().packages.iter().find_map(|package| said.packages.get(&package.name))
     });
     plan.environment = Some(Environment {
         system_version: versions.max().cloned(),

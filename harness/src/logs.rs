@@ -44,7 +44,7 @@ pub async fn collect(rig: &Rig, folder: &Path) -> Logs {
         let node = remote.node().name.to_string();
         let mut files = Vec::new();
         let mut missing = Vec::new();
-        match system.db().log_files(&**remote).await {
+        match system.log_files(&**remote).await {
             Err(error) => missing.push(format!("the logs of {node}: {error}")),
             Ok(logs) => {
                 for log in logs {

@@ -191,8 +191,9 @@ impl Rig {
     /// # Errors
     /// With the failures of all nodes of the first step that failed anywhere.
     pub async fn setup(&self, tell: impl FnOnce(String)) -> Result<(), Failures<SystemError>> {
-        let (cluster, db) = (&self.cluster, self.system.db());
-        let installed = self.everywhere(|remote| db.install(cluster, remote)).await?;
+        let (cluster, db) = (&self.cluster, &self.system);
+        self.everywhere(|remote| db.preflight(cluster, remote)).await?;
+        let installed = self.everywhere(|remote| db.install(remote)).await?;
         let mut nodes_by_packages: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for (node, packages) in cluster.nodes().zip(installed) {
             if !packages.is_empty() {
@@ -204,9 +205,7 @@ impl Rig {
                 nodes_by_packages.iter().map(|(p, nodes)| format!("{p} on {}", nodes.join(" ")));
             tell(format!("installed {}", parts.collect::<Vec<_>>().join("; ")));
         }
-        self.everywhere(|remote| db.teardown(cluster, remote)).await?;
-        self.everywhere(|remote| db.setup(cluster, remote)).await?;
-        self.ready().await
+        db.setup(cluster).await.map_err(|error| Failures(vec![error]))
     }
 
     /// Waits until the system serves on every node.
@@ -214,8 +213,8 @@ impl Rig {
     /// # Errors
     /// With the failures of all nodes where it did not come to that.
     pub async fn ready(&self) -> Result<(), Failures<SystemError>> {
-        let (cluster, db) = (&self.cluster, self.system.db());
-        self.everywhere(|remote| db.ready(cluster, remote)).await?;
+        let db = &self.system;
+        self.everywhere(|remote| db.ready(remote)).await?;
         Ok(())
     }
 
@@ -224,14 +223,14 @@ impl Rig {
     /// # Errors
     /// With the failures of all nodes where that did not work.
     pub async fn teardown(&self) -> Result<(), Failures<SystemError>> {
-        let (cluster, db) = (&self.cluster, self.system.db());
-        self.everywhere(|remote| db.teardown(cluster, remote)).await?;
+        let db = &self.system;
+        self.everywhere(|remote| db.teardown(remote)).await?;
         Ok(())
     }
 
     /// What each node says of itself, by name. A node that cannot be asked says nothing.
     pub async fn describe(&self) -> BTreeMap<String, Description> {
-        let packages: Vec<&str> = self.system.packages().values().map(String::as_str).collect();
+        let packages: Vec<&str> = self.system.info().packages.iter().map(|p| &*p.name).collect();
         let script = format!(
             "uname -sr; date +%z; (. /etc/os-release && echo \"$PRETTY_NAME\") 2>/dev/null || echo; \
              dpkg-query -W -f '${{Package}} ${{Version}}\\n' {} 2>/dev/null || true",

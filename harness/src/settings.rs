@@ -7,12 +7,13 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use deposed_checkers::Guarantees;
 use deposed_core::Node;
+use deposed_core::WorkloadOptions;
 use deposed_nemeses::Timing;
 use deposed_report::{
     Claim, ClusterPlan, FaultPlan, Limits, Load, PLAN_SCHEMA, Plan, PlannedNode, SystemPlan,
     WorkloadPlan,
 };
-use deposed_workloads::{SystemOptions, WorkloadOptions};
+use deposed_workloads::SystemOptions;
 
 use crate::judge;
 use crate::run::RunSpec;
@@ -142,9 +143,13 @@ impl Settings {
         let concurrency = self.clients(nodes);
         WorkloadOptions {
             concurrency,
-            threads_per_key: self.threads_per_key.min(concurrency),
-            ops_per_key: self.ops_per_key,
-            values: self.values,
+            nodes,
+            values: [
+                ("clients-per-key".into(), self.threads_per_key as u64),
+                ("ops-per-key".into(), self.ops_per_key as u64),
+                ("values".into(), self.values.unwrap_or(0).into()),
+            ]
+            .into(),
         }
     }
 
@@ -155,6 +160,7 @@ impl Settings {
             op_limit: self.op_deadline,
             install,
             clients_on_nodes: self.clients_on_nodes,
+            ..SystemOptions::default()
         }
     }
 

@@ -7,10 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use deposed_checkers::{Checker, Guarantees, Stats, Verdict};
+use deposed_core::Workload;
 use deposed_history::{History, ReadError, ReadOptions};
 use deposed_nemeses::may_give_up;
 use deposed_report::{Check, Ending, Line, LogExcerpt, Plan, Report, Run, window_of_interest};
-use deposed_workloads::Workload;
 
 use crate::judge::{Limits, judge};
 use crate::logs::Logs;

@@ -55,7 +55,7 @@ fn each_crate_knows_only_what_stands_before_it() {
         ("deposed-history", &[][..]),
         ("deposed-checkers", &["deposed-history"]),
         ("deposed-report", &["deposed-history", "deposed-checkers"]),
-        ("deposed-core", &["deposed-history"]),
+        ("deposed-core", &["deposed-history", "deposed-checkers"]),
         ("deposed-lab", &[]),
         // It is alone on its node.
         ("deposed-agent", &[]),

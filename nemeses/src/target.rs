@@ -178,7 +178,7 @@ pub(crate) async fn primaries(cx: &FaultContext) -> Result<Vec<String>, FaultErr
     let leaders = asked.await.map_err(|_| {
         FaultError::Nothing(format!("nobody said within {PRIMARIES_WITHIN:?} who leads"))
     })??;
-    Ok(leaders.iter().map(|node| node.name.to_string()).collect())
+    Ok(leaders.iter().map(|primary| primary.node.name.to_string()).collect())
 }
 
 /// Every node of the cluster, by name, in the order of the inventory.

@@ -16,6 +16,7 @@ mod tests;
 mod total_queue;
 mod unique_ids;
 mod verify;
+mod watch;
 
 pub use bank::Bank;
 pub use counter_bounds::CounterBounds;
@@ -23,6 +24,7 @@ pub use lease_expiry::LeaseExpiry;
 pub use set_full::SetFull;
 pub use total_queue::TotalQueue;
 pub use unique_ids::UniqueIds;
+pub use watch::Watch;
 
 use deposed_history::{History, Outcome};
 

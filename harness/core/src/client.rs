@@ -1,4 +1,4 @@
-//! A client of the system under test: one connection, one operation at a time.
+//! The [`Client`] trait: one connection to the system under test, one operation at a time.
 
 use std::sync::Arc;
 
@@ -7,55 +7,71 @@ use deposed_history::Value;
 
 use crate::Node;
 
-/// What a generator asks of a client.
+/// An operation for a client to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invocation {
-    /// The operation, a word of the op language: `read`, `write`, `cas`, `append`, `txn`, ...
+    /// The operation's name in the client protocol: `read`, `cas`, `set-add`, ...
+    pub name: Arc<str>,
+    /// The function recorded in the history. It differs from `name` where Jepsen's vocabulary is
+    /// ambiguous to a client: `set-add` and `counter-add` are both recorded as `add`.
     pub f: Arc<str>,
-    /// Its argument, in the shape the op language gives it. Keyed operations take `[key, argument]`.
+    /// The argument. Keyed operations take `[key, argument]`.
     pub value: Value,
+    /// If this operation succeeds, the client must then act like a stopped process until its next
+    /// operation: no heartbeats or other background activity.
+    pub then_suspend: bool,
 }
 
 impl Invocation {
-    /// An operation and its argument.
-    pub fn new(f: impl Into<Arc<str>>, value: Value) -> Self {
-        Self { f: f.into(), value }
+    /// Creates an invocation that is recorded under its own name.
+    pub fn new(name: impl Into<Arc<str>>, value: Value) -> Self {
+        let name = name.into();
+        Self { f: name.clone(), name, value, then_suspend: false }
+    }
+
+    /// Sets the function recorded in the history.
+    pub fn recorded_as(self, f: &str) -> Self {
+        Self { f: f.into(), ..self }
     }
 }
 
-/// Why an operation has no result.
+/// The ways an operation can end without a result.
 ///
-/// There is no `From` for errors of libraries: whoever writes a client must say which of the three
-/// it is, and anything doubtful is `Indefinite`.
+/// There are deliberately no `From` conversions: a client must classify each failure, and anything
+/// doubtful is `Indefinite`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// It may have happened, or may yet. Recorded as `info`; the client is closed and its process
-    /// is never used again.
+    /// The operation may have taken effect, or may yet. It is recorded as `info`; the client is
+    /// closed and its process number is retired.
     #[error("{0}")]
     Indefinite(String),
-    /// It certainly did not happen and never will. Recorded as `fail`.
+    /// The operation did not take effect and never will. It is recorded as `fail`.
     #[error("{0}")]
     Definite(String),
-    /// The store compared, between invocation and now, and found the comparison false. Recorded as
-    /// `fail` with the error `precondition`, which checkers use as an observation.
+    /// The store evaluated the operation's condition and found it false. It is recorded as `fail`
+    /// with the error `precondition`, which checkers treat as an observation.
     #[error("precondition")]
     Precondition,
+    /// The client is broken, for example because its reply has the wrong shape. The operation is
+    /// recorded as `info` and the run stops. This says nothing about the store.
+    #[error("client protocol error: {0}")]
+    Protocol(String),
 }
 
 /// One connection to one node.
 #[async_trait]
 pub trait Client: Send {
-    /// Performs an operation and returns the completed value: for a keyed read of `["k", nil]`,
-    /// `["k", 5]`; where there is no result, the argument itself.
+    /// Performs an operation and returns its completed value: `["k", 5]` for a read of
+    /// `["k", nil]`, or the argument itself if the operation has no result.
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError>;
 
-    /// Ends the connection. Errors have nobody to tell.
+    /// Closes the connection. A client may also be dropped without being closed.
     async fn close(&mut self) {}
 }
 
-/// Makes clients.
+/// A factory of clients for all nodes of a cluster.
 #[async_trait]
 pub trait ClientFactory: Send + Sync {
-    /// Connects a new client for a process to a node. Must not change the state of the store.
+    /// Connects a new client for a logical process. Must not change the data under test.
     async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError>;
 }

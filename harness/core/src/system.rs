@@ -1,268 +1,292 @@
-//! A system under test and its automation.
+//! The system under test: its services, its clients and its lifecycle on a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_history::Op;
-use deposed_history::fencing::Stamp;
+use serde::{Deserialize, Serialize};
 
-use crate::{ClientFactory, Cluster, Node, Remote, RemoteError};
+use crate::service::lifecycle;
+use crate::{
+    ClientFactory, Cluster, LogFile, Node, NodeState, Records, Remote, Service, SystemError,
+};
 
-/// The operations a system supports or a workload requires: words of the op language.
+/// Names of operations, such as `read` and `cas`, that a system supports or a workload requires.
 pub type OpSet = BTreeSet<String>;
 
-/// A replicated store: how to run it and how to talk to it.
+/// A store under test.
+///
+/// Only the first three methods are required: the lifecycle is derived from the services. A run
+/// calls [`preflight`](Self::preflight), [`install`](Self::install), [`setup`](Self::setup),
+/// [`log_files`](Self::log_files) and [`teardown`](Self::teardown) in that order. Methods that
+/// take a [`Remote`] may run on all nodes concurrently.
 #[async_trait]
-pub trait System: Send + Sync {
-    /// Its name in plans and reports.
-    fn name(&self) -> &str;
+pub trait System: crate::legacy::Legacy + Send + Sync {
+    /// The properties of the system that are the same on every node.
+    fn info(&self) -> &SystemInfo;
 
-    /// Which operations its clients perform.
-    fn supports(&self) -> &OpSet;
+    /// The services that run on `node`, in start order.
+    fn services(&self, node: &Node) -> Vec<Service>;
 
-    /// What must be on every node: names of programs, and the Debian packages that bring them.
-    fn packages(&self) -> &BTreeMap<String, String>;
-
-    /// Its automation.
-    fn db(&self) -> &dyn Db;
-
-    /// Its clients, which run where the controller does.
+    /// The factory for clients that run on the controller.
     fn clients(&self) -> &dyn ClientFactory;
 
-    /// Its clients on the nodes they speak to, once what they need has been put there.
+    /// Shorthand for [`SystemInfo::name`].
+    fn name(&self) -> &str {
+        &self.info().name
+    }
+
+    /// Shorthand for [`SystemInfo::supports`].
+    fn supports(&self) -> &OpSet {
+        &self.info().supports
+    }
+
+    /// Whether clients should be assigned to a node. False for an arbiter, for example.
+    fn serves_clients(&self, _node: &Node) -> bool {
+        true
+    }
+
+    /// Describes what a run installs, writes, starts and deletes on `node`, one step per entry.
+    fn dry_run(&self, node: &Node) -> Vec<String> {
+        self.services(node).iter().flat_map(Service::dry_run).collect()
+    }
+
+    /// Makes every check that can refuse a run, without changing the node. Returns warnings.
+    async fn preflight(
+        &self,
+        cluster: &Cluster,
+        remote: &dyn Remote,
+    ) -> Result<Vec<String>, SystemError> {
+        lifecycle::preflight_services(cluster, remote, &self.services(remote.node())).await
+    }
+
+    /// Installs the missing [`SystemInfo::packages`] and returns their names. They stay installed.
+    async fn install(&self, remote: &dyn Remote) -> Result<Vec<String>, SystemError> {
+        crate::Package::install_missing(&self.info().packages, remote).await
+    }
+
+    /// Removes the leftovers of earlier runs, creates the directories, calls
+    /// [`configure`](Self::configure), starts the services stage by stage, waits until they are
+    /// ready and calls [`initialize`](Self::initialize).
+    async fn setup(&self, cluster: &Cluster) -> Result<(), SystemError> {
+        let mut nodes = Vec::new();
+        for remote in cluster.remotes() {
+            nodes.push((&**remote, self.services(remote.node())));
+        }
+        lifecycle::all(nodes.iter().map(|(remote, _)| self.teardown(*remote))).await?;
+        lifecycle::all(nodes.iter().map(|(remote, services)| {
+            lifecycle::prepare(self.name(), *remote, services, self.configure(*remote))
+        }))
+        .await?;
+        for batch in lifecycle::start_order(&nodes) {
+            lifecycle::all(batch.iter().map(|(remote, service)| service.bootstrap(*remote)))
+                .await?;
+            lifecycle::all(
+                batch.iter().map(|(remote, service)| self.service_ready(*remote, service)),
+            )
+            .await?;
+        }
+        self.initialize(cluster).await
+    }
+
+    /// Writes programs and configuration before the first start. Files written with
+    /// [`NodeState::write_file`] are removed or restored at teardown.
+    async fn configure(&self, _remote: &dyn Remote) -> Result<(), SystemError> {
+        Ok(())
+    }
+
+    /// Runs once after the whole cluster is ready, for example to create a table.
+    async fn initialize(&self, _cluster: &Cluster) -> Result<(), SystemError> {
+        Ok(())
+    }
+
+    /// Checks once whether a node serves clients, for services with [`crate::Readiness::Client`].
+    /// The error is the reason why it does not. By default, a client must be able to connect.
+    async fn probe(&self, node: &Node) -> Result<(), String> {
+        let mut client = self.clients().connect(node, 0).await.map_err(|e| e.to_string())?;
+        client.close().await;
+        Ok(())
+    }
+
+    /// Waits until one service is ready. Fails with [`SystemError::NotReady`] as soon as it has no
+    /// processes, or after [`Service::ready_timeout`].
+    async fn service_ready(
+        &self,
+        remote: &dyn Remote,
+        service: &Service,
+    ) -> Result<(), SystemError> {
+        service.wait_ready(remote, || self.probe(remote.node())).await
+    }
+
+    /// Waits until all services of a node are ready.
+    async fn ready(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        for service in self.services(remote.node()) {
+            self.service_ready(remote, &service).await?;
+        }
+        Ok(())
+    }
+
+    /// The version of the store on a node, after setup.
+    async fn version(&self, _remote: &dyn Remote) -> Result<Option<String>, SystemError> {
+        Ok(None)
+    }
+
+    /// The files on a node that hold everything its services have logged during this run.
+    async fn log_files(&self, remote: &dyn Remote) -> Result<Vec<LogFile>, SystemError> {
+        lifecycle::log_files(remote, &self.services(remote.node())).await
+    }
+
+    /// Undoes the setup of this or an earlier run; see [`NodeState::teardown`]. Idempotent.
+    async fn teardown(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        NodeState::new(self.name(), remote.node()).teardown(remote).await
+    }
+
+    /// Leader discovery, which enables the fault target `primaries` and the count of failovers.
+    fn primaries(&self) -> Option<&dyn Primaries> {
+        None
+    }
+
+    /// Faults specific to this system.
+    fn custom_faults(&self) -> &[CustomFault] {
+        &[]
+    }
+
+    /// The parser for server-side records, which add events to the history.
+    fn records(&self) -> Option<&dyn Records> {
+        None
+    }
+
+    /// Prepares the nodes to run clients, and returns the factory for those clients.
     async fn clients_on_nodes(
         &self,
         _cluster: &Cluster,
     ) -> Result<Box<dyn ClientFactory>, SystemError> {
-        Err(SystemError::Unfit {
-            system: self.name().to_owned(),
-            node: "any node".into(),
-            reason: "its clients run where the controller does only".into(),
-        })
-    }
-
-    /// Enables a second history: what was written down where no client sees it.
-    fn records(&self) -> Option<&dyn Records> {
-        None
+        Err(SystemError::Unsupported(format!(
+            "the clients of {} cannot run on nodes; use --clients on-controller",
+            self.name()
+        )))
     }
 }
 
-/// Understands the records that a store, or a resource it writes to, keeps of what truly happened.
-pub trait Records: Send + Sync {
-    /// The events of a collected log file, all of [`deposed_history::Process::Log`]; none if the
-    /// file is no record. Errs with the place of what cannot be understood.
-    fn read(&self, file_name: &str, text: &str, clock: &NodeClock) -> Result<Vec<Op>, String>;
-}
-
-/// The wall clock of a node, laid beside the clock of the run.
+/// The properties of a [`System`] that are the same on every node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NodeClock {
-    /// What it showed when the run began, in nanoseconds since 1970.
-    pub zero_ns: i64,
-    /// How far off that may be, either way.
-    pub error_ns: u64,
-    /// When it may have been set wrong besides.
-    pub wrong: Vec<WrongTime>,
-}
-
-/// A part of a run in which the wall clock of a node may have been wrong, all the time or now and
-/// then.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct WrongTime {
-    /// From when, nanoseconds since the start of the run.
-    pub from_ns: u64,
-    /// Until when.
-    pub to_ns: u64,
-    /// How far ahead it was at least: behind, if negative.
-    pub ahead_min_ns: i64,
-    /// How far ahead it was at most.
-    pub ahead_max_ns: i64,
-}
-
-impl NodeClock {
-    /// A reading of it as a moment of the run, as exactly as can be told; none if that was before
-    /// the run.
-    pub fn stamp(&self, wall_ns: i64) -> Option<Stamp> {
-        let shown = i128::from(wall_ns) - i128::from(self.zero_ns);
-        // Where it was right, and where it was wrong: whatever fits.
-        let mut fits = (shown, shown);
-        for wrong in &self.wrong {
-            let from = (shown - i128::from(wrong.ahead_max_ns)).max(wrong.from_ns.into());
-            let to = (shown - i128::from(wrong.ahead_min_ns)).min(wrong.to_ns.into());
-            if from <= to {
-                fits = (fits.0.min(from), fits.1.max(to));
-            }
-        }
-        let latest = u64::try_from(fits.1).ok()?;
-        let earliest = u64::try_from(fits.0).unwrap_or(0);
-        let half = (latest - earliest).div_ceil(2);
-        Some(Stamp { at_ns: earliest + half, error_ns: self.error_ns.saturating_add(half) })
-    }
-}
-
-/// Why a system could not be brought where it should be.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum SystemError {
-    /// A command on a node failed.
-    #[error("{system}: {action}: {source}")]
-    Remote {
-        /// The system.
-        system: String,
-        /// What was attempted: `install`, `start`, `stop`, ...
-        action: &'static str,
-        /// What happened.
-        #[source]
-        source: RemoteError,
-    },
-    /// It did not become ready in time.
-    #[error("{system} on {node} was not ready within {within:?}: {last}")]
-    NotReady {
-        /// The system.
-        system: String,
-        /// The node.
-        node: String,
-        /// The limit.
-        within: std::time::Duration,
-        /// What the last try said.
-        last: String,
-    },
-    /// Anything else that makes this system impossible on this cluster: a port already taken, a
-    /// package missing. Says how to mend it.
-    #[error("{system} on {node}: {reason}")]
-    Unfit {
-        /// The system.
-        system: String,
-        /// The node.
-        node: String,
-        /// What is wrong and what to do.
-        reason: String,
-    },
-}
-
-/// A log file to collect from a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LogFile {
-    /// Its path on the node.
-    pub path: String,
-    /// Its name in the run folder, below `nodes/<node>/`.
+pub struct SystemInfo {
+    /// The name in plans, reports and paths on the nodes.
     pub name: String,
+    /// A one-line description.
+    pub about: String,
+    /// The operations that the clients implement.
+    pub supports: OpSet,
+    /// The packages that every node needs.
+    pub packages: Vec<crate::Package>,
+    /// Regular expressions that identify a crash in the logs.
+    pub crash_patterns: Vec<String>,
+    /// The settings of a run without flags.
+    pub defaults: RunDefaults,
+    /// The time the store normally needs to replace a failed leader.
+    pub failover_time: Option<Duration>,
+    /// Values, such as passwords, that must not appear in any output. None is empty.
+    pub secrets: Vec<String>,
+    /// Whether the store is already deployed, so that deposed only attaches to it.
+    pub attached: bool,
+    /// Whether the user has allowed the destruction of data that deposed did not create.
+    pub allow_data_loss: bool,
 }
 
-/// The life of a store on a node. Every method may be called on all nodes in parallel.
-#[async_trait]
-pub trait Db: Send + Sync {
-    /// Makes sure the software is on the node: packages, uploads. Names the packages that were not
-    /// there before: they stay.
-    async fn install(
-        &self,
-        cluster: &Cluster,
-        remote: &dyn Remote,
-    ) -> Result<Vec<String>, SystemError>;
-
-    /// Configures and starts it with empty data. [`Db::teardown`] has run before.
-    async fn setup(&self, cluster: &Cluster, remote: &dyn Remote) -> Result<(), SystemError>;
-
-    /// Waits until it serves, within its own limit.
-    async fn ready(&self, cluster: &Cluster, remote: &dyn Remote) -> Result<(), SystemError>;
-
-    /// Stops it and removes its data. Idempotent: it also runs first, on a node of unknown state.
-    async fn teardown(&self, cluster: &Cluster, remote: &dyn Remote) -> Result<(), SystemError>;
-
-    /// Its log files as they are on the node now.
-    async fn log_files(&self, remote: &dyn Remote) -> Result<Vec<LogFile>, SystemError>;
-
-    /// Regular expressions that mark a crash in its logs.
-    fn crash_patterns(&self) -> Vec<String>;
-
-    /// Enables kill and pause.
-    fn processes(&self) -> Option<&dyn ProcessControl> {
-        None
-    }
-
-    /// Enables `primaries` as a target.
-    fn primaries(&self) -> Option<&dyn Primaries> {
-        None
+impl SystemInfo {
+    /// Describes a system by its name and the operations of its clients.
+    pub fn new(name: &str, supports: &[&str]) -> Self {
+        let supports = supports.iter().map(|&op| op.to_owned()).collect();
+        Self { name: name.to_owned(), supports, ..Self::default() }
     }
 }
 
-/// A process on a node: a pid means nothing without its start time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
-pub struct Process {
-    /// Its pid in the node's own pid namespace.
-    pub pid: u32,
-    /// Field 22 of `/proc/PID/stat`: clock ticks since boot.
-    pub start_ticks: u64,
+/// A system's defaults for flags of `deposed run`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct RunDefaults {
+    /// The default of `--workload`.
+    pub workload: Option<String>,
+    /// The default of `--faults`, one fault or preset per entry. Empty means no preference.
+    pub faults: Vec<String>,
+    /// The default of `--lab-nodes`.
+    pub nodes: Option<usize>,
 }
 
-/// Finds the processes of the store on a node and starts it again.
-#[async_trait]
-pub trait ProcessControl: Send + Sync {
-    /// The running processes of the store, leaders of process groups first.
-    async fn processes(&self, remote: &dyn Remote) -> Result<Vec<Process>, SystemError>;
-
-    /// Starts the store again on the data it has, after a kill. Does nothing if it runs.
-    async fn start(&self, cluster: &Cluster, remote: &dyn Remote) -> Result<(), SystemError>;
-
-    /// What [`ProcessControl::start`] does, as one idempotent shell script that needs nobody: a
-    /// node whose controller is gone starts its store again with it.
-    fn start_script(&self, _cluster: &Cluster, _node: &Node) -> Option<String> {
-        None
-    }
-
-    /// Whether the first of its processes on a node only supervises the others: enables faults of that
-    /// process alone.
-    fn is_supervised(&self) -> bool {
-        false
-    }
-
-    /// Kills every process of the store on a node and returns when they are gone, as one idempotent
-    /// shell script that needs nobody: enables faults for which the store has to be down.
-    fn stop_script(&self, _node: &Node) -> Option<String> {
-        None
-    }
-
-    /// Succeeds if the store runs on a node, as one shell script that needs nobody.
-    fn runs_script(&self, _node: &Node) -> Option<String> {
-        None
-    }
-
-    /// The directory of a node that holds the store's data: enables faults of its disk.
-    fn data(&self, _node: &Node) -> Option<String> {
-        None
-    }
+/// The text of a `system.toml`, from which the system can be rebuilt on any machine.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SystemSource {
+    /// The file name in error messages.
+    pub label: String,
+    /// The contents of the file.
+    pub text: String,
+    /// The directory that uploads and client programs are relative to. Bundled systems have none.
+    pub dir: Option<PathBuf>,
 }
 
-/// Knows who leads.
+/// A build of the store that is tested instead of the distribution's package.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreBuild {
+    /// The version of the fetched package. The user's own build has none.
+    pub version: Option<String>,
+    /// The origin, such as `conda-forge`, `Debian trixie` or the user's directory.
+    pub origin: String,
+    /// SHA-256 over the names and contents of all files, in hexadecimal.
+    pub sha256: String,
+    /// The directory on the controller.
+    pub dir: PathBuf,
+    /// The directory on the nodes.
+    pub node_dir: String,
+    /// The directory of the executables on the nodes.
+    pub node_bin: String,
+}
+
+/// Leader discovery.
 #[async_trait]
 pub trait Primaries: Send + Sync {
-    /// The nodes that claim to lead, as far as they can be asked within a second or two.
-    async fn primaries(&self, cluster: &Cluster) -> Result<Vec<Node>, SystemError>;
+    /// The nodes that claim to lead. Nodes that do not answer within two seconds are ignored.
+    async fn primaries(&self, cluster: &Cluster) -> Result<Vec<Primary>, SystemError>;
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// A node that claims to lead.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Primary {
+    /// The node.
+    pub node: Node,
+    /// The term, timeline or similar number that grows with each election, if the store has one.
+    pub epoch: Option<u64>,
+}
 
-    /// A reading that a clock can have shown at two times is of both, with all between them; others
-    /// are as exact as ever.
-    #[test]
-    fn readings_of_a_wrong_clock() {
-        let wrong = WrongTime { from_ns: 100, to_ns: 200, ahead_min_ns: 0, ahead_max_ns: 50 };
-        let clock = NodeClock { zero_ns: 1_000, error_ns: 7, wrong: vec![wrong] };
-        let bounds = |wall_ns| {
-            let stamp = clock.stamp(wall_ns).unwrap();
-            (stamp.earliest_ns() + 7, stamp.latest_ns() - 7)
-        };
-        assert_eq!(bounds(1_090), (90, 90), "before it was set");
-        assert_eq!(bounds(1_120), (100, 120), "just after, or 20 before");
-        assert_eq!(bounds(1_180), (130, 180));
-        assert_eq!(bounds(1_230), (180, 230), "just before it was put right, or after that");
-        assert_eq!(bounds(1_260), (260, 260));
+/// A fault that a system defines by shell commands, such as a compaction or a switchover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CustomFault {
+    /// The name for `--faults`.
+    pub name: String,
+    /// A one-line description.
+    pub about: String,
+    /// The default target, such as `one` or `primaries`.
+    pub target: Option<String>,
+    /// Whether the target is out of service until the fault is healed.
+    pub disruptive: bool,
+    /// Whether the fault can destroy data, and so needs consent on an attached system.
+    pub destructive: bool,
+    /// The time limit of each script.
+    pub timeout: Duration,
+    /// The scripts for each node that can be a target, by node name.
+    pub scripts: BTreeMap<String, FaultScripts>,
+}
 
-        let back = WrongTime { ahead_min_ns: -500, ahead_max_ns: -500, ..wrong };
-        let clock = NodeClock { wrong: vec![back], ..clock };
-        let stamp = clock.stamp(650).unwrap();
-        assert_eq!((stamp.at_ns, stamp.error_ns), (75, 82), "what seems to be before the run");
-        assert_eq!(clock.stamp(400), None);
-    }
+/// The scripts of a [`CustomFault`] for one node. They run there as root and contain no secrets.
+/// Exit status 0 means success, and the standard output of a verification is its evidence.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FaultScripts {
+    /// Injects the fault.
+    pub inject: String,
+    /// Succeeds if the fault has taken effect.
+    pub verify: String,
+    /// Heals the fault. Idempotent, and safe after an incomplete injection.
+    pub heal: Option<String>,
+    /// Succeeds if the fault is healed.
+    pub verify_healed: Option<String>,
 }

@@ -379,7 +379,7 @@ fn crash_patterns(plan: &Plan) -> Vec<String> {
             .map_err(|error| error.to_string())
     });
     match loaded {
-        Ok(system) => system.db().crash_patterns(),
+        Ok(system) => system.info().crash_patterns.clone(),
         Err(why) => {
             note(&format!("logs are not searched for crashes: {why}"));
             Vec::new()

@@ -23,7 +23,12 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
         .build()
         .context("start the asynchronous runtime")
         .map_err(Failure::infrastructure)?;
-    let served = runtime.block_on(serve_client(&args.kind, &args.addr, args.op_limit_ms));
+    let served = runtime.block_on(serve_client(
+        deposed_workloads::client::KINDS,
+        &args.kind,
+        &args.addr,
+        args.op_limit_ms,
+    ));
     // Reading standard input cannot be called off; nobody waits for it.
     runtime.shutdown_background();
     served.context("serve as a client").map_err(Failure::infrastructure)?;

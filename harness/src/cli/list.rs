@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use deposed_checkers::Guarantees;
 use deposed_nemeses::{KINDS, Preset};
-use deposed_workloads::{systems, workloads};
+use deposed_workloads::{bundled_systems, workloads};
 
 use super::{Failure, out};
 use crate::exit;
@@ -40,9 +40,9 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
 
 fn systems_text() -> String {
     let mut text = String::from("systems (deposed run SYSTEM)\n");
-    for system in systems() {
-        let _ = writeln!(text, "  {:<14} {}", system.name, system.about);
-        let supports: Vec<&str> = system.supports.iter().map(String::as_str).collect();
+    for system in bundled_systems().iter().flat_map(deposed_workloads::describe_source) {
+        let _ = writeln!(text, "  {:<14} {}", system.info.name, system.info.about);
+        let supports: Vec<&str> = system.info.supports.iter().map(String::as_str).collect();
         let _ = writeln!(text, "  {:<14}   supports {}", "", supports.join(", "));
         for (name, option) in &system.options {
             let values = if option.values.is_empty() {

@@ -8,12 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use chrono::Utc;
 use deposed_checkers::Guarantees;
+use deposed_core::Workload;
 use deposed_core::{Node, System};
 use deposed_lab::packages::{self, Requirement};
 use deposed_lab::{Hub, Lab, LabSpec, MAX_NODES};
 use deposed_nemeses::{Injection, Injections, LaneSpec, Preset, parse};
 use deposed_report::{Ending, Plan};
-use deposed_workloads::{LoadError, Workload, load_system, workload, workloads};
+use deposed_workloads::{LoadError, load_system, workload, workloads};
 
 use super::screen::Output;
 use super::{Failure, ResultsArgs, duration, lab, note, run_log, signals};
@@ -243,8 +244,10 @@ impl Choices {
 /// The packages that a system needs on its nodes.
 pub(super) fn requirements(system: &str) -> Result<Vec<Requirement>, Failure> {
     let summary = deposed_workloads::describe_system(system).map_err(load_failure)?;
-    let requirement = |(program, package): (&String, &String)| Requirement::new(program, package);
-    Ok(summary.packages.iter().map(requirement).collect())
+    let requirement = |p: &deposed_core::Package| {
+        Requirement::new(p.program.as_ref().unwrap_or(&p.name), &p.name)
+    };
+    Ok(summary.info.packages.iter().map(requirement).collect())
 }
 
 fn load_failure(error: LoadError) -> Failure {
@@ -445,7 +448,7 @@ fn choose(
     let options = settings.system_options(!args.no_install);
     let system = match load_system(&settings.system, nodes, &options) {
         Ok(system) => Some(system),
-        Err(LoadError::Mistakes(wrong)) => {
+        Err(LoadError::Invalid(wrong)) => {
             // A template that is rendered for every node repeats its mistake for each.
             let new = wrong.into_iter().filter(|mistake| !mistakes.contains(mistake));
             mistakes.extend(new.collect::<BTreeSet<_>>());

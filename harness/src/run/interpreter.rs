@@ -332,7 +332,9 @@ impl Interpreter {
             Reply::Done(Err(ClientError::Precondition)) => {
                 (OpType::Fail, None, PRECONDITION.into())
             }
-            Reply::Done(Err(ClientError::Indefinite(why))) => (OpType::Info, None, why.into()),
+            Reply::Done(Err(ClientError::Indefinite(why) | ClientError::Protocol(why))) => {
+                (OpType::Info, None, why.into())
+            }
             Reply::NoClient(why) => (OpType::Fail, None, format!("no client: {why}").into()),
             Reply::Panicked(why) => (OpType::Info, None, format!("the client {why}").into()),
         };
@@ -443,7 +445,7 @@ impl Interpreter {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
         let Op { time: invoked_at, f, value, .. } = op;
-        let op = Invocation { f, value };
+        let op = Invocation { f, value, ..invocation };
         self.recorded.push((thread, op.clone()));
         self.slots[thread].in_flight = Some(InFlight { ticket, op, invoked_at, deadline });
     }

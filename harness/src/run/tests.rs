@@ -333,7 +333,7 @@ async fn the_time_limit_ends_the_main_phase_and_final_operations_follow() {
 async fn final_operations_that_never_succeed_are_cut_short() {
     let spec = RunSpec {
         final_limit: Duration::from_millis(200),
-        final_generator: Some(endless("refuse").until_ok().stagger(100.0).boxed()),
+        final_generator: Some(endless("refuse").limit(1).stagger(100.0).boxed()),
         ..spec(ops(&["ok"]), Factory::new(Connect::Works))
     };
     let run = plain(spec).await;

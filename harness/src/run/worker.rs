@@ -146,7 +146,9 @@ impl Bench {
             let Some(reply) = self.perform(&order).await else { return };
             let at = self.clock.stamp();
             let broken = match &reply {
-                Reply::Done(Err(ClientError::Indefinite(_))) => self.client.take(),
+                Reply::Done(Err(ClientError::Indefinite(_) | ClientError::Protocol(_))) => {
+                    self.client.take()
+                }
                 Reply::Panicked(_) => {
                     self.client = None;
                     None

@@ -1,4 +1,4 @@
-//! One object for each key: many small histories in one run.
+//! Independent keys, which split a run into many small histories.
 
 use std::ops::Range;
 
@@ -9,12 +9,12 @@ use rand_chacha::ChaCha8Rng;
 use super::{Context, Generator, Next, NoOp, Thread, position};
 use crate::Invocation;
 
-/// How many keys in a row may have nothing to do before that counts as a bug.
+/// The number of consecutive keys without an operation that is treated as a bug.
 const EMPTY_KEYS_MAX: usize = 1000;
 
 type MakeGenerator = dyn FnMut(&Value) -> Box<dyn Generator> + Send;
 
-/// See [`independent`].
+/// See [`independent()`].
 pub struct Independent {
     threads_per_key: usize,
     keys: Box<dyn Iterator<Item = Value> + Send>,
@@ -28,14 +28,14 @@ struct Keyed {
     generator: Box<dyn Generator>,
 }
 
-/// Groups of `threads_per_key` threads, each on one key at a time: when the generator of a key is
-/// done, its group goes on with the next key. The last group may be smaller.
+/// Splits the threads into groups of `threads_per_key`; the last group may be smaller. Each group
+/// runs the generator of one key until it is done, and then takes the next key.
 ///
-/// Values become pairs, `[key, value]`. Events are passed on as they are, pair and all, to the
-/// generator of their key, as long as its group works on it.
+/// Operation values become `[key, value]` pairs. A key's generator receives its events in that
+/// form.
 ///
 /// # Panics
-/// If `threads_per_key` is 0; when asked, if 1,000 keys in a row have no operation at all.
+/// If `threads_per_key` is 0, or if 1,000 consecutive keys yield no operation.
 pub fn independent(
     threads_per_key: usize,
     keys: impl IntoIterator<Item = Value, IntoIter: Send + 'static>,
@@ -62,14 +62,14 @@ impl Independent {
         Some(Keyed { key, generator })
     }
 
-    /// The answer of one group; done once there are no more keys for it.
-    fn ask(&mut self, group: usize, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+    /// Polls one group, which is done when the keys run out.
+    fn poll_group(&mut self, group: usize, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
         for _ in 0..EMPTY_KEYS_MAX {
             let Some(keyed) = &mut self.groups[group] else { return Next::Done };
             match keyed.generator.next(cx, rng) {
-                Next::Op { op: Invocation { f, value }, thread } => {
-                    let value = Value::List(vec![keyed.key.clone(), value]);
-                    return Next::Op { op: Invocation { f, value }, thread };
+                Next::Op { op, thread } => {
+                    let value = Value::List(vec![keyed.key.clone(), op.value]);
+                    return Next::Op { op: Invocation { value, ..op }, thread };
                 }
                 pending @ Next::Pending { .. } => return pending,
                 Next::Done => self.groups[group] = self.next_key(),
@@ -92,7 +92,7 @@ impl Generator for Independent {
             let cx = cx.within(self.positions(group, cx.threads.len()));
             if cx.free.is_empty() {
                 none.busy();
-            } else if let Some(op) = none.take(self.ask(group, &cx, rng)) {
+            } else if let Some(op) = none.take(self.poll_group(group, &cx, rng)) {
                 return op;
             }
         }

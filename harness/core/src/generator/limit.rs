@@ -1,8 +1,8 @@
-//! Generators that end: after so many operations, so much time, or a success.
+//! Limits on a generator's number of operations or running time.
 
 use std::time::Duration;
 
-use deposed_history::{Op, OpType};
+use deposed_history::Op;
 use rand_chacha::ChaCha8Rng;
 
 use super::{Context, Generator, Next, Thread, nanos, sooner};
@@ -64,44 +64,6 @@ impl<G: Generator> Generator for TimeLimit<G> {
     }
 
     fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
-        self.inner.update(cx, thread, event);
-    }
-}
-
-/// See [`Generator::until_ok`].
-#[derive(Debug, Clone)]
-pub struct UntilOk<G> {
-    inner: G,
-    /// Threads on which an operation of `inner` is in flight.
-    asked: Vec<Thread>,
-    succeeded: bool,
-}
-
-impl<G: Generator> UntilOk<G> {
-    pub(super) const fn new(inner: G) -> Self {
-        Self { inner, asked: Vec::new(), succeeded: false }
-    }
-}
-
-impl<G: Generator> Generator for UntilOk<G> {
-    fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
-        if self.succeeded {
-            return Next::Done;
-        }
-        let next = self.inner.next(cx, rng);
-        if let Next::Op { thread, .. } = next {
-            self.asked.push(thread);
-        }
-        next
-    }
-
-    fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
-        if event.kind != OpType::Invoke
-            && let Some(position) = self.asked.iter().position(|&asked| asked == thread)
-        {
-            self.asked.swap_remove(position);
-            self.succeeded |= event.kind == OpType::Ok;
-        }
         self.inner.update(cx, thread, event);
     }
 }

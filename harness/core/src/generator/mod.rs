@@ -1,11 +1,10 @@
-//! What to do next: pure, seeded sources of operations.
+//! Generators: pure, seeded sources of operations, modelled on Jepsen's.
 //!
-//! A generator is asked for an operation whenever a thread is free, and told of every event. It
-//! sees time and randomness only through its arguments, so that it can be run by a simulator with
-//! no cluster ([`simulate`]): same seed and same events, same operations.
+//! A generator is polled whenever a thread is free and is notified of every event. It sees time and
+//! randomness only through its arguments, so [`simulate`] can run it without a cluster.
 //!
-//! Sources are [`from_fn`], [`from_iter`], [`once`]. Methods of [`Generator`] bound and pace one
-//! generator; functions combine several:
+//! [`from_fn`], [`from_iter`] and [`once`] create generators, the methods of [`Generator`] adapt
+//! one, and the other functions combine several:
 //!
 //! ```
 //! use std::time::Duration;
@@ -28,12 +27,13 @@
 //! let _many = independent(2, (0_i64..).map(Value::from), move |_key| read().limit(50).boxed());
 //! ```
 
-mod choice;
 mod independent;
+mod inspect;
 mod limit;
-mod order;
+mod mix;
 mod pace;
-mod partition;
+mod phases;
+mod reserve;
 mod simulator;
 mod source;
 #[cfg(test)]
@@ -46,25 +46,26 @@ use std::time::Duration;
 
 use crate::Invocation;
 
-pub use choice::{Mix, mix};
 pub use independent::{Independent, independent};
-pub use limit::{Limit, TimeLimit, UntilOk};
-pub use order::{Phases, Sequence, phases, sequence};
-pub use pace::{CycleTimes, Silence, Sleep, Stagger, cycle_times, silence, sleep};
-pub use partition::{EachThread, Reserve, each_thread, reserve};
+pub use inspect::Inspect;
+pub use limit::{Limit, TimeLimit};
+pub use mix::{Mix, mix};
+pub use pace::{Sleep, Stagger, sleep};
+pub use phases::{Phases, phases};
+pub use reserve::{Reserve, reserve};
 pub use simulator::{Reply, Simulation, simulate};
 pub use source::{FromFn, from_fn, from_iter, once};
 pub use threads::Threads;
 
-/// A worker of the run loop, numbered from 0. It runs one process at a time.
+/// The index of a worker thread. A thread runs one logical process at a time.
 pub type Thread = usize;
 
-/// What a generator may know when it is asked.
+/// The state of the run that a generator may depend on.
 #[derive(Debug, Clone, Copy)]
 pub struct Context<'a> {
     /// Nanoseconds since the start of the run.
     pub time: u64,
-    /// Threads that are free now, ascending. Never empty when a generator is asked.
+    /// The idle threads, ascending. Never empty in [`Generator::next`].
     pub free: &'a [Thread],
     /// All threads this generator may use, ascending. The same in every call.
     pub threads: &'a [Thread],
@@ -73,48 +74,48 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    /// The same, for some of the threads only: those at `positions` of [`Context::threads`].
+    /// Restricts the context to the threads at `positions` of [`Context::threads`].
     fn within(&self, positions: std::ops::Range<usize>) -> Context<'a> {
         let threads = &self.threads[positions];
         let (Some(&first), Some(&last)) = (threads.first(), threads.last()) else {
             return Context { free: &[], threads, ..*self };
         };
-        // Both lists ascend, so the free ones among neighbours are neighbours.
+        // Both lists are sorted, so the free threads of a range are contiguous.
         let from = self.free.partition_point(|&thread| thread < first);
         let to = self.free.partition_point(|&thread| thread <= last);
         Context { free: &self.free[from..to], threads, ..*self }
     }
 }
 
-/// A generator's answer.
+/// The result of polling a generator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Next {
-    /// Do this now, on this thread.
+    /// An operation to perform now.
     Op {
-        /// What.
+        /// The operation.
         op: Invocation,
-        /// A member of `cx.free`.
+        /// The thread to perform it on, one of [`Context::free`].
         thread: Thread,
     },
-    /// Nothing before an event happens or `until` is reached, whichever is first.
+    /// No operation is available before the next event or the time `until`.
     Pending {
-        /// Nanoseconds since the start of the run; `None`: only an event can change the answer.
+        /// Nanoseconds since the start of the run, or `None` to wait for an event.
         until: Option<u64>,
     },
-    /// Nothing ever again.
+    /// The generator is exhausted.
     Done,
 }
 
 /// A source of operations.
 pub trait Generator: Send {
-    /// The next operation. An answer of [`Next::Op`] is always performed, at once, so whoever asks
-    /// a part of several passes its operation on and asks no further.
+    /// Polls for the next operation. A returned [`Next::Op`] is always performed, so a combinator
+    /// must not discard one.
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next;
 
-    /// An invocation or completion happened on `thread`, one of `cx.threads`.
+    /// Notifies the generator of an invocation or completion on one of its threads.
     fn update(&mut self, _cx: &Context<'_>, _thread: Thread, _event: &Op) {}
 
-    /// At most this many operations.
+    /// Stops after `ops_max` operations.
     fn limit(self, ops_max: usize) -> Limit<Self>
     where
         Self: Sized,
@@ -122,8 +123,7 @@ pub trait Generator: Send {
         Limit::new(self, ops_max)
     }
 
-    /// Nothing after this long, counted from when it was first asked. Operations in flight then
-    /// are not touched.
+    /// Stops once `limit` has passed since the first poll. Operations in flight are not affected.
     fn time_limit(self, limit: Duration) -> TimeLimit<Self>
     where
         Self: Sized,
@@ -131,15 +131,15 @@ pub trait Generator: Send {
         TimeLimit::new(self, limit)
     }
 
-    /// Goes on until one of its operations has succeeded.
-    fn until_ok(self) -> UntilOk<Self>
+    /// Calls `observe` with every invocation and completion.
+    fn inspect<F: FnMut(&Op) + Send>(self, observe: F) -> Inspect<Self, F>
     where
         Self: Sized,
     {
-        UntilOk::new(self)
+        Inspect { inner: self, observe }
     }
 
-    /// At most `rate` operations a second in total, not for each thread, at random intervals.
+    /// Spaces operations randomly, at `rate` per second on average over all threads together.
     fn stagger(self, rate: f64) -> Stagger<Self>
     where
         Self: Sized,
@@ -147,7 +147,7 @@ pub trait Generator: Send {
         Stagger::new(self, rate)
     }
 
-    /// This, and once all its operations have completed, `next`.
+    /// Continues with `next` once all operations of this generator have completed.
     fn then(self, next: impl Generator + 'static) -> Phases
     where
         Self: Sized + 'static,
@@ -155,7 +155,7 @@ pub trait Generator: Send {
         phases(vec![self.boxed(), next.boxed()])
     }
 
-    /// The same, behind a pointer.
+    /// Erases the generator's type.
     fn boxed(self) -> Box<dyn Generator>
     where
         Self: Sized + 'static,
@@ -178,8 +178,8 @@ impl Generator for Box<dyn Generator> {
     }
 }
 
-/// What several parts that had no operation amount to: done if all are, else pending until the
-/// first of them may have something.
+/// The combined result of child generators that had no operation: done if all are done, and
+/// otherwise pending until the earliest of their times.
 #[derive(Debug, Default)]
 struct NoOp {
     pending: bool,
@@ -187,7 +187,7 @@ struct NoOp {
 }
 
 impl NoOp {
-    /// Takes the answer of one part; gives it back if it is an operation.
+    /// Merges a child's result, or returns it if it is an operation.
     fn take(&mut self, next: Next) -> Option<Next> {
         match next {
             Next::Op { .. } => return Some(next),
@@ -200,7 +200,7 @@ impl NoOp {
         None
     }
 
-    /// A part was not asked because none of its threads is free.
+    /// Notes a child that was not polled because all its threads are busy.
     fn busy(&mut self) {
         self.pending = true;
     }
@@ -210,12 +210,12 @@ impl NoOp {
     }
 }
 
-/// Where a thread stands in [`Context::threads`].
+/// The index of a thread in [`Context::threads`].
 fn position(cx: &Context<'_>, thread: Thread) -> usize {
-    cx.threads.binary_search(&thread).expect("a generator hears of its own threads only")
+    cx.threads.binary_search(&thread).expect("a generator receives events only for its own threads")
 }
 
-/// The earlier of two times that may be never.
+/// The earlier of two times, where `None` means never.
 fn sooner(a: Option<u64>, b: Option<u64>) -> Option<u64> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),
@@ -223,7 +223,7 @@ fn sooner(a: Option<u64>, b: Option<u64>) -> Option<u64> {
     }
 }
 
-/// A duration as the run loop counts it.
+/// Converts a duration to nanoseconds, saturating.
 fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! Generators that wait.
+//! Rate limiting and delays.
 
 use std::time::Duration;
 
@@ -6,16 +6,15 @@ use deposed_history::Op;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
-use super::{Context, Generator, Next, Thread, nanos, sooner};
+use super::{Context, Generator, Next, Thread, nanos};
 
-/// How far a rate may fall behind and still catch up. It makes good the delays of timers, and is
-/// short enough not to turn a stall of the store into a burst.
+/// The backlog that a staggered generator catches up on. It absorbs timer latency, but is too short
+/// to turn a stall of the store into a burst.
 const CATCH_UP_NS: u64 = 10_000_000;
 
 /// See [`Generator::stagger`].
 ///
-/// Intervals are exponential, as between independent arrivals. Time lost while no thread was free
-/// is not made up, but for [`CATCH_UP_NS`].
+/// Operations form a Poisson process. At most 10 ms of the time without a free thread is made up.
 #[derive(Debug, Clone)]
 pub struct Stagger<G> {
     inner: G,
@@ -51,14 +50,14 @@ impl<G: Generator> Generator for Stagger<G> {
     }
 }
 
-/// Nothing, for a while.
+/// See [`sleep`].
 #[derive(Debug, Clone)]
 pub struct Sleep {
     length: u64,
     end: Option<u64>,
 }
 
-/// Nothing for this long, counted from when it was first asked; then done.
+/// Yields no operation, and is done once `length` has passed since the first poll.
 pub fn sleep(length: Duration) -> Sleep {
     Sleep { length: nanos(length), end: None }
 }
@@ -67,79 +66,5 @@ impl Generator for Sleep {
     fn next(&mut self, cx: &Context<'_>, _rng: &mut ChaCha8Rng) -> Next {
         let end = *self.end.get_or_insert(cx.time.saturating_add(self.length));
         if cx.time >= end { Next::Done } else { Next::Pending { until: Some(end) } }
-    }
-}
-
-/// Nothing, for as long as it is asked.
-#[derive(Debug, Clone, Copy)]
-pub struct Silence;
-
-/// Nothing, for as long as it is asked: the quiet part of [`cycle_times`].
-pub const fn silence() -> Silence {
-    Silence
-}
-
-impl Generator for Silence {
-    fn next(&mut self, _cx: &Context<'_>, _rng: &mut ChaCha8Rng) -> Next {
-        Next::Pending { until: None }
-    }
-}
-
-/// See [`cycle_times`].
-pub struct CycleTimes {
-    parts: Vec<(u64, Box<dyn Generator>)>,
-    done: Vec<bool>,
-    start: Option<u64>,
-}
-
-/// Each generator for its time, over and over: 25 s of load, 5 s of [`silence`], and again. A part
-/// goes on where it was when its turn had ended; the whole is done when every part is.
-///
-/// # Panics
-/// If the times add up to nothing.
-pub fn cycle_times(parts: Vec<(Duration, Box<dyn Generator>)>) -> CycleTimes {
-    let parts: Vec<_> = parts.into_iter().map(|(length, part)| (nanos(length), part)).collect();
-    assert!(parts.iter().any(|(length, _)| *length > 0), "a cycle takes time");
-    CycleTimes { done: vec![false; parts.len()], parts, start: None }
-}
-
-impl CycleTimes {
-    /// Whose turn it is, and when that ends.
-    fn turn(&self, start: u64, time: u64) -> (usize, u64) {
-        let cycle: u64 = self.parts.iter().map(|(length, _)| length).sum();
-        let into = (time - start) % cycle;
-        let mut end = 0;
-        for (position, (length, _)) in self.parts.iter().enumerate() {
-            end += length;
-            if into < end {
-                return (position, time + (end - into));
-            }
-        }
-        unreachable!("{into} is less than the sum {cycle}")
-    }
-}
-
-impl Generator for CycleTimes {
-    fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
-        let start = *self.start.get_or_insert(cx.time);
-        let (turn, end) = self.turn(start, cx.time);
-        let until = match self.parts[turn].1.next(cx, rng) {
-            Next::Pending { until } => until,
-            Next::Done => {
-                self.done[turn] = true;
-                None
-            }
-            op => return op,
-        };
-        if self.done.iter().all(|&done| done) {
-            return Next::Done;
-        }
-        Next::Pending { until: sooner(until, Some(end)) }
-    }
-
-    fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
-        for (_, part) in &mut self.parts {
-            part.update(cx, thread, event);
-        }
     }
 }

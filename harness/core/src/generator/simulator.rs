@@ -1,4 +1,4 @@
-//! Runs a generator with no cluster and no clock.
+//! A simulator that runs generators in virtual time, for tests.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,10 +11,10 @@ use rand_chacha::ChaCha8Rng;
 use super::{Generator, Next, Thread, Threads, nanos, sooner};
 use crate::Invocation;
 
-/// What a simulated store answers.
+/// A simulated store's reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
-    /// How long after the invocation.
+    /// The operation's latency.
     pub after: Duration,
     /// `Ok`, `Fail` or `Info`.
     pub kind: OpType,
@@ -22,26 +22,23 @@ pub struct Reply {
     pub value: Value,
 }
 
-/// How a simulation is run.
+/// The parameters of [`simulate`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Simulation {
-    /// How many threads.
+    /// The number of threads.
     pub threads: usize,
-    /// Of the generator's and the store's choices.
+    /// The random seed for the generator and the store.
     pub seed: u64,
-    /// No invocation after so many.
+    /// The maximum number of invocations.
     pub ops_max: usize,
 }
 
-/// Runs a generator against a function that answers each operation, and returns what would have
-/// been recorded. Ends when the generator is done, waits for something that can never happen, or
-/// has made `ops_max` operations; those in flight are completed.
-///
-/// Completions are taken before the generator is asked, as by the run loop. Nothing takes time but
-/// the replies, so the same arguments give the same events.
+/// Runs a generator against a function that replies to each operation, and returns the history. The
+/// result is deterministic. The simulation ends when the generator is done or blocked forever, or
+/// after `ops_max` operations.
 ///
 /// # Panics
-/// If the generator uses a thread that is not free, or waits for a time that has passed.
+/// If the generator uses a busy thread, or waits for a time in the past.
 pub fn simulate(
     generator: &mut dyn Generator,
     simulation: Simulation,

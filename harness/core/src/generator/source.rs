@@ -1,4 +1,4 @@
-//! Where operations come from.
+//! Generators built from functions and iterators.
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -6,14 +6,15 @@ use rand_chacha::ChaCha8Rng;
 use super::{Context, Generator, Limit, Next};
 use crate::Invocation;
 
-/// Operations made by a function, each on a random free thread.
+/// See [`from_fn`].
 #[derive(Debug, Clone)]
 pub struct FromFn<F> {
     make: F,
     done: bool,
 }
 
-/// Operations made by a function, until it returns `None`.
+/// Yields the operations that `make` returns, each on a random free thread, until it returns
+/// `None`.
 pub fn from_fn<F>(make: F) -> FromFn<F>
 where
     F: FnMut(&Context<'_>, &mut ChaCha8Rng) -> Option<Invocation> + Send,
@@ -21,7 +22,7 @@ where
     FromFn { make, done: false }
 }
 
-/// Operations from an iterator, in order.
+/// Yields the operations of an iterator, in order.
 pub fn from_iter<I>(
     ops: I,
 ) -> FromFn<impl FnMut(&Context<'_>, &mut ChaCha8Rng) -> Option<Invocation> + Send>
@@ -33,7 +34,7 @@ where
     from_fn(move |_, _| ops.next())
 }
 
-/// One operation.
+/// Yields a single operation.
 pub fn once(
     op: Invocation,
 ) -> Limit<FromFn<impl FnMut(&Context<'_>, &mut ChaCha8Rng) -> Option<Invocation> + Send>> {

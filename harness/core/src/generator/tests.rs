@@ -1,4 +1,4 @@
-//! Generators in simulation.
+//! Tests of the generators, run in the simulator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,11 +14,11 @@ const MS: u64 = 1_000_000;
 const SECOND: u64 = 1_000_000_000;
 
 /// An endless generator of one function.
-fn calls(f: &'static str) -> Box<dyn Generator> {
+fn repeat(f: &'static str) -> Box<dyn Generator> {
     from_fn(move |_, _| Some(Invocation::new(f, Value::Nil))).boxed()
 }
 
-/// Answers everything with success after this long.
+/// A store in which every operation succeeds after `ms` milliseconds.
 fn ok_after(ms: u64) -> impl FnMut(&Invocation, &mut ChaCha8Rng) -> Reply {
     move |op, _| Reply {
         after: Duration::from_millis(ms),
@@ -27,8 +27,8 @@ fn ok_after(ms: u64) -> impl FnMut(&Invocation, &mut ChaCha8Rng) -> Reply {
     }
 }
 
-/// Answers anything, after anything up to 50 ms.
-fn anything(op: &Invocation, rng: &mut ChaCha8Rng) -> Reply {
+/// A store with random outcomes and latencies of up to 50 ms.
+fn random_reply(op: &Invocation, rng: &mut ChaCha8Rng) -> Reply {
     Reply {
         after: Duration::from_micros(rng.random_range(0..50_000)),
         kind: [OpType::Ok, OpType::Fail, OpType::Info][rng.random_range(0..3)],
@@ -48,13 +48,13 @@ fn count(history: &[Op], f: &str) -> usize {
     invocations(history).filter(|op| &*op.f == f).count()
 }
 
-/// The thread of an event: re-incarnation adds the concurrency.
+/// The thread that recorded an event.
 fn thread(op: &Op, threads: usize) -> usize {
     op.process.client().unwrap() as usize % threads
 }
 
-/// What every history must be, whatever made it: times do not go back, a process has one operation
-/// at a time and none after an `info`, and its thread goes on as process + concurrency.
+/// Asserts that time is monotonic, and that a process has one operation at a time and none after an
+/// `info`.
 fn check_order(history: &[Op], threads: usize) {
     let mut open: BTreeSet<Process> = BTreeSet::new();
     let mut process_of: Vec<u32> = (0..threads as u32).collect();
@@ -77,42 +77,35 @@ fn check_order(history: &[Op], threads: usize) {
     assert!(open.is_empty(), "every operation has ended");
 }
 
-/// A generator that uses about everything.
+/// A generator that uses every combinator.
 fn everything() -> Box<dyn Generator> {
     let keyed = independent(2, (0_i64..).map(Value::from), |_| {
-        mix(vec![(3, calls("read")), (1, calls("write"))]).limit(9).boxed()
+        mix(vec![(3, repeat("read")), (1, repeat("write"))]).limit(9).boxed()
     });
     let main = reserve(
-        vec![(3, keyed.stagger(400.0).boxed()), (1, calls("cas").until_ok().boxed())],
-        cycle_times(vec![
-            (Duration::from_millis(30), calls("add")),
-            (Duration::from_millis(20), silence().boxed()),
-        ])
-        .boxed(),
+        vec![(3, keyed.stagger(400.0).boxed()), (1, repeat("cas").limit(5).boxed())],
+        repeat("add"),
     );
     main.time_limit(Duration::from_secs(1))
         .then(sleep(Duration::from_millis(10)))
-        .then(each_thread(|_| calls("last").limit(2).boxed()))
+        .then(repeat("last").limit(2))
         .boxed()
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever the seed, the threads and the replies: no operation on a busy thread, a fresh
-    /// process after an `info`, and the same seed makes the same history.
     #[test]
     fn a_simulated_history_is_well_formed_and_repeatable(seed: u64, threads in 1_usize..12) {
         let simulation = Simulation { threads, seed, ops_max: 2_000 };
-        let history = simulate(&mut *everything(), simulation, anything);
+        let history = simulate(&mut *everything(), simulation, random_reply);
         check_order(&history, threads);
-        prop_assert_eq!(&history, &simulate(&mut *everything(), simulation, anything));
+        prop_assert_eq!(&history, &simulate(&mut *everything(), simulation, random_reply));
     }
 
-    /// Stagger keeps its rate in total, whatever the number of threads, as long as some are free.
     #[test]
     fn a_staggered_rate_is_kept(seed: u64, threads in 5_usize..40, rate in 50_u32..2_000) {
-        let mut generator = calls("read")
+        let mut generator = repeat("read")
             .stagger(f64::from(rate))
             .time_limit(Duration::from_secs(4));
         let simulation = Simulation { threads, seed, ops_max: usize::MAX };
@@ -123,10 +116,9 @@ proptest! {
         prop_assert!((got - expected).abs() < 5.0 * expected.sqrt(), "{got}, not {expected}");
     }
 
-    /// A mix draws by weight.
     #[test]
     fn a_mix_draws_by_weight(seed: u64, a in 1_u32..9, b in 1_u32..9) {
-        let mut generator = mix(vec![(a, calls("a")), (b, calls("b"))]);
+        let mut generator = mix(vec![(a, repeat("a")), (b, repeat("b"))]);
         let simulation = Simulation { threads: 3, seed, ops_max: 4_000 };
         let history = simulate(&mut generator, simulation, ok_after(1));
         let share = f64::from(a) / f64::from(a + b);
@@ -135,12 +127,11 @@ proptest! {
         prop_assert!((got - 4_000.0 * share).abs() < 5.0 * deviation);
     }
 
-    /// Reserved threads perform the operations of their own generator and no others.
     #[test]
     fn reserved_threads_keep_to_their_generator(seed: u64, threads in 1_usize..10) {
-        let mut generator = reserve(vec![(2, calls("a")), (3, calls("b"))], calls("rest"));
+        let mut generator = reserve(vec![(2, repeat("a")), (3, repeat("b"))], repeat("rest"));
         let simulation = Simulation { threads, seed, ops_max: 500 };
-        for op in simulate(&mut generator, simulation, anything) {
+        for op in simulate(&mut generator, simulation, random_reply) {
             let expected = match thread(&op, threads) {
                 0..2 => "a",
                 2..5 => "b",
@@ -150,15 +141,13 @@ proptest! {
         }
     }
 
-    /// A key is used by the threads of one group only, for no more than its operations, and the
-    /// keys are taken in order.
     #[test]
     fn keys_are_independent(seed: u64, threads in 1_usize..10, per_key in 1_usize..4) {
         let mut generator = independent(per_key, (0_i64..20).map(Value::from), |_| {
-            calls("read").limit(6).boxed()
+            repeat("read").limit(6).boxed()
         });
         let simulation = Simulation { threads, seed, ops_max: usize::MAX };
-        let history = simulate(&mut generator, simulation, anything);
+        let history = simulate(&mut generator, simulation, random_reply);
         let mut ops_of: BTreeMap<i64, usize> = BTreeMap::new();
         let mut group_of: BTreeMap<i64, usize> = BTreeMap::new();
         for op in invocations(&history) {
@@ -174,7 +163,7 @@ proptest! {
 #[test]
 fn operations_are_spread_over_the_free_threads() {
     let history =
-        simulate(&mut *calls("read").stagger(10.0).boxed(), simulation(5, 500), ok_after(1));
+        simulate(&mut *repeat("read").stagger(10.0).boxed(), simulation(5, 500), ok_after(1));
     let mut by_thread = [0; 5];
     invocations(&history).for_each(|op| by_thread[thread(op, 5)] += 1);
     assert!(by_thread.iter().all(|&n| n > 50), "{by_thread:?}");
@@ -189,8 +178,8 @@ fn a_source_ends_with_its_iterator() {
 }
 
 #[test]
-fn phases_wait_for_every_thread_and_sequences_do_not() {
-    let parts = || vec![calls("first").limit(3).boxed(), calls("second").limit(3).boxed()];
+fn phases_wait_for_every_thread() {
+    let parts = || vec![repeat("first").limit(3).boxed(), repeat("second").limit(3).boxed()];
     let start_of_second = |history: &[Op]| {
         invocations(history).find(|op| &*op.f == "second").map(|op| op.time).unwrap()
     };
@@ -201,64 +190,23 @@ fn phases_wait_for_every_thread_and_sequences_do_not() {
     };
     let phased = simulate(&mut phases(parts()), simulation(5, 100), slow_first);
     assert_eq!(start_of_second(&phased), 100 * MS);
-    let sequenced = simulate(&mut sequence(parts()), simulation(5, 100), slow_first);
-    assert_eq!(start_of_second(&sequenced), 0);
 }
 
 #[test]
-fn a_time_limit_ends_even_what_is_pending_for_ever() {
-    let mut generator = silence().time_limit(Duration::from_secs(3)).then(calls("after").limit(1));
+fn a_time_limit_ends_a_pending_generator() {
+    let mut generator =
+        sleep(Duration::MAX).time_limit(Duration::from_secs(3)).then(repeat("after").limit(1));
     let history = simulate(&mut generator, simulation(2, 100), ok_after(1));
     assert_eq!(history[0].time, 3 * SECOND);
 }
 
 #[test]
-fn until_ok_goes_on_after_failures_and_ends_with_a_success() {
-    let mut replies = [OpType::Fail, OpType::Info, OpType::Fail, OpType::Ok].into_iter();
-    let store = |_: &Invocation, _: &mut ChaCha8Rng| Reply {
-        after: Duration::from_millis(1),
-        kind: replies.next().unwrap(),
-        value: Value::Nil,
-    };
-    let history = simulate(&mut calls("read").until_ok(), simulation(1, 100), store);
-    assert_eq!(invocations(&history).count(), 4);
-}
-
-#[test]
-fn until_ok_is_not_ended_by_the_success_of_others() {
-    let mut generator =
-        mix(vec![(1, calls("mine").until_ok().boxed()), (1, calls("others").limit(50).boxed())]);
-    let store = |op: &Invocation, _: &mut ChaCha8Rng| Reply {
-        after: Duration::from_millis(1),
-        kind: if &*op.f == "mine" { OpType::Fail } else { OpType::Ok },
-        value: Value::Nil,
-    };
-    let history = simulate(&mut generator, simulation(3, 300), store);
-    assert_eq!(count(&history, "others"), 50);
-    assert_eq!(count(&history, "mine"), 250);
-}
-
-#[test]
 fn a_mix_is_not_held_up_by_a_part_that_is_pending() {
-    let mut generator = mix(vec![(1000, silence().boxed()), (1, calls("read").limit(10).boxed())]);
+    let mut generator =
+        mix(vec![(1000, sleep(Duration::MAX).boxed()), (1, repeat("read").limit(10).boxed())]);
     let history = simulate(&mut generator, simulation(1, 100), ok_after(1));
     assert_eq!(count(&history, "read"), 10);
     assert_eq!(history.last().unwrap().time, 10 * MS);
-}
-
-#[test]
-fn quiet_periods_are_quiet_and_come_back() {
-    let mut generator = cycle_times(vec![
-        (Duration::from_secs(2), calls("read").stagger(100.0).boxed()),
-        (Duration::from_secs(1), silence().boxed()),
-    ])
-    .time_limit(Duration::from_secs(9));
-    let history = simulate(&mut generator, simulation(3, usize::MAX), ok_after(1));
-    let mut by_second = [0; 9];
-    invocations(&history).for_each(|op| by_second[(op.time / SECOND) as usize] += 1);
-    for (second, &ops) in by_second.iter().enumerate() {
-        assert_eq!(ops == 0, second % 3 == 2, "{by_second:?}");
-    }
 }
 
 #[test]
@@ -269,25 +217,16 @@ fn a_stall_is_not_made_up_by_a_burst() {
         let after = if std::mem::take(&mut first) { 1_000 } else { 0 };
         Reply { after: Duration::from_millis(after), kind: OpType::Ok, value: Value::Nil }
     };
-    let mut generator = calls("read").stagger(1_000.0).time_limit(Duration::from_secs(2));
+    let mut generator = repeat("read").stagger(1_000.0).time_limit(Duration::from_secs(2));
     let history = simulate(&mut generator, simulation(1, usize::MAX), store);
     let after_stall = count(&history, "read") as f64 - 1.0;
     assert!((after_stall - 1_000.0).abs() < 200.0, "{after_stall}");
 }
 
 #[test]
-fn each_thread_has_a_generator_of_its_own() {
-    let mut generator = each_thread(|_| calls("read").limit(2).boxed());
-    let history = simulate(&mut generator, simulation(4, 100), ok_after(1));
-    let mut by_thread = [0; 4];
-    invocations(&history).for_each(|op| by_thread[thread(op, 4)] += 1);
-    assert_eq!(by_thread, [2; 4]);
-}
-
-#[test]
 #[should_panic(expected = "1000 keys in a row have no operation at all")]
 fn keys_with_nothing_to_do_are_a_bug() {
     let mut generator =
-        independent(1, (0_i64..).map(Value::from), |_| calls("read").limit(0).boxed());
+        independent(1, (0_i64..).map(Value::from), |_| repeat("read").limit(0).boxed());
     simulate(&mut generator, simulation(1, 10), ok_after(1));
 }

@@ -1,10 +1,10 @@
-//! Which threads are free and which process each of them runs.
+//! The bookkeeping of busy threads and their logical processes.
 
 use deposed_history::OpType;
 
 use super::{Context, Thread};
 
-/// The threads of a run, for whoever asks generators: the run loop or the simulator.
+/// The state of all threads, kept by the runner or the simulator.
 #[derive(Debug, Clone)]
 pub struct Threads {
     all: Vec<Thread>,
@@ -13,14 +13,14 @@ pub struct Threads {
 }
 
 impl Threads {
-    /// So many threads, all free, running the processes of the same numbers.
+    /// Creates idle threads; thread `n` starts as process `n`.
     pub fn new(concurrency: usize) -> Self {
         let all: Vec<Thread> = (0..concurrency).collect();
         let processes = (0..u32::try_from(concurrency).expect("fewer than 2^32 threads")).collect();
         Self { free: all.clone(), all, processes }
     }
 
-    /// What a generator may know of them at a time, in nanoseconds since the start of the run.
+    /// Builds the generator context for a time, in nanoseconds since the start of the run.
     pub fn context(&self, time: u64) -> Context<'_> {
         Context { time, free: &self.free, threads: &self.all, processes: &self.processes }
     }
@@ -35,15 +35,15 @@ impl Threads {
         self.free.len() == self.all.len()
     }
 
-    /// How many are busy.
+    /// The number of busy threads.
     pub fn busy(&self) -> usize {
         self.all.len() - self.free.len()
     }
 
-    /// A free thread begins an operation.
+    /// Marks a thread as busy.
     ///
     /// # Panics
-    /// If it is not free: a generator broke its promise.
+    /// If it is busy already.
     pub fn begin(&mut self, thread: Thread) {
         match self.free.binary_search(&thread) {
             Ok(position) => drop(self.free.remove(position)),
@@ -51,11 +51,11 @@ impl Threads {
         }
     }
 
-    /// A busy thread's operation has ended. After an `info` the process is never used again: the
-    /// thread goes on as process + concurrency.
+    /// Marks a thread as free. After an `info` its process is retired, and the thread continues as
+    /// process + concurrency.
     ///
     /// # Panics
-    /// If the thread is free.
+    /// If it is free already.
     pub fn end(&mut self, thread: Thread, kind: OpType) {
         match self.free.binary_search(&thread) {
             Ok(_) => panic!("thread {thread} has nothing to end"),

@@ -1,0 +1,91 @@
+//! The writes and watches of a history, decoded and grouped by key.
+
+use std::collections::BTreeMap;
+
+use deposed_history::{Call, History, Outcome, Value};
+
+use crate::Budget;
+
+#[derive(Default)]
+pub(super) struct KeyHistory {
+    /// The writes that did not fail, by value.
+    pub(super) writes: BTreeMap<i64, Write>,
+    /// The successful watches, in order of invocation.
+    pub(super) batches: Vec<Batch>,
+}
+
+/// The history positions of a write's invocation and acknowledgement.
+#[derive(Clone, Copy)]
+pub(super) struct Write {
+    pub(super) invoke: u32,
+    pub(super) acknowledged: Option<u32>,
+}
+
+impl Write {
+    pub(super) fn precedes(self, other: Self) -> bool {
+        self.acknowledged.is_some_and(|position| position < other.invoke)
+    }
+}
+
+/// The result of one watch, which claims to hold every event in `(after, end]`.
+pub(super) struct Batch {
+    pub(super) invoke: u32,
+    pub(super) complete: u32,
+    pub(super) after: i64,
+    /// Revisions and values, in order of delivery.
+    pub(super) events: Vec<(i64, i64)>,
+}
+
+impl Batch {
+    pub(super) fn end(&self) -> i64 {
+        self.events.last().map_or(self.after, |event| event.0)
+    }
+}
+
+/// Decodes a history, or explains why it cannot be checked.
+pub(super) fn decode(
+    history: &History,
+    budget: &Budget,
+) -> Result<BTreeMap<String, KeyHistory>, String> {
+    let mut keys = BTreeMap::new();
+    for call in budget.pace(history.calls()) {
+        let call = *call.map_err(|exhausted| exhausted.to_string())?;
+        add(&mut keys, history, call).ok_or_else(|| {
+            let index = history.op(call.invoke).index();
+            format!("op {index} is neither a write of a unique integer nor a well-formed watch")
+        })?;
+    }
+    Ok(keys)
+}
+
+fn add(keys: &mut BTreeMap<String, KeyHistory>, history: &History, call: Call) -> Option<()> {
+    let (invoke, acknowledged) =
+        (call.invoke, call.complete().filter(|_| call.outcome() == Outcome::Ok));
+    let op = history.op(acknowledged.unwrap_or(invoke));
+    let value = op.value().to_value();
+    let [key, payload] = value.as_list()? else { return None };
+    let ops = keys.entry(key.to_string()).or_default();
+    match (op.f(), acknowledged) {
+        ("write", _) if call.outcome() != Outcome::Fail => {
+            let earlier = ops.writes.insert(payload.as_int()?, Write { invoke, acknowledged });
+            earlier.is_none().then_some(())
+        }
+        ("watch", Some(complete)) => {
+            let event = |event: &Value| match event.as_list()? {
+                [revision, value] => revision.as_int().zip(value.as_int()),
+                _ => None,
+            };
+            let events =
+                payload.get("events")?.as_list()?.iter().map(event).collect::<Option<_>>()?;
+            ops.batches.push(Batch {
+                invoke,
+                complete,
+                after: payload.get("after")?.as_int()?,
+                events,
+            });
+            Some(())
+        }
+        ("write" | "watch", _) => Some(()),
+        _ => None,
+    }
+}

@@ -1,0 +1,96 @@
+//! Clients written in Rust that a `system.toml` selects with `client.kind`.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_history::Op;
+
+use crate::{Client, ClientError, NodeClock};
+
+/// A client implementation that can be registered under a name.
+#[derive(Debug, Clone, Copy)]
+pub struct ClientKind {
+    /// The value of `client.kind` that selects it.
+    pub name: &'static str,
+    /// The operations it implements.
+    pub supports: &'static [&'static str],
+    /// The keys it accepts in `client.settings`.
+    pub settings: &'static [&'static str],
+    /// Creates the endpoint of one node without connecting, or explains which setting is wrong.
+    pub endpoint: fn(EndpointConfig) -> Result<Arc<dyn Endpoint>, String>,
+    /// The parser for the store's own audit logs, if it keeps any.
+    pub records: Option<ReadRecords>,
+}
+
+/// A parser from a collected file's name, its contents and its node's clock to history events.
+pub type ReadRecords = fn(&str, &str, &NodeClock) -> Result<Vec<Op>, String>;
+
+/// A factory of clients for one node.
+#[async_trait]
+pub trait Endpoint: Send + Sync {
+    /// Connects a new client for a logical process.
+    async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError>;
+
+    /// The status probe behind `ready = { client = true }` and `primaries = { client = true }`.
+    fn probe(&self) -> Option<&dyn Probe> {
+        None
+    }
+}
+
+/// Status queries against one node. Each should return within a second or two.
+#[async_trait]
+pub trait Probe: Send + Sync {
+    /// Succeeds if the node can serve clients, and otherwise explains why it cannot.
+    async fn ready(&self) -> Result<(), String>;
+
+    /// Asks the node for its role.
+    async fn status(&self) -> Result<NodeStatus, String>;
+}
+
+/// A node's own view of its role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NodeStatus {
+    /// Whether it considers itself a primary.
+    pub primary: bool,
+    /// The term, timeline or generation, if the store has a number that grows with each election.
+    pub epoch: Option<u64>,
+}
+
+/// The configuration of an [`Endpoint`].
+#[derive(Debug, Clone)]
+pub struct EndpointConfig {
+    /// The address to connect to.
+    pub addr: SocketAddr,
+    /// The rendered `client.settings`.
+    pub settings: BTreeMap<String, String>,
+    /// The time after which a client should give up on an operation. It is shorter than the
+    /// runner's timeout, so that the client can still classify the failure.
+    pub timeout: Duration,
+}
+
+impl EndpointConfig {
+    /// Returns a setting, unless it is absent or empty.
+    pub fn optional(&self, name: &str) -> Option<&str> {
+        self.settings.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// Parses a setting that must be present.
+    pub fn required<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, String> {
+        let text = self.optional(name).ok_or_else(|| format!("needs the setting `{name}`"))?;
+        text.parse().map_err(|error| format!("setting `{name}` is `{text}`: {error}"))
+    }
+
+    /// Looks a setting up among `choices`, the first of which is the default.
+    pub fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<T, String> {
+        let Some(text) = self.optional(name) else { return Ok(choices[0].1) };
+        choices.iter().find(|(word, _)| *word == text).map(|(_, value)| *value).ok_or_else(|| {
+            let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
+            format!("setting `{name}` is `{text}`, but must be {}", words.join(" or "))
+        })
+    }
+}

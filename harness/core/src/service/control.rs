@@ -1,0 +1,285 @@
+//! One service on one node, and the scripts that start, list and kill its processes.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::error::{SystemError, run_step};
+use super::node_state::NodeState;
+use crate::{Command, Node, Remote, quote};
+
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const READY_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// One service on one node: a command and all processes that descend from it, or a systemd unit.
+///
+/// The `*_script` methods return idempotent scripts for `/bin/sh` that contain no secrets and need
+/// no controller. They work from setup until teardown, across reboots.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Service {
+    /// The name, which is unique on the node.
+    pub name: String,
+    /// The shell command that starts the service on its existing data.
+    pub start: String,
+    /// The command for the first start of a run, if it differs.
+    pub bootstrap: Option<String>,
+    /// The command for a start after the data directory was wiped, if it differs.
+    pub rejoin: Option<String>,
+    /// The command for a graceful shutdown at teardown. Remaining processes are killed.
+    pub stop: Option<String>,
+    /// The existing systemd unit to attach to, instead of running the commands above.
+    pub unit: Option<String>,
+    /// The user that runs the service and owns its directories. The default is root.
+    pub user: Option<String>,
+    /// The data and working directory. Teardown deletes it, except for a unit.
+    pub data: Option<String>,
+    /// Whether the user has handed over the data directory, even if deposed did not create it.
+    pub allow_data_loss: bool,
+    /// The directory of `NAME.log`, which receives the service's output. Setup empties it.
+    pub log_dir: String,
+    /// Glob patterns of further log files.
+    pub logs: Vec<String>,
+    /// The TCP ports that the service listens on.
+    pub ports: Vec<u16>,
+    /// The readiness check.
+    pub ready: Readiness,
+    /// The time the service may take to become ready.
+    pub ready_timeout: Duration,
+    /// The position in the start order. Setup starts a stage when all lower ones are ready.
+    pub stage: usize,
+    /// Whether setup starts the service on one node at a time, waiting for each to be ready.
+    pub sequential: bool,
+    /// Whether the main process only supervises the others, which enables supervisor faults.
+    pub supervised: bool,
+    /// Whether process faults skip this service unless they name it.
+    pub auxiliary: bool,
+    /// The location of deposed's records on the node.
+    pub state: NodeState,
+}
+
+/// The condition under which a running service is ready.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Readiness {
+    /// A socket listens on this TCP port.
+    Port(u16),
+    /// This shell command succeeds on the node.
+    Command(String),
+    /// [`crate::System::probe`] succeeds.
+    Client,
+}
+
+/// A process on a node. The start time distinguishes it from later users of the same pid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Process {
+    /// The pid in the node's pid namespace.
+    pub pid: u32,
+    /// The start time in clock ticks since boot: field 22 of `/proc/PID/stat`.
+    pub start_ticks: u64,
+}
+
+/// The live processes of a service.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ProcessSet {
+    /// The processes. The main process comes first if it is alive.
+    pub processes: Vec<Process>,
+    /// The directory of the service's cgroup on the node, if the node has cgroups.
+    pub cgroup: Option<String>,
+}
+
+impl Service {
+    /// Describes a service of `system` that runs `start` as root in `/var/lib/deposed/SYSTEM` and
+    /// is ready as soon as it has a process.
+    pub fn new(system: &str, node: &Node, name: &str, start: impl Into<String>) -> Self {
+        Self {
+            name: name.to_owned(),
+            start: start.into(),
+            bootstrap: None,
+            rejoin: None,
+            stop: None,
+            unit: None,
+            user: None,
+            data: Some(format!("/var/lib/deposed/{system}")),
+            allow_data_loss: false,
+            log_dir: format!("/var/log/deposed/{system}"),
+            logs: Vec::new(),
+            ports: Vec::new(),
+            ready: Readiness::Command("true".into()),
+            ready_timeout: Duration::from_secs(30),
+            stage: 0,
+            sequential: false,
+            supervised: false,
+            auxiliary: false,
+            state: NodeState::new(system, node),
+        }
+    }
+
+    /// The script that starts the service unless it is running. If the data directory is empty, it
+    /// restores the files that setup put there and uses [`Service::rejoin`].
+    pub fn start_script(&self) -> String {
+        self.control("start")
+    }
+
+    /// The script that sends SIGKILL to all processes and waits until they are gone.
+    pub fn stop_script(&self) -> String {
+        self.control("stop")
+    }
+
+    /// The script that succeeds if the service has a process.
+    pub fn running_script(&self) -> String {
+        format!("sh {} running", quote(&self.control_path()))
+    }
+
+    /// The script that prints `PID START_TICKS` on one line per process, the main process first.
+    pub fn list_script(&self) -> String {
+        self.control("list")
+    }
+
+    /// The script that keeps systemd from restarting a unit, until [`Service::start_script`] runs.
+    pub fn suppress_restart_script(&self) -> Option<String> {
+        self.unit.is_some().then(|| self.control("suppress_restart"))
+    }
+
+    /// Lists the live processes.
+    pub async fn processes(&self, remote: &dyn Remote) -> Result<ProcessSet, SystemError> {
+        let output = self.run(remote, "inspect").await?;
+        let parse = |line: &str| {
+            let (pid, ticks) = line.split_once(' ')?;
+            Some(Process { pid: pid.parse().ok()?, start_ticks: ticks.parse().ok()? })
+        };
+        Ok(ProcessSet {
+            processes: output.lines().filter_map(parse).collect(),
+            cgroup: output.lines().find(|line| line.starts_with('/')).map(str::to_owned),
+        })
+    }
+
+    /// Returns the real path of the data directory after setup, if faults may destroy its contents.
+    ///
+    /// # Errors
+    /// Unless deposed created this very directory or the user handed it over.
+    pub async fn owned_data(&self, remote: &dyn Remote) -> Result<String, SystemError> {
+        let script = format!("sh {} owned_data", quote(&self.control_path()));
+        run_step(remote, "check the data directory", Command::new(script).idempotent()).await
+    }
+
+    /// Describes what a run does for this service, one step per entry.
+    pub fn dry_run(&self) -> Vec<String> {
+        let name = &self.name;
+        let mut steps = vec![format!("create or empty the log directory {}", self.log_dir)];
+        steps.extend(self.data.iter().filter_map(|data| {
+            match (&self.unit, self.allow_data_loss) {
+                (None, false) => Some(format!("create {data}, and delete it at teardown")),
+                (None, true) => {
+                    Some(format!("DELETE everything in {data}, at setup and at teardown"))
+                }
+                (Some(_), true) => Some(format!("allow faults to DESTROY the data in {data}")),
+                (Some(_), false) => None,
+            }
+        }));
+        steps.push(format!("write {}, and delete it at teardown", self.control_path()));
+        steps.push(match &self.unit {
+            Some(unit) => format!("attach to {unit}; set Restart=no while a fault keeps it down"),
+            None => format!(
+                "start {name} as {}: {}",
+                self.user.as_deref().unwrap_or("root"),
+                self.bootstrap.as_ref().unwrap_or(&self.start).trim()
+            ),
+        });
+        steps
+    }
+
+    pub(super) fn log_file(&self) -> String {
+        format!("{}/{}.log", self.log_dir, self.name)
+    }
+
+    /// Writes the control script, and hands the directories to the service's user.
+    pub(super) async fn register(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        let optional = |value: &Option<String>| value.clone().unwrap_or_default();
+        let or_start = |value: &Option<String>| value.as_ref().unwrap_or(&self.start).clone();
+        let variables = [
+            ("name", self.name.clone()),
+            ("unit", optional(&self.unit)),
+            ("user", optional(&self.user)),
+            ("data", optional(&self.data)),
+            ("allow_data_loss", self.allow_data_loss.to_string()),
+            ("log_file", self.log_file()),
+            ("log_patterns", self.logs.join("\n")),
+            ("start_command", self.start.clone()),
+            ("bootstrap_command", or_start(&self.bootstrap)),
+            ("rejoin_command", or_start(&self.rejoin)),
+            ("stop_command", optional(&self.stop)),
+        ];
+        let variables = variables.map(|(name, value)| format!("{name}={}\n", quote(&value)));
+        let backend = match self.unit {
+            Some(_) => include_str!("scripts/systemd.sh"),
+            None => include_str!("scripts/managed.sh"),
+        };
+        let body = [&variables.concat(), include_str!("scripts/service.sh"), backend, "\"$@\""];
+        let script = self.state.script(&body.join("\n"));
+        remote.upload(script.as_bytes(), &self.control_path(), 0o600).await?;
+        self.run(remote, "prepare").await.map(drop)
+    }
+
+    pub(crate) async fn bootstrap(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        self.run(remote, "bootstrap").await.map(drop)
+    }
+
+    pub(crate) async fn wait_ready<F: Future<Output = Result<(), String>>>(
+        &self,
+        remote: &dyn Remote,
+        probe: impl Fn() -> F,
+    ) -> Result<(), SystemError> {
+        let deadline = Instant::now() + self.ready_timeout;
+        let check = |script: String| async {
+            let command = Command::new(script).idempotent().deadline(READY_PROBE_TIMEOUT);
+            run_step(remote, "readiness check", command).await.map(drop).map_err(|e| e.to_string())
+        };
+        let reason = loop {
+            let result = match &self.ready {
+                Readiness::Port(port) => check(self.control(&format!("listening {port}"))).await,
+                Readiness::Command(script) => check(script.clone()).await,
+                Readiness::Client => timeout(READY_PROBE_TIMEOUT, probe())
+                    .await
+                    .unwrap_or_else(|_| Err("the client got no reply".into())),
+            };
+            // A check can pass without the service, for example by reaching another node.
+            let running = !self.processes(remote).await?.processes.is_empty();
+            match result.and(running.then_some(()).ok_or_else(|| "no process".to_owned())) {
+                Ok(()) => return Ok(()),
+                // systemd may be about to restart a unit.
+                Err(_) if !running && self.unit.is_none() => break "it exited".to_owned(),
+                Err(last) if Instant::now() > deadline => {
+                    break format!("gave up after {:?}: {last}", self.ready_timeout);
+                }
+                Err(_) => sleep(READY_POLL_INTERVAL).await,
+            }
+        };
+        let reason = match self.run(remote, "log_tail").await {
+            Ok(tail) if tail.is_empty() => format!("{reason}; its log is empty"),
+            Ok(tail) => format!("{reason}; the end of {}:\n{tail}", self.log_file()),
+            Err(error) => format!("{reason}; its log cannot be read: {error}"),
+        };
+        let node = remote.node().name.to_string();
+        Err(SystemError::NotReady { service: self.name.clone(), node, reason })
+    }
+
+    pub(super) async fn run(
+        &self,
+        remote: &dyn Remote,
+        action: &str,
+    ) -> Result<String, SystemError> {
+        let command = Command::new(self.control(action)).idempotent();
+        run_step(remote, &format!("{action} {}", self.name), command).await
+    }
+
+    /// Calls the control script. Before setup and after teardown there is nothing to control, and
+    /// a late undo must succeed without bringing the service back.
+    fn control(&self, action: &str) -> String {
+        let path = quote(&self.control_path());
+        format!("if [ -e {path} ]; then sh {path} {action}; fi")
+    }
+
+    fn control_path(&self) -> String {
+        self.state.path(&format!("services/{}.sh", self.name))
+    }
+}

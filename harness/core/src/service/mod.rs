@@ -1,0 +1,16 @@
+//! Services on nodes: their processes, their directories and the record of what deposed owns.
+//!
+//! The node side is POSIX shell, so that it works on any Linux host and a node can restart its
+//! services without the controller.
+
+mod control;
+mod error;
+pub(crate) mod lifecycle;
+mod node_state;
+mod packages;
+
+pub use control::{Process, ProcessSet, Readiness, Service};
+pub use error::{SystemError, run_step};
+pub use lifecycle::{LogFile, preflight_services};
+pub use node_state::NodeState;
+pub use packages::Package;

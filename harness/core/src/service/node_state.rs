@@ -1,0 +1,84 @@
+//! The durable record, kept on each node, of everything that deposed has created or replaced there.
+
+use std::time::Duration;
+
+use super::error::{SystemError, run_step};
+use crate::{Command, Node, Remote, quote};
+
+/// Deleting a large data directory on a slow disk takes a while.
+const STEP_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The record of one system's services, directories and files on one node.
+///
+/// Teardown works from this record alone, never from the current configuration, so it cannot touch
+/// a path that setup did not claim, and it can clean up after a run that was killed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeState {
+    /// `SYSTEM/NODE`. The node's name is included because several nodes may share a machine.
+    id: String,
+}
+
+impl NodeState {
+    /// Locates the record of `system` on `node`.
+    pub fn new(system: &str, node: &Node) -> Self {
+        let component = |name: &str| name.replace('/', "_").replace("..", "__");
+        Self { id: format!("{}/{}", component(system), component(&node.name)) }
+    }
+
+    /// The absolute path of a file in the record's directory, which only root can read.
+    pub fn path(&self, relative: &str) -> String {
+        // Outside /var/lib/deposed, which disk faults may fill or cut off.
+        format!("/var/lib/deposed-state/{}/{relative}", self.id)
+    }
+
+    /// Writes a file that teardown removes, restoring whatever was at `path` before.
+    pub async fn write_file(
+        &self,
+        remote: &dyn Remote,
+        path: &str,
+        contents: &[u8],
+        mode: u32,
+    ) -> Result<(), SystemError> {
+        let step = format!("write {path}");
+        self.run(remote, &step, &format!("back_up_file {}", quote(path))).await?;
+        remote.upload(contents, path, mode).await?;
+        self.run(remote, &step, &format!("seal_file {}", quote(path))).await.map(drop)
+    }
+
+    /// Creates an empty directory that teardown deletes. Refuses a directory of someone else's.
+    pub async fn create_directory(
+        &self,
+        remote: &dyn Remote,
+        path: &str,
+    ) -> Result<(), SystemError> {
+        let script = format!("claim_directory data {} false", quote(path));
+        self.run(remote, &format!("create {path}"), &script).await.map(drop)
+    }
+
+    /// Stops the recorded services (attached units are left running), restores replaced files and
+    /// deletes data directories. Logs stay until the next setup.
+    pub async fn teardown(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        self.run(remote, "teardown", "teardown").await.map(drop)
+    }
+
+    pub(super) async fn run(
+        &self,
+        remote: &dyn Remote,
+        step: &str,
+        body: &str,
+    ) -> Result<String, SystemError> {
+        let command = Command::new(self.script(body)).idempotent().deadline(STEP_TIMEOUT);
+        run_step(remote, step, command).await
+    }
+
+    /// Prefixes `body` with the shared shell functions.
+    pub(super) fn script(&self, body: &str) -> String {
+        format!(
+            "id={}\nstate={}\n{}\n{}\n{body}\n",
+            quote(&self.id),
+            quote(self.path("").trim_end_matches('/')),
+            include_str!("scripts/node.sh"),
+            include_str!("scripts/ownership.sh"),
+        )
+    }
+}

@@ -1,0 +1,109 @@
+# Control of a service that deposed starts itself, in a session and a cgroup of its own.
+
+# A reboot empties this directory, as it invalidates the pid and the cgroup.
+run=/run/deposed/services/$id/$name
+
+locate() {
+    main= main_ticks= cgroup=
+    [ ! -s "$run/main" ] || read -r main main_ticks cgroup <"$run/main"
+}
+
+marked() { [ -z "$main" ] || grep -lzxF "DEPOSED_SERVICE=$run" /proc/[0-9]*/environ | cut -d / -f 3; }
+
+started_by_deposed() { list | grep -q "^$1 "; }
+
+# Prints the directory for the service's cgroup. It lies below the cgroup of init, so that it stays
+# within a container's limits and outlives the SSH session. Containers may share a hierarchy, hence
+# the pid namespace in the name.
+cgroup_directory() {
+    mount=$(cgroup_mount pids)
+    [ -n "$mount" ] || return 0
+    if [ -e "$mount/cgroup.controllers" ]; then controller=; else controller=pids; fi
+    parent=$(sed -n "s/^[0-9]*:$controller://p" /proc/1/cgroup)
+    parent=$mount${parent%/init.scope}
+    [ -e "$parent/cgroup.procs" ] || parent=$mount
+    echo "${parent%/}/deposed-$(stat -L -c %i /proc/self/ns/pid)-${id%/*}-${id#*/}-$name"
+}
+
+remove_cgroup() {
+    locate
+    [ ! -d "$cgroup" ] || find "$cgroup" -depth -type d -exec rmdir {} + 2>/dev/null
+}
+
+lock() {
+    mkdir -p "$run" && exec 9>"$run/lock" && flock -w 20 9 || die "cannot lock $run/lock"
+}
+
+# Becomes the service, running the command in the variable named $1.
+become() {
+    eval "command=\$$1"
+    cgroup=$(cgroup_directory)
+    [ -z "$cgroup" ] || { mkdir -p "$cgroup" && echo $$ >"$cgroup/cgroup.procs"; } ||
+        die "deposed: cannot join the cgroup $cgroup"
+    read -r stat </proc/$$/stat
+    set -- ${stat##*) }
+    echo "$$ ${20} $cgroup" >"$run/main.new" && mv "$run/main.new" "$run/main" && cd "${data:-/}" || exit 1
+    export DEPOSED_SERVICE="$run" HOME="${HOME:-/root}" PATH
+    set -- sh -c "$command"
+    if [ -n "$user" ]; then
+        export HOME="${data:-/}" USER="$user" LOGNAME="$user"
+        set -- setpriv --reuid "$user" --regid "$(id -g "$user")" --init-groups "$@"
+    fi
+    # A shell cannot reset the signals that were ignored when it started.
+    if env --default-signal true 2>/dev/null; then set -- env --default-signal "$@"; fi
+    exec "$@"
+}
+
+launch() {
+    remove_cgroup
+    rm -f "$run/main"
+    setsid -f sh "$0" become "$1" </dev/null >>"$log_file" 2>&1 3>&- 4>&- 5>&- 6>&- 7>&- 8>&- 9>&- || exit 1
+    rounds=0
+    until [ -s "$run/main" ]; do
+        [ $((rounds += 1)) -le 400 ] || die "$name did not start: $(log_tail)"
+        sleep 0.03
+    done
+}
+
+bootstrap() {
+    lock
+    [ -s "$run/main" ] || launch bootstrap_command
+}
+
+start() {
+    lock
+    running && return
+    if [ -d "$data" ] && is_empty "$data"; then
+        find "$records/seed" -mindepth 1 -maxdepth 1 -exec cp -a -t "$data" {} + || exit 1
+        launch rejoin_command
+    else
+        launch start_command
+    fi
+}
+
+stop() { lock && kill_all; }
+
+release() {
+    if [ -n "$stop_command" ] && running; then timeout -s KILL 10 sh -c "$stop_command" >>"$log_file" 2>&1; fi
+    stop
+    remove_cgroup || { sleep 1 && remove_cgroup; } || die "cannot remove the cgroup $cgroup"
+}
+
+owned_data() {
+    [ -n "$data" ] || die "$name has no data directory"
+    real=$(realpath "$data") && owns data "$real" || die "$data is not the directory that deposed created"
+    printf '%s\n' "$real"
+}
+
+prepare_backend() {
+    : >>"$log_file" && sync "$log_file" || exit 1
+    [ -z "$user" ] || chown "$user:" "${log_file%/*}" "$log_file" || exit 1
+    [ -n "$data" ] || return 0
+    real=$(owned_data) || exit 1
+    check_no_mounts "$real"
+    [ -z "$user" ] || chown -hR "$user:" "$real" || exit 1
+    # Configuration inside the data directory has to survive a power cut, and to return after a wipe.
+    find "$real" \( -type f -o -type d \) -exec sync {} + && cp -aT "$real" "$records/seed"
+}
+
+export_log() { :; }

@@ -1,0 +1,98 @@
+# The part of a service's control script that is common to managed services and systemd units.
+# Usage on a node: sh /var/lib/deposed-state/SYSTEM/NODE/services/NAME.sh start|stop|list|wipe
+#
+# The other part defines `locate`, which sets $cgroup, $main and $main_ticks (each may be empty),
+# and `marked`, which prints the pids of members that are known by other means.
+
+records=$state/services/$name
+
+# Prints "PID START_TICKS" for each live process, the main one first. Members are the processes in
+# the cgroup or below it, the session of the main process, and all descendants of those: PAM, for
+# one, moves a child of `su` into another cgroup.
+list() {
+    locate
+    {
+        if [ -n "$cgroup" ]; then find "$cgroup" -name cgroup.procs -exec cat {} +; else marked; fi
+        cat /proc/[0-9]*/stat
+    } 2>/dev/null | awk -v main="$main" -v main_ticks="$main_ticks" '
+        NF == 1 { if ($1 > 1) member[$1]; next }
+        {
+            # The command name may contain spaces and parentheses.
+            pid = $1; sub(/.*\) /, "")
+            # A zombie holds its files and ports for as long as it has other threads.
+            if ($1 ~ /[ZXx]/ && $18 <= 1) next
+            pids[++count] = pid; parent[pid] = $2; session[pid] = $4; ticks[pid] = $20
+        }
+        END {
+            alive = (main in ticks) && ((main in member) || ticks[main] == main_ticks)
+            if (alive) { member[main]; print main, ticks[main] }
+            do {
+                grown = 0
+                for (i = 1; i <= count; i++) {
+                    pid = pids[i]
+                    if (pid in member) continue
+                    if ((parent[pid] in member) || (alive && session[pid] == main)) { member[pid]; grown = 1 }
+                }
+            } while (grown)
+            for (i = 1; i <= count; i++)
+                if ((pids[i] in member) && !(alive && pids[i] == main)) print pids[i], ticks[pids[i]]
+        }'
+}
+
+inspect() { list && printf '%s\n' "$cgroup"; }
+
+running() { [ -n "$(list)" ]; }
+
+listening() { [ -n "$(listeners "$1")" ] || die "nothing listens on port $1"; }
+
+kill_all() {
+    rounds=0
+    while pids=$(list | cut -d ' ' -f 1) && [ -n "$pids" ]; do
+        [ $((rounds += 1)) -le 200 ] || die "$name still has processes after SIGKILL:" $pids
+        kill -KILL $pids 2>/dev/null
+        sleep 0.05
+    done
+}
+
+wipe() {
+    real=$(owned_data) || exit 1
+    ! running || die "stop $name before wiping its data"
+    empty_directory "$real"
+}
+
+# Prints the files that match the log patterns. With an empty IFS, only globbing applies.
+matching_logs() {
+    printf '%s\n' "$log_patterns" | while IFS= read -r pattern; do
+        IFS=
+        for file in $pattern; do [ ! -f "$file" ] || printf '%s\n' "$file"; done
+    done
+}
+
+# Logs that exist already are not ours to delete, and this run must not be blamed for their
+# contents. Their length and the checksum of their end tell where this run's part begins.
+fingerprint() { tail -c "+$(($2 > 4096 ? $2 - 4095 : 1))" "$1" | head -c "$(($2 > 4096 ? 4096 : $2))" | cksum; }
+
+prepare() {
+    open_state "services/$name"
+    echo "$name" >>"$state/order"
+    matching_logs | while IFS= read -r file; do
+        size=$(stat -L -c %s "$file")
+        echo "$size $(fingerprint "$file" "$size")" >"$records/log-$(key "$file")"
+    done
+    prepare_backend
+}
+
+logs() {
+    export_log || exit 1
+    printf '%s\n' "$log_file"
+    matching_logs | while IFS= read -r file; do
+        record=$records/log-$(key "$file")
+        if [ -e "$record" ] && read -r size sum <"$record" && [ "$(fingerprint "$file" "$size")" = "$sum" ]; then
+            mkdir -p "$record.new" && tail -c "+$((size + 1))" "$file" >"$record.new/${file##*/}" || exit 1
+            file=$record.new/${file##*/}
+        fi
+        printf '%s\n' "$file"
+    done
+}
+
+log_tail() { export_log && tail -n 8 "$log_file" | cut -c 1-500; }

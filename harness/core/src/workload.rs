@@ -1,0 +1,118 @@
+//! The [`Workload`] trait: the operations of a test and the checkers for its history.
+
+use std::collections::BTreeMap;
+
+use deposed_checkers::{Checker, Guarantees};
+use serde::{Deserialize, Serialize};
+
+use crate::{Generator, OpSet};
+
+/// A kind of test: generators of client operations, and checkers for the resulting history.
+pub trait Workload: Send + Sync {
+    /// The name used on the command line and in plans.
+    fn name(&self) -> &'static str;
+
+    /// A one-line description for `deposed list`.
+    fn about(&self) -> &'static str;
+
+    /// The options that a user may set.
+    fn options(&self) -> &'static [WorkloadOption] {
+        &[]
+    }
+
+    /// The operations that a system's client must support.
+    fn requires(&self) -> OpSet;
+
+    /// Whether operation values are `[key, value]` pairs, with an independent object per key.
+    fn keyed(&self) -> bool;
+
+    /// Whether the workload exists to test failover, so that a run under faults in which the
+    /// primary never changed is inconclusive.
+    fn tests_failover(&self) -> bool {
+        false
+    }
+
+    /// Whether each key is written for a limited time and can then be checked on its own, while
+    /// the run continues.
+    fn retires_keys(&self) -> bool {
+        false
+    }
+
+    /// Creates the generators for one run.
+    fn generators(&self, options: &WorkloadOptions) -> Generators;
+
+    /// Creates the workload's checkers. The guarantees, which include the consistency level,
+    /// decide which anomalies are violations.
+    fn checkers(&self, guarantees: &Guarantees) -> Vec<Box<dyn Checker>>;
+}
+
+/// The generators of one run. They may share state, such as the keys that were used.
+pub struct Generators {
+    /// The main phase. It is endless; the runner stops it at the time limit.
+    pub main: Box<dyn Generator>,
+    /// The operations to perform after all faults are healed and the store has recovered.
+    pub final_reads: Option<Box<dyn Generator>>,
+}
+
+/// The declaration of an integer option of a workload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WorkloadOption {
+    /// The option's name, such as `ops-per-key`.
+    pub name: &'static str,
+    /// A one-line description.
+    pub about: &'static str,
+    /// The value used unless the user gives one.
+    pub default: u64,
+    /// The smallest and the largest allowed value.
+    pub range: (u64, u64),
+}
+
+/// The parameters of a workload in one run, as stored in the plan.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WorkloadOptions {
+    /// The number of worker threads.
+    pub concurrency: usize,
+    /// The number of nodes that clients connect to. Thread `t` uses node `t % nodes`.
+    pub nodes: usize,
+    /// The values of the workload's own options, by name.
+    pub values: BTreeMap<String, u64>,
+}
+
+impl WorkloadOptions {
+    /// Validates the options that a user gave and fills in the defaults.
+    ///
+    /// # Errors
+    /// If the workload has no such option, or a value is out of range.
+    pub fn resolve(
+        workload: &dyn Workload,
+        concurrency: usize,
+        nodes: usize,
+        given: &BTreeMap<String, u64>,
+    ) -> Result<Self, String> {
+        let declared = workload.options();
+        let mut values: BTreeMap<_, _> =
+            declared.iter().map(|option| (option.name.to_owned(), option.default)).collect();
+        for (name, &value) in given {
+            let Some(option) = declared.iter().find(|option| option.name == name) else {
+                let names: Vec<_> = declared.iter().map(|option| option.name).collect();
+                let names = if names.is_empty() { "none".into() } else { names.join(", ") };
+                let workload = workload.name();
+                return Err(format!("workload {workload} has no option `{name}`; it has {names}"));
+            };
+            let (min, max) = option.range;
+            if !(min..=max).contains(&value) {
+                return Err(format!(
+                    "workload option `{name}` must be {min} to {max}, not {value}"
+                ));
+            }
+            values.insert(name.clone(), value);
+        }
+        Ok(Self { concurrency, nodes, values })
+    }
+
+    /// Returns the value of an option, or its default.
+    pub fn get(&self, option: WorkloadOption) -> usize {
+        self.values.get(option.name).map_or(option.default, |value| *value) as usize
+    }
+}

@@ -1,0 +1,102 @@
+"""A reference client that implements every operation of harness/docs/client-protocol.md.
+
+Its store is this process's memory, so run it with --concurrency 1. Replace the body of each case
+with requests to a real store.
+"""
+
+import collections, itertools, json, sys, time
+
+SUPPORTS = """read write cas watch append acquire renew release fenced-write put-leased list-txn
+register-txn bank-transfer bank-read set-add set-read counter-add counter-read enqueue
+dequeue""".split()
+
+registers, expiries, holders = {}, {}, {}
+lists = collections.defaultdict(list)
+numbers = collections.Counter()
+revisions = itertools.count(1)
+
+
+class Fail(Exception):
+    """The operation certainly had no effect."""
+
+
+def transaction_step(f, step):
+    match f, step:
+        case "list-txn", ["r", key, _]:
+            return ["r", key, list(lists[key])]
+        case "register-txn", ["r", key, _]:
+            return ["r", key, registers.get(key)]
+        case _, ["append", key, element]:
+            lists[key].append(element)
+        case _, ["w", key, value]:
+            registers[key] = value
+    return step
+
+
+def perform(f, value):
+    """Returns the reply's value. An operation without a result repeats the request's."""
+    match f, value:
+        case "read", [key, _] if key.startswith("log-"):
+            return [key, {"values": lists[key]}]
+        case "read", ["volume", _]:
+            return ["volume", {"last": registers.get("volume")}]
+        case "read", [key, _]:
+            expired = key in expiries and expiries[key] < time.monotonic()
+            return [key, None if expired else registers.get(key)]
+        case "cas", [key, [old, _]] if registers.get(key) != old:
+            raise Fail("precondition")
+        case ("write", [key, new]) | ("cas", [key, [_, new]]):
+            registers[key] = new
+            lists[key].append([next(revisions), new])
+        case "watch", [key, {"after": after}]:
+            return [key, {"after": after, "events": [e for e in lists[key] if e[0] > after]}]
+        case "append", [key, {"id": id}]:
+            lists[key].append(id)
+        case "acquire", [lock, _]:
+            if lock in holders:
+                raise Fail("locked")
+            holders[lock] = next(revisions)
+            return [lock, {"token": holders[lock]}]
+        case "renew" | "release", [lock, {"token": token}]:
+            if holders.get(lock) != token:
+                raise Fail("not held")
+            if f == "release":
+                del holders[lock]
+        case "fenced-write", [key, {"token": token, "id": id}]:
+            if (token or 0) < numbers[key]:
+                raise Fail("stale-token")
+            numbers[key], registers[key] = token or 0, id
+        case "put-leased", [key, {"lease_ms": lease_ms}]:
+            registers[key], expiries[key] = 1, time.monotonic() + lease_ms / 1000
+        case "list-txn" | "register-txn", steps:
+            return [transaction_step(f, step) for step in steps]
+        case "bank-transfer", {"from": source, "to": target, "amount": amount}:
+            numbers.update({source: -amount, target: amount})
+        case "bank-read", {"accounts": accounts}:
+            return [numbers[account] for account in range(accounts)]
+        case "set-add", element:
+            lists["set"].append(element)
+        case "set-read", _:
+            return lists["set"]
+        case "counter-add", amount:
+            numbers["counter"] += amount
+        case "counter-read", _:
+            return numbers["counter"]
+        case "enqueue", element:
+            lists["queue"].append(element)
+        case "dequeue", _:
+            return lists["queue"].pop(0) if lists["queue"] else None
+    return value
+
+
+hello = json.loads(input())  # A real client connects to hello["node"] here.
+print(json.dumps({"hello": 1, "supports": SUPPORTS}), flush=True)
+for line in sys.stdin:
+    request = json.loads(line)
+    try:
+        reply = {"type": "ok", "value": perform(request["f"], request["value"])}
+    except Fail as error:
+        reply = {"type": "fail", "error": str(error)}
+    except OSError as error:  # A timeout or a lost connection: the outcome is unknown.
+        reply = {"type": "info", "error": str(error)}
+    print(json.dumps({"id": request["id"], **reply}), flush=True)

@@ -1,0 +1,215 @@
+//! The etcd client's settings, status probe and dispatch of operations.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_core::{
+    Client, ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, NodeStatus, Probe,
+};
+use deposed_history::Value;
+use serde_json::json;
+
+use super::connection::Connection;
+use super::kv::Keyspace;
+use super::lock::{LockConfig, Locks};
+use super::messages::{GrantLease, Status};
+use super::watch::Watcher;
+use crate::client::operation::{MicroOp, Operation};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The client selected by `kind = "etcd"`. All its settings are optional.
+#[rustfmt::skip]
+pub(crate) const KIND: ClientKind = ClientKind {
+    name: "etcd",
+    supports: &[
+        "read", "write", "cas", "append", "acquire", "renew", "release", "fenced-write",
+        "put-leased", "list-txn", "register-txn", "bank-transfer", "bank-read", "set-add",
+        "set-read", "counter-add", "counter-read", "enqueue", "dequeue", "watch",
+    ],
+    settings: &[
+        "read", "token", "session", "lease_churn", "endpoints", "prefix", "ca_file", "cert_file",
+        "key_file", "server_name", "user", "password",
+    ],
+    endpoint,
+    records: None,
+};
+
+fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, String> {
+    let flag = |name| config.choice(name, &[("false", false), ("true", true)]);
+    let mut members = vec![Connection::new(config.addr, &config)?];
+    for text in config.optional("endpoints").unwrap_or_default().split_terminator(',') {
+        let addr =
+            text.trim().parse().map_err(|e| format!("setting `endpoints`: `{text}`: {e}"))?;
+        if addr != config.addr {
+            members.push(Connection::new(addr, &config)?);
+        }
+    }
+    let kv = Keyspace {
+        connection: members[0].clone(),
+        prefix: config.optional("prefix").unwrap_or_default().into(),
+        serializable: config.choice("read", &[("linearizable", false), ("serializable", true)])?,
+    };
+    let locks = LockConfig {
+        check_tokens: config.choice("token", &[("revision", true), ("none", false)])?,
+        sessions: flag("session")?,
+        lease_churn: flag("lease_churn")?,
+        members,
+    };
+    let probe = kv.connection.clone().into();
+    Ok(Arc::new(EtcdEndpoint { kv, locks, probe, timeout: config.timeout }))
+}
+
+struct EtcdEndpoint {
+    kv: Keyspace,
+    locks: LockConfig,
+    /// Kept open between status queries, because a login is slow and needs a quorum.
+    probe: tokio::sync::Mutex<Connection>,
+    timeout: Duration,
+}
+
+#[async_trait]
+impl Endpoint for EtcdEndpoint {
+    async fn connect(&self, _process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let (mut kv, locks) = (self.kv.clone(), Locks::new(self.locks.clone()));
+        kv.connection.allow(self.timeout).open().await?;
+        Ok(Box::new(EtcdClient { kv, locks, watcher: Watcher::default(), timeout: self.timeout }))
+    }
+
+    fn probe(&self) -> Option<&dyn Probe> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Probe for EtcdEndpoint {
+    /// A member is ready when it can read through a quorum.
+    async fn ready(&self) -> Result<(), String> {
+        let mut kv = Keyspace { serializable: false, ..self.kv.clone() };
+        kv.connection.allow(2 * PROBE_TIMEOUT);
+        kv.get("ready").await.map(drop).map_err(|error| error.to_string())
+    }
+
+    async fn status(&self) -> Result<NodeStatus, String> {
+        let mut connection = self.probe.lock().await.clone();
+        let status = connection.allow(PROBE_TIMEOUT).query(Status {}).await;
+        *self.probe.lock().await = connection;
+        let status = status.map_err(|error| error.to_string())?;
+        let primary = status.leader != 0 && status.leader == status.header.member_id;
+        Ok(NodeStatus { primary, epoch: Some(status.raft_term) })
+    }
+}
+
+struct EtcdClient {
+    kv: Keyspace,
+    locks: Locks,
+    watcher: Watcher,
+    timeout: Duration,
+}
+
+#[async_trait]
+impl Client for EtcdClient {
+    async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        self.kv.connection.allow(self.timeout);
+        self.locks.start_heartbeats();
+        let result = self.perform(op).await?;
+        if op.then_suspend {
+            self.locks.stop_heartbeats();
+        }
+        Ok(Operation::complete(op, result))
+    }
+}
+
+impl EtcdClient {
+    async fn perform(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        let Self { kv, locks, watcher, .. } = self;
+        let keys = |steps: &[MicroOp]| steps.iter().map(|step| step.key).collect();
+        match Operation::parse(op)? {
+            Operation::Read { key } => kv.get(key).await,
+            Operation::Write { key, value } => kv.put(key, value.into(), 0).await,
+            Operation::Cas { key, old, new } => kv.cas(key, old, new).await,
+            Operation::Append { key, id } => kv.put(&format!("{key}/{id}"), id.into(), 0).await,
+            Operation::ReadLog { key } => {
+                Ok(Value::Map(vec![("values".into(), kv.elements(key).await?)]))
+            }
+            Operation::Acquire { lock } => locks.acquire(kv, lock).await,
+            Operation::Renew { token, .. } => {
+                locks.renew(kv, token).await.inspect_err(|_| locks.abandon_session())
+            }
+            Operation::Release { token, .. } => {
+                locks.release(kv, token).await.inspect_err(|_| locks.abandon_session())
+            }
+            Operation::FencedWrite { key, token: Some(token), .. } => {
+                locks.write(kv, key, token).await
+            }
+            Operation::PutLeased { key, lease_ms } => {
+                let lease =
+                    kv.connection.query(GrantLease { ttl_seconds: lease_ms / 1000 }).await?;
+                kv.put(key, 1.into(), lease.id).await?;
+                Ok(json!({ "lease_ms": lease.ttl_seconds * 1000 }).into())
+            }
+            Operation::ListTxn(steps) => {
+                let append = |list: &Value, n: i64| {
+                    [list.as_list().unwrap_or_default(), &[n.into()]].concat().into()
+                };
+                kv.transact("list", keys(&steps), |rows| apply(rows, &steps, append)).await
+            }
+            Operation::RegisterTxn(steps) => {
+                kv.transact("register", keys(&steps), |rows| apply(rows, &steps, |_, n| n.into()))
+                    .await
+            }
+            Operation::BankTransfer { from, to, amount } => {
+                kv.transact("bank", vec![from, to], |rows| {
+                    add(rows, &[(from, -amount), (to, amount)])
+                })
+                .await
+            }
+            Operation::BankRead { accounts } => {
+                let balances =
+                    |rows: &mut Rows| Value::List(rows.values().cloned().map(or_zero).collect());
+                kv.transact("bank", (0..accounts).collect(), balances).await
+            }
+            Operation::SetAdd(n) => kv.put(&format!("set/{n}"), n.into(), 0).await,
+            Operation::SetRead => kv.elements("set").await,
+            Operation::CounterAdd(n) => {
+                kv.transact("counter", vec![0], |rows| add(rows, &[(0, n)])).await
+            }
+            Operation::CounterRead => kv.get("counter/0").await.map(or_zero),
+            Operation::Enqueue(n) => kv.put(&format!("queue/{n:020}"), n.into(), 0).await,
+            Operation::Dequeue => kv.pop("queue").await,
+            Operation::Watch { key, after } => watcher.poll(kv, key, after).await,
+            Operation::FencedWrite { .. } | Operation::ReadVolume => {
+                Err(Operation::unsupported(op))
+            }
+        }
+    }
+}
+
+type Rows = BTreeMap<i64, Value>;
+
+/// Applies a transaction's steps to its snapshot and returns the results of the reads.
+fn apply(rows: &mut Rows, steps: &[MicroOp], write: fn(&Value, i64) -> Value) -> Value {
+    let mut reads = Vec::new();
+    for step in steps {
+        let row = rows.entry(step.key).or_default();
+        match step.write {
+            Some(value) => *row = write(row, value),
+            None => reads.push(row.clone()),
+        }
+    }
+    Value::List(reads)
+}
+
+fn add(rows: &mut Rows, amounts: &[(i64, i64)]) -> Value {
+    for &(key, amount) in amounts {
+        let row = rows.entry(key).or_default();
+        *row = (row.as_int().unwrap_or(0) + amount).into();
+    }
+    Value::Nil
+}
+
+fn or_zero(value: Value) -> Value {
+    if value.is_nil() { 0.into() } else { value }
+}

@@ -1,0 +1,161 @@
+//! A typed view of the bundled workloads' operations, for clients written in Rust.
+
+use deposed_core::{ClientError, Invocation};
+use deposed_history::Value;
+
+/// A decoded [`Invocation`].
+///
+/// Each variant names the result to pass to [`Operation::complete`]; where it names none, pass
+/// [`Value::Nil`]. Objects are created on first use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields are described with their variants")]
+pub enum Operation<'a> {
+    /// `read` of a register. The result is its value, or nil if it does not exist.
+    Read { key: &'a str },
+    /// `write` to a register.
+    Write { key: &'a str, value: i64 },
+    /// `cas`: set a register to `new` if it holds `old`, or else fail the precondition.
+    Cas { key: &'a str, old: i64, new: i64 },
+    /// `append` of a unique id to a log. The optional result is `{id, node, epoch}`.
+    Append { key: &'a str, id: &'a str },
+    /// `read` of a log. The result is `{values: [id, ...]}`, optionally with `node` and `epoch`.
+    ReadLog { key: &'a str },
+    /// `acquire` of a lock. The result is `{token}`, with `lease_ms` if the lock can expire.
+    Acquire { lock: &'a str },
+    /// `renew` of a held lock. The result is as for `acquire`.
+    Renew { lock: &'a str, token: i64 },
+    /// `release` of a held lock.
+    Release { lock: &'a str, token: i64 },
+    /// `fenced-write` to the resource guarded by the lock `key` or, without a token, through the
+    /// primary. The optional result is `{id, node, epoch}`.
+    FencedWrite { key: &'a str, token: Option<i64>, id: &'a str, value: i64 },
+    /// `read` of the shared volume. The result is `{last: id}`.
+    ReadVolume,
+    /// `put-leased`: set a register to 1 under a new lease. The result is the granted `{lease_ms}`.
+    PutLeased { key: &'a str, lease_ms: i64 },
+    /// `list-txn`, in which writes append. The result has one list of elements per read.
+    ListTxn(Vec<MicroOp>),
+    /// `register-txn`. The result has one value, or nil, per read.
+    RegisterTxn(Vec<MicroOp>),
+    /// `bank-transfer` between two different accounts. Balances start at 0 and may be negative.
+    BankTransfer { from: i64, to: i64, amount: i64 },
+    /// `bank-read`. The result lists the balances of the accounts `0..accounts`.
+    BankRead { accounts: i64 },
+    /// `set-add` of a unique element.
+    SetAdd(i64),
+    /// `set-read`. The result lists all elements, in any order.
+    SetRead,
+    /// `counter-add` of an amount.
+    CounterAdd(i64),
+    /// `counter-read`. The result is the counter's value, initially 0.
+    CounterRead,
+    /// `enqueue` of a unique element.
+    Enqueue(i64),
+    /// `dequeue`. The result is the removed element, or nil if the queue is empty.
+    Dequeue,
+    /// `watch` for changes of a register after a revision. The result is
+    /// `{after, events: [[revision, value], ...]}`.
+    Watch { key: &'a str, after: i64 },
+}
+
+/// One step of a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MicroOp {
+    /// The key to read or write.
+    pub key: i64,
+    /// The value to write or append; `None` for a read.
+    pub write: Option<i64>,
+}
+
+impl<'a> Operation<'a> {
+    /// Decodes an invocation.
+    ///
+    /// # Errors
+    /// [`Operation::unsupported`], if it is not an operation of a bundled workload.
+    pub fn parse(op: &'a Invocation) -> Result<Self, ClientError> {
+        Self::decode(&op.name, &op.value).ok_or_else(|| Self::unsupported(op))
+    }
+
+    /// The error for an operation that a client does not implement.
+    pub fn unsupported(op: &Invocation) -> ClientError {
+        ClientError::Protocol(format!("this client cannot perform {} {}", op.name, op.value))
+    }
+
+    fn decode(name: &str, value: &'a Value) -> Option<Self> {
+        let int = |field| value.get(field)?.as_int();
+        let steps = || value.as_list()?.iter().map(MicroOp::decode).collect::<Option<_>>();
+        Some(match name {
+            "list-txn" => Self::ListTxn(steps()?),
+            "register-txn" => Self::RegisterTxn(steps()?),
+            "bank-transfer" => {
+                Self::BankTransfer { from: int("from")?, to: int("to")?, amount: int("amount")? }
+            }
+            "bank-read" => Self::BankRead { accounts: int("accounts")? },
+            "set-add" => Self::SetAdd(value.as_int()?),
+            "set-read" => Self::SetRead,
+            "counter-add" => Self::CounterAdd(value.as_int()?),
+            "counter-read" => Self::CounterRead,
+            "enqueue" => Self::Enqueue(value.as_int()?),
+            "dequeue" => Self::Dequeue,
+            _ => {
+                let (key, argument) = split_key(value)?;
+                Self::decode_keyed(name, key, argument)?
+            }
+        })
+    }
+
+    fn decode_keyed(name: &str, key: &'a str, argument: &'a Value) -> Option<Self> {
+        let int = |field| argument.get(field)?.as_int();
+        let id = || argument.get("id")?.as_str();
+        Some(match (name, argument.as_list()) {
+            ("read", _) if key.starts_with("log-") => Self::ReadLog { key },
+            ("read", _) if key == "volume" => Self::ReadVolume,
+            ("read", _) => Self::Read { key },
+            ("write", _) => Self::Write { key, value: argument.as_int()? },
+            ("cas", Some([old, new])) => Self::Cas { key, old: old.as_int()?, new: new.as_int()? },
+            ("append", _) => Self::Append { key, id: id()? },
+            ("acquire", _) => Self::Acquire { lock: key },
+            ("renew", _) => Self::Renew { lock: key, token: int("token")? },
+            ("release", _) => Self::Release { lock: key, token: int("token")? },
+            ("fenced-write", _) => {
+                Self::FencedWrite { key, token: int("token"), id: id()?, value: int("value")? }
+            }
+            ("put-leased", _) => Self::PutLeased { key, lease_ms: int("lease_ms")? },
+            ("watch", _) => Self::Watch { key, after: int("after")? },
+            _ => return None,
+        })
+    }
+
+    /// Builds the value that [`deposed_core::Client::invoke`] returns from an operation's result.
+    pub fn complete(op: &Invocation, result: Value) -> Value {
+        if let ("list-txn" | "register-txn", Some(steps)) = (&*op.name, op.value.as_list()) {
+            let mut reads = result.as_list().unwrap_or_default().iter();
+            let fill = |step: &Value| match step.as_list() {
+                Some([f, key, Value::Nil]) => {
+                    let read = reads.next().expect("the client returns one result per read");
+                    Value::List(vec![f.clone(), key.clone(), read.clone()])
+                }
+                _ => step.clone(),
+            };
+            return Value::List(steps.iter().map(fill).collect());
+        }
+        match split_key(&op.value) {
+            _ if result.is_nil() => op.value.clone(),
+            Some((key, _)) => Value::pair(key, result),
+            None => result,
+        }
+    }
+}
+
+impl MicroOp {
+    fn decode(step: &Value) -> Option<Self> {
+        let [_, key, value] = step.as_list()? else { return None };
+        Some(Self { key: key.as_int()?, write: value.as_int() })
+    }
+}
+
+/// Splits the value of a keyed operation into its key and its argument or result.
+pub(super) fn split_key(value: &Value) -> Option<(&str, &Value)> {
+    let [key, rest] = value.as_list()? else { return None };
+    Some((key.as_str()?, rest))
+}

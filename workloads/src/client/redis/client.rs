@@ -1,0 +1,201 @@
+//! The Redis client's settings, status probe and operations.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_core::{
+    Client, ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, NodeStatus, Probe,
+};
+use deposed_history::Value;
+use redis::{Cmd, FromRedisValue, cmd};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::connection::{Connection, query};
+use super::errors::classify;
+use super::sentinel::{Master, Sentinels};
+use crate::client::operation::Operation;
+
+/// The interval at which a client asks its Sentinel whether the master has changed.
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
+/// The delay after a failure, so that a cluster without a master does not flood the history.
+const FAILURE_DELAY: Duration = Duration::from_millis(50);
+
+/// The client selected by `kind = "redis-sentinel"`. Its endpoint is the node's Sentinel.
+#[rustfmt::skip]
+pub(crate) const KIND: ClientKind = ClientKind {
+    name: "redis-sentinel",
+    supports: &[
+        "append", "read", "set-add", "set-read", "counter-add", "counter-read", "enqueue", "dequeue",
+    ],
+    settings: &["nodes", "port", "master"],
+    endpoint,
+    records: None,
+};
+
+fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, String> {
+    let parse = |text: &str| {
+        let node =
+            text.split_once('=').and_then(|(name, addr)| Some((name.into(), addr.parse().ok()?)));
+        node.ok_or_else(|| format!("setting `nodes`: `{text}` is not NAME=ADDRESS:PORT"))
+    };
+    let mut nodes: Vec<(String, SocketAddr)> =
+        config.required::<String>("nodes")?.split(',').map(parse).collect::<Result<_, _>>()?;
+    nodes.sort_by_key(|(_, addr)| *addr != config.addr);
+    Ok(Arc::new(RedisEndpoint {
+        sentinels: Sentinels { nodes, master_name: config.required("master")? },
+        server: SocketAddr::new(config.addr.ip(), config.required("port")?),
+        timeout: config.timeout,
+    }))
+}
+
+#[derive(Clone)]
+struct RedisEndpoint {
+    sentinels: Sentinels,
+    /// The Redis server on this node.
+    server: SocketAddr,
+    timeout: Duration,
+}
+
+/// Returns the number of replicas in a reply to `ROLE`, or `None` if the server is not a master.
+fn replica_count(role: redis::Value) -> Option<usize> {
+    let (role, _, replicas): (String, i64, Vec<redis::Value>) =
+        redis::from_redis_value(role).ok()?;
+    (role == "master").then_some(replicas.len())
+}
+
+#[async_trait]
+impl Endpoint for RedisEndpoint {
+    async fn connect(&self, _process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let mut client = RedisClient { endpoint: self.clone(), link: None };
+        client.link = Some(client.take_link().await.map_err(ClientError::Definite)?);
+        Ok(Box::new(client))
+    }
+
+    fn probe(&self) -> Option<&dyn Probe> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Probe for RedisEndpoint {
+    /// A node is ready when the Sentinels agree on a master and its own Sentinel could fail over.
+    /// A Sentinel learns about replicas only every ten seconds; until it has, every failover that it
+    /// leads is aborted with `no-good-slave`.
+    async fn ready(&self) -> Result<(), String> {
+        let majority = self.sentinels.nodes.len() / 2 + 1;
+        let views = self.sentinels.ask_all().await;
+        if views.len() < majority || views.iter().any(|view| *view != views[0]) {
+            return Err(format!("the Sentinels do not agree on a master: {views:?}"));
+        }
+        let master = views[0].addr;
+        let (role,) = query(master, &[&["ROLE"]]).await?;
+        let replicas = replica_count(role).ok_or_else(|| format!("{master} is not a master"))?;
+        let promotable = self.sentinels.promotable_replicas().await?;
+        let joined = master == self.server || promotable.contains(&self.server.ip().to_string());
+        if !joined || promotable.len() < replicas.max(majority - 1) {
+            return Err(format!("the Sentinel knows only these healthy replicas: {promotable:?}"));
+        }
+        query::<(String,)>(self.server, &[&["PING"]]).await.map(drop)
+    }
+
+    async fn status(&self) -> Result<NodeStatus, String> {
+        let (role,) = query(self.server, &[&["ROLE"]]).await?;
+        Ok(NodeStatus { primary: replica_count(role).is_some(), epoch: None })
+    }
+}
+
+struct RedisClient {
+    endpoint: RedisEndpoint,
+    link: Option<MasterLink>,
+}
+
+/// A connection to the master. Sentinel closes it when it demotes the server, so everything served
+/// over it belongs to one epoch.
+struct MasterLink {
+    master: Master,
+    node: String,
+    connection: Connection,
+    refreshed: Instant,
+}
+
+#[async_trait]
+impl Client for RedisClient {
+    async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        let attempt = async {
+            let mut link = self.take_link().await.map_err(ClientError::Definite)?;
+            let result = link.perform(op).await?;
+            self.link = Some(link);
+            Ok(Operation::complete(op, result.into()))
+        };
+        let result = attempt.await;
+        if matches!(result, Err(ClientError::Definite(_))) {
+            sleep(FAILURE_DELAY).await;
+        }
+        result
+    }
+}
+
+impl RedisClient {
+    /// Takes the link to the current master, or opens one. It is put back only after a success.
+    async fn take_link(&mut self) -> Result<MasterLink, String> {
+        let sentinels = &self.endpoint.sentinels;
+        if let Some(link) = self.link.take().filter(|link| !link.connection.is_closed()) {
+            if link.refreshed.elapsed() < REFRESH_INTERVAL {
+                return Ok(link);
+            }
+            // A silent Sentinel is no reason to leave a master that answers.
+            let view = sentinels.ask(sentinels.own()).await.unwrap_or(link.master);
+            if view.addr == link.master.addr && view.epoch <= link.master.epoch {
+                return Ok(MasterLink { refreshed: Instant::now(), ..link });
+            }
+        }
+        let master = sentinels.find_master().await?;
+        let connection = Connection::open(master.addr, self.endpoint.timeout).await?;
+        let node = sentinels.nodes.iter().find(|(_, addr)| addr.ip() == master.addr.ip());
+        let node = node.map_or_else(|| master.addr.to_string(), |(name, _)| name.clone());
+        Ok(MasterLink { master, node, connection, refreshed: Instant::now() })
+    }
+}
+
+impl MasterLink {
+    async fn perform(&mut self, op: &Invocation) -> Result<serde_json::Value, ClientError> {
+        let none = |_: i64| serde_json::Value::Null;
+        Ok(match Operation::parse(op)? {
+            Operation::Append { key, id } => {
+                self.write::<i64>(cmd("RPUSH").arg(key).arg(id)).await?;
+                json!({ "id": id, "node": self.node, "epoch": self.master.epoch })
+            }
+            Operation::ReadLog { key } => {
+                let ids: Vec<String> = self.read(cmd("LRANGE").arg(key).arg(0).arg(-1)).await?;
+                json!({ "values": ids, "node": self.node, "epoch": self.master.epoch })
+            }
+            Operation::SetAdd(n) => none(self.write(cmd("SADD").arg("set").arg(n)).await?),
+            Operation::SetRead => self.read::<Vec<i64>>(cmd("SMEMBERS").arg("set")).await?.into(),
+            Operation::CounterAdd(n) => {
+                none(self.write(cmd("INCRBY").arg("counter").arg(n)).await?)
+            }
+            Operation::CounterRead => {
+                self.read::<Option<i64>>(cmd("GET").arg("counter")).await?.unwrap_or(0).into()
+            }
+            Operation::Enqueue(n) => none(self.write(cmd("RPUSH").arg("queue").arg(n)).await?),
+            Operation::Dequeue => self.write::<Option<i64>>(cmd("LPOP").arg("queue")).await?.into(),
+            _ => return Err(Operation::unsupported(op)),
+        })
+    }
+
+    async fn write<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, ClientError> {
+        command.query_async(&mut self.connection.commands).await.map_err(|error| classify(&error))
+    }
+
+    /// Reads from the master. A replica would answer too, so the role is read atomically with it.
+    async fn read<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, ClientError> {
+        let mut pipeline = redis::pipe();
+        pipeline.atomic().cmd("ROLE").add_command(command.clone());
+        let replies = pipeline.query_async(&mut self.connection.commands).await;
+        let (role, result) = replies.map_err(|error| ClientError::Definite(error.to_string()))?;
+        replica_count(role).map(|_| result).ok_or(ClientError::Definite("not the master".into()))
+    }
+}

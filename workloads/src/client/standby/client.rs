@@ -1,0 +1,301 @@
+//! The `standby` client's settings, status probe and operations.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_core::{
+    Client, ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, NodeStatus, Probe,
+};
+use deposed_history::Value;
+use deposed_history::fencing::STALE_TOKEN;
+use deposed_standby::{CallError, Link, Peer, Reply, Request};
+use serde_json::json;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::client::operation::Operation;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of nodes that one operation may be sent to.
+const MAX_HOPS: usize = 3;
+/// The delay after a failure, so that a cluster without a leader does not flood the history.
+const FAILURE_DELAY: Duration = Duration::from_millis(50);
+/// The time for which a client caches the leader before it asks its own node again. This spreads
+/// clients over both leaders during a split brain.
+const LEADER_CACHE_TIME: Duration = Duration::from_millis(500);
+/// The resource that accepts every request without checking tokens.
+const EXTERNAL: &str = "external";
+
+/// The client selected by `kind = "standby"`.
+pub(crate) const KIND: ClientKind = ClientKind {
+    name: "standby",
+    supports: &["read", "write", "cas", "append", "acquire", "renew", "release", "fenced-write"],
+    settings: &["nodes", "volume", "lock_ms"],
+    endpoint,
+    records: Some(super::records::read),
+};
+
+fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, String> {
+    let nodes: String = config.required("nodes")?;
+    Ok(Arc::new(StandbyEndpoint {
+        addr: config.addr,
+        nodes: nodes.split(',').map(str::parse).collect::<Result<_, _>>()?,
+        volume: config.required("volume")?,
+        lock_ms: config.required("lock_ms")?,
+        timeout: config.timeout,
+    }))
+}
+
+#[derive(Clone)]
+struct StandbyEndpoint {
+    addr: SocketAddr,
+    nodes: Vec<Peer>,
+    volume: SocketAddr,
+    lock_ms: u64,
+    timeout: Duration,
+}
+
+impl StandbyEndpoint {
+    /// The store node that a client asks first: its own, or any if its node has another role.
+    fn home(&self, process: u32) -> usize {
+        let own = self.nodes.iter().position(|peer| peer.addr == self.addr);
+        own.unwrap_or(process as usize % self.nodes.len())
+    }
+
+    async fn query_status(&self) -> Result<Reply, String> {
+        let mut link = Link::new(self.addr, "probe");
+        link.call(&Request::Status, PROBE_TIMEOUT).await.map_err(|error| error.to_string())
+    }
+}
+
+#[async_trait]
+impl Endpoint for StandbyEndpoint {
+    async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let home = self.home(process);
+        let name = format!("client-{process}");
+        let link = |addr| Link::new(addr, name.as_str());
+        let mut client = StandbyClient {
+            endpoint: self.clone(),
+            links: self.nodes.iter().map(|peer| link(peer.addr)).collect(),
+            volume: link(self.volume),
+            name: name.clone(),
+            home,
+            leader: home,
+            leader_since: Instant::now(),
+        };
+        let opened = client.links[home].open(self.timeout).await;
+        opened.map_err(|error| ClientError::Definite(error.to_string()))?;
+        Ok(Box::new(client))
+    }
+
+    fn probe(&self) -> Option<&dyn Probe> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl Probe for StandbyEndpoint {
+    /// A store node is ready when it knows a leader; a node in another role, when it answers.
+    async fn ready(&self) -> Result<(), String> {
+        self.query_status().await?;
+        if self.nodes.iter().all(|peer| peer.addr != self.addr) {
+            return Ok(());
+        }
+        let mut link = Link::new(self.addr, "probe");
+        let read =
+            link.call(&Request::Get, PROBE_TIMEOUT).await.map_err(|error| error.to_string())?;
+        match read {
+            Reply::Ok { .. } | Reply::NotLeader { leader: Some(_) } => Ok(()),
+            reply => Err(format!("no leader: {reply:?}")),
+        }
+    }
+
+    async fn status(&self) -> Result<NodeStatus, String> {
+        Ok(match self.query_status().await? {
+            Reply::Status { leads, term, .. } => NodeStatus { primary: leads, epoch: Some(term) },
+            _ => NodeStatus { primary: false, epoch: None },
+        })
+    }
+}
+
+struct StandbyClient {
+    endpoint: StandbyEndpoint,
+    /// One link per node, in the order of [`StandbyEndpoint::nodes`].
+    links: Vec<Link>,
+    volume: Link,
+    name: String,
+    /// The node to ask first.
+    home: usize,
+    /// The cached leader.
+    leader: usize,
+    leader_since: Instant,
+}
+
+#[async_trait]
+impl Client for StandbyClient {
+    async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        let operation = Operation::parse(op)?;
+        let request = self.request(&operation).ok_or_else(|| Operation::unsupported(op))?;
+        let leader = self.presumed_leader();
+        let (value, server) = match request {
+            // A lock holder writes to the volume directly.
+            Request::VolumeWrite { .. } => {
+                classify(self.volume.call(&request, self.endpoint.timeout).await, Access::Write)?
+            }
+            Request::Read { .. } | Request::List { .. } => {
+                self.send(self.home, &request, Access::Read).await?
+            }
+            Request::Get => self.send(leader, &request, Access::Read).await?,
+            _ => self.send(leader, &request, Access::Write).await?,
+        };
+        let lease_ms = self.endpoint.lock_ms;
+        let result = match operation {
+            Operation::Read { .. } => value,
+            Operation::ReadLog { .. } => {
+                server.result("values", value.as_array().cloned().unwrap_or_default().into())
+            }
+            Operation::ReadVolume => server.result("last", value.as_str().into()),
+            Operation::Append { id, .. } | Operation::FencedWrite { token: None, id, .. } => {
+                server.result("id", id.into())
+            }
+            Operation::Acquire { .. } => json!({ "token": value, "lease_ms": lease_ms }),
+            Operation::Renew { token, .. } => json!({ "token": token, "lease_ms": lease_ms }),
+            _ => serde_json::Value::Null,
+        };
+        Ok(Operation::complete(op, result.into()))
+    }
+
+    async fn close(&mut self) {
+        self.links.iter_mut().for_each(Link::close);
+    }
+}
+
+/// Whether a request changes data, which makes a missing reply indefinite.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Read,
+    Write,
+}
+
+/// The node that served a request, and its fencing token (0 for a follower).
+struct Server {
+    node: String,
+    token: u64,
+}
+
+impl Server {
+    /// Builds a result with one field, and the identity of the server.
+    fn result(&self, field: &str, value: serde_json::Value) -> serde_json::Value {
+        let mut result = json!({ field: value, "node": self.node, "epoch": self.token });
+        if self.token == 0 {
+            result["role"] = "follower".into();
+        }
+        result
+    }
+}
+
+impl StandbyClient {
+    fn request(&self, operation: &Operation<'_>) -> Option<Request> {
+        let unsigned = |token: i64| u64::try_from(token).ok();
+        Some(match *operation {
+            Operation::Read { key } => Request::Read { key: key.into() },
+            Operation::ReadLog { key } => Request::List { list: key.into() },
+            Operation::ReadVolume => Request::Get,
+            Operation::Write { key, value } => {
+                Request::Write { key: key.into(), value: value.into() }
+            }
+            Operation::Cas { key, old, new } => {
+                Request::Cas { key: key.into(), old: old.into(), new: new.into() }
+            }
+            Operation::Append { key, id } => Request::Append { list: key.into(), value: id.into() },
+            Operation::Acquire { lock } => {
+                let (owner, ttl_ms) = (self.name.clone(), self.endpoint.lock_ms);
+                Request::Acquire { lock: lock.into(), owner, ttl_ms }
+            }
+            Operation::Renew { lock, token } => {
+                Request::Renew { lock: lock.into(), token: unsigned(token)? }
+            }
+            Operation::Release { lock, token } => {
+                Request::Release { lock: lock.into(), token: unsigned(token)? }
+            }
+            Operation::FencedWrite { key, token, id, value } => {
+                let (id, value) = (id.into(), value.into());
+                match token {
+                    Some(token) => Request::VolumeWrite {
+                        token: unsigned(token)?,
+                        id,
+                        value,
+                        grant: key.into(),
+                    },
+                    None if key == EXTERNAL => Request::Call { id, value },
+                    None => Request::Put { id, value },
+                }
+            }
+            _ => return None,
+        })
+    }
+
+    /// The node to which writes are sent first.
+    fn presumed_leader(&mut self) -> usize {
+        if self.leader_since.elapsed() > LEADER_CACHE_TIME {
+            (self.leader, self.leader_since) = (self.home, Instant::now());
+        }
+        self.leader
+    }
+
+    /// Sends a request to the node `first` and follows its redirects.
+    async fn send(
+        &mut self,
+        first: usize,
+        request: &Request,
+        access: Access,
+    ) -> Result<(serde_json::Value, Server), ClientError> {
+        let deadline = Instant::now() + self.endpoint.timeout;
+        let mut node = first;
+        for _ in 0..MAX_HOPS {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let reply = self.links[node].call(request, left).await;
+            if let Ok(Reply::NotLeader { leader: Some(leader) }) = &reply {
+                let named = self.endpoint.nodes.iter().position(|peer| peer.name == *leader);
+                node = named.filter(|named| *named != node).unwrap_or(self.home);
+                self.leader = node;
+                continue;
+            }
+            if !matches!(reply, Ok(Reply::Ok { .. } | Reply::Precondition)) {
+                // The cached leader may be gone, so start again from the home node.
+                self.leader = self.home;
+            }
+            let result = classify(reply, access);
+            if matches!(result, Err(ClientError::Definite(_))) {
+                let _ = timeout_at(deadline, sleep(FAILURE_DELAY)).await;
+            }
+            return result;
+        }
+        sleep(FAILURE_DELAY).await;
+        Err(ClientError::Definite("the nodes do not agree on the leader".into()))
+    }
+}
+
+/// Classifies a reply. The store answers `Fail` only if the request had no effect.
+fn classify(
+    reply: Result<Reply, CallError>,
+    access: Access,
+) -> Result<(serde_json::Value, Server), ClientError> {
+    let definite = |why: String| Err(ClientError::Definite(why));
+    let indefinite = |why: String| match access {
+        Access::Read => Err(ClientError::Definite(why)),
+        Access::Write => Err(ClientError::Indefinite(why)),
+    };
+    match reply {
+        Ok(Reply::Ok { value, node, token }) => Ok((value, Server { node, token })),
+        Ok(Reply::Precondition) => Err(ClientError::Precondition),
+        Ok(Reply::Fail { error }) => definite(error),
+        Ok(Reply::NotLeader { .. }) => definite("no leader".into()),
+        Ok(Reply::Stale { .. }) => definite(STALE_TOKEN.into()),
+        Ok(Reply::Info { error }) => indefinite(error),
+        Ok(other) => indefinite(format!("unexpected reply: {other:?}")),
+        Err(CallError::NotSent(why)) => definite(why),
+        Err(CallError::NoAnswer(why)) => indefinite(why),
+    }
+}

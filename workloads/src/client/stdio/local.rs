@@ -1,0 +1,178 @@
+//! Clients on the controller: built-in ones in this process, programs as child processes.
+
+use std::collections::VecDeque;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_core::{Client, ClientError, Endpoint, EndpointConfig};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::process_tree::{MARKER, new_marker, signal_script};
+use super::protocol::{Program, handshake};
+use super::spec::{ClientSource, ClientSpec};
+
+/// The time a program gets to exit once its input or output is closed.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_REPLY_BYTES: u64 = 16 << 20;
+const MAX_STDERR_LINE_BYTES: u64 = 4096;
+const STDERR_TAIL_LINES: usize = 20;
+
+impl ClientSpec {
+    /// Creates the endpoint for clients that run on the controller. It does not connect yet.
+    ///
+    /// # Errors
+    /// If a built-in client rejects its settings.
+    pub fn endpoint(&self) -> Result<Arc<dyn Endpoint>, String> {
+        match self.source.clone() {
+            ClientSource::BuiltIn { kind, addr } => {
+                let (settings, timeout) = (self.settings.clone(), self.built_in_timeout());
+                (kind.endpoint)(EndpointConfig { addr, settings, timeout })
+            }
+            ClientSource::Program { argv, dir, .. } => {
+                Ok(Arc::new(ProgramEndpoint { argv, dir, spec: self.clone() }))
+            }
+        }
+    }
+}
+
+struct ProgramEndpoint {
+    argv: Vec<String>,
+    dir: Option<PathBuf>,
+    spec: ClientSpec,
+}
+
+#[async_trait]
+impl Endpoint for ProgramEndpoint {
+    async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let command = self.argv.join(" ");
+        let program = self.spawn(process);
+        let program =
+            program.map_err(|e| ClientError::Definite(format!("cannot start `{command}`: {e}")))?;
+        handshake(Box::new(program), &command, &self.spec, process).await
+    }
+}
+
+impl ProgramEndpoint {
+    fn spawn(&self, process: u32) -> std::io::Result<ChildProgram> {
+        let (program, arguments) = self.argv.split_first().ok_or(std::io::ErrorKind::NotFound)?;
+        let marker = new_marker();
+        let mut child = Command::new(program)
+            .args(arguments)
+            .current_dir(self.dir.as_deref().unwrap_or(".".as_ref()))
+            .env(MARKER, &marker)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            // This also shields the program from Ctrl-C: the controller still needs its clients.
+            .process_group(0)
+            .spawn()?;
+        let (tail, stderr_tail) = watch::channel(VecDeque::new());
+        let stderr = child.stderr.take().expect("stderr is piped");
+        tokio::spawn(log_stderr(stderr, tail, self.spec.node.name.clone(), process));
+        let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
+        Ok(ChildProgram { stdin: child.stdin.take(), stdout, stderr_tail, child, marker })
+    }
+}
+
+struct ChildProgram {
+    child: Child,
+    marker: String,
+    stdin: Option<ChildStdin>,
+    stdout: BufReader<ChildStdout>,
+    stderr_tail: watch::Receiver<VecDeque<String>>,
+}
+
+impl ChildProgram {
+    async fn round_trip(&mut self, line: &str) -> Result<String, String> {
+        let stdin = self.stdin.as_mut().ok_or("the program was closed")?;
+        // If the pipe is broken, the program's last output or exit status is the better explanation.
+        let _ = stdin.write_all(format!("{line}\n").as_bytes()).await;
+        let mut reply = Vec::new();
+        let mut stdout = (&mut self.stdout).take(MAX_REPLY_BYTES);
+        stdout.read_until(b'\n', &mut reply).await.map_err(|e| format!("read the reply: {e}"))?;
+        if reply.ends_with(b"\n") {
+            return Ok(String::from_utf8_lossy(&reply).into_owned());
+        }
+        match timeout(EXIT_TIMEOUT, self.child.wait()).await {
+            Ok(Ok(status)) => Err(format!("the program ended with {status}")),
+            _ => Err("the reply is not a complete line".into()),
+        }
+    }
+
+    /// Builds the command that signals the whole process tree.
+    fn signal(&self, signal: &str) -> std::process::Command {
+        // The pid is known only until the child is reaped, so it cannot have been reused.
+        let group = self.child.id().map(|pid| format!("kill -s {signal} -- -{pid}\n"));
+        let script = group.unwrap_or_default() + &signal_script(&self.marker, signal);
+        let mut command = std::process::Command::new("sh");
+        command.args(["-c", &script]).stdin(Stdio::null()).stderr(Stdio::null()).process_group(0);
+        command
+    }
+}
+
+#[async_trait]
+impl Program for ChildProgram {
+    async fn exchange(&mut self, line: &str, limit: Duration) -> Result<String, String> {
+        let reply = timeout(limit, self.round_trip(line)).await;
+        reply.unwrap_or_else(|_| Err(format!("no reply within {limit:?}")))
+    }
+
+    async fn set_suspended(&mut self, suspended: bool) {
+        let signal = if suspended { "STOP" } else { "CONT" };
+        if let Err(error) = Command::from(self.signal(signal)).status().await {
+            tracing::warn!("cannot send SIG{signal} to a client program: {error}");
+        }
+    }
+
+    async fn stderr(&mut self) -> String {
+        // Let the logging task reach the end of the output of a program that has just exited.
+        let end = async { while self.stderr_tail.changed().await.is_ok() {} };
+        let _ = timeout(Duration::from_millis(200), end).await;
+        self.stderr_tail.borrow().iter().map(String::as_str).collect()
+    }
+
+    async fn close(&mut self) {
+        self.stdin = None;
+        // Waiting for end of output leaves the child unreaped, so its group can still be killed.
+        let _ =
+            timeout(EXIT_TIMEOUT, tokio::io::copy(&mut self.stdout, &mut tokio::io::sink())).await;
+    }
+}
+
+impl Drop for ChildProgram {
+    fn drop(&mut self) {
+        // This blocks for a few milliseconds, but also works while the runtime shuts down.
+        if let Err(error) = self.signal("KILL").status() {
+            tracing::warn!("cannot kill the processes of a client program: {error}");
+        }
+    }
+}
+
+/// Copies a program's standard error to the run log, keeping the last lines for error messages.
+async fn log_stderr(
+    stderr: ChildStderr,
+    tail: watch::Sender<VecDeque<String>>,
+    node: Arc<str>,
+    process: u32,
+) {
+    let (mut stderr, mut bytes) = (BufReader::new(stderr), Vec::new());
+    while let Ok(1..) =
+        (&mut stderr).take(MAX_STDERR_LINE_BYTES).read_until(b'\n', &mut bytes).await
+    {
+        let line = String::from_utf8_lossy(&std::mem::take(&mut bytes)).into_owned();
+        tracing::info!(%node, process, "client: {}", line.trim_end());
+        tail.send_modify(|tail| {
+            if tail.len() == STDERR_TAIL_LINES {
+                tail.pop_front();
+            }
+            tail.push_back(line);
+        });
+    }
+}

@@ -1,0 +1,15 @@
+//! Clients that are separate programs, on the controller or on the nodes.
+//!
+//! They exchange one JSON object per line over standard input and output, as documented in
+//! `harness/docs/client-protocol.md`.
+
+mod local;
+mod on_nodes;
+mod process_tree;
+mod protocol;
+mod serve;
+mod spec;
+
+pub use on_nodes::OnNodes;
+pub use serve::serve_client;
+pub use spec::{ClientSource, ClientSpec};

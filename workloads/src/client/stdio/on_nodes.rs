@@ -1,0 +1,141 @@
+//! Clients that run on their nodes over SSH, so that a partition cuts them off with the node.
+//!
+//! A built-in client runs there as a copy of this executable; see [`super::serve_client`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_core::{
+    Client, ClientError, ClientFactory, Cluster, Command, LineChannel, Node, Remote, SystemError,
+    quote,
+};
+use futures_util::future::try_join_all;
+
+use super::process_tree::{MARKER, new_marker, signal_script};
+use super::protocol::{Program, handshake};
+use super::spec::{ClientSource, ClientSpec};
+
+/// The path of this executable's copy on a node.
+const EXECUTABLE: &str = "/var/lib/deposed-agent/client";
+const HELPER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The client factory for `--clients on-nodes`.
+pub struct OnNodes {
+    clients: Vec<(ClientSpec, Arc<dyn Remote>)>,
+}
+
+impl OnNodes {
+    /// Prepares the node of each spec to run its clients.
+    ///
+    /// # Errors
+    /// If a program has no command for nodes, or this executable does not run on a node.
+    pub async fn install(specs: Vec<ClientSpec>, cluster: &Cluster) -> Result<Self, SystemError> {
+        let installs = specs.into_iter().map(|spec| async move {
+            let node = spec.node.name.to_string();
+            match prepare(&spec, cluster).await {
+                Ok(remote) => Ok((spec, remote)),
+                Err(reason) => Err(SystemError::Refused { node, reason }),
+            }
+        });
+        Ok(Self { clients: try_join_all(installs).await? })
+    }
+}
+
+async fn prepare(spec: &ClientSpec, cluster: &Cluster) -> Result<Arc<dyn Remote>, String> {
+    let remote = cluster.remote(&spec.node.name).ok_or("the node is not in the cluster")?;
+    match &spec.source {
+        ClientSource::Program { on_node, .. } if on_node.is_empty() => {
+            return Err("`--clients on-nodes` needs the command `client.on_nodes`".into());
+        }
+        ClientSource::Program { .. } => {}
+        ClientSource::BuiltIn { .. } => {
+            let bytes = tokio::fs::read("/proc/self/exe").await;
+            let bytes = bytes.map_err(|error| format!("read this executable: {error}"))?;
+            let upload = remote.upload(&bytes, EXECUTABLE, 0o755).await;
+            upload.map_err(|error| format!("upload the client: {error}"))?;
+            let version = Command::new(format!("{EXECUTABLE} --version")).idempotent();
+            remote.run(version).await.map_err(|error| {
+                format!(
+                    "this build of deposed does not run on the node: {error}; use `--clients \
+                     on-controller`, or build deposed on a machine like the node"
+                )
+            })?;
+        }
+    }
+    Ok(remote.clone())
+}
+
+#[async_trait]
+impl ClientFactory for OnNodes {
+    async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let failed = |why| ClientError::Definite(format!("start a client on {}: {why}", node.name));
+        let found = self.clients.iter().find(|(spec, _)| spec.node.name == node.name);
+        let (spec, remote) = found.ok_or_else(|| failed("it serves no clients".to_owned()))?;
+        let (command, log) = match &spec.source {
+            ClientSource::BuiltIn { kind, addr } => {
+                let (kind, addr) = (quote(kind.name), quote(&addr.to_string()));
+                let timeout_ms = spec.built_in_timeout().as_millis();
+                (format!("{EXECUTABLE} client {kind} {addr} {timeout_ms}"), "/dev/null".into())
+            }
+            ClientSource::Program { on_node, log, .. } => {
+                (on_node.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "), quote(log))
+            }
+        };
+        let marker = new_marker();
+        let script = format!("exec env {MARKER}={marker} {command} 2>>{log}");
+        let channel = remote.open_channel(&script).await.map_err(|e| failed(e.to_string()))?;
+        let program = NodeProgram { channel: Some(channel), remote: remote.clone(), marker, log };
+        handshake(Box::new(program), &command, spec, process).await
+    }
+}
+
+struct NodeProgram {
+    channel: Option<Box<dyn LineChannel>>,
+    remote: Arc<dyn Remote>,
+    marker: String,
+    /// The file that collects standard error, quoted for the shell.
+    log: String,
+}
+
+impl NodeProgram {
+    fn signal(&self, signal: &'static str) -> impl Future<Output = ()> + use<> {
+        let command = Command::new(signal_script(&self.marker, signal)).idempotent();
+        let remote = self.remote.clone();
+        async move {
+            if let Err(error) = remote.run(command).await {
+                tracing::info!("cannot send SIG{signal} to a client program: {error}");
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl Program for NodeProgram {
+    async fn exchange(&mut self, line: &str, timeout: Duration) -> Result<String, String> {
+        let channel = self.channel.as_ref().ok_or("the program was closed")?;
+        channel.ask(line, timeout).await.map_err(|error| error.to_string())
+    }
+
+    async fn set_suspended(&mut self, suspended: bool) {
+        self.signal(if suspended { "STOP" } else { "CONT" }).await;
+    }
+
+    async fn stderr(&mut self) -> String {
+        let tail = Command::new(format!("tail -n 20 {}", self.log)).deadline(HELPER_TIMEOUT);
+        self.remote.run(tail).await.unwrap_or_default()
+    }
+
+    async fn close(&mut self) {
+        self.channel = None;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+}
+
+impl Drop for NodeProgram {
+    fn drop(&mut self) {
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(self.signal("KILL"));
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! The messages of the stdio protocol, and the controller's side of the exchange.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_core::{Client, ClientError, Invocation, Node, OpSet};
+use deposed_history::{PRECONDITION, Value};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::json;
+
+use super::spec::ClientSpec;
+use crate::client::json;
+use crate::client::shapes::check_reply;
+
+pub(super) const VERSION: u32 = 1;
+/// The time allowed for the handshake. Interpreters start slowly on a busy machine.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A running client program. Dropping it kills its whole process tree.
+#[async_trait]
+pub(super) trait Program: Send {
+    /// Sends one line and waits for one in reply.
+    async fn exchange(&mut self, line: &str, timeout: Duration) -> Result<String, String>;
+
+    /// Stops or resumes all of the program's processes.
+    async fn set_suspended(&mut self, suspended: bool);
+
+    /// The most recent output on standard error.
+    async fn stderr(&mut self) -> String;
+
+    /// Closes standard input and gives the program a moment to exit.
+    async fn close(&mut self);
+}
+
+/// The first line sent to a program.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Hello {
+    hello: u32,
+    node: Node,
+    nodes: Vec<Node>,
+    pub(super) process: u32,
+    pub(super) settings: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+struct HelloReply {
+    hello: u32,
+    supports: OpSet,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Request {
+    pub(super) id: u64,
+    pub(super) f: String,
+    pub(super) value: serde_json::Value,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Reply {
+    id: u64,
+    r#type: ReplyType,
+    #[serde(default, deserialize_with = "present")]
+    value: Option<Value>,
+    error: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum ReplyType {
+    Ok,
+    Fail,
+    Info,
+}
+
+/// Distinguishes `"value": null`, an empty queue for example, from a missing field.
+fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Value>, D::Error> {
+    serde_json::Value::deserialize(field).map(|json| Some(json.into()))
+}
+
+/// Performs the handshake with a program that was started as `command`.
+pub(super) async fn handshake(
+    mut program: Box<dyn Program>,
+    command: &str,
+    spec: &ClientSpec,
+    process: u32,
+) -> Result<Box<dyn Client>, ClientError> {
+    let ClientSpec { node, nodes, settings, supports, op_timeout, .. } = spec.clone();
+    let hello = json!(Hello { hello: VERSION, node, nodes, process, settings });
+    let line = match program.exchange(&hello.to_string(), HELLO_TIMEOUT).await {
+        Ok(line) => line,
+        // Not a protocol error: a program may exit because its node is down.
+        Err(why) => {
+            let why = with_stderr(format!("`{command}`: {why}"), &mut *program).await;
+            return Err(ClientError::Definite(why));
+        }
+    };
+    let problem = match serde_json::from_str::<HelloReply>(&line) {
+        Err(error) => Some(error.to_string()),
+        Ok(reply) if reply.hello != VERSION => Some("unknown protocol version".into()),
+        Ok(reply) => (supports.difference(&reply.supports).next())
+            .map(|name| format!("`{name}` is missing, although system.toml declares it")),
+    };
+    if let Some(problem) = problem {
+        let (line, expected) = (excerpt(&line), json!({ "hello": VERSION, "supports": supports }));
+        let why = format!("`{command}` started with `{line}`: {problem}; expected {expected}");
+        return Err(ClientError::Protocol(with_stderr(why, &mut *program).await));
+    }
+    Ok(Box::new(ProgramClient { program: Some(program), op_timeout, last_id: 0, suspended: false }))
+}
+
+struct ProgramClient {
+    program: Option<Box<dyn Program>>,
+    op_timeout: Duration,
+    last_id: u64,
+    suspended: bool,
+}
+
+impl ProgramClient {
+    /// Takes the program and resumes it. It is put back only after a clean exchange, so that a
+    /// late reply can never be mistaken for the reply to the next request.
+    async fn take_program(&mut self) -> Option<Box<dyn Program>> {
+        let mut program = self.program.take()?;
+        if self.suspended {
+            program.set_suspended(false).await;
+        }
+        Some(program)
+    }
+}
+
+#[async_trait]
+impl Client for ProgramClient {
+    async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        let Some(mut program) = self.take_program().await else {
+            return Err(ClientError::Indefinite("the program was killed after an error".into()));
+        };
+        self.last_id += 1;
+        let (id, value) = (self.last_id, json::from_value(&op.value));
+        let request = json!(Request { id, f: op.name.to_string(), value }).to_string();
+        let line = match program.exchange(&request, self.op_timeout).await {
+            Ok(line) => line,
+            Err(why) => return Err(ClientError::Indefinite(with_stderr(why, &mut *program).await)),
+        };
+        let result = decode_reply(op, id, &line).map_err(|why| {
+            ClientError::Protocol(format!("the reply to {request} was `{}`: {why}", excerpt(&line)))
+        })?;
+        self.suspended = op.then_suspend && result.is_ok();
+        if self.suspended {
+            program.set_suspended(true).await;
+        }
+        if !matches!(result, Err(ClientError::Indefinite(_))) {
+            self.program = Some(program);
+        }
+        result
+    }
+
+    async fn close(&mut self) {
+        if let Some(mut program) = self.take_program().await {
+            program.close().await;
+        }
+    }
+}
+
+/// Decodes the outcome of an operation, or explains how the line violates the protocol.
+fn decode_reply(
+    op: &Invocation,
+    id: u64,
+    line: &str,
+) -> Result<Result<Value, ClientError>, String> {
+    let reply: Reply = serde_json::from_str(line).map_err(|error| {
+        let example = json!({ "id": id, "type": "ok" });
+        format!("{error}; a reply looks like {example}, and logging belongs on standard error")
+    })?;
+    if reply.id != id {
+        return Err(format!("its id must be {id}"));
+    }
+    let error = reply.error.unwrap_or_else(|| "no reason given".into());
+    Ok(match reply.r#type {
+        ReplyType::Ok => Ok(check_reply(op, reply.value)?),
+        ReplyType::Fail if error == PRECONDITION => Err(ClientError::Precondition),
+        ReplyType::Fail => Err(ClientError::Definite(error)),
+        ReplyType::Info => Err(ClientError::Indefinite(error)),
+    })
+}
+
+async fn with_stderr(message: String, program: &mut dyn Program) -> String {
+    match program.stderr().await.trim() {
+        "" => message,
+        stderr => format!("{message}; its standard error ends with:\n{stderr}"),
+    }
+}
+
+fn excerpt(line: &str) -> String {
+    line.trim_end().chars().take(200).collect()
+}

@@ -1,0 +1,68 @@
+//! The program's side of the stdio protocol, which lets a built-in client run on a node.
+
+use std::io;
+use std::time::Duration;
+
+use deposed_core::{Client, ClientError, ClientKind, EndpointConfig, Invocation};
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+
+use super::protocol::{Hello, Request, VERSION};
+use crate::client::json;
+
+/// Serves requests from standard input with the client named `kind`, connected to `addr`.
+///
+/// # Errors
+/// If the arguments or the requests are malformed, or standard output is closed.
+pub async fn serve_client(
+    kinds: &[ClientKind],
+    kind: &str,
+    addr: &str,
+    timeout_ms: u64,
+) -> io::Result<()> {
+    let unknown = || io::Error::other(format!("there is no built-in client `{kind}`"));
+    let kind = kinds.iter().find(|known| known.name == kind).ok_or_else(unknown)?;
+    let addr = addr.parse().map_err(io::Error::other)?;
+    let mut lines = BufReader::new(tokio::io::stdin()).lines();
+    let Some(hello) = lines.next_line().await? else { return Ok(()) };
+    let Hello { process, settings, .. } = serde_json::from_str(&hello)?;
+    let config = EndpointConfig { addr, settings, timeout: Duration::from_millis(timeout_ms) };
+    let endpoint = match (kind.endpoint)(config) {
+        Ok(endpoint) => endpoint,
+        // The controller shows a malformed handshake to the user.
+        Err(error) => return send(json!({ "error": error })).await,
+    };
+    send(json!({ "hello": VERSION, "supports": kind.supports })).await?;
+    // Connect lazily, so that a node that is down fails operations instead of ending the program.
+    let mut client: Option<Box<dyn Client>> = None;
+    while let Some(line) = lines.next_line().await? {
+        let Request { id, f, value } = serde_json::from_str(&line)?;
+        let op = Invocation::new(f, value.into());
+        let result = match &mut client {
+            Some(client) => client.invoke(&op).await,
+            None => match endpoint.connect(process).await {
+                Ok(connected) => client.insert(connected).invoke(&op).await,
+                Err(error) => Err(error),
+            },
+        };
+        send(match result {
+            Ok(value) => json!({ "id": id, "type": "ok", "value": json::from_value(&value) }),
+            Err(ClientError::Protocol(error)) => json!({ "error": error }),
+            Err(ClientError::Indefinite(error)) => {
+                json!({ "id": id, "type": "info", "error": error })
+            }
+            Err(error) => json!({ "id": id, "type": "fail", "error": error.to_string() }),
+        })
+        .await?;
+    }
+    if let Some(mut client) = client {
+        client.close().await;
+    }
+    Ok(())
+}
+
+async fn send(message: serde_json::Value) -> io::Result<()> {
+    let mut stdout = tokio::io::stdout();
+    stdout.write_all(format!("{message}\n").as_bytes()).await?;
+    stdout.flush().await
+}

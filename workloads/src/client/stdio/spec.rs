@@ -1,0 +1,55 @@
+//! The description of one node's client, from which it can be started in either location.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use deposed_core::{ClientKind, Node, OpSet};
+
+/// The `[client]` section of a `system.toml`, rendered for one node.
+#[derive(Debug, Clone)]
+pub struct ClientSpec {
+    /// The implementation.
+    pub source: ClientSource,
+    /// The node that the client connects to.
+    pub node: Node,
+    /// All nodes of the cluster.
+    pub nodes: Vec<Node>,
+    /// The rendered `client.settings`.
+    pub settings: BTreeMap<String, String>,
+    /// The operations that the system declares. A program must support all of them.
+    pub supports: OpSet,
+    /// The time allowed for one operation.
+    pub op_timeout: Duration,
+}
+
+/// The implementation of a client.
+#[derive(Debug, Clone)]
+pub enum ClientSource {
+    /// A client compiled into this executable.
+    BuiltIn {
+        /// The registered client.
+        kind: ClientKind,
+        /// The address it connects to.
+        addr: SocketAddr,
+    },
+    /// A program that speaks the stdio protocol.
+    Program {
+        /// The command on the controller.
+        argv: Vec<String>,
+        /// The working directory on the controller.
+        dir: Option<PathBuf>,
+        /// The command on the node; empty if the program cannot run there.
+        on_node: Vec<String>,
+        /// The file on the node that collects the program's standard error.
+        log: String,
+    },
+}
+
+impl ClientSpec {
+    /// The timeout of a built-in client, which leaves it time to classify the failure itself.
+    pub(super) fn built_in_timeout(&self) -> Duration {
+        self.op_timeout * 4 / 5
+    }
+}

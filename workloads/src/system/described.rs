@@ -1,0 +1,321 @@
+//! The [`System`] implementation for a rendered `system.toml`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_checkers::Guarantees;
+use deposed_core::{
+    Client, ClientError, ClientFactory, Cluster, Command, CustomFault, Endpoint, Node, NodeClock,
+    NodeState, Package, Primaries, Primary, ReadRecords, Records, Remote, Service, StoreBuild,
+    System, SystemError, SystemInfo, preflight_services, quote, run_step,
+};
+use deposed_history::Op;
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use super::schema::SystemOption;
+use super::store_build;
+use crate::client::{ClientSpec, OnNodes};
+
+/// The time limit of each `install.run` and `init.run` command.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
+const PRIMARIES_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The part of a description that is known without a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SystemSummary {
+    /// The general properties. Loading adds the failover time and the secrets of a run.
+    pub info: SystemInfo,
+    /// The vendor's claims, by checker name, for quotation in reports.
+    pub claims: BTreeMap<String, String>,
+    /// The options, by name.
+    pub options: BTreeMap<String, SystemOption>,
+    /// The system's own faults. Loading adds their scripts.
+    pub faults: Vec<CustomFault>,
+}
+
+/// A `system.toml` rendered for the nodes of a cluster.
+pub struct DescribedSystem {
+    pub(super) summary: SystemSummary,
+    pub(super) options: BTreeMap<String, String>,
+    pub(super) guarantees: Guarantees,
+    pub(super) nodes: Vec<NodeConfig>,
+    pub(super) may_install: bool,
+    pub(super) store: Option<StoreBuild>,
+    pub(super) records: Option<ReadRecords>,
+}
+
+/// The rendered description of one node.
+pub(super) struct NodeConfig {
+    pub(super) services: Vec<Service>,
+    pub(super) files: Vec<NodeFile>,
+    pub(super) install: Vec<String>,
+    pub(super) init: Option<String>,
+    pub(super) version: Option<String>,
+    pub(super) primaries: Option<PrimaryQuery>,
+    /// The path and contents of the script behind the custom faults.
+    pub(super) fault_commands: Option<(String, String)>,
+    pub(super) serves_clients: bool,
+    pub(super) client: ClientSpec,
+    pub(super) endpoint: Arc<dyn Endpoint>,
+}
+
+pub(super) struct NodeFile {
+    pub(super) path: String,
+    pub(super) contents: Contents,
+    pub(super) mode: u32,
+    pub(super) owner: Option<String>,
+}
+
+pub(super) enum Contents {
+    Text(String),
+    Upload(PathBuf),
+}
+
+pub(super) enum PrimaryQuery {
+    Command(String),
+    Client,
+}
+
+impl DescribedSystem {
+    /// The part of the description that is the same on every node.
+    pub const fn summary(&self) -> &SystemSummary {
+        &self.summary
+    }
+
+    /// The value of every option, including defaults and secrets.
+    pub const fn options(&self) -> &BTreeMap<String, String> {
+        &self.options
+    }
+
+    /// The guarantees that the system gives with these options.
+    pub const fn guarantees(&self) -> &Guarantees {
+        &self.guarantees
+    }
+
+    fn config(&self, node: &Node) -> Result<&NodeConfig, SystemError> {
+        self.nodes.iter().find(|config| config.client.node.name == node.name).ok_or_else(|| {
+            SystemError::Unsupported(format!("{} was not loaded for {}", self.name(), node.name))
+        })
+    }
+
+    /// Asks one node for the primaries it knows of. Returns `None` if it cannot say.
+    async fn query_primaries(
+        &self,
+        cluster: &Cluster,
+        remote: &dyn Remote,
+    ) -> Option<Vec<Primary>> {
+        let config = self.config(remote.node()).ok()?;
+        let PrimaryQuery::Command(script) = config.primaries.as_ref()? else {
+            let status = config.endpoint.probe()?.status().await.ok()?;
+            return status
+                .primary
+                .then(|| vec![Primary { node: remote.node().clone(), epoch: status.epoch }]);
+        };
+        let output = remote.run(Command::new(script).deadline(PRIMARIES_TIMEOUT)).await.ok()?;
+        let mut primaries = Vec::new();
+        for line in output.lines() {
+            let words: Vec<&str> = line.split_whitespace().collect();
+            let epoch = words.get(1).and_then(|word| word.parse().ok());
+            let named = cluster.nodes().filter(|node| {
+                words.contains(&&*node.name) || words.contains(&&*node.addr.to_string())
+            });
+            primaries.extend(named.map(|node| Primary { node: node.clone(), epoch }));
+        }
+        Some(primaries)
+    }
+}
+
+#[async_trait]
+impl System for DescribedSystem {
+    fn info(&self) -> &SystemInfo {
+        &self.summary.info
+    }
+
+    fn services(&self, node: &Node) -> Vec<Service> {
+        self.config(node).map(|config| config.services.clone()).unwrap_or_default()
+    }
+
+    fn clients(&self) -> &dyn ClientFactory {
+        self
+    }
+
+    fn serves_clients(&self, node: &Node) -> bool {
+        self.config(node).is_ok_and(|config| config.serves_clients)
+    }
+
+    fn dry_run(&self, node: &Node) -> Vec<String> {
+        let Ok(config) = self.config(node) else { return Vec::new() };
+        let packages = self.info().packages.iter().filter(|_| self.may_install);
+        let mut steps: Vec<String> = packages
+            .map(|package| {
+                format!("install {} if it is missing, and leave it installed", package.name)
+            })
+            .collect();
+        steps.extend(self.store.iter().map(|store| {
+            format!("copy {} to {}, and delete it at teardown", store.dir.display(), store.node_dir)
+        }));
+        steps.extend(
+            config
+                .files
+                .iter()
+                .map(|file| format!("write {}, and restore or delete it at teardown", file.path)),
+        );
+        steps.extend(config.install.iter().map(|script| format!("run as root: {}", script.trim())));
+        steps.extend(config.services.iter().flat_map(Service::dry_run));
+        let initializer = self.nodes.iter().find(|config| config.init.is_some());
+        if initializer.is_some_and(|first| first.client.node.name == node.name) {
+            steps.extend(
+                config.init.iter().map(|script| format!("run once as root: {}", script.trim())),
+            );
+        }
+        steps
+    }
+
+    async fn preflight(
+        &self,
+        cluster: &Cluster,
+        remote: &dyn Remote,
+    ) -> Result<Vec<String>, SystemError> {
+        let config = self.config(remote.node())?;
+        let refuse = |reason| Err(SystemError::refused(remote, reason));
+        for NodeFile { path, contents, .. } in &config.files {
+            if let Contents::Upload(from) = contents
+                && !from.is_file()
+            {
+                return refuse(format!("cannot upload {}: no such file", from.display()));
+            }
+            let irregular = Command::new(format!("[ -e {0} ] && [ ! -f {0} ]", quote(path)));
+            if remote.exec(irregular.idempotent()).await?.success() {
+                return refuse(format!("cannot write {path}: it exists and is not a regular file"));
+            }
+        }
+        let missing = Package::missing(&self.info().packages, remote).await?.join(" ");
+        if !self.may_install && !missing.is_empty() {
+            return refuse(format!(
+                "packages are missing: run `apt-get install {missing}`, or omit --no-install"
+            ));
+        }
+        // An installation step may yet create the user.
+        if missing.is_empty() && config.install.is_empty() {
+            for user in config.services.iter().filter_map(|service| service.user.as_ref()) {
+                if !remote.exec(Command::new(format!("id -- {}", quote(user)))).await?.success() {
+                    return refuse(format!(
+                        "there is no user `{user}`: create it in `install.run`"
+                    ));
+                }
+            }
+        }
+        preflight_services(cluster, remote, &config.services).await
+    }
+
+    async fn configure(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        let config = self.config(remote.node())?;
+        let state = NodeState::new(self.name(), remote.node());
+        if let Some(store) = &self.store {
+            store_build::deploy(store, &state, remote).await?;
+        }
+        for file in &config.files {
+            let contents = match &file.contents {
+                Contents::Text(text) => text.clone().into_bytes(),
+                Contents::Upload(from) => tokio::fs::read(from).await.map_err(|error| {
+                    SystemError::refused(remote, format!("read {}: {error}", from.display()))
+                })?,
+            };
+            state.write_file(remote, &file.path, &contents, file.mode).await?;
+        }
+        for script in &config.install {
+            run_step(remote, "install.run", Command::new(script).deadline(SETUP_TIMEOUT)).await?;
+        }
+        for file in &config.files {
+            if let Some(owner) = &file.owner {
+                let chown = format!("chown -h -- {}: {}", quote(owner), quote(&file.path));
+                remote.run(Command::new(chown).idempotent()).await?;
+            }
+        }
+        if let Some((path, script)) = &config.fault_commands {
+            remote.upload(script.as_bytes(), path, 0o600).await?;
+        }
+        Ok(())
+    }
+
+    async fn initialize(&self, cluster: &Cluster) -> Result<(), SystemError> {
+        for remote in cluster.remotes() {
+            if let Some(script) = &self.config(remote.node())?.init {
+                let command = Command::new(script).deadline(SETUP_TIMEOUT);
+                return run_step(&**remote, "init.run", command).await.map(drop);
+            }
+        }
+        Ok(())
+    }
+
+    async fn probe(&self, node: &Node) -> Result<(), String> {
+        let config = self.config(node).map_err(|error| error.to_string())?;
+        config.endpoint.probe().ok_or("the client has no status probe")?.ready().await
+    }
+
+    async fn version(&self, remote: &dyn Remote) -> Result<Option<String>, SystemError> {
+        let Some(script) = &self.config(remote.node())?.version else {
+            return Ok(self.store.as_ref().and_then(|store| store.version.clone()));
+        };
+        let output = run_step(remote, "version", Command::new(script).idempotent()).await?;
+        Ok(output.lines().next().map(str::to_owned))
+    }
+
+    fn primaries(&self) -> Option<&dyn Primaries> {
+        self.nodes.iter().any(|config| config.primaries.is_some()).then_some(self)
+    }
+
+    fn custom_faults(&self) -> &[CustomFault] {
+        &self.summary.faults
+    }
+
+    fn records(&self) -> Option<&dyn Records> {
+        self.records.is_some().then_some(self)
+    }
+
+    async fn clients_on_nodes(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<Box<dyn ClientFactory>, SystemError> {
+        let serving = self.nodes.iter().filter(|config| config.serves_clients);
+        let specs = serving.map(|config| config.client.clone()).collect();
+        Ok(Box::new(OnNodes::install(specs, cluster).await?))
+    }
+}
+
+#[async_trait]
+impl Primaries for DescribedSystem {
+    async fn primaries(&self, cluster: &Cluster) -> Result<Vec<Primary>, SystemError> {
+        let queries = cluster
+            .remotes()
+            .iter()
+            .map(|remote| timeout(PRIMARIES_TIMEOUT, self.query_primaries(cluster, &**remote)));
+        let answers: Vec<Primary> =
+            join_all(queries).await.into_iter().flatten().flatten().flatten().collect();
+        let latest = |node: &Node| {
+            answers
+                .iter()
+                .filter(|primary| primary.node == *node)
+                .max_by_key(|primary| primary.epoch)
+        };
+        Ok(cluster.nodes().filter_map(latest).cloned().collect())
+    }
+}
+
+impl Records for DescribedSystem {
+    fn read(&self, file_name: &str, text: &str, clock: &NodeClock) -> Result<Vec<Op>, String> {
+        self.records.map_or(Ok(Vec::new()), |read| read(file_name, text, clock))
+    }
+}
+
+#[async_trait]
+impl ClientFactory for DescribedSystem {
+    async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let config = self.config(node).map_err(|error| ClientError::Definite(error.to_string()))?;
+        config.endpoint.connect(process).await
+    }
+}

@@ -1,0 +1,121 @@
+//! Rendering of the `[client]` section for one node.
+
+use std::sync::Arc;
+
+use deposed_core::{ClientKind, Endpoint, Node, OpSet, SystemSource};
+
+use super::options::SystemOptions;
+use super::template::Renderer;
+use crate::client::{ClientSource, ClientSpec, KINDS};
+use crate::system::schema::SystemFile;
+
+/// Looks up the client that `client.kind` names.
+pub(super) fn kind(file: &SystemFile, extra: &[ClientKind]) -> Option<ClientKind> {
+    let name = file.client.get_ref().kind.as_ref()?.get_ref();
+    extra.iter().chain(KINDS).find(|kind| kind.name == name).copied()
+}
+
+/// The operations that the file declares, or else all those of its built-in client.
+pub(super) fn supports(file: &SystemFile, extra: &[ClientKind]) -> OpSet {
+    match &file.supports {
+        Some(declared) => declared.get_ref().clone(),
+        None => kind(file, extra)
+            .iter()
+            .flat_map(|kind| kind.supports)
+            .map(|&op| op.to_owned())
+            .collect(),
+    }
+}
+
+/// Renders the client, or returns `None` after recording an error. `log` is the file for the
+/// standard error of a client program that runs on the node.
+pub(super) fn render(
+    file: &SystemFile,
+    source: &SystemSource,
+    nodes: &[Node],
+    options: &SystemOptions,
+    log: String,
+    r: &mut Renderer<'_>,
+) -> Option<(ClientSpec, Arc<dyn Endpoint>)> {
+    let (at, section) = (&file.client, file.client.get_ref());
+    let supports = supports(file, &options.client_kinds);
+    let settings = section
+        .settings
+        .iter()
+        .map(|(name, value)| (name.clone(), r.text(&format!("client.settings.{name}"), value)));
+    let settings = settings.collect();
+    if section.kind.is_some() != section.run.is_empty() {
+        r.error("client", at, "needs exactly one of `kind` and `run`");
+        return None;
+    }
+    let source = if section.kind.is_some() {
+        built_in(file, &options.client_kinds, r)?
+    } else {
+        if supports.is_empty() {
+            r.error("client", at, "a client program needs the top-level list `supports`");
+        }
+        if options.clients_on_nodes && section.on_nodes.is_empty() {
+            r.error("client", at, "`--clients on-nodes` needs `on_nodes`, the command on a node");
+        }
+        ClientSource::Program {
+            argv: section.run.iter().map(|word| r.text("client.run", word)).collect(),
+            dir: source.dir.clone(),
+            on_node: section.on_nodes.iter().map(|word| r.text("client.on_nodes", word)).collect(),
+            log,
+        }
+    };
+    let op_timeout = section.op_timeout.unwrap_or(options.op_limit);
+    let spec = ClientSpec {
+        source,
+        node: r.node.clone(),
+        nodes: nodes.to_vec(),
+        settings,
+        supports,
+        op_timeout,
+    };
+    let endpoint = r.check("client", at, spec.endpoint())?;
+    if endpoint.probe().is_none() {
+        let message = "`client = true` needs a built-in client with a status probe; use `run`";
+        for (_, field, service) in file.services() {
+            if let Some(ready) =
+                service.get_ref().ready.as_ref().filter(|ready| ready.get_ref().client)
+            {
+                r.error(&format!("{field}.ready"), ready, message);
+            }
+        }
+        if let Some(primaries) = file.primaries.as_ref().filter(|section| section.get_ref().client)
+        {
+            r.error("primaries", primaries, message);
+        }
+    }
+    Some((spec, endpoint))
+}
+
+fn built_in(file: &SystemFile, extra: &[ClientKind], r: &mut Renderer<'_>) -> Option<ClientSource> {
+    let section = file.client.get_ref();
+    let name = section.kind.as_ref()?;
+    let kind = kind(file, extra).ok_or_else(|| {
+        let known: OpSet = extra.iter().chain(KINDS).map(|kind| kind.name.to_owned()).collect();
+        format!("unknown client `{}`; use {}", name.get_ref(), Vec::from_iter(known).join(", "))
+    });
+    let kind = r.check("client.kind", name, kind)?;
+    for (setting, value) in &section.settings {
+        if !kind.settings.contains(&setting.as_str()) {
+            let message = format!("unknown setting `{setting}`; use {}", kind.settings.join(", "));
+            r.error("client.settings", value, message);
+        }
+    }
+    if let Some(declared) = &file.supports {
+        for op in declared.get_ref().iter().filter(|op| !kind.supports.contains(&op.as_str())) {
+            r.error("supports", declared, format!("the client does not implement `{op}`"));
+        }
+    }
+    let endpoint =
+        section.endpoint.as_ref().ok_or("needs `endpoint`, the address to connect to".into());
+    let endpoint = r.check("client", &file.client, endpoint)?;
+    let text = r.text("client.endpoint", endpoint);
+    let addr = text
+        .parse()
+        .map_err(|_| format!("`{text}` is not an address with a port, such as 10.0.0.1:2379"));
+    Some(ClientSource::BuiltIn { kind, addr: r.check("client.endpoint", endpoint, addr)? })
+}

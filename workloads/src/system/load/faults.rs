@@ -1,0 +1,73 @@
+//! Rendering of the faults that a `system.toml` defines.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use deposed_core::{CustomFault, FaultScripts, NodeState, quote};
+
+use super::template::Renderer;
+use crate::system::schema::{IDENTIFIER_RULE, SystemFile, is_identifier};
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Lists the faults of a file, without scripts.
+pub(super) fn declare(file: &SystemFile) -> Vec<CustomFault> {
+    let faults = file.faults.iter().map(|(name, section)| (name, section.get_ref()));
+    let faults = faults.map(|(name, section)| CustomFault {
+        name: name.clone(),
+        about: section.about.clone(),
+        target: section.target.clone(),
+        disruptive: section.disruptive,
+        destructive: section.destructive,
+        timeout: section.timeout.unwrap_or(DEFAULT_TIMEOUT),
+        scripts: BTreeMap::new(),
+    });
+    faults.collect()
+}
+
+/// Adds the node's scripts to `faults`, and returns the path and contents of the file that they
+/// call. The commands are kept on the node because they may contain secrets.
+pub(super) fn render(
+    file: &SystemFile,
+    faults: &mut [CustomFault],
+    r: &mut Renderer<'_>,
+) -> Option<(String, String)> {
+    let state = NodeState::new(file.name.get_ref(), r.node);
+    let path = state.path("faults/commands.sh");
+    let mut cases = String::new();
+    for (fault, (name, at)) in faults.iter_mut().zip(&file.faults) {
+        let section = at.get_ref();
+        if !is_identifier(name) {
+            r.error(&format!("faults.{name}"), at, IDENTIFIER_RULE);
+        }
+        if section.heal.is_some() != section.verify_healed.is_some() {
+            r.error(&format!("faults.{name}"), at, "`heal` and `verify_healed` require each other");
+        }
+        if !r.has_role(section.role.as_ref()) {
+            continue;
+        }
+        let mut add = |step: &str, template| {
+            let command = r.command(&format!("faults.{name}.{step}"), template);
+            cases += &format!("{name}.{step}) eval {} ;;\n", quote(&command));
+            format!("sh -e {} {name}.{step}", quote(&path))
+        };
+        let scripts = FaultScripts {
+            inject: add("inject", &section.inject),
+            verify: add("verify", &section.verify),
+            // After teardown there is nothing left to heal.
+            heal: section
+                .heal
+                .as_ref()
+                .map(|heal| format!("[ ! -e {} ] || {}", quote(&path), add("heal", heal))),
+            verify_healed: section
+                .verify_healed
+                .as_ref()
+                .map(|verify| add("verify_healed", verify)),
+        };
+        fault.scripts.insert(r.node.name.to_string(), scripts);
+    }
+    let services = quote(&state.path("services"));
+    let helper = format!("deposed_service() {{ sh {services}/\"$1.sh\" \"$2\"; }}");
+    (!cases.is_empty())
+        .then(|| (path, format!("{helper}\ncd \"${{0%/*}}\"\ncase $1 in\n{cases}esac\n")))
+}

@@ -1,0 +1,205 @@
+//! Validation and rendering of a `system.toml` for a cluster. All errors are reported together.
+
+mod client;
+mod faults;
+mod options;
+mod services;
+mod shell;
+mod template;
+
+use std::collections::BTreeMap;
+
+use deposed_checkers::Guarantees;
+use deposed_core::{CustomFault, Node, SystemInfo, SystemSource};
+
+use super::described::{
+    Contents, DescribedSystem, NodeConfig, NodeFile, PrimaryQuery, SystemSummary,
+};
+use super::schema::{SystemFile, locate};
+use super::source::{LoadError, find_system};
+pub use options::SystemOptions;
+use template::Renderer;
+
+/// Combines [`find_system`] and [`describe_source`].
+pub fn describe_system(name_or_path: &str) -> Result<SystemSummary, LoadError> {
+    describe_source(&find_system(name_or_path)?)
+}
+
+/// Parses the part of a description that depends on neither nodes nor options.
+pub fn describe_source(source: &SystemSource) -> Result<SystemSummary, LoadError> {
+    Ok(summarize(&SystemFile::parse(source)?, &SystemOptions::default()))
+}
+
+/// Combines [`find_system`] and [`load_source`].
+pub fn load_system(
+    name_or_path: &str,
+    nodes: &[Node],
+    options: &SystemOptions,
+) -> Result<DescribedSystem, LoadError> {
+    load_source(&find_system(name_or_path)?, nodes, options)
+}
+
+/// Renders a description for `nodes`. Needs neither the nodes nor the files to upload, so a system
+/// can be rebuilt from a plan on another machine.
+pub fn load_source(
+    source: &SystemSource,
+    nodes: &[Node],
+    options: &SystemOptions,
+) -> Result<DescribedSystem, LoadError> {
+    let file = SystemFile::parse(source)?;
+    let (values, mut errors) = options::resolve(&file, &options.set);
+    let mut summary = summarize(&file, options);
+    let mut guarantees = Guarantees::default();
+    let mut configs = Vec::new();
+    let mut nodes_by_error = BTreeMap::<_, Vec<&str>>::new();
+    for (index, node) in nodes.iter().enumerate() {
+        let mut r = Renderer::new(&file, nodes, index, &values, options);
+        render_shared(&file, &mut summary.info, &mut guarantees, &mut r);
+        configs.extend(render_node(&file, source, nodes, options, &mut summary.faults, &mut r));
+        for error in r.errors {
+            nodes_by_error.entry(error).or_default().push(&node.name);
+        }
+    }
+    for ((offset, mut message), names) in nodes_by_error {
+        if names.len() < nodes.len() {
+            message += &format!(" (on {})", names.join(", "));
+        }
+        errors.push(locate(source, offset, &message));
+    }
+    let mut refuse = |message| errors.push(format!("{}: {message}", source.label));
+    let installs = |config: &NodeConfig| !config.files.is_empty() || !config.install.is_empty();
+    if summary.info.attached
+        && (configs.iter().any(installs)
+            || !summary.info.packages.is_empty()
+            || options.store.is_some())
+    {
+        refuse(
+            "a system with a `unit` is tested as it is deployed, so it cannot have [install], files, --store-version or --store-path",
+        );
+    }
+    if !configs.is_empty() && configs.len() == nodes.len() {
+        if configs.iter().all(|config| !config.serves_clients) {
+            refuse("no node has the role that [client] names");
+        }
+        if file.init.is_some() && configs.iter().all(|config| config.init.is_none()) {
+            refuse("no node has the role that [init] names");
+        }
+    }
+    if !errors.is_empty() {
+        return Err(LoadError::Invalid(errors));
+    }
+    summary.info.secrets = options::secrets(&file, &values, &configs);
+    Ok(DescribedSystem {
+        summary,
+        options: values,
+        guarantees,
+        nodes: configs,
+        may_install: options.install,
+        store: options.store.clone(),
+        records: client::kind(&file, &options.client_kinds).and_then(|kind| kind.records),
+    })
+}
+
+fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
+    let info = SystemInfo {
+        name: file.name.get_ref().clone(),
+        about: file.about.clone(),
+        supports: client::supports(file, &options.client_kinds),
+        packages: file.install.packages.clone(),
+        crash_patterns: file.logs.crash.iter().map(|pattern| pattern.get_ref().clone()).collect(),
+        defaults: file.defaults.clone(),
+        failover_time: None,
+        secrets: options::secrets(file, &options.set, &[]),
+        attached: file.services().iter().any(|(.., service)| service.get_ref().unit.is_some()),
+        allow_data_loss: options.allow_data_loss,
+    };
+    SystemSummary {
+        info,
+        claims: file.claims.clone(),
+        options: file.options.clone(),
+        faults: faults::declare(file),
+    }
+}
+
+/// Renders and validates the fields that apply to the whole cluster.
+fn render_shared(
+    file: &SystemFile,
+    info: &mut SystemInfo,
+    guarantees: &mut Guarantees,
+    r: &mut Renderer<'_>,
+) {
+    for pattern in &file.logs.crash {
+        if let Err(error) = regex::Regex::new(pattern.get_ref()) {
+            r.error("logs.crash", pattern, error.to_string().lines().last().unwrap_or_default());
+        }
+    }
+    if let Some(template) = &file.failover_time {
+        let text = r.text("failover_time", template);
+        let time = humantime::parse_duration(&text)
+            .map_err(|_| format!("`{text}` is not a duration such as 10s"));
+        info.failover_time = r.check("failover_time", template, time);
+    }
+    for (name, value) in &file.guarantees {
+        let field = format!("guarantees.{name}");
+        let text = r.scalar(&field, value);
+        // Jinja capitalizes booleans.
+        let text = match text.trim() {
+            "True" => "true",
+            "False" => "false",
+            other => other,
+        };
+        r.check(&field, value, guarantees.set(name, text));
+    }
+}
+
+fn render_node(
+    file: &SystemFile,
+    source: &SystemSource,
+    nodes: &[Node],
+    options: &SystemOptions,
+    custom_faults: &mut [CustomFault],
+    r: &mut Renderer<'_>,
+) -> Option<NodeConfig> {
+    let (mut services, mut files) = services::render(file, options.allow_data_loss, r);
+    for upload in &file.install.upload {
+        let from =
+            source.dir.clone().unwrap_or_default().join(r.text("install.upload", &upload.from));
+        let path = r.path("install.upload", &upload.to);
+        files.push(NodeFile {
+            path,
+            contents: Contents::Upload(from),
+            mode: upload.mode.0,
+            owner: None,
+        });
+    }
+    let install = file.install.run.iter().map(|run| r.command("install.run", run)).collect();
+    let init = file.init.as_ref().filter(|init| r.has_role(init.role.as_ref()));
+    let init = init.map(|init| r.command("init.run", &init.run));
+    let version = file.version.as_ref().map(|version| r.command("version", version));
+    let primaries = file.primaries.as_ref().filter(|at| r.has_role(at.get_ref().role.as_ref()));
+    let primaries = primaries.and_then(|at| match (&at.get_ref().run, at.get_ref().client) {
+        (Some(run), false) => Some(PrimaryQuery::Command(r.command("primaries.run", run))),
+        (None, true) => Some(PrimaryQuery::Client),
+        _ => r.check("primaries", at, Err("needs exactly one of `run` and `client`".into())),
+    });
+    let fault_commands = faults::render(file, custom_faults, r);
+    let serves_clients = r.has_role(file.client.get_ref().role.as_ref());
+    let client_log = services.first_mut().map_or("/dev/null".to_owned(), |service| {
+        let log = format!("{}/clients.log", service.log_dir);
+        service.logs.push(log.clone());
+        log
+    });
+    let (client, endpoint) = client::render(file, source, nodes, options, client_log, r)?;
+    Some(NodeConfig {
+        services,
+        files,
+        install,
+        init,
+        version,
+        primaries,
+        fault_commands,
+        serves_clients,
+        client,
+        endpoint,
+    })
+}

@@ -1,0 +1,107 @@
+//! The user's choices for a system, and which of them are secret.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use deposed_core::{ClientKind, StoreBuild};
+
+use crate::system::described::NodeConfig;
+use crate::system::schema::SystemFile;
+
+/// The inputs for loading a system, besides its description and the nodes.
+#[derive(Debug, Clone)]
+pub struct SystemOptions {
+    /// The values given with `--set`, by option name.
+    pub set: BTreeMap<String, String>,
+    /// The runner's timeout for one operation.
+    pub op_limit: Duration,
+    /// Whether missing packages may be installed on the nodes.
+    pub install: bool,
+    /// Whether clients run on the nodes instead of the controller.
+    pub clients_on_nodes: bool,
+    /// Whether data directories that deposed did not create may be emptied or damaged.
+    pub allow_data_loss: bool,
+    /// The build to test instead of the installed one.
+    pub store: Option<StoreBuild>,
+    /// Clients for `client.kind`, in addition to the built-in ones.
+    pub client_kinds: Vec<ClientKind>,
+    /// The template variable `run_id`, which keeps the keys of runs on an attached store apart.
+    pub run_id: String,
+}
+
+impl Default for SystemOptions {
+    fn default() -> Self {
+        Self {
+            set: BTreeMap::new(),
+            op_limit: Duration::from_secs(5),
+            install: true,
+            clients_on_nodes: false,
+            allow_data_loss: false,
+            store: None,
+            client_kinds: Vec::new(),
+            run_id: std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros().to_string(),
+        }
+    }
+}
+
+/// Returns the value of every option, and the errors in `set`.
+pub(super) fn resolve(
+    file: &SystemFile,
+    set: &BTreeMap<String, String>,
+) -> (BTreeMap<String, String>, Vec<String>) {
+    let system = file.name.get_ref();
+    let (mut values, mut errors) = (BTreeMap::new(), Vec::new());
+    for (name, option) in &file.options {
+        let value = set.get(name).unwrap_or(&option.default);
+        if !option.values.is_empty() && !option.values.contains(value) {
+            let permitted = option.values.join(" or ");
+            errors.push(format!("{system}: option `{name}` must be {permitted}, not `{value}`"));
+        } else if *value != option.default && value.contains(char::is_control) {
+            // A line break would add a directive to a configuration file.
+            errors.push(format!("{system}: option `{name}` must not contain control characters"));
+        }
+        values.insert(name.clone(), value.clone());
+    }
+    for name in set.keys().filter(|name| !file.options.contains_key(*name)) {
+        let known = file.options.keys().cloned().reduce(|list, name| list + ", " + &name);
+        errors.push(format!(
+            "{system} has no option `{name}`; it has {}",
+            known.as_deref().unwrap_or("none")
+        ));
+    }
+    (values, errors)
+}
+
+/// Collects the values of secret options, and of client settings that are named like secrets.
+pub(super) fn secrets(
+    file: &SystemFile,
+    values: &BTreeMap<String, String>,
+    nodes: &[NodeConfig],
+) -> Vec<String> {
+    let (mut secret, mut public) = (BTreeSet::new(), BTreeSet::new());
+    for (name, option) in &file.options {
+        let enumerated = !option.values.is_empty();
+        if option.secret.unwrap_or(!enumerated && is_secret_name(name)) {
+            secret.extend([&option.default].into_iter().chain(values.get(name)));
+        } else if enumerated || option.secret.is_some() {
+            public.extend(values.get(name));
+        }
+    }
+    for (name, value) in nodes.iter().flat_map(|node| &node.client.settings) {
+        // For built-in clients, `token` selects the kind of fencing token.
+        let fencing = name == "token" && file.client.get_ref().kind.is_some();
+        if is_secret_name(name) && !fencing && !public.contains(value) {
+            secret.insert(value);
+        }
+    }
+    secret.into_iter().filter(|value| !value.is_empty()).cloned().collect()
+}
+
+fn is_secret_name(name: &str) -> bool {
+    const SUFFIXES: &str = "password passwd passphrase pwd secret token credential credentials \
+                            apikey accesskey secretkey privatekey requirepass";
+    let name = name.to_lowercase();
+    let joined = name.replace(['-', '_', '.'], "");
+    SUFFIXES.split(' ').any(|suffix| joined.ends_with(suffix))
+        || name.rsplit(['-', '_', '.']).next() == Some("pass")
+}

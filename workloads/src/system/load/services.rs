@@ -1,0 +1,176 @@
+//! Rendering of the services and files of one node.
+
+use std::collections::BTreeMap;
+
+use deposed_core::{Readiness, Service, quote};
+use minijinja::Value;
+use toml::Spanned;
+
+use super::template::Renderer;
+use crate::system::described::{Contents, NodeFile};
+use crate::system::schema::{
+    FileSection, IDENTIFIER_RULE, ServiceSection, SystemFile, Template, is_identifier,
+};
+
+/// Renders the services that run on the node and their files. Defines the variables `ports` and
+/// `services`, and also `data` and `log` if the system has just one service.
+pub(super) fn render(
+    file: &SystemFile,
+    allow_data_loss: bool,
+    r: &mut Renderer<'_>,
+) -> (Vec<Service>, Vec<NodeFile>) {
+    let sections = file.services();
+    let ports = ports(file, r);
+    r.define("ports", ports.clone());
+
+    // Directories come first, because the commands of any service may refer to them.
+    let (mut services, mut variables) = (Vec::new(), BTreeMap::new());
+    for (stage, (name, field, section)) in sections.iter().enumerate() {
+        let section = section.get_ref();
+        let subdirectory = if sections.len() > 1 { format!("/{name}") } else { String::new() };
+        let mut service = Service::new(file.name.get_ref(), r.node, name, "");
+        service.data = match &section.data {
+            Some(data) => Some(r.path(&format!("{field}.data"), data)),
+            None => {
+                service.data.filter(|_| section.unit.is_none()).map(|data| data + &subdirectory)
+            }
+        };
+        r.define("data", data_value(&service));
+        if let Some(dir) = &file.logs.dir {
+            service.log_dir = r.path("logs.dir", dir);
+        }
+        service.log_dir += &subdirectory;
+        service.ports = section.ports.keys().map(|name| ports[name]).collect();
+        let directories = [("data", data_value(&service)), ("log", service.log_dir.clone().into())];
+        variables.insert(service.name.clone(), Value::from(BTreeMap::from(directories)));
+        services.push(Service { stage, allow_data_loss, ..service });
+    }
+    r.define("services", variables);
+
+    let (mut present, mut files) = (Vec::new(), Vec::new());
+    for (mut service, (_, field, section)) in services.into_iter().zip(&sections) {
+        r.define("data", data_value(&service));
+        r.define("log", service.log_dir.clone());
+        if r.has_role(section.get_ref().role.as_ref()) {
+            commands(&mut service, field, section, r);
+            readiness(&mut service, field, section, &ports, r);
+            let logs = section.get_ref().logs.iter().chain(&file.logs.files);
+            service.logs = logs.map(|pattern| r.path("logs", pattern)).collect();
+            files.extend(section.get_ref().files.iter().map(|section| NodeFile {
+                owner: service.user.clone(),
+                ..config_file(section, r)
+            }));
+            present.push(service);
+        }
+    }
+    if sections.len() > 1 {
+        r.undefine("data");
+        r.undefine("log");
+    }
+    files.extend(file.files.iter().map(|section| config_file(section, r)));
+    (present, files)
+}
+
+fn data_value(service: &Service) -> Value {
+    service.data.clone().map_or(Value::UNDEFINED, Value::from)
+}
+
+fn ports(file: &SystemFile, r: &mut Renderer<'_>) -> BTreeMap<String, u16> {
+    let mut ports = BTreeMap::new();
+    for (_, field, section) in file.services() {
+        for (name, port) in &section.get_ref().ports {
+            let field = format!("{field}.ports.{name}");
+            let text = r.scalar(&field, port);
+            let number = text.parse().ok().filter(|&number| number > 0);
+            let number =
+                r.check(&field, port, number.ok_or(format!("`{text}` is not a port"))).unwrap_or(1);
+            if ports.insert(name.clone(), number).is_some_and(|other| other != number) {
+                r.error(&field, port, "another service has a different port of this name");
+            }
+        }
+    }
+    ports
+}
+
+fn commands(
+    service: &mut Service,
+    field: &str,
+    at: &Spanned<ServiceSection>,
+    r: &mut Renderer<'_>,
+) {
+    let section = at.get_ref();
+    if !is_identifier(&service.name) {
+        r.error(field, at, IDENTIFIER_RULE);
+    }
+    let mut exports = String::new();
+    for (name, value) in &section.env {
+        let value = r.scalar(&format!("{field}.env.{name}"), value);
+        exports += &format!("export {}={}\n", quote(name), quote(&value));
+    }
+    let mut command = |key: &str, template: &Option<Template>| {
+        Some(exports.clone() + &r.command(&format!("{field}.{key}"), template.as_ref()?))
+    };
+    service.start = command("start", &section.start).unwrap_or_default();
+    service.bootstrap = command("bootstrap", &section.bootstrap);
+    service.rejoin = command("rejoin", &section.rejoin);
+    service.stop = command("stop", &section.stop);
+    service.user = section.user.as_ref().map(|user| r.text(&format!("{field}.user"), user));
+    service.sequential = section.sequential;
+    service.supervised = section.supervised;
+    service.auxiliary = section.auxiliary;
+
+    if let Some(unit) = &section.unit {
+        let name = r.text(&format!("{field}.unit"), unit);
+        if !is_identifier(&name.replace('@', "_")) {
+            r.error(&format!("{field}.unit"), unit, format!("`{name}` is not the name of a unit"));
+        }
+        service.unit = Some(format!("{}.service", name.trim_end_matches(".service")));
+        let managed =
+            [&section.start, &section.bootstrap, &section.rejoin, &section.stop, &section.user];
+        if managed.iter().any(|key| key.is_some())
+            || !exports.is_empty()
+            || !section.files.is_empty()
+        {
+            r.error(
+                field,
+                at,
+                "`unit` excludes start, bootstrap, rejoin, stop, user, env and files",
+            );
+        }
+    } else if section.start.is_none() {
+        r.error(field, at, "needs `start`, or `unit` to attach to a systemd unit");
+    }
+}
+
+fn readiness(
+    service: &mut Service,
+    field: &str,
+    section: &Spanned<ServiceSection>,
+    ports: &BTreeMap<String, u16>,
+    r: &mut Renderer<'_>,
+) {
+    let Some(at) = &section.get_ref().ready else {
+        return r.error(field, section, "needs `ready`, such as { port = \"NAME\" }");
+    };
+    let (field, ready) = (format!("{field}.ready"), at.get_ref());
+    service.ready_timeout = ready.within.unwrap_or(service.ready_timeout);
+    service.ready = match (&ready.run, &ready.port, ready.client) {
+        (Some(run), None, false) => Readiness::Command(r.command(&field, run)),
+        (None, Some(port), false) if ports.contains_key(port) => Readiness::Port(ports[port]),
+        (None, Some(port), false) => {
+            return r.error(&field, at, format!("`{port}` is not listed in `ports`"));
+        }
+        (None, None, true) => Readiness::Client,
+        _ => return r.error(&field, at, "needs exactly one of `run`, `port` and `client`"),
+    };
+}
+
+fn config_file(section: &FileSection, r: &mut Renderer<'_>) -> NodeFile {
+    let path = r.path("files.to", &section.to);
+    let first_line = section.content.get_ref().lines().next().unwrap_or_default();
+    let shebang =
+        first_line.starts_with("#!") && first_line.split(' ').any(|word| word.ends_with("sh"));
+    let render = if shebang || path.ends_with(".sh") { Renderer::shell } else { Renderer::text };
+    let contents = Contents::Text(render(r, "files.content", &section.content));
+    NodeFile { path, contents, mode: section.mode.0, owner: None }
+}

@@ -1,0 +1,238 @@
+//! Rendering of the Jinja templates in a `system.toml` for one node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv6Addr, SocketAddr};
+
+use deposed_core::{Node, quote};
+use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value};
+use toml::Spanned;
+
+use super::options::SystemOptions;
+use super::shell::{DELIMITER, bind_values, is_plain};
+use crate::system::schema::{Scalar, SystemFile, Template};
+
+/// The template context of one node. It collects errors, so that all can be reported together;
+/// a field with an error renders as empty text.
+pub(super) struct Renderer<'a> {
+    pub(super) node: &'a Node,
+    /// The byte offset and the message of each error.
+    pub(super) errors: BTreeSet<(usize, String)>,
+    variables: BTreeMap<&'static str, Value>,
+    /// Whether the node has each role.
+    roles: BTreeMap<String, bool>,
+    text: Environment<'static>,
+    shell: Environment<'static>,
+    /// The commands that precede every script.
+    prelude: String,
+}
+
+impl<'a> Renderer<'a> {
+    pub(super) fn new(
+        file: &SystemFile,
+        nodes: &'a [Node],
+        index: usize,
+        values: &BTreeMap<String, String>,
+        options: &SystemOptions,
+    ) -> Self {
+        let mut text = Environment::new();
+        text.set_undefined_behavior(UndefinedBehavior::Strict);
+        text.add_filter("host", |addr: String| {
+            if addr.parse::<Ipv6Addr>().is_ok() { format!("[{addr}]") } else { addr }
+        });
+        let node = &nodes[index];
+        let all: Vec<Value> = nodes.iter().enumerate().map(node_value).collect();
+        let (dir, bin) =
+            options.store.clone().map(|store| (store.node_dir, store.node_bin)).unwrap_or_default();
+        let mut renderer = Self {
+            node,
+            errors: BTreeSet::new(),
+            variables: BTreeMap::from([
+                ("nodes", Value::from(all.clone())),
+                ("peers", socket_list(nodes.iter())),
+                ("others", socket_list(nodes.iter().filter(|other| *other != node))),
+                ("options", Value::from(values.clone())),
+                ("program", Value::from_function(program)),
+                ("run_id", Value::from(options.run_id.clone())),
+                ("store", Value::from(BTreeMap::from([("dir", dir), ("bin", bin.clone())]))),
+            ]),
+            roles: BTreeMap::new(),
+            shell: shell_environment(text.clone(), file.schema, options),
+            text,
+            prelude: match bin.as_str() {
+                "" => String::new(),
+                bin => format!("export PATH={}:\"$PATH\"\n", quote(bin)),
+            },
+        };
+        let mut roles = BTreeMap::new();
+        for (name, condition) in &file.roles {
+            let mut members = all.clone();
+            members.retain(|candidate| {
+                renderer.define("node", candidate.clone());
+                let test = format!("{{% if {} %}}yes{{% endif %}}", condition.get_ref());
+                renderer.text(&format!("roles.{name}"), &Spanned::new(condition.span(), test))
+                    == "yes"
+            });
+            renderer.roles.insert(name.clone(), members.contains(&all[index]));
+            roles.insert(name.clone(), Value::from(members));
+            renderer.define("roles", roles.clone());
+        }
+        renderer.define("node", all[index].clone());
+        renderer
+    }
+
+    pub(super) fn define(&mut self, name: &'static str, value: impl Into<Value>) {
+        self.variables.insert(name, value.into());
+    }
+
+    pub(super) fn undefine(&mut self, name: &str) {
+        self.variables.remove(name);
+    }
+
+    pub(super) fn error<T>(
+        &mut self,
+        field: &str,
+        at: &Spanned<T>,
+        message: impl std::fmt::Display,
+    ) {
+        self.errors.insert((at.span().start, format!("{field}: {message}")));
+    }
+
+    /// Records the error of `result`, unless it only follows from an earlier one in the same place.
+    pub(super) fn check<T, V>(
+        &mut self,
+        field: &str,
+        at: &Spanned<T>,
+        result: Result<V, String>,
+    ) -> Option<V> {
+        if let Err(message) = &result
+            && self.errors.iter().all(|(offset, _)| *offset != at.span().start)
+        {
+            self.error(field, at, message);
+        }
+        result.ok()
+    }
+
+    /// Whether a section with this `role` applies to the node. Without a role it applies to all.
+    pub(super) fn has_role(&mut self, role: Option<&Spanned<String>>) -> bool {
+        role.is_none_or(|role| {
+            let known = self.roles.get(role.get_ref()).copied();
+            let known =
+                known.ok_or_else(|| format!("`{}` is not defined in [roles]", role.get_ref()));
+            self.check("role", role, known).unwrap_or(true)
+        })
+    }
+
+    pub(super) fn text(&mut self, field: &str, template: &Template) -> String {
+        let result = self.render(&self.text, template.get_ref());
+        self.check(field, template, result).unwrap_or_default()
+    }
+
+    pub(super) fn scalar(&mut self, field: &str, scalar: &Scalar) -> String {
+        match scalar.get_ref() {
+            toml::Value::String(text) => {
+                self.text(field, &Spanned::new(scalar.span(), text.clone()))
+            }
+            other => other.to_string(),
+        }
+    }
+
+    pub(super) fn path(&mut self, field: &str, template: &Template) -> String {
+        let path = self.text(field, template);
+        let valid = path.starts_with('/') && !path.contains(|c: char| c.is_control() || c == '\\');
+        let checked =
+            valid.then_some(()).ok_or_else(|| format!("`{path}` is not a plain absolute path"));
+        self.check(field, template, checked);
+        path
+    }
+
+    /// Renders shell code, in which values are data.
+    pub(super) fn shell(&mut self, field: &str, template: &Template) -> String {
+        let result =
+            self.render(&self.shell, template.get_ref()).and_then(|text| bind_values(&text));
+        self.check(field, template, result).unwrap_or_default()
+    }
+
+    /// Renders a shell command that finds the programs of the selected store build first.
+    pub(super) fn command(&mut self, field: &str, template: &Template) -> String {
+        self.prelude.clone() + &self.shell(field, template)
+    }
+
+    fn render(&self, environment: &Environment<'_>, source: &str) -> Result<String, String> {
+        let template = environment.template_from_str(source).map_err(|e| explain(source, &e))?;
+        // Strict mode alone would miss a misspelling in a branch that these options do not take.
+        let unknown = template.undeclared_variables(false).into_iter().filter(|name| {
+            !self.variables.contains_key(&**name)
+                && environment.globals().all(|(global, _)| global != name)
+        });
+        if let Some(name) = unknown.min() {
+            let known: Vec<&str> = self.variables.keys().copied().collect();
+            return Err(format!("unknown variable `{name}`; use {}", known.join(", ")));
+        }
+        let text = template.render(&self.variables).map_err(|e| explain(source, &e))?;
+        // Jinja drops the final newline, which configuration files need.
+        Ok(if source.ends_with('\n') { text + "\n" } else { text })
+    }
+}
+
+/// Makes `environment` delimit the values that a shell would not read as one literal word.
+fn shell_environment(
+    mut environment: Environment<'static>,
+    schema: u32,
+    options: &SystemOptions,
+) -> Environment<'static> {
+    // Schema 1 files build shell code in expressions, so only the special characters that may have
+    // come from the command line are treated as data there.
+    let from_user: String = options.set.values().map(String::as_str).collect();
+    environment.set_formatter(move |output, _, value| {
+        let text = value.to_string();
+        let special = match schema {
+            1 => text.contains(|c| !is_plain(c) && from_user.contains(c)),
+            _ => text.is_empty() || !text.chars().all(is_plain),
+        };
+        if special && !value.is_undefined() && !value.is_safe() {
+            write!(output, "{DELIMITER}{text}{DELIMITER}")?;
+        } else {
+            output.write_str(&text)?;
+        }
+        Ok(())
+    });
+    environment
+}
+
+fn node_value((index, node): (usize, &Node)) -> Value {
+    Value::from(BTreeMap::from([
+        ("name", Value::from(&*node.name)),
+        ("addr", Value::from(node.addr.to_string())),
+        ("client_addr", Value::from(node.client_addr().to_string())),
+        ("index", Value::from(index)),
+    ]))
+}
+
+/// A template function from a port to the comma-separated socket addresses of `nodes`.
+fn socket_list<'a>(nodes: impl Iterator<Item = &'a Node>) -> Value {
+    let addrs: Vec<_> = nodes.map(|node| node.addr).collect();
+    Value::from_function(move |port: u16| {
+        addrs
+            .iter()
+            .map(|&addr| SocketAddr::new(addr, port).to_string())
+            .collect::<Vec<_>>()
+            .join(",")
+    })
+}
+
+/// The path of a program installed next to deposed. deposed itself acts as `standbyd`.
+fn program(name: String) -> String {
+    let this = std::env::current_exe().unwrap_or_default();
+    let sibling = this.with_file_name(&name);
+    let path = if name == "standbyd" && !sibling.is_file() { this } else { sibling };
+    path.display().to_string()
+}
+
+fn explain(source: &str, error: &minijinja::Error) -> String {
+    let detail = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);
+    match error.range().and_then(|range| source.get(range)).map(str::trim) {
+        None | Some("") => detail,
+        Some(code) if error.kind() == ErrorKind::UndefinedError => format!("`{code}` is undefined"),
+        Some(code) => format!("{detail}, at `{code}`"),
+    }
+}

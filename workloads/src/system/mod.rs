@@ -1,0 +1,16 @@
+//! Stores described by a `system.toml`, as documented in `harness/docs/system-toml.md`.
+//!
+//! `source` finds the text, `schema` parses it, `load` renders and validates it for every node,
+//! and `described` deploys the result. Only the last step touches a node.
+
+mod described;
+mod load;
+mod schema;
+mod source;
+mod store_build;
+
+pub use described::{DescribedSystem, SystemSummary};
+pub use load::{SystemOptions, describe_source, describe_system, load_source, load_system};
+pub use schema::SystemOption;
+pub use source::{LoadError, bundled_systems, find_system};
+pub use store_build::{fetch_store, local_store};

@@ -1,0 +1,128 @@
+//! Builds of a store other than the installed one: `--store-version` and `--store-path`.
+
+use std::path::Path;
+use std::time::Duration;
+
+use deposed_core::{
+    Command, NodeState, Remote, StoreBuild, SystemError, SystemSource, quote, run_step,
+};
+
+use super::schema::{BuildsSection, SystemFile, is_identifier};
+use super::source::LoadError;
+
+/// The location of builds on nodes. It is also the controller's cache if it is writable there,
+/// so that lab nodes, which see the host's `/opt`, need no copy.
+const BUILDS_DIR: &str = "/opt/deposed/stores";
+const UNPACK_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Prints the checksum of the directory `$1`.
+const CHECKSUM: &str = "cd \"$1\" && { find . -type f -exec sha256sum {} +; \
+    find . -type l -printf '%p %l\\n'; } | LC_ALL=C sort | sha256sum | cut -c 1-64";
+
+/// Fetches a packaged version of the store from conda-forge or Debian, unless it is cached.
+/// `version` may be a prefix such as `3.5`. Blocks, and needs the host's network.
+pub fn fetch_store(source: &SystemSource, version: &str) -> Result<StoreBuild, LoadError> {
+    let builds = builds_section(source)?;
+    let unavailable = |reason: String| {
+        LoadError::Unavailable(format!(
+            "{} {version} is not available: {reason}\nChoose another version, or pass a build of your own with --store-path",
+            builds.program
+        ))
+    };
+    let name = format!("{}-{version}", builds.program);
+    if !is_identifier(version) || !is_identifier(&name) {
+        return Err(unavailable("expected a version such as 3.5 or 3.5.16".into()));
+    }
+    let node_dir = format!("{BUILDS_DIR}/{name}");
+    let mut arguments = vec![&*node_dir, version, builds.conda.as_deref().unwrap_or_default()];
+    arguments.extend(builds.debian.iter().map(String::as_str));
+    let output = shell(include_str!("fetch.sh"), &arguments).map_err(unavailable)?;
+    let [dir, version, origin] = output.lines().collect::<Vec<_>>()[..] else {
+        return Err(unavailable(format!("its entry in the cache is damaged: {output}")));
+    };
+    let build = inspect(Path::new(dir), &builds.program, |_| node_dir)?;
+    Ok(StoreBuild { version: Some(version.into()), origin: origin.into(), ..build })
+}
+
+/// Describes the user's own build of the store in `dir`. Blocks while it computes the checksum.
+pub fn local_store(source: &SystemSource, dir: &Path) -> Result<StoreBuild, LoadError> {
+    let program = builds_section(source)?.program;
+    let dir = dir.canonicalize().map_err(LoadError::unreadable(dir))?;
+    inspect(&dir, &program, |sha256| format!("{BUILDS_DIR}/{sha256:.16}"))
+}
+
+/// Copies a build to a node, unless an identical one is there already.
+pub(super) async fn deploy(
+    build: &StoreBuild,
+    state: &NodeState,
+    remote: &dyn Remote,
+) -> Result<(), SystemError> {
+    let on_node = |script: &str| {
+        Command::new(format!("set -- {}\n{script}", quote(&build.node_dir)))
+            .deadline(UNPACK_TIMEOUT)
+    };
+    if remote.exec(on_node(CHECKSUM)).await?.text() == build.sha256 {
+        return Ok(());
+    }
+    let failed = |reason: &str| {
+        SystemError::refused(remote, format!("copy {}: {reason}", build.dir.display()))
+    };
+    let archive = tokio::process::Command::new("tar")
+        .args(["-cf", "-", "."])
+        .current_dir(&build.dir)
+        .output();
+    let archive = archive.await.map_err(|error| failed(&error.to_string()))?;
+    if !archive.status.success() {
+        return Err(failed(&String::from_utf8_lossy(&archive.stderr)));
+    }
+    state.create_directory(remote, &build.node_dir).await?;
+    remote.upload(&archive.stdout, &format!("{}/.deposed.tar", build.node_dir), 0o600).await?;
+    let unpack = format!(
+        "cd \"$1\" && tar -xof .deposed.tar && rm .deposed.tar && chmod -R a+rX . && sync -f . && {CHECKSUM}"
+    );
+    if run_step(remote, "unpack the store", on_node(&unpack)).await? != build.sha256 {
+        return Err(failed("its contents differ from the checksum in the plan"));
+    }
+    Ok(())
+}
+
+fn builds_section(source: &SystemSource) -> Result<BuildsSection, LoadError> {
+    SystemFile::parse(source)?.builds.ok_or_else(|| {
+        LoadError::Unavailable(format!(
+            "{}: --store-version and --store-path need a [builds] table that names the `program`",
+            source.label
+        ))
+    })
+}
+
+/// Locates `program` in a build and computes the checksum, from which `node_dir` may be derived.
+/// Without the program, a run would silently test the installed version.
+fn inspect(
+    dir: &Path,
+    program: &str,
+    node_dir: impl FnOnce(&str) -> String,
+) -> Result<StoreBuild, LoadError> {
+    let origin = dir.display().to_string();
+    let unreadable = |reason| LoadError::Unreadable { path: dir.to_owned(), reason };
+    // A link that leaves the directory would dangle on the nodes.
+    let find = "cd \"$1\" && find . -path ./etc -prune -o -name \"$2\" -xtype f -executable -print";
+    let found = shell(find, &[&origin, program]).map_err(unreadable)?;
+    let inside =
+        |path: &&str| dir.join(path).canonicalize().is_ok_and(|real| real.starts_with(dir));
+    let Some(path) = found.lines().filter(inside).min_by_key(|path| (path.len(), *path)) else {
+        return Err(LoadError::Unavailable(format!("{origin} contains no executable `{program}`")));
+    };
+    let sha256 = shell(CHECKSUM, &[&origin]).map_err(unreadable)?;
+    let node_dir = node_dir(&sha256);
+    let node_bin = format!("{node_dir}{}", &path[1..path.rfind('/').unwrap_or(1)]);
+    Ok(StoreBuild { version: None, origin, sha256, dir: dir.to_owned(), node_dir, node_bin })
+}
+
+/// Runs a script on the controller. Returns its standard output, or its standard error if it fails.
+fn shell(script: &str, arguments: &[&str]) -> Result<String, String> {
+    let output =
+        std::process::Command::new("sh").args(["-c", script, "sh"]).args(arguments).output();
+    let output = output.map_err(|error| format!("run sh: {error}"))?;
+    let text = |bytes| String::from_utf8_lossy(bytes).trim_end().to_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}

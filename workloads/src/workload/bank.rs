@@ -1,0 +1,73 @@
+//! The `bank` workload: transfers between accounts, and reads of all balances.
+//!
+//! Accounts start at zero and may be overdrawn, so the store needs no setup and every read must sum
+//! to zero. Read skew and lost updates change the sum.
+
+use deposed_checkers::{Analysis, Bank, Budget, Checker, Consistency, Occurrences, Verdict};
+use deposed_core::generator::from_fn;
+use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
+use deposed_history::History;
+use rand::RngExt;
+use serde_json::json;
+
+use super::definition::{Definition, option, read_percent};
+use super::final_reads::{track_key, with_final_reads};
+
+const ACCOUNTS: WorkloadOption = option("accounts", 8, 2, "Number of accounts");
+const READS: WorkloadOption = read_percent(50);
+
+pub(super) const BANK: Definition = Definition {
+    name: "bank",
+    about: "transfers between accounts must preserve the total",
+    options: &[ACCOUNTS, READS],
+    requires: &["bank-transfer", "bank-read"],
+    properties: &[],
+    generators,
+    checkers: |guarantees| vec![Box::new(BankAtLevel(guarantees.level()))],
+};
+
+/// The bank checker, with wrong totals permitted at levels that allow read skew.
+struct BankAtLevel(Consistency);
+
+impl Checker for BankAtLevel {
+    fn name(&self) -> &str {
+        "bank"
+    }
+
+    fn check(&self, history: &History, budget: &Budget) -> Analysis {
+        let mut analysis = Bank { total: Some(0), negative_balances: true }.check(history, budget);
+        let only_totals = analysis.anomalies.iter().all(|anomaly| anomaly.name == "wrong-total");
+        if analysis.verdict == Verdict::Invalid
+            && only_totals
+            && !self.0.is_ruled_out_by("G-single-item")
+        {
+            let permitted = Occurrences {
+                count: std::mem::take(&mut analysis.anomaly_count),
+                examples: std::mem::take(&mut analysis.anomalies),
+                waived: Some(format!("isolation beyond {}", self.0)),
+                ..Occurrences::default()
+            };
+            analysis.figures.permitted.insert("wrong-total".into(), permitted);
+            analysis.verdict =
+                if analysis.undecided.is_empty() { Verdict::Valid } else { Verdict::Unknown };
+        }
+        analysis
+    }
+}
+
+fn generators(options: &WorkloadOptions) -> Generators {
+    let (accounts, reads) = (options.get(ACCOUNTS), options.get(READS));
+    let read = move || {
+        Invocation::new("bank-read", json!({ "accounts": accounts }).into()).recorded_as("read")
+    };
+    let main = from_fn(move |_, rng| {
+        if rng.random_range(0..100) < reads {
+            return Some(read());
+        }
+        let from = rng.random_range(..accounts);
+        let to = (from + rng.random_range(1..accounts)) % accounts;
+        let transfer = json!({ "from": from, "to": to, "amount": rng.random_range(1..=100) });
+        Some(Invocation::new("bank-transfer", transfer.into()).recorded_as("transfer"))
+    });
+    with_final_reads(main, track_key, move |_| read())
+}

@@ -1,0 +1,99 @@
+//! The `set`, `queue` and `counter` workloads, each on a single object shared by all clients.
+
+use deposed_checkers::{CounterBounds, SetFull, TotalQueue};
+use deposed_core::generator::from_fn;
+use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
+use deposed_history::{Op, OpType, Value};
+use rand::RngExt;
+
+use super::definition::{Definition, read_percent};
+use super::final_reads::{Expected, track_key, with_final_reads};
+
+const SET_READS: WorkloadOption = read_percent(10);
+const COUNTER_READS: WorkloadOption = read_percent(50);
+const DEQUEUES: WorkloadOption =
+    WorkloadOption { name: "dequeue-percent", about: "Percentage of dequeues", ..read_percent(50) };
+
+/// Beyond this size a set is read proportionally less often, so that the history grows linearly.
+const SMALL_SET: usize = 200;
+
+pub(super) const SET: Definition = Definition {
+    name: "set",
+    about: "every element added to a set must appear in later reads",
+    options: &[SET_READS],
+    requires: &["set-add", "set-read"],
+    properties: &[],
+    generators: set,
+    checkers: |guarantees| vec![Box::new(SetFull::new(guarantees))],
+};
+
+pub(super) const QUEUE: Definition = Definition {
+    name: "queue",
+    about: "every enqueued element must be dequeued, and nothing else",
+    options: &[DEQUEUES],
+    requires: &["enqueue", "dequeue"],
+    properties: &[],
+    generators: queue,
+    checkers: |guarantees| vec![Box::new(TotalQueue::new(guarantees))],
+};
+
+pub(super) const COUNTER: Definition = Definition {
+    name: "counter",
+    about: "a counter must lie between the acknowledged and the attempted increments",
+    options: &[COUNTER_READS],
+    requires: &["counter-add", "counter-read"],
+    properties: &[],
+    generators: counter,
+    checkers: |_| vec![Box::new(CounterBounds)],
+};
+
+fn set(options: &WorkloadOptions) -> Generators {
+    let (reads, mut size) = (options.get(SET_READS), 0_usize);
+    let read = || Invocation::new("set-read", Value::Nil).recorded_as("read");
+    let main = from_fn(move |_, rng| {
+        if rng.random_range(..100 * size.max(SMALL_SET)) < reads * SMALL_SET {
+            return Some(read());
+        }
+        size += 1;
+        Some(Invocation::new("set-add", (size as i64).into()).recorded_as("add"))
+    });
+    with_final_reads(main, track_elements, move |_| read())
+}
+
+fn queue(options: &WorkloadOptions) -> Generators {
+    let (dequeues, mut count) = (options.get(DEQUEUES), 0_i64);
+    let dequeue = || Invocation::new("dequeue", Value::Nil);
+    let main = from_fn(move |_, rng| {
+        if rng.random_range(0..100) < dequeues {
+            return Some(dequeue());
+        }
+        count += 1;
+        Some(Invocation::new("enqueue", count.into()))
+    });
+    with_final_reads(main, track_elements, move |_| dequeue())
+}
+
+fn counter(options: &WorkloadOptions) -> Generators {
+    let reads = options.get(COUNTER_READS);
+    let read = || Invocation::new("counter-read", Value::Nil).recorded_as("read");
+    let main = from_fn(move |_, rng| {
+        if rng.random_range(0..100) < reads {
+            return Some(read());
+        }
+        Some(Invocation::new("counter-add", rng.random_range(1..=5_i64).into()).recorded_as("add"))
+    });
+    with_final_reads(main, track_key, move |_| read())
+}
+
+/// Expects every element that was acknowledged and not dequeued. An element is noted when it is
+/// invoked, because its dequeue may complete before its enqueue does.
+fn track_elements(expected: &mut Expected, event: &Op) {
+    let elements = expected.entry(Value::Nil).or_default();
+    match (&*event.f, event.kind) {
+        ("add" | "enqueue", OpType::Invoke) => drop(elements.insert(event.value.clone())),
+        ("add" | "enqueue", OpType::Fail | OpType::Info) | ("dequeue", OpType::Ok) => {
+            elements.remove(&event.value);
+        }
+        _ => {}
+    }
+}

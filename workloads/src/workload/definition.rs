@@ -1,0 +1,105 @@
+//! The declarative form in which bundled workloads are written, and helpers for their generators.
+
+use deposed_checkers::{Checker, Guarantees};
+use deposed_core::{Generators, Invocation, OpSet, Workload, WorkloadOption, WorkloadOptions};
+use deposed_history::{Op, Value};
+
+/// A [`Workload`] as a constant. The fields correspond to the trait's methods.
+pub(super) struct Definition {
+    pub(super) name: &'static str,
+    pub(super) about: &'static str,
+    pub(super) options: &'static [WorkloadOption],
+    pub(super) requires: &'static [&'static str],
+    pub(super) properties: &'static [Property],
+    pub(super) generators: fn(&WorkloadOptions) -> Generators,
+    pub(super) checkers: fn(&Guarantees) -> Vec<Box<dyn Checker>>,
+}
+
+/// The boolean methods of [`Workload`].
+#[derive(PartialEq)]
+pub(super) enum Property {
+    Keyed,
+    TestsFailover,
+    RetiresKeys,
+}
+
+impl Workload for Definition {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn about(&self) -> &'static str {
+        self.about
+    }
+
+    fn options(&self) -> &'static [WorkloadOption] {
+        self.options
+    }
+
+    fn requires(&self) -> OpSet {
+        self.requires.iter().map(|&name| name.into()).collect()
+    }
+
+    fn keyed(&self) -> bool {
+        self.properties.contains(&Property::Keyed)
+    }
+
+    fn tests_failover(&self) -> bool {
+        self.properties.contains(&Property::TestsFailover)
+    }
+
+    fn retires_keys(&self) -> bool {
+        self.properties.contains(&Property::RetiresKeys)
+    }
+
+    fn generators(&self, options: &WorkloadOptions) -> Generators {
+        (self.generators)(options)
+    }
+
+    fn checkers(&self, guarantees: &Guarantees) -> Vec<Box<dyn Checker>> {
+        (self.checkers)(guarantees)
+    }
+}
+
+/// Nanoseconds per millisecond. Generators count time in nanoseconds.
+pub(super) const MS: u64 = 1_000_000;
+
+/// Declares an option that has a minimum and no practical maximum.
+pub(super) const fn option(
+    name: &'static str,
+    default: u64,
+    min: u64,
+    about: &'static str,
+) -> WorkloadOption {
+    WorkloadOption { name, about, default, range: (min, 1_000_000_000) }
+}
+
+pub(super) const fn ops_per_key(default: u64) -> WorkloadOption {
+    option("ops-per-key", default, 1, "Operations after which a key is retired")
+}
+
+pub(super) const fn read_percent(default: u64) -> WorkloadOption {
+    WorkloadOption { name: "read-percent", about: "Percentage of reads", default, range: (1, 99) }
+}
+
+/// The endless sequence of keys `{prefix}0`, `{prefix}1`, ...
+pub(super) fn numbered_keys(prefix: &'static str) -> impl Iterator<Item = Value> + Send {
+    (0_u64..).map(move |number| format!("{prefix}{number}").into())
+}
+
+pub(super) fn read(key: &Value) -> Invocation {
+    Invocation::new("read", Value::pair(key.clone(), Value::Nil))
+}
+
+/// Splits an event's value into key and payload. The key is nil if the value is not keyed.
+pub(super) fn key_and_payload(event: &Op) -> (&Value, &Value) {
+    match event.value.as_list() {
+        Some([key @ Value::Str(_), payload]) => (key, payload),
+        _ => (&Value::Nil, &event.value),
+    }
+}
+
+/// Returns an integer field of an event's payload.
+pub(super) fn int_field(event: &Op, name: &str) -> Option<i64> {
+    key_and_payload(event).1.get(name)?.as_int()
+}

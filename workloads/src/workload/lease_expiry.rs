@@ -1,0 +1,73 @@
+//! The `lease-expiry` workload: keys under leases that are never renewed.
+//!
+//! A client puts a key, reads it halfway through its lease, and from the end of the lease polls it
+//! until it is gone.
+
+use deposed_checkers::LeaseExpiry;
+use deposed_core::{Generator, Generators, Invocation, WorkloadOption};
+use deposed_history::{Op, OpType, Value};
+use rand_chacha::ChaCha8Rng;
+use serde_json::json;
+
+use super::definition::Property::Keyed;
+use super::definition::{Definition, MS, int_field, key_and_payload, option, read};
+use super::per_thread::{PerThread, Script};
+
+const LEASE_MS: WorkloadOption = option("lease-ms", 3000, 1, "Requested length of a lease");
+
+/// The time for which a key may outlive its lease. Stores collect expired leases periodically, and a
+/// spontaneous election can restart a lease.
+const MAX_LATE_NS: u64 = 5000 * MS;
+const GIVE_UP_NS: u64 = 4 * MAX_LATE_NS;
+const POLL_NS: u64 = 400 * MS;
+const RETRY_NS: u64 = 200 * MS;
+
+pub(super) const LEASE_EXPIRY: Definition = Definition {
+    name: "lease-expiry",
+    about: "a leased key must expire with its lease, neither early nor much later",
+    options: &[LEASE_MS],
+    requires: &["put-leased", "read"],
+    properties: &[Keyed],
+    generators: |options| {
+        let script = Leases { lease_ms: options.get(LEASE_MS) as u32, key_count: 0 };
+        Generators { main: PerThread::new(script).boxed(), final_reads: None }
+    },
+    checkers: |_| vec![Box::new(LeaseExpiry { late_max_ns: MAX_LATE_NS })],
+};
+
+struct Leases {
+    lease_ms: u32,
+    key_count: u64,
+}
+
+impl Script for Leases {
+    /// The key that the thread is polling, and the end of its lease.
+    type State = Option<(Value, u64)>;
+
+    fn invoke(&mut self, state: &mut Self::State, _: u64, _: &mut ChaCha8Rng) -> Invocation {
+        if let Some((key, _)) = state {
+            return read(key);
+        }
+        self.key_count += 1;
+        let put = json!([format!("leased-{}", self.key_count), { "lease_ms": self.lease_ms }]);
+        Invocation::new("put-leased", put.into())
+    }
+
+    fn complete(&mut self, state: &mut Self::State, time: u64, event: &Op) -> u64 {
+        let (key, result) = key_and_payload(event);
+        match *state {
+            _ if event.kind != OpType::Ok => RETRY_NS,
+            None => {
+                let granted = int_field(event, "lease_ms").and_then(|ms| u32::try_from(ms).ok());
+                let lease_ns = u64::from(granted.unwrap_or(self.lease_ms)) * MS;
+                *state = Some((key.clone(), time + lease_ns));
+                lease_ns / 2
+            }
+            Some((_, end)) if result.is_nil() || time > end + GIVE_UP_NS => {
+                *state = None;
+                RETRY_NS
+            }
+            Some((_, end)) => end.saturating_sub(time).max(POLL_NS),
+        }
+    }
+}

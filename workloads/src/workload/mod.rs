@@ -1,0 +1,42 @@
+//! The bundled workloads, which `harness/docs/workloads.md` describes for users.
+
+mod bank;
+mod collections;
+mod definition;
+mod failover_log;
+mod fenced_register;
+mod final_reads;
+mod lease_expiry;
+mod lock;
+mod per_thread;
+mod register;
+mod transactions;
+mod watch;
+
+use deposed_core::Workload;
+
+/// Returns every bundled workload.
+pub fn workloads() -> Vec<Box<dyn Workload>> {
+    let all = [
+        register::REGISTER,
+        failover_log::FAILOVER_LOG,
+        failover_log::LEASE_READS,
+        fenced_register::FENCED_REGISTER,
+        fenced_register::EXTERNAL_CALLS,
+        lock::LOCK,
+        lease_expiry::LEASE_EXPIRY,
+        transactions::LIST_APPEND,
+        transactions::RW_REGISTER,
+        bank::BANK,
+        collections::SET,
+        collections::QUEUE,
+        collections::COUNTER,
+        watch::WATCH,
+    ];
+    all.into_iter().map(|workload| Box::new(workload) as _).collect()
+}
+
+/// Finds a bundled workload by name.
+pub fn workload(name: &str) -> Option<Box<dyn Workload>> {
+    workloads().into_iter().find(|workload| workload.name() == name)
+}

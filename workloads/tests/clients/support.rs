@@ -1,0 +1,69 @@
+//! Helpers that start clients and drive workloads through them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use deposed_checkers::{Analysis, Budget, Guarantees};
+use deposed_core::generator::{Reply, Simulation, simulate};
+use deposed_core::{Client, ClientError, Generator, Invocation, Node, WorkloadOptions};
+use deposed_history::fencing::LogEvent;
+use deposed_history::{Header, History, Op, OpType, Value};
+use deposed_workloads::client::{ClientSource, ClientSpec};
+use deposed_workloads::workload;
+
+pub(crate) fn spec(source: ClientSource) -> ClientSpec {
+    let node = Node::new("n1", [127, 0, 0, 1].into());
+    let (settings, supports) = (BTreeMap::new(), ["read".into(), "write".into()].into());
+    let op_timeout = Duration::from_secs(10);
+    ClientSpec { source, nodes: vec![node.clone()], node, settings, supports, op_timeout }
+}
+
+pub(crate) async fn connect(spec: &ClientSpec) -> Result<Box<dyn Client>, ClientError> {
+    spec.endpoint().unwrap().connect(3).await
+}
+
+pub(crate) fn op(name: &str, value: serde_json::Value) -> Invocation {
+    Invocation::new(name, value.into())
+}
+
+/// Invokes an operation from synchronous code within a multi-threaded runtime.
+pub(crate) fn invoke(client: &mut dyn Client, op: &Invocation) -> Result<Value, ClientError> {
+    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(client.invoke(op)))
+}
+
+/// Simulates both phases of a workload with six threads on three nodes.
+pub(crate) fn run(
+    name: &str,
+    ops_max: usize,
+    mut store: impl FnMut(&Invocation) -> Result<Value, ClientError>,
+) -> Vec<Op> {
+    let options = WorkloadOptions { concurrency: 6, nodes: 3, values: BTreeMap::new() };
+    let generators = workload(name).unwrap().generators(&options);
+    let mut phase = |mut generator: Box<dyn Generator>, ops_max| {
+        simulate(&mut generator, Simulation { threads: 6, seed: 1, ops_max }, |op, _| {
+            let (kind, value) = match store(op) {
+                Ok(value) => (OpType::Ok, value),
+                Err(ClientError::Definite(_) | ClientError::Precondition) => {
+                    (OpType::Fail, op.value.clone())
+                }
+                Err(error) => panic!("{op:?}: {error}"),
+            };
+            Reply { after: Duration::from_millis(5), kind, value }
+        })
+    };
+    let mut ops = phase(generators.main.stagger(300.0).boxed(), ops_max);
+    let end = ops.last().unwrap().time + 1;
+    let final_reads = generators.final_reads.map(|reads| phase(reads, 10_000)).unwrap_or_default();
+    let final_phase = [LogEvent::FinalPhase.to_op()].into_iter().chain(final_reads);
+    ops.extend(final_phase.map(|op| Op { time: op.time + end, ..op }));
+    (0..).zip(&mut ops).for_each(|(index, op)| op.index = index);
+    ops
+}
+
+/// Checks a history with a workload's main checker.
+pub(crate) fn check(name: &str, ops: &[Op], overrides: &[&str]) -> Analysis {
+    let (workload, mut guarantees) = (workload(name).unwrap(), Guarantees::default());
+    overrides.iter().for_each(|assignment| guarantees.apply(assignment).unwrap());
+    let history = History::from_ops(Header { keyed: workload.keyed(), ..Header::default() }, ops);
+    workload.checkers(&guarantees)[0].check(&history, &Budget::unlimited())
+}
