@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use deposed::cluster::inventory::NodeSpec;
-use deposed::rig;
+
 use deposed_core::{Effect, FaultContext};
 use deposed_lab::packages::{self, Install, lab_requirements};
 use deposed_lab::{Hub, Lab, LabSpec};
@@ -137,7 +137,10 @@ async fn cut(lab: &Lab, probe: &Probe, cuts: u64) -> Took {
         known_hosts: vec![lab.known_hosts()],
         ..NodeSpec::new(node.name(), node.v4().into())
     });
-    let (cluster, _) = rig::connect(&specs.collect::<Vec<_>>()).await.unwrap();
+    let cluster =
+        deposed::runner::connect(&specs.collect::<Vec<_>>(), &deposed::event::Events::new(drop))
+            .await
+            .unwrap();
     let nodes: Vec<deposed_core::Node> = cluster.nodes().cloned().collect();
     let names: Vec<String> = nodes.iter().map(|node| node.name.to_string()).collect();
     // A partition asks it for nothing: it need not run.

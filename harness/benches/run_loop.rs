@@ -6,7 +6,7 @@
 //! seconds and prints, as it goes, how much memory the process has: it must not grow with the
 //! number of operations.
 
-#![expect(clippy::unwrap_used, clippy::print_stderr, reason = "a bench, not the product")]
+#![expect(clippy::unwrap_used, clippy::print_stderr, reason = "a benchmark, not the product")]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use criterion::{Criterion, Throughput};
-use deposed::run::{Interrupt, Outcome, Recorder, RunEvent, RunSpec, run};
+use deposed::interpreter::{Outcome, Recorder, RunEvent, RunSpec, run};
+use deposed::interrupt::Interrupt;
 use deposed_core::generator::{from_fn, independent, mix};
 use deposed_core::{Client, ClientError, ClientFactory, Generator, Invocation, Node};
 use deposed_history::{Header, Value};
@@ -57,12 +58,13 @@ fn spec(generator: Box<dyn Generator>, time_limit: Duration) -> RunSpec {
     RunSpec {
         generator,
         recovery: None,
+        monitor: None,
         final_generator: None,
         clients: Arc::new(Idle),
         nodes: (1..=5).map(node).collect(),
         concurrency: PROCESSES,
         rate: None,
-        op_deadline: RunSpec::OP_DEADLINE,
+        op_timeout: RunSpec::OP_TIMEOUT,
         time_limit,
         heal_limit: RunSpec::HEAL_LIMIT,
         final_limit: RunSpec::FINAL_LIMIT,
@@ -75,8 +77,8 @@ fn perform(
     spec: RunSpec,
     sink: impl FnMut(RunEvent) + Send + 'static,
 ) -> Outcome {
-    let folder = tempfile::tempdir_in(Path::new(env!("CARGO_TARGET_TMPDIR"))).unwrap();
-    let recorder = Recorder::create(folder.path(), Header::default()).unwrap();
+    let dir = tempfile::tempdir_in(Path::new(env!("CARGO_TARGET_TMPDIR"))).unwrap();
+    let recorder = Recorder::create(dir.path(), Header::default()).unwrap();
     runtime.block_on(run(spec, Vec::new(), recorder, Box::new(sink), Interrupt::new()))
 }
 

@@ -1,19 +1,35 @@
-//! A fault-injection test harness for replicated stores: the controller.
+//! A fault-injection test harness for replicated stores.
 //!
-//! `ARCHITECTURE.md` beside this crate shows the life of a run on one screen.
+//! Data flows one way. Flags, a suite or Rust code build a [`Plan`]; [`plan::resolve`] validates
+//! it; [`runner::run`] executes it and writes a [run directory](run_dir); [`analysis::analyze`]
+//! reads only that directory; and the [`report`] crate renders the result.
+//!
+//! To test your own store from Rust, add it to a [`Registry`] and call [`main`], which provides the
+//! whole command line. `examples/own_store.rs` is a complete program.
 
+pub mod analysis;
 pub mod cli;
 pub mod cluster;
+pub mod event;
 pub mod exit;
-pub mod judge;
-pub mod life;
-pub mod logs;
-pub mod progress;
+mod failure;
+pub mod interpreter;
+pub mod interrupt;
+mod panic;
+pub mod plan;
 pub mod protections;
-mod records;
-pub mod rig;
-pub mod run;
-pub mod run_folder;
-pub mod settings;
-pub mod verdict;
-mod whole_file;
+pub mod redact;
+mod registry;
+pub mod run_dir;
+pub mod runner;
+
+pub use async_trait::async_trait;
+pub use cli::main;
+pub use deposed_checkers as checkers;
+pub use deposed_core as core;
+pub use deposed_core::plan::Plan;
+pub use deposed_history as history;
+pub use deposed_nemeses as nemeses;
+pub use deposed_report as report;
+pub use failure::Failure;
+pub use registry::{CheckerKind, RegisteredSystem, Registry};

@@ -1,5 +1,5 @@
 //! The `deposed` binary.
 
 fn main() -> std::process::ExitCode {
-    deposed::cli::main()
+    deposed::main(deposed::Registry::builtin())
 }

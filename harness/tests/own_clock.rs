@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use deposed::cluster::inventory::{HostKeyPolicy, NodeSpec};
-use deposed::rig;
+
 use deposed_core::{Choice, Cluster, Command, Effect, FaultContext};
 use deposed_lab::packages::{self, Install, Requirement};
 use deposed_nemeses::{Agents, Claims, parse};
@@ -112,8 +112,13 @@ impl Machine {
     async fn connect(&self) -> Cluster {
         let end = Instant::now() + BOOT_WITHIN;
         loop {
-            match rig::connect(std::slice::from_ref(&self.spec)).await {
-                Ok((cluster, _)) => return cluster,
+            match deposed::runner::connect(
+                std::slice::from_ref(&self.spec),
+                &deposed::event::Events::new(drop),
+            )
+            .await
+            {
+                Ok(cluster) => return cluster,
                 Err(error) if Instant::now() > end => panic!("{error}\n{}", self.console()),
                 Err(_) => tokio::time::sleep(Duration::from_secs(1)).await,
             }

@@ -1,7 +1,5 @@
-//! The words of a test: nodes, remotes, systems, clients, generators, workloads and faults.
-//!
-//! Traits are small. What only some systems can do is a trait of its own, reached through an
-//! `Option<&dyn …>`, so that a fault that needs it is simply not offered where it is absent.
+//! The interfaces that the parts of deposed share: the test [`plan`], [`generator`]s, and the traits
+//! for systems, clients, workloads, faults and remote commands.
 
 mod client;
 mod clock_error;
@@ -12,8 +10,10 @@ mod lane;
 mod legacy;
 mod machine;
 mod nemesis;
+pub mod plan;
 mod records;
 mod remote;
+mod remote_clock;
 mod schedule;
 mod service;
 mod shell;
@@ -31,6 +31,7 @@ pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};
 pub use nemesis::{Choice, Effect, Evidence, FaultContext, FaultError, Nemesis};
 pub use records::{NodeClock, Records, WrongTime};
 pub use remote::{Command, LineChannel, Output, Remote, RemoteError};
+pub use remote_clock::ClockReading;
 pub use schedule::{FaultPlan, Injection, SCHEDULE_FILE};
 pub use service::{
     LogFile, NodeState, Package, Process, ProcessSet, Readiness, Service, SystemError,

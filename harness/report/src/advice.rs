@@ -67,7 +67,7 @@ impl Report<'_> {
                 "An operation is “fail” only if it certainly did not happen. Anything else that \
                  is not a clear success, such as no answer within {}, is “info”: it may have \
                  happened, may happen later, or never.",
-                phrase::duration_ms(plan.limits.op_ms)
+                phrase::duration_ms(plan.limits.op_timeout.as_millis() as u64)
             ),
             "The seed decides what is tried and when. It does not decide how messages and threads \
              interleave, so a repeat may end differently."
@@ -79,7 +79,7 @@ impl Report<'_> {
                 "The run was stopped early by {}; what was recorded until then was judged.",
                 phrase::clean(by)
             )),
-            Ending::Infrastructure { reason } => limits.push(format!(
+            Ending::Client { reason } | Ending::Infrastructure { reason } => limits.push(format!(
                 "The run failed, not the store: {}. What was recorded until then was judged.",
                 phrase::clean(reason)
             )),
@@ -87,7 +87,7 @@ impl Report<'_> {
                 "The run ended by a bug of deposed: {}. What was recorded until then was judged.",
                 phrase::clean(reason)
             )),
-            Ending::Untold => {
+            Ending::Unknown => {
                 limits.push("How the run ended is not known; the history may be cut short.".into())
             }
         }

@@ -11,13 +11,17 @@ impl Report<'_> {
         figures.flat_map(|figures| figures.permitted.clone()).collect()
     }
 
-    /// All of it in a sentence, with a space before it; empty if there is none.
+    /// The anomalies that no guarantee covers, in a sentence, with a space before it; empty if there is none.
     pub(crate) fn exposed_sentence(&self) -> String {
         let all = self.exposures();
-        let all: Vec<String> = all.iter().map(|(name, found)| counted(name, found)).collect();
+        let all: Vec<String> = all
+            .iter()
+            .filter(|(_, found)| found.waived.is_none())
+            .map(|(name, found)| counted(name, found))
+            .collect();
         match all[..] {
             [] => String::new(),
-            _ => format!(" Legal here, and dangerous: {}.", phrase::list(&all)),
+            _ => format!(" Permitted anomalies: {}.", phrase::list(&all)),
         }
     }
 }

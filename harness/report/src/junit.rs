@@ -24,6 +24,8 @@ impl Report<'_> {
             ("seed", plan.seed.to_string()),
             ("version", plan.system_version().unwrap_or("unknown").to_owned()),
             ("verdict", self.verdict.to_string()),
+            ("failovers", self.failovers.unwrap_or(0).to_string()),
+            ("reason", self.headline.clone()),
             ("report", report.to_owned()),
         ] {
             suite.add_property((name, value.as_str()));
@@ -48,9 +50,10 @@ impl Report<'_> {
     /// A case for a run that did not end as planned.
     fn ending_case(&self, class: &str) -> Option<TestCase> {
         let (kind, message) = match self.run.ending {
-            Ending::Normal | Ending::Untold => return None,
+            Ending::Normal | Ending::Unknown => return None,
             Ending::Interrupted { by } => (None, format!("interrupted by {by}")),
             Ending::Infrastructure { reason } => (Some("infrastructure"), reason.clone()),
+            Ending::Client { reason } => (Some("client"), reason.clone()),
             Ending::Bug { reason } => (Some("bug"), reason.clone()),
         };
         let mut status = match kind {
@@ -93,10 +96,8 @@ fn case(check: &Check, class: &str) -> TestCase {
 }
 
 fn doubts(analysis: &Analysis) -> String {
-    match analysis.undecided.first() {
-        None => analysis.summary.clone(),
-        Some(undecided) => undecided.reason.clone(),
-    }
+    let reasons: Vec<&str> = analysis.undecided.iter().map(|part| &*part.reason).collect();
+    if reasons.is_empty() { analysis.summary.clone() } else { reasons.join("; ") }
 }
 
 /// The sentences of the first anomalies.

@@ -21,7 +21,7 @@ mod measures;
 mod offsets;
 mod phrase;
 mod picture;
-mod plan;
+
 mod plot;
 mod protections;
 mod report;
@@ -32,15 +32,14 @@ mod terminal;
 mod witness;
 
 pub use counts::{Counts, Tally};
+use deposed_core::plan::{self, Plan};
 pub use measures::spread;
 pub use picture::Picture;
-pub use plan::{
-    Claim, ClusterPlan, Environment, FaultPlan, Host, Limits, Load, PLAN_SCHEMA, Plan, PlannedNode,
-    SystemPlan, WorkloadPlan,
-};
 pub use protections::{Cell, Outcome, ProtectionTable, RunLink};
 pub use report::Report;
 pub use results::{RESULTS_SCHEMA, Results, RunName};
-pub use run::{Check, Ending, File, Interest, LogExcerpt, LogLine, Run, window_of_interest};
+pub use run::{
+    COVERAGE, Check, Ending, File, Interest, LogExcerpt, LogLine, Run, window_of_interest,
+};
 pub use strength::{Grade, Measure, Strength};
 pub use terminal::{Line, check_line};

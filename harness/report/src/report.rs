@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use deposed_checkers::{Analysis, Anomaly, Verdict};
-use deposed_history::{Coverage, Effect, Episode, History, coverage, episodes};
+use deposed_history::{
+    Coverage, Effect, Episode, History, coverage, episodes, failovers, leadership,
+};
 
 use crate::counts::Counts;
 use crate::fault_text::fault_name;
@@ -24,6 +26,8 @@ pub struct Report<'a> {
     pub(crate) coverage: BTreeMap<String, Coverage>,
     pub(crate) counts: Counts,
     pub(crate) strength: Strength,
+    /// The number of failovers, if leadership was recorded.
+    pub(crate) failovers: Option<u64>,
 }
 
 impl<'a> Report<'a> {
@@ -33,7 +37,9 @@ impl<'a> Report<'a> {
         let coverage = coverage(run.history);
         let counts = Counts::of(run.history, &episodes);
         let strength = Strength::of(run.plan, &counts, &coverage);
+        let polls = leadership(run.history);
         let mut report = Self {
+            failovers: (!polls.is_empty()).then(|| failovers(&polls).len() as u64),
             run,
             verdict: verdict(&run),
             headline: String::new(),
@@ -95,14 +101,37 @@ impl<'a> Report<'a> {
         Some(format!("{} after {}", phrase::duration(start - ended), fault_name(episode)))
     }
 
+    /// The reasons why the run did not test enough, those of the coverage check first.
+    pub(crate) fn gaps(&self) -> Vec<&'a str> {
+        let mut analyses: Vec<_> = self.run.checks.iter().map(|check| &check.analysis).collect();
+        analyses.sort_by_key(|analysis| analysis.checker != crate::COVERAGE);
+        let of = |a: &'a Analysis| {
+            a.undecided.iter().filter(move |part| a.checker == crate::COVERAGE || part.is_vacuous())
+        };
+        analyses.into_iter().flat_map(of).map(|part| &*part.reason).collect()
+    }
+
+    /// Sentences about anomalies that occurred but are waived.
+    pub(crate) fn waived(&self) -> Vec<String> {
+        let phrases = self.run.checks.iter().flat_map(|check| check.analysis.figures.waived());
+        phrases.map(|phrase| sentence(&phrase)).collect()
+    }
+
+    /// The number of failovers as a sentence with a leading space, if leadership was recorded.
+    pub(crate) fn failover_sentence(&self) -> String {
+        self.failovers.map_or(String::new(), |n| format!(" {}.", phrase::counted(n, "failover")))
+    }
+
     fn headline_sentence(&self) -> String {
+        let after_waived =
+            |text| [self.waived(), vec![text]].concat().join(" ") + &self.failover_sentence();
         match self.verdict {
             Verdict::Invalid => self.first_anomaly().map_or_else(
                 || "A violation was found, of which nothing more is known.".to_owned(),
                 |(_, anomaly)| sentence(&anomaly.summary),
             ),
-            Verdict::Unknown => sentence(&self.doubt()),
-            Verdict::Valid => self.valid_sentence(),
+            Verdict::Unknown => after_waived(sentence(&self.doubt())),
+            Verdict::Valid => after_waived(self.valid_sentence()),
         }
     }
 
@@ -115,12 +144,15 @@ impl<'a> Report<'a> {
             Ending::Bug { reason } => return format!("a bug of deposed ended the run: {reason}"),
             _ => {}
         }
+        if let Some(gap) = self.gaps().first() {
+            return (*gap).to_owned();
+        }
         let silent = self.run.checks.iter().find(|c| c.analysis.verdict == Verdict::Unknown);
         let Some(check) = silent else { return "no checker judged this history".into() };
         let analysis = &check.analysis;
         match analysis.undecided.first() {
             None => format!("not decided by {}: {}", analysis.checker, analysis.summary),
-            Some(undecided) if undecided.is_vacuous() => undecided.reason.clone(),
+
             Some(undecided) => {
                 let key = undecided.key.as_ref().map_or(String::new(), |k| format!(" on key {k}"));
                 format!("not decided by {}{key}: {}", analysis.checker, undecided.reason)
@@ -131,9 +163,7 @@ impl<'a> Report<'a> {
     fn valid_sentence(&self) -> String {
         let calls = phrase::counted(self.counts.calls.ok, "successful call");
         let faults = match self.proven_faults() {
-            0 if self.run.plan.faults.lanes.is_empty() => {
-                "without faults: none was asked for".to_owned()
-            }
+            0 if self.run.plan.faults.is_empty() => "without faults: none was asked for".to_owned(),
             0 => "with no fault proven".to_owned(),
             n => format!("under {}", phrase::counted(n, "proven fault")),
         };
@@ -142,7 +172,8 @@ impl<'a> Report<'a> {
             _ => "",
         };
         let exposed = self.exposed_sentence();
-        format!("No violation found in {calls} {faults}.{weak}{exposed}")
+        let other = if self.waived().is_empty() { "" } else { " other" };
+        format!("No{other} violation found in {calls} {faults}.{weak}{exposed}")
     }
 }
 

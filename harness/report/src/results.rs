@@ -25,6 +25,12 @@ pub struct Results {
     pub verdict: Verdict,
     /// Why, in one sentence.
     pub reason: String,
+    /// The number of times that the primary changed. Zero if leadership could not be observed.
+    #[serde(default)]
+    pub failovers: u64,
+    /// The reasons why the run did not test enough to be `valid`.
+    #[serde(default)]
+    pub gaps: Vec<String>,
     /// How the run ended.
     pub ending: Ending,
     /// What the history amounts to.
@@ -73,6 +79,8 @@ impl Report<'_> {
             },
             verdict: self.verdict,
             reason: self.headline.clone(),
+            failovers: self.failovers.unwrap_or(0),
+            gaps: self.gaps().into_iter().map(Into::into).collect(),
             ending: self.run.ending.clone(),
             counts: self.counts.clone(),
             faults: self.coverage.clone(),

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::Plan;
 use crate::report::anomalies;
 
+/// The name of the check that decides whether a run tested enough.
+pub const COVERAGE: &str = "coverage";
+
 /// Everything there is to tell about one run.
 #[derive(Debug, Clone, Copy)]
 pub struct Run<'a> {
@@ -42,6 +45,11 @@ pub enum Ending {
         /// What failed, on which node, and how to mend it.
         reason: String,
     },
+    /// A client could not start, or violated the client protocol.
+    Client {
+        /// The node and the error.
+        reason: String,
+    },
     /// A bug of deposed.
     Bug {
         /// What is known of it.
@@ -49,7 +57,8 @@ pub enum Ending {
     },
     /// The history was judged with no word of how its run ended: the controller was killed, or
     /// the history comes from elsewhere.
-    Untold,
+    #[serde(alias = "untold")]
+    Unknown,
 }
 
 /// One checker's answer and its cost.

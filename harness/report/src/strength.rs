@@ -127,7 +127,7 @@ fn faults_measure(plan: &Plan, faults: &BTreeMap<String, Coverage>) -> Measure {
     let name = "Faults that bit".to_owned();
     let why = "a fault that did not bite tested nothing".to_owned();
     if faults.is_empty() {
-        let figure = if plan.faults.lanes.is_empty() { "none asked for" } else { "none" };
+        let figure = if plan.faults.is_empty() { "none asked for" } else { "none" };
         return Measure { name, figure: figure.into(), grade: Grade::Weak, why };
     }
     let figure = faults

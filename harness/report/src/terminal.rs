@@ -59,10 +59,14 @@ impl Report<'_> {
         lines
     }
 
-    fn verdict_lines(&self) -> Vec<Line> {
+    /// The verdict with its reasons.
+    pub fn verdict_lines(&self) -> Vec<Line> {
         let label = loud(self.verdict);
+        let gaps = self.gaps().into_iter().map(|gap| Line::new("also", clause(gap), None));
         if self.verdict != Verdict::Invalid {
-            return vec![Line::new(label, self.headline.clone(), Some(self.verdict))];
+            // The first gap is in the headline.
+            let headline = Line::new(label, self.headline.clone(), Some(self.verdict));
+            return [headline].into_iter().chain(gaps.skip(1)).collect();
         }
         let anomalies = &self.anomalies;
         let mut lines: Vec<Line> = anomalies
@@ -74,6 +78,9 @@ impl Report<'_> {
                 Line::new(label, text, Some(Verdict::Invalid))
             })
             .collect();
+        if let Some(first) = lines.first_mut() {
+            first.text += &self.failover_sentence();
+        }
         if let Some(witness) = self.witness() {
             let more = witness.lateness().into_iter().chain(self.weather(&witness));
             let place = 1.min(lines.len());
@@ -83,6 +90,9 @@ impl Report<'_> {
         if more > 0 {
             lines.push(Line::new("", format!("and {} more", phrase::count(more)), None));
         }
+        lines.extend(
+            self.waived().into_iter().map(|text| Line::new("also", text, None)).chain(gaps),
+        );
         lines
     }
 }

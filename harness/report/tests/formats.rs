@@ -39,7 +39,7 @@ fn results_are_read_back() {
 fn plans_are_read_back() {
     for sample in samples::all() {
         let text = serde_json::to_string(&sample.plan).expect("a plan is JSON");
-        let plan: deposed_report::Plan = serde_json::from_str(&text).expect("our own JSON");
+        let plan: deposed_core::plan::Plan = serde_json::from_str(&text).expect("our own JSON");
         assert_eq!(plan, sample.plan, "{}", sample.name);
     }
 }

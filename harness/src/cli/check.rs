@@ -1,396 +1,298 @@
-//! `deposed check`: judge a run again, or a history of anybody's.
+//! `deposed check`: checks a run directory again, or a history file from any source.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::anyhow;
+use anyhow::{Context, anyhow};
 use deposed_checkers::{
-    Analysis, Anomaly, Checker, Guarantees, MODELS, ModelOptions, Verdict, checker,
+    Analysis, Checker, Guarantees, MODELS, ModelOptions, Stats, Verdict, checker,
 };
-use deposed_core::{Node, System};
+use deposed_core::plan::{Limits, Plan};
 use deposed_history::{Format, History, OpRef, ReadOptions, ValueRef};
-use deposed_report::{Check, Ending, Picture, Plan, Results, check_line};
-use deposed_workloads::{load_system, workload};
+use deposed_report::{Check, Picture, check_line};
 
-use super::{Failure, ResultsArgs, duration, note, out};
-use crate::exit;
-use crate::judge::{Limits, judge};
-use crate::logs::Logs;
-use crate::progress::{Progress, Told};
-use crate::run_folder::RunFolder;
-use crate::settings::Settings;
-use crate::verdict::{self, Case, VerdictError};
-use crate::whole_file::write_whole;
+use super::output::{lines, stderr_events};
+use super::values::GuaranteeArgs;
+use super::{ResultsArgs, duration, note, out};
+use crate::analysis::{analyze, load_history, run_checker};
+use crate::run_dir::{RunDir, write_atomically};
+use crate::{Failure, Registry, exit};
 
-/// Judge a run again, or a history of anybody's.
-///
-/// A run (its folder, its id, or latest) is judged by the checkers of its workload, and its reports
-/// are written again. A history file is judged by a model alone:
+/// Number of anomalies explained per checker on a terminal.
+const SHOWN_MAX: usize = 3;
+
+/// Check a recorded run again, or a history file from any source.
 ///
 ///     deposed check latest
+///     deposed check latest --guarantee durability=true
 ///     deposed check history.edn --model cas-register
 ///     deposed check history.edn --model list-append --consistency snapshot-isolation
 ///
-/// Exit codes: 0 valid, 1 invalid, 2 unknown, 64 the file is no history.
+/// Checking a run rewrites its reports, unless --model, --only or other guarantees are given.
+///
+/// Exit codes: 0 valid, 1 invalid, 2 unknown, 64 unreadable input.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(super) struct Args {
-    /// A run, or a history file: ours, Jepsen's or Knossos's EDN, elle-cli's JSON, Porcupine's logs;
-    /// plain, gzip or zstd
-    what: PathBuf,
-
-    /// Judge by this model alone: see `deposed list models`
+    /// A run (directory, id or `latest`), or a history from deposed, Jepsen, elle-cli or Porcupine,
+    /// optionally compressed with gzip or zstd
+    #[arg(value_name = "RUN|FILE")]
+    input: PathBuf,
+    /// Check only against this model: see `deposed list models`
     #[arg(long)]
     model: Option<String>,
-
-    /// The level that is demanded, named as Elle names it [default: the model's strongest]
-    #[arg(long, value_name = "LEVEL")]
-    consistency: Option<String>,
-
-    /// The file's format, if it is not to be told from the contents: jsonl, json, edn, log
+    #[command(flatten)]
+    guarantees: GuaranteeArgs,
+    /// Format of the file: jsonl, json, edn or log [default: detected]
     #[arg(long)]
     format: Option<Format>,
-
-    /// Values are [key, value] pairs, one object for each key
+    /// Values are key-value pairs, with an independent object per key
     #[arg(long)]
     keyed: bool,
-
-    /// Only these checkers of the run's workload
-    #[arg(long, value_name = "CHECKER", value_delimiter = ',')]
+    /// Run only these of the workload's checkers
+    #[arg(long, value_name = "CHECKER", value_delimiter = ',', conflicts_with = "model")]
     only: Vec<String>,
-
-    /// Time each checker may take
-    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
-    time: Duration,
-
-    /// Memory each checker may take, in MiB
-    #[arg(long, value_name = "MIB", default_value_t = 4096,
-        value_parser = clap::value_parser!(u64).range(1..1 << 40))]
-    memory: u64,
-
-    /// Threads each checker may use [default: all]
+    /// Time budget of each checker [default: the run's, or 60s]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    time: Option<Duration>,
+    /// Memory budget of each checker in MiB [default: the run's, or 4096]
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..1 << 40))]
+    memory: Option<u64>,
+    /// Threads for each checker [default: all cores]
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
-
-    /// Print the analyses as JSON
+    /// Print the checkers' results as JSON
     #[arg(long)]
     json: bool,
-
-    /// Draw the violations of a history file into this folder: SVG, and DOT for Graphviz
+    /// Write a diagram of each violation to this directory, as SVG and Graphviz DOT
     #[arg(long, value_name = "DIR")]
     draw: Option<PathBuf>,
-
     #[command(flatten)]
     results: ResultsArgs,
 }
 
-impl Args {
-    fn limits(&self) -> Limits {
-        let threads = self.threads.unwrap_or(Limits::default().threads);
-        Limits { time: self.time, memory: self.memory << 20, threads }
+pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
+    if let Some(dir) = &args.draw {
+        fs::create_dir_all(dir)
+            .with_context(|| format!("--draw {}", dir.display()))
+            .map_err(Failure::usage)?;
     }
-
-    fn read_options(&self) -> ReadOptions {
-        ReadOptions { format: self.format, keyed: self.keyed }
+    // This includes pipes, such as /dev/stdin.
+    if args.input.exists() && !args.input.is_dir() {
+        return args.check_file(&args.input, Plan::default(), registry);
     }
-
-    /// Whether a checker was asked for.
-    fn wants(&self, checker: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|name| name == checker)
+    match RunDir::find(&args.results.results, &args.input.to_string_lossy()) {
+        found if args.model.is_none() => args.check_run(&found?, registry),
+        Ok(dir) => args.check_file(&dir.history(), dir.plan()?, registry),
+        Err(error) => {
+            Err(Failure::usage(anyhow!("{}: no such file, and {error}", args.input.display())))
+        }
     }
 }
 
-pub(super) fn main(args: Args) -> Result<u8, Failure> {
-    if let Some(name) = &args.model {
-        if !args.only.is_empty() {
-            let advice = "--only picks checkers of a run's workload; --model is one by itself";
-            return Err(Failure::usage(anyhow!("{advice}")));
+impl Args {
+    /// Applies the flags that override a plan's budgets and guarantees.
+    fn apply(&self, mut plan: Plan) -> Result<Plan, Failure> {
+        plan.limits = Limits {
+            check_time: self.time.unwrap_or(plan.limits.check_time),
+            check_memory_bytes: self.memory.map_or(plan.limits.check_memory_bytes, |mib| mib << 20),
+            check_threads: self.threads,
+            ..plan.limits
+        };
+        // A model interprets --consistency itself, since registers have levels of their own.
+        let assignments = if self.model.is_some() {
+            self.guarantees.guarantee.clone()
+        } else {
+            self.guarantees.assignments()
+        };
+        for assignment in assignments {
+            let applied = plan.system.guarantees.apply(&assignment);
+            applied
+                .map_err(|error| Failure::usage(anyhow!("--guarantee {assignment}: {error}")))?;
+        }
+        Ok(plan)
+    }
+
+    fn check_run(&self, dir: &RunDir, registry: &Registry) -> Result<u8, Failure> {
+        let _lock = dir.lock()?;
+        let analyzed =
+            analyze(dir, self.apply(dir.plan()?)?, registry, &self.only, &stderr_events())?;
+        if !self.only.is_empty() {
+            return self.print(&analyzed.history, &analyzed.checks, None);
+        }
+        let report = analyzed.report();
+        let was_invalid = dir.results().is_ok_and(|results| results.verdict == Verdict::Invalid);
+        let written = if !self.guarantees.assignments().is_empty() {
+            Err("they describe the guarantees that the run was planned with".into())
+        } else if was_invalid && report.verdict() == Verdict::Unknown {
+            Err("they show a violation, and this check was inconclusive".into())
+        } else {
+            analyzed.write().map_err(|error| error.to_string())
+        };
+        let summary = written.unwrap_or_else(|reason| {
+            note(&format!("the stored reports were not updated: {reason}"));
+            report.verdict_lines()
+        });
+        let text = format!("{}\n{}", lines(analyzed.checks.iter().map(check_line)), lines(summary));
+        self.print(&analyzed.history, &analyzed.checks, Some(text))
+    }
+
+    fn check_file(&self, path: &Path, plan: Plan, registry: &Registry) -> Result<u8, Failure> {
+        let (plan, events) = (self.apply(plan)?, stderr_events());
+        let guarantees = &plan.system.guarantees;
+        let model = |name: &String, keyed| self.model(name, keyed, guarantees, registry);
+        let mut checkers =
+            Vec::from_iter(self.model.as_ref().map(|name| model(name, self.keyed)).transpose()?);
+        let history =
+            load_history(path, &ReadOptions { format: self.format, keyed: self.keyed }, &events)?;
+        match (&self.model, &history.header().workload) {
+            (Some(name), _) if looks_keyed(&history) && model(name, true).is_ok() => {
+                let advice = format!(
+                    "{}: the values look like [key, value] pairs; if so, pass --keyed",
+                    path.display()
+                );
+                // A set may well hold pairs, but a register's read never takes one.
+                if name.contains("register") {
+                    return Err(Failure::usage(anyhow!(advice)));
+                }
+                note(&advice);
+            }
+            (Some(_), _) => {}
+            (None, Some(workload)) => {
+                checkers.push(Box::new(Stats::default()));
+                checkers.extend(registry.workload(workload)?.checkers(guarantees));
+                checkers.retain(|checker| {
+                    self.only.is_empty() || self.only.iter().any(|name| name == checker.name())
+                });
+            }
+            (None, None) => {
+                return Err(Failure::usage(anyhow!(
+                    "{} does not name its workload: pass --model, one of {}",
+                    path.display(),
+                    model_names(registry)
+                )));
+            }
+        }
+        let checks: Vec<_> = checkers
+            .iter()
+            .map(|checker| run_checker(&history, &**checker, &plan.limits, &events))
+            .collect();
+        self.print(&history, &checks, None)
+    }
+
+    fn model(
+        &self,
+        name: &str,
+        keyed: bool,
+        guarantees: &Guarantees,
+        registry: &Registry,
+    ) -> Result<Box<dyn Checker>, Failure> {
+        if let Ok(kind) = registry.checker(name) {
+            return Ok((kind.make)(guarantees));
         }
         let options = ModelOptions {
-            keyed: args.keyed,
-            consistency: args.consistency.clone(),
-            ..ModelOptions::default()
+            keyed,
+            consistency: self.guarantees.consistency.clone(),
+            guarantees: guarantees.clone(),
         };
-        let judge = checker(name, &options)
-            .ok_or_else(|| unknown_model(name))?
-            .map_err(|wrong| Failure::usage(anyhow!("--model {name}: {wrong}")))?;
-        let history = load(&args)?;
-        let takes_keys = || checker(name, &ModelOptions { keyed: true, ..options });
-        if looks_keyed(&history) && takes_keys().is_some_and(|made| made.is_ok()) {
-            let advice = "its values look like [key, value] pairs: say so with --keyed";
-            let advice = format!("{}: {advice}", args.what.display());
-            // Registers can make nothing of them; elements of a set can be pairs.
-            if name.contains("register") {
-                return Err(Failure::usage(anyhow!("{advice}")));
+        match (checker(name, &options), name.split_once(':')) {
+            (Some(made), _) => {
+                made.map_err(|error| Failure::usage(anyhow!("--model {name}: {error}")))
             }
-            note(&format!("{advice} if they are"));
+            (None, Some((model @ ("semaphore" | "register" | "cas-register"), _))) => {
+                Err(Failure::usage(anyhow!("--model {name}: expected an integer, as in {model}:3")))
+            }
+            (None, _) => Err(Failure::nothing_selected(anyhow!(
+                "unknown model `{name}`; available: {}",
+                model_names(registry)
+            ))),
         }
-        return judge_file(&args, &history, vec![judge]);
     }
-    if args.consistency.is_some() {
-        return Err(Failure::usage(anyhow!("--consistency goes with --model")));
-    }
-    if is_file(&args.what) {
-        return check_file(&args);
-    }
-    check_run(&args)
-}
 
-/// Whether there is something to be read: a file, or what a shell puts in the place of one.
-fn is_file(path: &Path) -> bool {
-    path.exists() && !path.is_dir()
-}
-
-fn unknown_model(name: &str) -> Failure {
-    if let Some((model @ ("semaphore" | "register" | "cas-register"), number)) =
-        name.split_once(':')
-    {
-        return Failure::usage(anyhow!(
-            "--model {name}: {number:?} is no such number as the 3 of {model}:3"
-        ));
-    }
-    let known: Vec<_> = MODELS.iter().map(|model| model.name).collect();
-    Failure::nothing_selected(anyhow!(
-        "no model is called {name:?}; there are {}",
-        known.join(", ")
-    ))
-}
-
-/// What objects are asked for without an argument.
-const ASKS: &[&str] = &["read", "dequeue", "acquire", "release"];
-
-/// Whether a history that does not say so asks for `[key nil]`, or `[key [nil nil]]` where values have versions: no
-/// single object is ever asked for that.
-fn looks_keyed(history: &History) -> bool {
-    let is_nothing = |value: ValueRef<'_>| match value.as_pair() {
-        Some((version, value)) => version.is_nil() && value.is_nil(),
-        None => value.is_nil(),
-    };
-    let asks = |op: OpRef<'_>| {
-        let pair = op.pair().filter(|_| ASKS.contains(&op.f()));
-        pair.is_some_and(|(key, value)| !key.is_nil() && is_nothing(value))
-    };
-    !history.header().keyed && history.calls().iter().any(|call| asks(history.op(call.invoke)))
-}
-
-/// The file of a history, also where a run's folder was given.
-fn load(args: &Args) -> Result<History, Failure> {
-    let path = if is_file(&args.what) {
-        args.what.clone()
-    } else {
-        match RunFolder::find(&args.results.results, &args.what.to_string_lossy()) {
-            Ok(folder) => folder.history(),
-            Err(_) => args.what.clone(),
-        }
-    };
-    verdict::load(&path, &args.read_options(), &quiet()).map_err(failure)
-}
-
-/// Only warnings, on standard error.
-fn quiet() -> Progress {
-    Progress::new(|told| {
-        if let Told::Warned { warning } = told {
-            note(&warning);
-        }
-    })
-}
-
-/// A file that says which workload recorded it is judged by that workload's checkers.
-fn check_file(args: &Args) -> Result<u8, Failure> {
-    let history = load(args)?;
-    let named = history.header().workload.clone();
-    let Some(workload) = named.as_deref().and_then(workload) else {
-        let known: Vec<_> = MODELS.iter().map(|model| model.name).collect();
-        return Err(Failure::usage(anyhow!(
-            "{} does not say what it is a history of: give --model, one of {}",
-            args.what.display(),
-            known.join(", ")
-        )));
-    };
-    let mut checkers = verdict::checkers(&*workload, &Guarantees::default(), BTreeMap::new());
-    checkers.retain(|checker| args.wants(checker.name()));
-    judge_file(args, &history, checkers)
-}
-
-fn judge_file(
-    args: &Args,
-    history: &History,
-    checkers: Vec<Box<dyn Checker>>,
-) -> Result<u8, Failure> {
-    if checkers.is_empty() {
-        return Err(nothing_selected(args));
-    }
-    if let Some(folder) = &args.draw {
-        // Rather now than when all is judged.
-        let made = fs::create_dir_all(folder);
-        made.map_err(|error| Failure::usage(anyhow!("--draw {}: {error}", folder.display())))?;
-    }
-    let mut checks = Vec::new();
-    for checker in &checkers {
-        let (analysis, elapsed) = judge(history, &**checker, &args.limits());
-        checks.push(Check { analysis, elapsed_ms: elapsed.as_millis() as u64 });
-    }
-    let worst = checks.iter().map(|check| check.analysis.verdict).max().unwrap_or(Verdict::Unknown);
-    if args.json {
+    /// Prints JSON, `text`, or by default each check with its evidence. Returns the exit code.
+    fn print(
+        &self,
+        history: &History,
+        checks: &[Check],
+        text: Option<String>,
+    ) -> Result<u8, Failure> {
         let analyses: Vec<&Analysis> = checks.iter().map(|check| &check.analysis).collect();
-        let text = serde_json::to_string_pretty(&analyses).map_err(Failure::bug)?;
-        out(&format!("{text}\n"))?;
-    } else {
-        let mut text = String::new();
-        for check in &checks {
-            text.push_str(&format!("{}\n", check_line(check)));
-            text.push_str(&evidence(&check.analysis));
+        if let Some(name) =
+            self.only.iter().find(|name| analyses.iter().all(|analysis| analysis.checker != **name))
+        {
+            return Err(Failure::nothing_selected(anyhow!(
+                "--only: this history has no checker `{name}`"
+            )));
         }
-        text.push_str(&format!("{worst}\n"));
-        out(&text)?;
-    }
-    if let Some(folder) = &args.draw {
-        let anomalies = checks.iter().flat_map(|check| &check.analysis.anomalies);
-        draw(folder, history, anomalies).map_err(|error| {
-            Failure::infrastructure(anyhow!("--draw {}: {error}", folder.display()))
+        let verdict =
+            analyses.iter().map(|analysis| analysis.verdict).max().unwrap_or(Verdict::Unknown);
+        let explained = || {
+            let waived = analyses.iter().flat_map(|analysis| analysis.figures.waived());
+            lines(checks.iter().flat_map(explain).chain(waived).chain([verdict.to_string()]))
+        };
+        out(&if self.json {
+            lines([serde_json::to_string_pretty(&analyses).map_err(Failure::bug)?])
+        } else {
+            text.unwrap_or_else(explained)
         })?;
-    }
-    Ok(exit::of(worst))
-}
-
-/// Writes each violation's calls and their order as a picture and for Graphviz: `1-stale-read.svg`.
-fn draw<'a>(
-    folder: &Path,
-    history: &History,
-    anomalies: impl Iterator<Item = &'a Anomaly>,
-) -> std::io::Result<()> {
-    for (at, anomaly) in anomalies.enumerate() {
-        let name = format!("{}-{}", at + 1, anomaly.name);
-        let picture = Picture::new(history, anomaly);
-        for (kind, text) in [("svg", picture.svg()), ("dot", picture.dot())] {
-            let path = folder.join(format!("{name}.{kind}"));
-            write_whole(&path, |file| file.write_all(text.as_bytes()))?;
+        let Some(dir) = &self.draw else { return Ok(exit::of(verdict)) };
+        for (number, anomaly) in (1..).zip(analyses.iter().flat_map(|analysis| &analysis.anomalies))
+        {
+            let picture = Picture::new(history, anomaly);
+            for (extension, text) in [("svg", picture.svg()), ("dot", picture.dot())] {
+                let path = dir.join(format!("{number}-{}.{extension}", anomaly.name));
+                let written = write_atomically(&path, |file| file.write_all(text.as_bytes()));
+                written
+                    .with_context(|| format!("write {}", path.display()))
+                    .map_err(Failure::infrastructure)?;
+            }
         }
+        Ok(exit::of(verdict))
     }
-    Ok(())
 }
 
-fn nothing_selected(args: &Args) -> Failure {
-    Failure::nothing_selected(anyhow!("no checker of this run is called {}", args.only.join(", ")))
-}
-
-/// At most this many anomalies are told on a terminal; `--json` has all that are listed.
-const TOLD_MAX: usize = 3;
-
-/// The violations and the open questions of an analysis, in sentences.
-fn evidence(analysis: &Analysis) -> String {
-    let mut text = String::new();
-    for anomaly in analysis.anomalies.iter().take(TOLD_MAX) {
-        text.push_str(&format!("\n{}: {}\n", anomaly.name, anomaly.summary));
-        for sentence in anomaly.argument() {
-            text.push_str(&format!("  {sentence}\n"));
-        }
-    }
-    let told = analysis.anomalies.len().min(TOLD_MAX) as u64;
-    let more = analysis.anomaly_count.saturating_sub(told);
-    if more > 0 {
-        text.push_str(&format!("\nand {more} more\n"));
-    }
-    for open in analysis.undecided.iter().take(TOLD_MAX) {
-        let key = open.key.as_ref().map_or_else(String::new, |key| format!(" on key {key}"));
-        let (first, last) = open.window;
-        text.push_str(&format!("\nnot decided{key}, events {first} to {last}: {}\n", open.reason));
-        if let Some(known) = &open.known {
-            text.push_str(&format!("  {known}\n"));
-        }
-    }
-    text
-}
-
-/// Judges a run folder again and writes its reports.
-fn check_run(args: &Args) -> Result<u8, Failure> {
-    let folder = RunFolder::find(&args.results.results, &args.what.to_string_lossy())
-        .map_err(Failure::nothing_selected)?;
-    let _held = folder.hold().map_err(Failure::infrastructure)?;
-    if !folder.history().exists() {
-        let path = folder.path().display();
-        return Err(Failure::usage(anyhow!("{path}: the run ended before anything was recorded")));
-    }
-    let plan: Plan = verdict::read_json(&folder, "plan.json").map_err(Failure::usage)?;
-    let workload = workload(&plan.workload.name).ok_or_else(|| {
-        Failure::usage(anyhow!("the workload {:?} is not known here", plan.workload.name))
-    })?;
-    let mut checkers = verdict::checkers(
-        &*workload,
-        &plan.system.guarantees.clone().unwrap_or_default(),
-        plan.faults.required.clone(),
-    );
-    checkers.retain(|checker| args.wants(checker.name()));
-    if checkers.is_empty() {
-        return Err(nothing_selected(args));
-    }
-    if !args.only.is_empty() {
-        // A part of the verdict is told, and never takes the place of the whole.
-        return judge_file(args, &load(args)?, checkers);
-    }
-    if args.draw.is_some() {
-        let advice = "the report of a run draws its violations; --draw goes with a history file";
-        return Err(Failure::usage(anyhow!("{advice}, --model or --only")));
-    }
-    // How the run ended is known only if it was judged before.
-    let before: Option<Results> = verdict::read_json(&folder, "results.json").ok();
-    let ending = before.map_or(Ending::Untold, |results| results.ending);
-    match &ending {
-        Ending::Untold => note("how the run ended is not known; judged on what was recorded"),
-        Ending::Interrupted { by } => {
-            note(&format!("the run was interrupted by {by}; judged on what was recorded"));
-        }
-        Ending::Infrastructure { reason } => note(&format!("the run failed: {reason}")),
-        Ending::Normal | Ending::Bug { .. } => {}
-    }
-    let logs = Logs::of(folder.path());
-    let progress = Progress::new(|told| match told {
-        Told::Warned { warning } => note(&warning),
-        Told::Checked { check } => drop(out(&format!("{}\n", check_line(&check)))),
-        _ => {}
-    });
-    let case = Case {
-        plan: &plan,
-        ending: &ending,
-        checkers,
-        logs: &logs,
-        crash_patterns: crash_patterns(&plan),
-        zones: Default::default(),
-        limits: args.limits(),
-    };
-    let concluded = verdict::conclude(&folder, case, &progress).map_err(failure)?;
-    let lines: Vec<String> = concluded.closing.iter().map(|line| format!("{line}\n")).collect();
-    out(&format!("\n{}", lines.concat()))?;
-    Ok(exit::of(concluded.verdict))
-}
-
-/// The patterns of the run's system; none if it cannot be loaded here any more.
-fn crash_patterns(plan: &Plan) -> Vec<String> {
-    let nodes: Vec<Node> = plan
-        .cluster
-        .nodes
+fn model_names(registry: &Registry) -> String {
+    MODELS
         .iter()
-        .filter_map(|node| Some(Node::new(node.name.as_str(), node.addr.parse().ok()?)))
-        .collect();
-    let loaded = Settings::of(plan).map_err(|what| what.to_string()).and_then(|settings| {
-        load_system(&settings.system, &nodes, &settings.system_options(false))
-            .map_err(|error| error.to_string())
-    });
-    match loaded {
-        Ok(system) => system.info().crash_patterns.clone(),
-        Err(why) => {
-            note(&format!("logs are not searched for crashes: {why}"));
-            Vec::new()
-        }
-    }
+        .map(|model| model.name)
+        .chain(registry.checkers.keys().copied())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
-/// Input that cannot be read is the user's to mend; the rest is the machine's.
-pub(super) fn failure(error: VerdictError) -> Failure {
-    match error {
-        VerdictError::Folder(_) => Failure::infrastructure(error),
-        error => Failure::usage(error),
+/// Whether an operation that takes no argument was invoked with `[key nil]`, or with
+/// `[key [nil nil]]` for versioned values, in a history that is not marked as keyed.
+fn looks_keyed(history: &History) -> bool {
+    let is_empty = |value: ValueRef<'_>| {
+        value
+            .as_pair()
+            .map_or(value.is_nil(), |(version, value)| version.is_nil() && value.is_nil())
+    };
+    let has_key = |op: OpRef<'_>| {
+        ["read", "dequeue", "acquire", "release"].contains(&op.f())
+            && op.pair().is_some_and(|(key, value)| !key.is_nil() && is_empty(value))
+    };
+    !history.header().keyed && history.calls().iter().any(|call| has_key(history.op(call.invoke)))
+}
+
+/// Formats a check with its first violations and undecided parts.
+fn explain(check: &Check) -> Vec<String> {
+    let (analysis, mut lines) = (&check.analysis, vec![check_line(check).to_string()]);
+    for anomaly in analysis.anomalies.iter().take(SHOWN_MAX) {
+        lines.push(format!("\n{}: {}", anomaly.name, anomaly.summary));
+        lines.extend(anomaly.argument().map(|sentence| format!("  {sentence}")));
     }
+    let more =
+        analysis.anomaly_count.saturating_sub(analysis.anomalies.len().min(SHOWN_MAX) as u64);
+    lines.extend((more > 0).then(|| format!("\nand {more} more")));
+    for part in analysis.undecided.iter().take(SHOWN_MAX) {
+        let key = part.key.as_ref().map_or_else(String::new, |key| format!(" on key {key}"));
+        lines.push(format!(
+            "\nnot decided{key}, events {} to {}: {}",
+            part.window.0, part.window.1, part.reason
+        ));
+        lines.extend(part.known.iter().map(|known| format!("  {known}")));
+    }
+    lines
 }

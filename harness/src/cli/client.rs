@@ -1,4 +1,4 @@
-//! `deposed client KIND ADDRESS MILLISECONDS`: what a run starts on nodes, with `--clients on-nodes`.
+//! `deposed client KIND ADDRESS MILLISECONDS`: the client process for `--clients on-nodes`.
 
 use anyhow::Context;
 use deposed_workloads::serve_client;
@@ -6,30 +6,26 @@ use deposed_workloads::serve_client;
 use super::Failure;
 use crate::exit;
 
-/// Be a client built in, for whoever speaks to standard input.
+/// Serve a registered client over the stdio protocol.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// Which
+    /// The kind of client
     kind: String,
-    /// Where it connects: address and port
+    /// The address and port to connect to
     addr: String,
-    /// How long an operation may take
+    /// The operation timeout in milliseconds
     op_limit_ms: u64,
 }
 
-pub(super) fn main(args: &Args) -> Result<u8, Failure> {
+pub(super) fn main(args: &Args, registry: &crate::Registry) -> Result<u8, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("start the asynchronous runtime")
         .map_err(Failure::infrastructure)?;
-    let served = runtime.block_on(serve_client(
-        deposed_workloads::client::KINDS,
-        &args.kind,
-        &args.addr,
-        args.op_limit_ms,
-    ));
-    // Reading standard input cannot be called off; nobody waits for it.
+    let served =
+        runtime.block_on(serve_client(&registry.clients, &args.kind, &args.addr, args.op_limit_ms));
+    // A blocking read of standard input cannot be cancelled.
     runtime.shutdown_background();
     served.context("serve as a client").map_err(Failure::infrastructure)?;
     Ok(exit::VALID)

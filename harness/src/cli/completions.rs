@@ -1,4 +1,4 @@
-//! `deposed completions SHELL`.
+//! `deposed completions`: prints a shell completion script.
 
 use super::{Failure, command, out};
 use crate::exit;

@@ -1,4 +1,4 @@
-//! `deposed convert FILE`: a history in another format.
+//! `deposed convert FILE`: converts a history between formats.
 
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -7,15 +7,14 @@ use anyhow::anyhow;
 use deposed_history::{Format, History, ReadOptions, edn, elle, jsonl};
 use flate2::write::GzEncoder;
 
-use super::{Failure, check, note};
-use crate::exit;
-use crate::progress::{Progress, Told};
-use crate::verdict;
-use crate::whole_file::write_whole;
+use super::output::{note, stderr_events};
+use crate::analysis::load_history;
+use crate::run_dir::write_atomically;
+use crate::{Failure, exit};
 
 /// Write a history in another format.
 ///
-/// Reads what `deposed check` reads: our JSON lines, Jepsen's and Knossos's EDN, elle-cli's JSON,
+/// Reads what `deposed check` reads: deposed's JSON lines, Jepsen's and Knossos's EDN, elle-cli's JSON,
 /// Porcupine's logs; plain, gzip or zstd.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -26,11 +25,11 @@ pub(super) struct Args {
     #[arg(long)]
     to: Format,
 
-    /// The format to read, if it is not to be told from the contents
+    /// The format to read [default: detected]
     #[arg(long)]
     format: Option<Format>,
 
-    /// Values are [key, value] pairs
+    /// Values are key-value pairs, with an independent object per key
     #[arg(long)]
     keyed: bool,
 
@@ -49,14 +48,9 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
         }
     };
     let options = ReadOptions { format: args.format, keyed: args.keyed };
-    let progress = Progress::new(|told| {
-        if let Told::Warned { warning } = told {
-            note(&warning);
-        }
-    });
-    let history = verdict::load(&args.file, &options, &progress).map_err(check::failure)?;
+    let history = load_history(&args.file, &options, &stderr_events())?;
     if args.to == Format::Json && history.header().keyed {
-        note("JSON cannot say that values are [key, value] pairs: read it with --keyed");
+        note("JSON cannot record that values are [key, value] pairs: read it with --keyed");
     }
     let (written, place) = match &args.output {
         None => {
@@ -65,11 +59,14 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
         }
         Some(path) => {
             let write = |out: &mut dyn Write| write(out, &history);
-            (write_whole(path, |file| as_named(path, file, write)), path.display().to_string())
+            (
+                write_atomically(path, |file| compress_by_extension(path, file, write)),
+                path.display().to_string(),
+            )
         }
     };
     match written {
-        // A reader that went away (`| head`) is no failure.
+        // A closed pipe, as with `| head`, is not an error.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(exit::VALID),
         Err(error) => Err(Failure::infrastructure(
             anyhow::Error::from(error).context(format!("write the history to {place}")),
@@ -78,8 +75,8 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     }
 }
 
-/// Writes a file as its name says: compressed or not.
-fn as_named(
+/// Calls `write` through the compressor that the file extension selects, if any.
+fn compress_by_extension(
     path: &Path,
     file: &mut dyn Write,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()>,

@@ -1,69 +1,40 @@
-//! `deposed heal`: undo whatever faults a run has left behind.
+//! `deposed heal`: removes the faults that a run has left on a cluster.
 
-use anyhow::{Context, anyhow};
-use deposed_nemeses::{Journal, heal_all, heal_run};
+use anyhow::anyhow;
 
-use super::{Failure, ResultsArgs, note, out};
+use super::output::{lines, out, stderr_events};
 use crate::cluster::inventory::{ClusterArgs, Environment};
-use crate::exit;
-use crate::rig;
-use crate::run_folder::RunFolder;
+use crate::{Failure, exit, runner};
 
-/// Undo every fault that a run may have left on a cluster.
+/// Remove every fault that a run may have left on a cluster.
 ///
-/// Works from a cold start, on what the nodes themselves have noted and on the journal of a run,
-/// if one is named. Touches nothing that is not deposed's own; may be repeated. A lab that a run has
-/// made for itself is gone with the run and needs no healing.
+/// Each node keeps a journal of its faults, so this needs nothing from the run. It only undoes
+/// deposed's own changes and is safe to repeat. It refuses a cluster that a live run is using.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The run whose journal is to be undone: its folder, its id, or latest
+    /// Accepted for compatibility and ignored
+    #[arg(hide = true)]
     run: Option<String>,
-
+    /// Accepted for compatibility and ignored
+    #[arg(long, hide = true)]
+    results: Option<String>,
+    /// Heal even if a run is in progress; that run then ends without a verdict
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
-
-    #[command(flatten)]
-    results: ResultsArgs,
 }
 
 pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     if !args.cluster.name_a_cluster() {
-        let advice = "name the cluster to heal, with --cluster or --nodes";
-        return Err(Failure::usage(anyhow!(advice)));
+        return Err(Failure::usage(anyhow!("name the cluster to heal with --cluster or --nodes")));
     }
     let inventory = args.cluster.inventory(&Environment::here()).map_err(Failure::usage)?;
-    let journal = match &args.run {
-        None => None,
-        Some(run) => {
-            let folder = RunFolder::find(&args.results.results, run);
-            Some(folder.map_err(Failure::nothing_selected)?.file(Journal::NAME))
-        }
-    };
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-    let healed = runtime.block_on(async {
-        rig::release_machines(&inventory.nodes).await.map_err(Failure::infrastructure)?;
-        let (cluster, keys) =
-            rig::connect(&inventory.nodes).await.map_err(Failure::infrastructure)?;
-        keys.iter().for_each(|key| note(key));
-        match journal {
-            None => Ok(heal_all(&cluster, &[]).await),
-            Some(journal) => {
-                let healed = heal_run(&cluster, &journal).await;
-                healed.with_context(|| journal.display().to_string()).map_err(Failure::usage)
-            }
-        }
-    })?;
-    let mut failed = false;
-    let mut text = String::new();
-    for (node, healed) in &healed {
-        match healed {
-            Ok(()) => text.push_str(&format!("{node}  healed\n")),
-            Err(error) => {
-                failed = true;
-                text.push_str(&format!("{node}  NOT healed: {error}\n"));
-            }
-        }
-    }
-    out(&text)?;
-    Ok(if failed { exit::INFRASTRUCTURE } else { exit::VALID })
+    let healed = runtime.block_on(runner::heal(&inventory.nodes, args.force, &stderr_events()))?;
+    out(&lines(healed.iter().map(|(node, result)| match result {
+        Ok(()) => format!("{node}  healed"),
+        Err(error) => format!("{node}  NOT healed: {error}"),
+    })))?;
+    Ok(if healed.values().all(Result::is_ok) { exit::VALID } else { exit::INFRASTRUCTURE })
 }

@@ -10,7 +10,7 @@ use deposed_lab::packages::{self, Install};
 use deposed_lab::{Hub, Lab, LabError, LabSpec, MAX_NODES};
 
 use super::{Failure, note, out};
-use crate::exit;
+use crate::{Registry, exit};
 
 /// Bring up, use and take down a cluster on this machine.
 ///
@@ -94,9 +94,9 @@ struct Name {
     name: String,
 }
 
-pub(super) fn main(args: Args) -> Result<u8, Failure> {
+pub(super) fn main(args: Args, registry: &Registry) -> Result<u8, Failure> {
     match args.action {
-        Action::Up { shape, name } => up(&name.name, &shape)?,
+        Action::Up { shape, name } => up(&name.name, &shape, registry)?,
         Action::Down(name) => down(&name.name)?,
         Action::Status => status()?,
         // These two replace this process, so that they only return to say why they could not.
@@ -106,7 +106,7 @@ pub(super) fn main(args: Args) -> Result<u8, Failure> {
         Action::Exec { name, command } => {
             return Err(failure(detached::exec(&name.name, &command)));
         }
-        Action::With { shape, command } => return with(&shape, &command),
+        Action::With { shape, command } => return with(&shape, &command, registry),
     }
     Ok(exit::VALID)
 }
@@ -123,19 +123,20 @@ pub(super) fn ensure(
 
 impl Shape {
     /// The lab asked for, once all it needs is installed.
-    fn spec(&self) -> Result<LabSpec, Failure> {
+    fn spec(&self, registry: &Registry) -> Result<LabSpec, Failure> {
         let spec = LabSpec { nodes: self.nodes, ..LabSpec::default() };
         let mut requirements = packages::lab_requirements();
         for system in &self.systems {
-            requirements.extend(super::run::requirements(system)?);
+            requirements
+                .extend(crate::runner::lab_requirements(&registry.system(system)?.summary()?.info));
         }
         ensure(&requirements, self.no_install)?;
         Ok(spec)
     }
 }
 
-fn up(name: &str, shape: &Shape) -> Result<(), Failure> {
-    let lab = detached::up(name, &shape.spec()?).map_err(failure)?;
+fn up(name: &str, shape: &Shape, registry: &Registry) -> Result<(), Failure> {
+    let lab = detached::up(name, &shape.spec(registry)?).map_err(failure)?;
     out(&format!(
         "lab {name} is up: {} nodes, inventory {}\n\
          run a command in its network: deposed lab exec --name {name} -- COMMAND\n",
@@ -145,8 +146,8 @@ fn up(name: &str, shape: &Shape) -> Result<(), Failure> {
 }
 
 /// Runs a command in a lab of its own, and ends as it ended.
-fn with(shape: &Shape, command: &[String]) -> Result<u8, Failure> {
-    let spec = shape.spec()?;
+fn with(shape: &Shape, command: &[String], registry: &Registry) -> Result<u8, Failure> {
+    let spec = shape.spec(registry)?;
     let hub = Hub::enter().map_err(failure)?;
     let lab = Lab::up(&hub, &spec).map_err(failure)?;
     let status = Command::new(&command[0])

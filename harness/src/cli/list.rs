@@ -1,103 +1,163 @@
-//! `deposed list`: what there is to choose from.
+//! `deposed list`: shows the contents of the registry.
 
-use std::fmt::Write as _;
+use clap::ValueEnum;
+use deposed_checkers::{Guarantees, MODELS};
+use deposed_nemeses::Preset;
 
-use deposed_checkers::Guarantees;
-use deposed_nemeses::{KINDS, Preset};
-use deposed_workloads::{bundled_systems, workloads};
+use super::out;
+use crate::{Failure, Registry, exit};
 
-use super::{Failure, out};
-use crate::exit;
-
-/// Show the systems, workloads, faults and models there are.
+/// List the available systems, workloads, faults and models.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// Only these
+    /// Show one topic in detail
     #[arg(value_enum)]
-    what: Option<What>,
+    topic: Option<Topic>,
+    /// Show only this entry of the topic
+    name: Option<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum What {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Topic {
     Systems,
     Workloads,
     Faults,
     Models,
 }
 
-pub(super) fn main(args: &Args) -> Result<u8, Failure> {
-    let parts = [
-        (What::Systems, systems_text as fn() -> String),
-        (What::Workloads, workloads_text),
-        (What::Faults, faults_text),
-        (What::Models, models_text),
-    ];
-    let wanted = parts.iter().filter(|(what, _)| args.what.is_none_or(|only| only == *what));
-    let text: Vec<String> = wanted.map(|(_, text)| text()).collect();
-    out(&text.join("\n"))?;
+/// A name, its one-line description, and lines of detail.
+type Entry = (String, String, Vec<String>);
+
+pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
+    let mut text = String::new();
+    for &topic in
+        Topic::value_variants().iter().filter(|&&topic| args.topic.is_none_or(|only| only == topic))
+    {
+        let (heading, mut entries) = match topic {
+            Topic::Systems => ("systems (deposed run SYSTEM)", systems(registry)?),
+            Topic::Workloads => ("workloads (--workload NAME)", workloads(registry)),
+            Topic::Faults => ("faults (--faults FAULT[:TARGET],… or one preset)", faults(registry)),
+            Topic::Models => ("models (deposed check FILE --model NAME)", models(registry)),
+        };
+        if let Some(name) = &args.name {
+            entries.retain(|entry| entry.0 == *name);
+            if entries.is_empty() {
+                return Err(Failure::nothing_selected(anyhow::anyhow!(
+                    "`{name}` is not among the {heading}"
+                )));
+            }
+        }
+        text += &format!("{heading}\n");
+        if args.topic.is_none() && matches!(topic, Topic::Faults | Topic::Models) {
+            for row in entries.chunks(4) {
+                text += row
+                    .iter()
+                    .map(|entry| format!("  {:<22}", entry.0))
+                    .collect::<String>()
+                    .trim_end();
+                text.push('\n');
+            }
+        } else {
+            for (name, about, details) in entries {
+                text += &format!("  {name:<18} {about}\n");
+                text.extend(
+                    details
+                        .iter()
+                        .filter(|_| args.topic.is_some())
+                        .map(|line| format!("      {line}\n")),
+                );
+            }
+        }
+        text.push('\n');
+    }
+    if args.topic.is_none() {
+        text += "Options and details: deposed list systems|workloads|faults|models [NAME]\n";
+    }
+    out(&text)?;
     Ok(exit::VALID)
 }
 
-fn systems_text() -> String {
-    let mut text = String::from("systems (deposed run SYSTEM)\n");
-    for system in bundled_systems().iter().flat_map(deposed_workloads::describe_source) {
-        let _ = writeln!(text, "  {:<14} {}", system.info.name, system.info.about);
-        let supports: Vec<&str> = system.info.supports.iter().map(String::as_str).collect();
-        let _ = writeln!(text, "  {:<14}   supports {}", "", supports.join(", "));
-        for (name, option) in &system.options {
+fn systems(registry: &Registry) -> Result<Vec<Entry>, Failure> {
+    let entries = registry.systems.iter().map(|(name, system)| {
+        let summary = system.summary()?;
+        let (info, defaults) = (&summary.info, &summary.info.defaults);
+        let runnable = registry
+            .workloads
+            .values()
+            .filter(|workload| workload.requires().is_subset(&info.supports));
+        let mut details = vec![format!(
+            "workloads: {}",
+            runnable.map(|workload| workload.name()).collect::<Vec<_>>().join(", ")
+        )];
+        details.extend(
+            defaults.workload.iter().map(|workload| format!("default workload: {workload}")),
+        );
+        details.extend(
+            (!defaults.faults.is_empty())
+                .then(|| format!("default faults: {}", defaults.faults.join(","))),
+        );
+        details.extend(
+            summary.faults.iter().map(|fault| format!("--faults {}: {}", fault.name, fault.about)),
+        );
+        for (name, option) in &summary.options {
             let values = if option.values.is_empty() {
                 String::new()
             } else {
                 format!(" ({})", option.values.join(" | "))
             };
-            let _ = writeln!(
-                text,
-                "  {:<14}   --set {name}={}{values}: {}",
-                "", option.default, option.about
-            );
+            details.push(format!("--set {name}={}{values}: {}", option.default, option.about));
         }
-    }
-    text
+        Ok((name.clone(), info.about.clone(), details))
+    });
+    entries.collect()
 }
 
-fn workloads_text() -> String {
-    let mut text = String::from("workloads (--workload)\n");
-    for workload in workloads() {
-        let _ = writeln!(text, "  {:<14} {}", workload.name(), workload.about());
-        let checkers: Vec<String> = workload
-            .checkers(&Guarantees::default())
-            .iter()
-            .map(|checker| checker.name().to_owned())
-            .collect();
-        let _ = writeln!(text, "  {:<14}   judged by {}", "", checkers.join(", "));
-    }
-    text
+fn workloads(registry: &Registry) -> Vec<Entry> {
+    let entries = registry.workloads.values().map(|workload| {
+        let checkers = workload.checkers(&Guarantees::default());
+        let online = if workload.retires_keys() { "; supports --fail-fast" } else { "" };
+        let mut details = vec![
+            format!("operations: {}", Vec::from_iter(workload.requires()).join(", ")),
+            format!(
+                "checkers: {}{online}",
+                checkers.iter().map(|checker| checker.name()).collect::<Vec<_>>().join(", ")
+            ),
+        ];
+        details.extend(
+            workload
+                .options()
+                .iter()
+                .map(|option| format!("-o {}={}: {}", option.name, option.default, option.about)),
+        );
+        (workload.name().into(), workload.about().into(), details)
+    });
+    entries.collect()
 }
 
-fn faults_text() -> String {
-    let mut text = String::from("faults (--faults FAULT[:TARGET],…)\n");
-    for kind in &KINDS {
-        let _ = writeln!(text, "  {:<14} {}", kind.name, kind.about);
-        for (word, about) in kind.arguments {
-            let _ = writeln!(text, "  {:<14}   :{word:<16} {about}", "");
-        }
-        let _ = writeln!(text, "  {:<14}   :{:<16} these nodes", "", "n1+n2");
-    }
-    text += "faults under one name (--faults NAME)\n";
-    for preset in &Preset::ALL {
-        let _ = writeln!(text, "  {:<14} {}", preset.name, preset.about);
-        let timing = preset.timing;
-        let (every, hold) = (timing.every.as_secs(), timing.hold.as_secs());
-        let _ =
-            writeln!(text, "  {:<14}   {}, every {every} s, held {hold} s", "", preset.faults());
-    }
-    text
+fn faults(registry: &Registry) -> Vec<Entry> {
+    let kinds = registry.nemeses.kinds();
+    let entries = kinds.iter().map(|kind| {
+        let details = match kinds.iter().find(|first| first.arguments == kind.arguments) {
+            Some(first) if first.name != kind.name && kind.arguments.len() > 1 => {
+                vec![format!("arguments as for {}", first.name)]
+            }
+            _ => {
+                kind.arguments.iter().map(|(word, about)| format!(":{word:<18} {about}")).collect()
+            }
+        };
+        (kind.name.to_string(), kind.about.to_string(), details)
+    });
+    entries
+        .chain(
+            Preset::ALL.iter().map(|preset| {
+                (preset.name.into(), format!("preset: {}", preset.about), Vec::new())
+            }),
+        )
+        .collect()
 }
 
-fn models_text() -> String {
-    let mut text = String::from("models (deposed check FILE --model MODEL)\n");
-    for model in deposed_checkers::MODELS {
-        let _ = writeln!(text, "  {:<14} {}", model.name, model.about);
-    }
-    text
+fn models(registry: &Registry) -> Vec<Entry> {
+    let added = registry.checkers.values().map(|kind| (kind.name, kind.about));
+    let all = MODELS.iter().map(|model| (model.name, model.about)).chain(added);
+    all.map(|(name, about)| (name.into(), about.into(), Vec::new())).collect()
 }

@@ -5,39 +5,38 @@ mod client;
 mod completions;
 mod convert;
 mod doctor;
-mod failure;
 mod heal;
 mod lab;
 mod list;
 mod output;
+mod plan_args;
 mod protections;
 mod report;
 mod run;
 mod run_log;
 mod screen;
 mod signals;
+mod values;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-pub(crate) use failure::Failure;
 pub(crate) use output::{note, out};
+use values::{ResultsArgs, duration};
 
-use crate::exit;
-use crate::run_folder::{RESULTS, RESULTS_VARIABLE};
+use crate::{Failure, Registry, exit};
 
-/// Injects faults into a replicated store, records what its clients see, and decides whether it
-/// kept its promises.
+/// Injects faults into a replicated store, records what its clients see, and checks that
+/// history against the store's guarantees.
 ///
-/// A first run, on a cluster of five nodes that it makes on this machine:
+/// A first run, on a temporary cluster on this machine:
 ///
 ///     deposed run etcd --time 30s --faults partition,kill,pause
 ///
 /// Exit codes: 0 valid, 1 invalid, 2 unknown, 3 the lab or a node failed, 4 nothing selected,
-/// 64 usage or configuration, 70 a bug of deposed, 130 or 143 interrupted.
+/// 64 usage or configuration, 70 a bug in deposed, 130 or 143 interrupted.
 #[derive(Debug, Parser)]
 #[command(name = "deposed", version, max_term_width = 100, verbatim_doc_comment)]
 struct Cli {
@@ -61,28 +60,14 @@ enum Command {
     Client(client::Args),
 }
 
-/// Where runs are kept.
-#[derive(Debug, Clone, clap::Args)]
-struct ResultsArgs {
-    /// Where runs are kept
-    #[arg(long, value_name = "FOLDER", default_value = RESULTS, env = RESULTS_VARIABLE)]
-    results: PathBuf,
-}
-
-/// A duration in which something can happen: `30s`, `1m 30s`, `500ms`.
-fn duration(text: &str) -> Result<Duration, String> {
-    match humantime::parse_duration(text) {
-        Ok(Duration::ZERO) => Err("a duration above 0".into()),
-        Ok(duration) => Ok(duration),
-        Err(wrong) => Err(format!("{wrong}; durations are written 30s, 1m 30s, 500ms")),
-    }
-}
-
-/// Runs the command that argv asks for.
-pub fn main() -> ExitCode {
-    // Parts of a lab are this program too; they never come back from here.
+/// Runs the `deposed` command line with the given components.
+///
+/// Call this first in `main`, before any thread or async runtime starts: labs and on-node clients
+/// execute the same binary again, and a run changes the process's network namespace.
+pub fn main(registry: Registry) -> ExitCode {
+    // In a helper process of a lab, this does not return.
     deposed_lab::run_helper_if_requested();
-    // Sent to a node under another name, it is the daemon of the bundled store.
+    // Uploaded to a node under this name, the binary is the daemon of the bundled store.
     let mut args = std::env::args_os();
     if args.next().is_some_and(|name| Path::new(&name).ends_with("standbyd")) {
         return deposed_standby::main(std::env::args_os());
@@ -90,29 +75,33 @@ pub fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
-            // `--help` and `--version` come here too, and are no mistakes.
+            // `--help` and `--version` come here too, and are not errors.
             let code = if error.use_stderr() { exit::USAGE } else { exit::VALID };
             let _ = error.print();
             return code.into();
         }
     };
     let done = match cli.command {
-        Command::Run(args) => run::main(*args),
-        Command::Check(args) => check::main(args),
+        Command::Run(args) => run::main(&args, &registry),
+        Command::Check(args) => check::main(&args, &registry),
         Command::Report(args) => report::main(&args),
-        Command::List(args) => list::main(&args),
+        Command::List(args) => list::main(&args, &registry),
         Command::Doctor(args) => doctor::main(&args),
         Command::Protections(args) => protections::main(&args),
-        Command::Lab(args) => lab::main(args),
+        Command::Lab(args) => lab::main(args, &registry),
         Command::Heal(args) => heal::main(&args),
         Command::Convert(args) => convert::main(&args),
         Command::Completions(args) => completions::main(&args),
-        Command::Client(args) => client::main(&args),
+        Command::Client(args) => client::main(&args, &registry),
     };
-    done.unwrap_or_else(Failure::print).into()
+    done.unwrap_or_else(|failure| {
+        note(&failure.to_string());
+        failure.code()
+    })
+    .into()
 }
 
-/// The command line's own description, for completions and for tests of the documentation.
+/// The definition of the command line, for completions and for tests of the documentation.
 pub fn command() -> clap::Command {
     use clap::CommandFactory;
     Cli::command()

@@ -1,23 +1,63 @@
-//! Writing to standard output and standard error.
+//! Writes to standard output and standard error.
 
+use std::fmt::Display;
 use std::io::{self, Write};
+use std::time::Duration;
 
-use super::Failure;
+use indicatif::{ProgressBar, ProgressStyle};
 
-/// Prints text to standard output. A reader that went away (`| head`) is no failure.
+use crate::Failure;
+use crate::event::{Event, Events};
+
+/// Prints text to standard output. A closed pipe, as with `| head`, is not an error.
 pub(crate) fn out(text: &str) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        Err(error) => Err(Failure::infrastructure(
-            anyhow::Error::from(error).context("write to standard output"),
-        )),
-        Ok(()) => Ok(()),
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(Failure::infrastructure(anyhow::anyhow!("write to standard output: {error}")))
+        }
+        _ => Ok(()),
     }
 }
 
-/// Says a line on standard error: what a person should know and a pipe should not get. That nobody
-/// can be told (a terminal that is gone) must not end what is being done: there is healing to do.
+/// Prints a line to standard error. Errors are ignored, so a lost terminal cannot stop healing.
 pub(crate) fn note(line: &str) {
     let _ = writeln!(io::stderr(), "deposed: {line}");
+}
+
+/// Joins items into newline-terminated lines.
+pub(super) fn lines(items: impl IntoIterator<Item = impl Display>) -> String {
+    items.into_iter().map(|item| format!("{item}\n")).collect()
+}
+
+/// Starts a spinner with the elapsed time if the event begins a step or a check. It is drawn only
+/// if standard error is a terminal, and is cleared when dropped.
+pub(super) fn spinner(event: &Event) -> Option<ProgressBar> {
+    let (label, message) = match event {
+        Event::Begun { step } => (*step, String::new()),
+        Event::Checking { checker, budget_s } => {
+            ("check", format!("of at most {budget_s}s  {checker}"))
+        }
+        _ => return None,
+    };
+    let style =
+        ProgressStyle::with_template(" {prefix:9} {spinner} {elapsed_precise} {wide_msg}").ok()?;
+    let spinner =
+        ProgressBar::new_spinner().with_style(style).with_prefix(label).with_message(message);
+    if !spinner.is_hidden() {
+        spinner.enable_steady_tick(Duration::from_millis(200));
+    }
+    Some(spinner)
+}
+
+/// Creates a listener that shows warnings and the progress of checks on standard error.
+pub(super) fn stderr_events() -> Events {
+    let mut active: Option<ProgressBar> = None;
+    Events::new(move |event| {
+        active.take().inspect(ProgressBar::finish_and_clear);
+        active = spinner(&event);
+        if let Event::Warned { warning } = event {
+            note(&warning);
+        }
+    })
 }

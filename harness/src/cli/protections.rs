@@ -15,8 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{Failure, ResultsArgs, note, out};
 use crate::exit;
 use crate::protections::{Finding, find};
-use crate::run_folder::RunFolder;
-use crate::verdict;
+use crate::run_dir::RunDir;
 
 /// Measure which protection holds against which fault, for which resource.
 ///
@@ -266,14 +265,11 @@ impl Measurement<'_> {
             }
         };
         let code = status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(exit::BUG);
-        Ok((code, RunFolder::find(&results, "latest").ok().map(|found| found.path().to_owned())))
+        Ok((code, RunDir::find(&results, "latest").ok().map(|found| found.path().to_owned())))
     }
 
     fn find(&self, folder: &Path, code: u8) -> Finding {
-        let results =
-            RunFolder::find(folder, ".").map_err(|error| error.to_string()).and_then(|folder| {
-                verdict::read_json::<Results>(&folder, "results.json").map_err(|e| e.to_string())
-            });
+        let results = crate::run_dir::read_json::<Results>(&folder.join("results.json"));
         match results {
             Ok(results) if code != exit::INFRASTRUCTURE => find(self.cell, &results),
             Ok(results) => Finding::untested(results.reason),

@@ -1,197 +1,261 @@
-//! What a run shows while it goes on: a bar and lines on a terminal, plain lines elsewhere, or one
-//! JSON object a line.
+//! Displays the progress of a run as a bar with lines, as plain lines, or as JSON lines.
 
-mod line;
-mod wording;
-
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
-use deposed_report::{Ending, Plan, check_line};
+use deposed_checkers::Verdict;
+use deposed_core::plan::Plan;
+use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Leadership, Op};
+use deposed_report::{Ending, check_line};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::{Failure, out};
-use crate::life::Conclusion;
-use crate::progress::{Progress, Told};
-use crate::run::{Phase, RunEvent};
-use line::{Tone, row};
+use super::output::{out, spinner};
+use crate::Failure;
+use crate::event::{Event, Events};
+use crate::interpreter::{Counts, LaneEnd, Phase, Progress, RunEvent};
+use crate::runner::RunResult;
 
-/// How a run is shown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+/// Interval between progress lines when there is no bar.
+const LINE_INTERVAL_NS: u64 = 10_000_000_000;
+
+/// The format of the progress output.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Output {
-    /// A bar and lines on a terminal, lines elsewhere.
+    /// A progress bar on a terminal, otherwise plain
     Auto,
-    /// Lines.
+    /// Lines of text
+    #[default]
     Plain,
-    /// One JSON object a line.
+    /// One JSON object per line
     Json,
 }
 
-/// Without a bar, the run is reported on this often.
-const LINE_EVERY_NS: u64 = 10_000_000_000;
-
-/// Shows a run.
+/// The display of one run.
 pub(super) struct Screen(Arc<Mutex<State>>);
 
+#[derive(Default)]
 struct State {
-    json: bool,
-    colour: bool,
+    /// `Auto` only on a terminal.
+    output: Output,
     bar: Option<ProgressBar>,
     time_limit_ns: u64,
-    next_line_ns: u64,
-    /// What is in force now, for the bar.
-    fault: Option<String>,
-}
-
-impl Output {
-    /// A screen for a run, with the plan on it.
-    pub(super) fn screen(self, plan: &Plan, folder: &Path) -> Screen {
-        let terminal = self == Self::Auto && std::io::stdout().is_terminal();
-        let state = State {
-            json: self == Self::Json,
-            colour: terminal && std::env::var_os("NO_COLOR").is_none(),
-            bar: terminal.then(bar),
-            time_limit_ns: plan.limits.time_ms * 1_000_000,
-            next_line_ns: LINE_EVERY_NS,
-            fault: None,
-        };
-        let screen = Screen(Arc::new(Mutex::new(state)));
-        screen.progress().tell(Told::Planned {
-            plan: Box::new(plan.clone()),
-            folder: folder.display().to_string(),
-        });
-        screen
-    }
-}
-
-fn bar() -> ProgressBar {
-    let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout_with_hz(10));
-    let style = ProgressStyle::with_template(" run       [{bar:24}] {msg}");
-    bar.set_style(style.expect("a sound template").progress_chars("=> "));
-    bar
+    last_line_ns: u64,
+    /// The active faults by injection id.
+    faults: BTreeMap<u64, String>,
+    leaders: String,
 }
 
 impl Screen {
-    /// Where the run tells what it does.
-    pub(super) fn progress(&self) -> Progress {
-        let state = Arc::clone(&self.0);
-        Progress::new(move |told| state.lock().unwrap_or_else(PoisonError::into_inner).show(&told))
+    pub(super) fn new(output: Output) -> Self {
+        let output = if output == Output::Auto && !std::io::stdout().is_terminal() {
+            Output::Plain
+        } else {
+            output
+        };
+        Self(Arc::new(Mutex::new(State { output, ..State::default() })))
     }
 
-    /// Shows how the run ended, and the exit code it ends with.
-    pub(super) fn close(&self, conclusion: &Conclusion, exit: u8) -> Result<(), Failure> {
-        let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(bar) = &state.bar {
-            bar.finish_and_clear();
-        }
-        if state.json {
-            let lines: Vec<_> = conclusion.closing.iter().map(ToString::to_string).collect();
-            let closing = serde_json::json!({
-                "event": "closed",
-                "ending": conclusion.ending,
-                "verdict": conclusion.verdict,
-                "exit": exit,
-                "lines": lines,
+    /// Returns the listener that updates the display.
+    pub(super) fn events(&self) -> Events {
+        let state = Arc::clone(&self.0);
+        Events::new(move |event| state.lock().unwrap_or_else(PoisonError::into_inner).show(&event))
+    }
+
+    /// Prints the result.
+    pub(super) fn close(&self, result: &RunResult) -> Result<(), Failure> {
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        state.replace_bar(|| None);
+        let RunResult { ending, verdict, summary } = result;
+        if state.output == Output::Json {
+            let lines: Vec<_> = summary.iter().map(ToString::to_string).collect();
+            let closed = serde_json::json!({
+                "event": "closed", "ending": ending, "verdict": verdict, "exit": result.exit_code(), "lines": lines,
             });
-            return out(&format!("{closing}\n"));
+            return out(&format!("{closed}\n"));
         }
-        let mut text = String::from("\n");
-        match &conclusion.ending {
-            Ending::Normal | Ending::Untold => {}
+        out("\n")?;
+        match ending {
+            Ending::Normal | Ending::Unknown => {}
             Ending::Interrupted { by } => {
-                text += &state.row("ended", &format!("interrupted by {by}"), Tone::Doubt);
+                state.print("ended", &format!("interrupted by {by}"), Some(Verdict::Unknown))
             }
-            Ending::Infrastructure { reason } => text += &state.row("FAILED", reason, Tone::Bad),
-            Ending::Bug { reason } => {
-                text += &state.row("BUG", &format!("of deposed: {reason}"), Tone::Bad);
+            Ending::Client { reason } | Ending::Infrastructure { reason } => {
+                state.print("FAILED", reason, Some(Verdict::Invalid))
             }
+            Ending::Bug { reason } => state.print("BUG", reason, Some(Verdict::Invalid)),
         }
-        for line in &conclusion.closing {
-            text += &state.row(&line.label, &line.text, Tone::of(line.verdict));
-        }
-        out(&text)
+        summary.iter().for_each(|line| state.print(&line.label, &line.text, line.verdict));
+        Ok(())
     }
 }
 
 impl State {
-    fn row(&self, label: &str, text: &str, tone: Tone) -> String {
-        row(label, text, tone, self.colour)
+    /// Prints a row above the bar, in the colour of a verdict. Errors must not stop the run.
+    fn print(&self, label: &str, text: &str, colour: Option<Verdict>) {
+        let row = format!(" {label:<9} {}", text.trim_end().replace('\n', "\n           "));
+        let row = match colour
+            .filter(|_| self.output == Output::Auto && std::env::var_os("NO_COLOR").is_none())
+        {
+            None => format!("{row}\n"),
+            Some(Verdict::Valid) => format!("\x1b[32m{row}\x1b[0m\n"),
+            Some(Verdict::Unknown) => format!("\x1b[33m{row}\x1b[0m\n"),
+            Some(Verdict::Invalid) => format!("\x1b[1;31m{row}\x1b[0m\n"),
+        };
+        let _ = self.bar.as_ref().map_or_else(|| out(&row), |bar| bar.suspend(|| out(&row)));
     }
 
-    /// A line above the bar, if there is one.
-    fn print(&self, label: &str, text: &str, tone: Tone) {
-        let row = self.row(label, text, tone);
-        match &self.bar {
-            Some(bar) => bar.suspend(|| drop(out(&row))),
-            // Nobody can be told that nothing can be told.
-            None => drop(out(&row)),
-        }
+    fn replace_bar(&mut self, next: impl FnOnce() -> Option<ProgressBar>) {
+        self.bar.take().inspect(ProgressBar::finish_and_clear);
+        self.bar = (self.output == Output::Auto).then(next).flatten();
     }
 
-    fn show(&mut self, told: &Told) {
-        if self.json {
-            if let Ok(line) = serde_json::to_string(told) {
-                let _ = out(&format!("{line}\n"));
+    fn show(&mut self, event: &Event) {
+        match event {
+            _ if self.output == Output::Json => {
+                drop(out(&format!("{}\n", serde_json::json!(event))))
             }
-            return;
-        }
-        match told {
-            Told::Planned { plan, folder } => {
-                self.print("plan", &wording::plan(plan), Tone::Plain);
-                self.print("", folder, Tone::Faint);
+            Event::Planned { plan, dir } => {
+                self.time_limit_ns = plan.limits.time.as_nanos() as u64;
+                self.print("plan", &format!("{}\n{dir}", describe(plan)), None);
             }
-            Told::Begun { .. } => {}
-            Told::Done { step, detail, took_ms } => {
-                let took = Duration::from_millis(*took_ms).as_secs_f64();
-                let text = format!("{detail:<58} {took:>6.1} s");
-                self.print(wording::step(*step), &text, Tone::Plain);
+            Event::Begun { .. } | Event::Checking { .. } => self.replace_bar(|| spinner(event)),
+            Event::Done { step, detail, took_ms } => {
+                self.replace_bar(|| None);
+                self.print(
+                    step,
+                    &format!("{detail:<58} {:>6.1} s", *took_ms as f64 / 1000.0),
+                    None,
+                );
             }
-            Told::Run { run } => self.show_run(run),
-            Told::Checked { check } => {
+            Event::Run { run } => self.show_run(run),
+            Event::Checked { check } => {
                 let line = check_line(check);
-                self.print(&line.label, &line.text, Tone::of(line.verdict));
+                self.print(&line.label, &line.text, line.verdict);
             }
-            Told::Warned { warning } => self.print("warning", warning, Tone::Doubt),
+            Event::Warned { warning } => self.print("warning", warning, Some(Verdict::Unknown)),
         }
     }
 
     fn show_run(&mut self, event: &RunEvent) {
         match event {
-            RunEvent::Progress(progress) => {
-                let text = wording::progress(progress, self.time_limit_ns, self.fault.as_deref());
-                if let Some(bar) = &self.bar {
-                    bar.set_length(self.time_limit_ns.max(1));
-                    bar.set_position(progress.time.min(self.time_limit_ns));
-                    bar.set_message(text);
-                } else if progress.time >= self.next_line_ns && progress.time < self.time_limit_ns {
-                    self.next_line_ns = progress.time + LINE_EVERY_NS;
-                    self.print("run", &text, Tone::Plain);
-                }
+            RunEvent::Phase { phase: Phase::Main, .. } => {
+                let bar = ProgressBar::with_draw_target(
+                    Some(self.time_limit_ns),
+                    ProgressDrawTarget::stdout_with_hz(10),
+                );
+                let style = ProgressStyle::with_template(" run       [{bar:24}] {wide_msg}");
+                self.replace_bar(|| Some(bar.with_style(style.ok()?.progress_chars("=> "))));
             }
-            RunEvent::Fault { op } => {
-                if let Some(line) = wording::fault(op) {
-                    self.fault = line.in_force.then(|| line.text.clone());
-                    let text = format!("{:<6} {}", line.word, line.text);
-                    self.print(&wording::clock(op.time), &text, line.tone);
-                }
-            }
-            RunEvent::LaneEnded { lane, end, .. } => {
-                if let Some(text) = wording::lane_ended(lane, end) {
-                    self.print("warning", &text, Tone::Doubt);
-                }
+            RunEvent::Phase { phase: Phase::Heal, time } => {
+                self.print(&clock(*time), "waiting for recovery", None)
             }
             RunEvent::Phase { phase: Phase::Final, time } => {
-                self.print(&wording::clock(*time), "final reads", Tone::Plain);
+                self.print(&clock(*time), "final reads", None)
             }
-            RunEvent::Phase { .. } => {}
+            RunEvent::Progress(progress) => self.show_progress(progress),
+            RunEvent::Fault { op } => self.show_nemesis(op),
+            RunEvent::LaneEnded { lane, end: LaneEnd::Failed { reason }, .. } => {
+                self.print(
+                    "warning",
+                    &format!("fault {lane} failed: {reason}"),
+                    Some(Verdict::Unknown),
+                );
+            }
+            RunEvent::LaneEnded { .. } => {}
             RunEvent::Ended(outcome) => {
-                if let Some(bar) = self.bar.take() {
-                    bar.finish_and_clear();
-                }
-                self.print("run", &wording::outcome(outcome), Tone::Plain);
+                let (counts, latency) = (outcome.totals.counts(), outcome.totals.latency);
+                let (p50, p99) = (latency.p50_us as f64 / 1e3, latency.p99_us as f64 / 1e3);
+                let (total, seconds) = (counts.total(), outcome.time as f64 / 1e9);
+                self.print("run", &format!("{total} operations in {seconds:.1} s  {}  p50 {p50:.1} ms  p99 {p99:.0} ms", shares(counts)), None);
             }
         }
     }
+
+    fn show_progress(&mut self, Progress { time, rate, total, latency, .. }: &Progress) {
+        let latency = match latency.p99_us {
+            0 => "no successes".to_owned(),
+            micros => format!("p99 {:.0} ms", micros as f64 / 1e3),
+        };
+        let (time, limit) = (self.time_limit_ns.min(*time), self.time_limit_ns);
+        let mut text = format!(
+            "{}/{}  {rate:.0} op/s  {}  {latency}",
+            clock(time),
+            clock(limit),
+            shares(total.values().sum())
+        );
+        text.extend(self.faults.values().map(|fault| format!("  [{fault}]")));
+        if let Some(bar) = &self.bar {
+            bar.set_position(time);
+            bar.set_message(text);
+        } else if (self.last_line_ns + LINE_INTERVAL_NS..limit).contains(&time) {
+            self.last_line_ns = time;
+            self.print("run", &text, None);
+        }
+    }
+
+    /// Shows a new set of leaders, or the evidence for an injection or a heal.
+    fn show_nemesis(&mut self, op: &Op) {
+        let history = History::from_ops(Header::default(), [op]);
+        if let Some(Leadership { leaders, .. }) = Leadership::parse(history.op(0)) {
+            let names =
+                leaders.iter().map(|leader| &*leader.node).collect::<Vec<_>>().join(" and ");
+            if !names.is_empty() && names != self.leaders {
+                self.print(&clock(op.time), &format!("leader {names}"), None);
+                self.leaders = names;
+            }
+        }
+        let Some(FaultEvent { fault, id, action, nodes, evidence: Some(evidence), .. }) =
+            FaultEvent::parse(history.op(0))
+        else {
+            return;
+        };
+        let (mark, colour) = match evidence.effect {
+            Effect::Proven => ('✓', None),
+            Effect::Skipped => ('–', None),
+            Effect::Indeterminate => ('?', Some(Verdict::Unknown)),
+        };
+        let active = format!("{fault} {mark}");
+        let (word, previous) = match action {
+            FaultAction::Heal => ("heal", self.faults.remove(&id)),
+            _ if evidence.effect == Effect::Skipped => ("fault", None),
+            FaultAction::Hold => ("held", self.faults.insert(id, active.clone())),
+            _ => ("fault", self.faults.insert(id, active.clone())),
+        };
+        // The evidence taken just before healing is shown only if it changes the conclusion.
+        if action != FaultAction::Hold || previous != Some(active) {
+            self.print(
+                &clock(op.time),
+                &format!(
+                    "{word:<6} {fault:<10} {:<22} {mark} {}",
+                    nodes.join(" "),
+                    evidence.summary
+                ),
+                colour,
+            );
+        }
+    }
+}
+
+fn describe(plan: &Plan) -> String {
+    let rate = plan.load.rate.map_or("unthrottled".into(), |rate| format!("~{rate:.0} op/s"));
+    let faults = if plan.faults.is_empty() { "none".into() } else { plan.fault_specs().join(" ") };
+    let (nodes, clients, seconds) =
+        (plan.cluster.nodes.len(), plan.load.concurrency, plan.limits.time.as_secs());
+    format!(
+        "{}  seed {:#x}  {} {}  {nodes} nodes  {clients} clients  {rate}  {seconds} s  faults: {faults}",
+        plan.id, plan.seed, plan.system.name, plan.workload.name
+    )
+}
+
+/// Formats a time since the start of the run as `MM:SS`.
+fn clock(time_ns: u64) -> String {
+    let seconds = time_ns / 1_000_000_000;
+    format!("{:02}:{:02}", seconds / 60, seconds % 60)
+}
+
+fn shares(counts: Counts) -> String {
+    let [ok, fail, info] = [counts.ok, counts.fail, counts.info]
+        .map(|n| n as f64 * 100.0 / counts.total().max(1) as f64);
+    format!("ok {ok:.1} %  fail {fail:.1} %  info {info:.1} %")
 }

@@ -1,4 +1,4 @@
-//! Ctrl-C and its relatives.
+//! Turns SIGINT, SIGTERM and SIGHUP into interrupts of a run.
 
 use std::io;
 
@@ -6,18 +6,14 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::note;
 use crate::exit;
-use crate::run::{Interrupt, Urgency};
+use crate::interrupt::{Interrupt, Urgency};
 
-/// What SIGTERM is called in an ending.
-pub(super) const TERMINATE: &str = "SIGTERM";
-
-/// Turns signals into interrupts: the first ends the run in its own time, the second heals only,
-/// the third leaves at once.
-/// `advice` says what to do about faults that may still be in force then.
+/// Installs the handlers. The first signal stops the run, the second skips everything but cleanup,
+/// and the third prints `advice` and exits.
 pub(super) fn listen(interrupt: &Interrupt, advice: String) -> io::Result<()> {
     let mut signals = [
         ("SIGINT", exit::INTERRUPTED, signal(SignalKind::interrupt())?),
-        (TERMINATE, exit::TERMINATED, signal(SignalKind::terminate())?),
+        ("SIGTERM", exit::TERMINATED, signal(SignalKind::terminate())?),
         ("SIGHUP", exit::TERMINATED, signal(SignalKind::hangup())?),
     ];
     let interrupt = interrupt.clone();
@@ -30,16 +26,14 @@ pub(super) fn listen(interrupt: &Interrupt, advice: String) -> io::Result<()> {
                 _ = hup.2.recv() => (hup.0, hup.1),
             };
             if interrupt.urgency() == Urgency::HealOnly {
-                note(&format!("left at once; {advice}"));
+                note(&format!("exiting immediately; {advice}"));
                 std::process::exit(i32::from(code));
             }
             match interrupt.raise(name) {
                 Urgency::HealOnly => {
-                    note("interrupted again: healing only; once more to leave at once")
+                    note("interrupted again: healing only; once more to exit immediately")
                 }
-                _ => note(
-                    "interrupted: stopping, healing, judging what is there; again to heal only",
-                ),
+                _ => note("interrupted: stopping, healing and checking; again to heal only"),
             }
         }
     });

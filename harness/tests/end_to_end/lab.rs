@@ -1,50 +1,50 @@
-//! A lab that stays up while a test goes on.
+//! A detached lab for tests that need access to the nodes.
 
 use std::process::Command;
 
-use crate::bench::{Bench, Ran};
+use crate::sandbox::{Finished, Sandbox};
 
-/// A lab in the background with what etcd needs; it is gone with this, also where a test fails.
-pub(crate) struct LabUp<'a> {
-    bench: &'a Bench,
+/// A lab with etcd installed, which is taken down when dropped.
+pub(crate) struct DetachedLab<'a> {
+    sandbox: &'a Sandbox,
     pub(crate) name: String,
 }
 
-impl<'a> LabUp<'a> {
-    /// One whose name begins with a word.
-    pub(crate) fn new(bench: &'a Bench, word: &str, nodes: u8) -> Self {
-        let lab = Self { bench, name: format!("{word}{}", std::process::id()) };
-        bench.run(&format!("lab up --nodes {nodes} --for etcd --name {}", lab.name)).ends_with(0);
+impl<'a> DetachedLab<'a> {
+    /// Starts a lab whose name begins with `word`.
+    pub(crate) fn new(sandbox: &'a Sandbox, word: &str, nodes: u8) -> Self {
+        let lab = Self { sandbox, name: format!("{word}{}", std::process::id()) };
+        sandbox.run(&format!("lab up --nodes {nodes} --for etcd --name {}", lab.name)).exits(0);
         lab
     }
 
-    /// The binary in the lab's network.
+    /// A command that runs deposed in the lab's network.
     pub(crate) fn deposed(&self, words: &str) -> Command {
         let (name, binary) = (&self.name, env!("CARGO_BIN_EXE_deposed"));
-        self.bench.deposed(&format!("lab exec --name {name} -- {binary} {words}"))
+        self.sandbox.deposed(&format!("lab exec --name {name} -- {binary} {words}"))
     }
 
-    pub(crate) fn run(&self, words: &str) -> Ran {
-        Ran::of(self.deposed(words).output().unwrap())
+    pub(crate) fn run(&self, words: &str) -> Finished {
+        Finished::of(self.deposed(words).output().unwrap())
     }
 
-    /// A script on a node.
+    /// A command that runs a script on a node.
     pub(crate) fn ssh(&self, node: &str, script: &str) -> Command {
-        let mut ssh = self.bench.deposed(&format!("lab ssh --name {} {node}", self.name));
+        let mut ssh = self.sandbox.deposed(&format!("lab ssh --name {} {node}", self.name));
         ssh.arg(script);
         ssh
     }
 
-    pub(crate) fn on(&self, node: &str, script: &str) -> Ran {
-        Ran::of(self.ssh(node, script).output().unwrap())
+    pub(crate) fn on(&self, node: &str, script: &str) -> Finished {
+        Finished::of(self.ssh(node, script).output().unwrap())
     }
 }
 
-impl Drop for LabUp<'_> {
+impl Drop for DetachedLab<'_> {
     fn drop(&mut self) {
-        let down = self.bench.run(&format!("lab down --name {}", self.name));
+        let down = self.sandbox.run(&format!("lab down --name {}", self.name));
         if !std::thread::panicking() {
-            down.ends_with(0);
+            down.exits(0);
         }
     }
 }

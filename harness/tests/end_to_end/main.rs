@@ -1,19 +1,21 @@
-//! The product as its users run it: the real binary, real labs, a real store, real faults.
+//! End-to-end tests of the binary with real labs, stores and faults.
 //!
-//! These tests need root and a Debian machine; where that is missing they fail, they do not pass.
-//! Two go on at a time, however many cores there are: they mostly wait, but more on one machine would
-//! measure each other.
+//! They need root on a Debian machine and fail without it. At most two run at a time, because more
+//! would distort each other's timing.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop where it stands")]
 
-mod bench;
 mod clusters;
-mod controllers;
+mod errors;
 mod faults;
 mod findings;
-mod held;
 mod histories;
+mod interruptions;
 mod lab;
-mod mistakes;
+mod library;
+mod machines;
 mod processes;
+mod recording;
+mod sandbox;
+mod trust;
 mod waiting;

@@ -1,9 +1,9 @@
-//! Processes of the machine.
+//! Inspection and signalling of local processes.
 
 use std::process::{Child, Command};
 
 /// Every process that descends from one, itself included.
-pub(crate) fn family(of: u32) -> Vec<u32> {
+pub(crate) fn process_tree(of: u32) -> Vec<u32> {
     let parents: Vec<(u32, u32)> = std::fs::read_dir("/proc")
         .unwrap()
         .flatten()
@@ -14,18 +14,18 @@ pub(crate) fn family(of: u32) -> Vec<u32> {
             Some((pid, parent))
         })
         .collect();
-    let mut family = vec![of];
+    let mut process_tree = vec![of];
     let mut next = 0;
-    while next < family.len() {
-        let parent = family[next];
-        family.extend(parents.iter().filter(|(_, of)| *of == parent).map(|(pid, _)| *pid));
+    while next < process_tree.len() {
+        let parent = process_tree[next];
+        process_tree.extend(parents.iter().filter(|(_, of)| *of == parent).map(|(pid, _)| *pid));
         next += 1;
     }
-    family
+    process_tree
 }
 
-/// Whether a process still runs; one that only waits to be reaped does not.
-pub(crate) fn runs(pid: u32) -> bool {
+/// Whether a process exists and is not a zombie.
+pub(crate) fn is_alive(pid: u32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat"))
         .ok()
         .and_then(|stat| Some(stat.rsplit_once(')')?.1.trim_start().chars().next()? != 'Z'))

@@ -1,8 +1,8 @@
-//! Waiting for what has to come.
+//! Polling for a condition.
 
 use std::time::{Duration, Instant};
 
-/// Waits for something, at most half a minute.
+/// Waits up to half a minute for a condition.
 #[track_caller]
 pub(crate) fn until(what: &str, happens: impl FnMut() -> bool) {
     within(Duration::from_secs(30), what, happens);

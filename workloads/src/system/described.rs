@@ -25,7 +25,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 const PRIMARIES_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The part of a description that is known without a cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SystemSummary {
     /// The general properties. Loading adds the failover time and the secrets of a run.
     pub info: SystemInfo,

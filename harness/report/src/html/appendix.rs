@@ -47,7 +47,7 @@ impl Report<'_> {
 
     fn html_plan(&self) -> Markup {
         let plan = self.run.plan;
-        let ms = phrase::duration_ms;
+        let ms = |time: std::time::Duration| phrase::duration_ms(time.as_millis() as u64);
         let rate =
             plan.load.rate.map_or("as fast as answered".into(), |r| format!("{r} per second"));
         let place = if plan.load.on_nodes { " on the nodes they speak to" } else { "" };
@@ -55,21 +55,21 @@ impl Report<'_> {
             ("command", plan.argv.join(" ")),
             ("system", with_options(&plan.system.name, &plan.system.options)),
             ("workload", with_options(&plan.workload.name, &plan.workload.options)),
-            ("faults", with_options(&plan.faults.lanes.join(", "), &plan.faults.options)),
-            ("fault interval", ms(plan.faults.interval_ms)),
+            ("faults", plan.fault_specs().join(", ")),
+            ("fault interval", plan.faults.interval.map(ms).unwrap_or_default()),
+            ("fault duration", plan.faults.duration.map(ms).unwrap_or_default()),
             ("cluster", plan.cluster.origin.clone()),
             ("clients", format!("{} at a time{place}, {rate}", plan.load.concurrency)),
-            ("time limit", ms(plan.limits.time_ms)),
-            ("limit of one call", ms(plan.limits.op_ms)),
+            ("time limit", ms(plan.limits.time)),
+            ("limit of one call", ms(plan.limits.op_timeout)),
             (
                 "limits of a check",
                 format!(
                     "{}, {}",
-                    ms(plan.limits.check_ms),
+                    ms(plan.limits.check_time),
                     phrase::memory(plan.limits.check_memory_bytes)
                 ),
             ),
-            ("checkers", plan.checkers.join(", ")),
         ];
         html! {
             table.plan {
@@ -97,7 +97,7 @@ impl Report<'_> {
                             (machine("controller", "", &environment.controller))
                         }
                         @for node in plan.cluster.nodes.iter().take(ROWS_MAX) {
-                            (machine(&node.name, &node.addr, host(&node.name)))
+                            (machine(&node.name, &node.addr.to_string(), host(&node.name)))
                         }
                     }
                 }
@@ -136,7 +136,7 @@ fn machine(name: &str, addr: &str, host: &Host) -> Markup {
     }
 }
 
-fn with_options(name: &str, options: &BTreeMap<String, String>) -> String {
+fn with_options(name: &str, options: &BTreeMap<String, impl std::fmt::Display>) -> String {
     if options.is_empty() {
         return name.to_owned();
     }

@@ -46,11 +46,7 @@ impl Report<'_> {
         let plan = self.run.plan;
         let version = plan.system_version().map_or(String::new(), |v| format!(" {v}"));
         // What was asked for on the command line; the rest is in the appendix.
-        let typed = |option: &str| {
-            let flag = format!("--{}", option.replace('_', "-"));
-            plan.argv.iter().any(|word| word.split('=').next() == Some(flag.as_str()))
-        };
-        let options = plan.system.options.iter().filter(|(option, _)| typed(option));
+        let options = plan.system.set.iter();
         let options: Vec<String> = options.map(|(k, v)| format!("{k} = {v}")).collect();
         let options =
             if options.is_empty() { String::new() } else { format!(" ({})", options.join(", ")) };
@@ -58,7 +54,7 @@ impl Report<'_> {
     }
 
     fn faults_text(&self) -> String {
-        let lanes = &self.run.plan.faults.lanes;
+        let lanes = self.run.plan.fault_specs();
         if lanes.is_empty() { "none".into() } else { phrase::clean(&lanes.join(", ")) }
     }
 
@@ -66,18 +62,20 @@ impl Report<'_> {
     fn ending_note(&self) -> Option<String> {
         let told = self.verdict == Verdict::Unknown;
         Some(match self.run.ending {
-            Ending::Infrastructure { .. } | Ending::Bug { .. } if told => return None,
+            Ending::Client { .. } | Ending::Infrastructure { .. } | Ending::Bug { .. } if told => {
+                return None;
+            }
             Ending::Normal => return None,
             Ending::Interrupted { by } => {
                 format!("Stopped early by {}; judged on what was recorded.", phrase::clean(by))
             }
-            Ending::Infrastructure { reason } => {
+            Ending::Client { reason } | Ending::Infrastructure { reason } => {
                 format!("The run failed, not the store: {}", clause(reason))
             }
             Ending::Bug { reason } => {
                 format!("The run ended by a bug of deposed: {}", clause(reason))
             }
-            Ending::Untold => "How the run ended is not known.".into(),
+            Ending::Unknown => "How the run ended is not known.".into(),
         })
     }
 }

@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use deposed_checkers::{
     Analysis, Anomaly, Distribution, Edge, EdgeKind, Figures, Occurrences, Undecided,
 };
+use deposed_core::plan::*;
+use deposed_core::{FaultPlan, Node};
 use deposed_history::{Header, History, Op, OpType, Outcome, Process, Value};
-use deposed_report::{
-    Check, Claim, ClusterPlan, Ending, Environment, FaultPlan, File, Host, Interest, Limits, Load,
-    LogExcerpt, LogLine, PLAN_SCHEMA, Plan, PlannedNode, Report, Run, SystemPlan, WorkloadPlan,
-};
+use deposed_report::{Check, Ending, File, Interest, LogExcerpt, LogLine, Report, Run};
 
 use store::{Fault, Imitation};
 
@@ -75,6 +74,7 @@ pub(crate) fn stale_read() -> Sample {
     linearizable.anomaly_count = count;
     let logs = logs(&history, &linearizable.anomalies[0]);
     let mut plan = plan(&["partition"], 30);
+    plan.system.set.insert("read".into(), "serializable".into());
     plan.system.options.insert("read".into(), "serializable".into());
     plan.system.options.insert("client_port".into(), "2379".into());
     plan.argv.extend(["--read".into(), "serializable".into()]);
@@ -371,7 +371,7 @@ pub(crate) fn tangle() -> Sample {
     Sample {
         name: "tangle",
         plan: plan(&["partition", "pause"], 10),
-        ending: Ending::Untold,
+        ending: Ending::Unknown,
         checks: vec![stats(&history, &[]), check(linearizable, 3)],
         logs: Vec::new(),
         files: files(),
@@ -392,11 +392,12 @@ fn header() -> Header {
 
 fn plan(lanes: &[&str], seconds: u64) -> Plan {
     let host = |packages: &[(&str, &str)]| Host {
+        utc_offset_s: 0,
         kernel: "Linux 6.1.0-28-amd64".into(),
         os: "Debian GNU/Linux 12 (bookworm)".into(),
         packages: packages.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect(),
     };
-    let node = |i: u8| PlannedNode { name: format!("n{i}"), addr: format!("10.73.0.{i}") };
+    let node = |i: u8| Node::new(format!("n{i}"), [10, 73, 0, i].into());
     let faults = if lanes.is_empty() { String::new() } else { lanes.join(",") };
     let mut argv: Vec<String> = ["deposed", "run", "etcd"].map(Into::into).to_vec();
     argv.extend(["--time".into(), format!("{seconds}s")]);
@@ -412,33 +413,27 @@ fn plan(lanes: &[&str], seconds: u64) -> Plan {
         seed: 6_840_112_233,
         system: SystemPlan {
             name: "etcd".into(),
-            version: None,
-            options: BTreeMap::new(),
-            guarantees: None,
+
             claims: vec![Claim {
                 checker: Some("linearizable".into()),
                 quote: "etcd ensures linearizability for all other operations by default".into(),
                 source: "https://etcd.io/docs/v3.4/learning/api_guarantees/".into(),
             }],
+            ..SystemPlan::default()
         },
         workload: WorkloadPlan {
             name: "register".into(),
-            options: [("keys".to_owned(), "8".to_owned())].into(),
+            options: [("keys".to_owned(), 8)].into(),
         },
         faults: FaultPlan {
-            lanes: lanes.iter().map(|lane| (*lane).into()).collect(),
-            interval_ms: 10_000,
+            faults: lanes.iter().map(|lane| (*lane).into()).collect(),
+            interval: Some(std::time::Duration::from_secs(10)),
             ..FaultPlan::default()
         },
-        cluster: ClusterPlan { origin: "embedded lab".into(), nodes: (1..=5).map(node).collect() },
+        cluster: ClusterPlan { nodes: (1..=5).map(node).collect(), ..ClusterPlan::default() },
         load: Load { concurrency: 20, on_nodes: false, rate: None },
-        limits: Limits {
-            time_ms: seconds * 1_000,
-            op_ms: 5_000,
-            check_ms: 60_000,
-            check_memory_bytes: 4 << 30,
-        },
-        checkers: vec!["stats".into(), "linearizable".into()],
+        limits: Limits { time: std::time::Duration::from_secs(seconds), ..Limits::default() },
+
         environment: Some(Environment {
             system_version: Some("3.4.23".into()),
             controller: host(&[]),
@@ -446,6 +441,7 @@ fn plan(lanes: &[&str], seconds: u64) -> Plan {
                 .map(|i| (format!("n{i}"), host(&[("etcd-server", "3.4.23+dfsg-4+deb12u2")])))
                 .collect(),
         }),
+        ..Plan::default()
     }
 }
 

@@ -1,0 +1,256 @@
+//! The test plan, stored as `plan.json`: everything needed to run a test and to check its history.
+//!
+//! Flags, a suite or Rust code start from [`Plan::new`] and set fields. Resolving the plan fills in
+//! the defaults that depend on the system, and overwrites the fields marked *derived*. A resolved
+//! plan can be edited and resolved again, which is how a run is repeated.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use deposed_checkers::Guarantees;
+use serde::{Deserialize, Serialize};
+
+use crate::{FaultPlan, Node, StoreBuild, SystemSource};
+
+/// The schema version of `plan.json` that this build writes.
+pub const PLAN_SCHEMA: u32 = 2;
+
+/// The complete configuration of one run.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Plan {
+    /// Derived: the schema version.
+    pub schema: u32,
+    /// Derived: the run's short hexadecimal id, which ends the name of its directory.
+    pub id: String,
+    /// Derived: the time at which the plan was resolved.
+    pub created: DateTime<Utc>,
+    /// Derived: the version of deposed.
+    pub deposed: String,
+    /// The command line that produced the plan, if any.
+    pub argv: Vec<String>,
+    /// Random seed for operations and faults. It does not control thread or message interleaving.
+    pub seed: u64,
+    /// The system under test.
+    pub system: SystemPlan,
+    /// The client operations.
+    pub workload: WorkloadPlan,
+    /// The faults. An empty list selects the system's default; `none` selects no faults.
+    pub faults: FaultPlan,
+    /// The minimum that a run must exercise to be `valid`.
+    pub required: Required,
+    /// The nodes.
+    pub cluster: ClusterPlan,
+    /// The number, placement and rate of clients.
+    pub load: Load,
+    /// Time and memory limits.
+    pub limits: Limits,
+    /// Registered checkers to run in addition to the workload's own.
+    pub extra_checkers: Vec<String>,
+    /// Whether to check during the run and stop at the first violation.
+    pub fail_fast: bool,
+    /// Derived: software versions, added once the system is running.
+    pub environment: Option<Environment>,
+}
+
+/// The system under test and its configuration.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct SystemPlan {
+    /// The name of a registered system, or the path of a `system.toml`.
+    pub locator: String,
+    /// The options that the user set.
+    pub set: BTreeMap<String, String>,
+    /// Overrides of the system's guarantees as `NAME=VALUE`, applied in order.
+    pub guarantee_overrides: Vec<String>,
+    /// The version of the store to fetch, instead of the packaged one.
+    pub version: Option<String>,
+    /// A directory with a local build of the store, instead of the packaged one.
+    pub path: Option<PathBuf>,
+    /// Derived: the name that the system's description declares.
+    pub name: String,
+    /// Derived: the system's description.
+    pub source: Option<SystemSource>,
+    /// Derived: the version and checksum of the build selected by `version` or `path`.
+    pub build: Option<StoreBuild>,
+    /// Derived: all options, including defaults.
+    pub options: BTreeMap<String, String>,
+    /// Derived: the guarantees that are checked.
+    pub guarantees: Guarantees,
+    /// Derived: statements from the vendor's documentation.
+    pub claims: Vec<Claim>,
+    /// Derived: regular expressions that mark a crash in a node's log.
+    pub crash_patterns: Vec<String>,
+}
+
+/// A statement from a vendor's documentation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// The checker that tests the statement, or `None` for a general one.
+    pub checker: Option<String>,
+    /// The statement, as given in the system's description.
+    pub quote: String,
+    /// The place where it is published.
+    pub source: String,
+}
+
+/// The workload and its options.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct WorkloadPlan {
+    /// The name of a registered workload. Empty selects the system's default.
+    pub name: String,
+    /// The workload's options. Resolving adds the defaults.
+    pub options: BTreeMap<String, u64>,
+}
+
+/// Lower bounds below which a run's verdict is `unknown`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Required {
+    /// Proven injections by fault name. Every planned fault needs at least one.
+    pub faults: BTreeMap<String, u64>,
+    /// Failovers. The default is one for a failover workload under faults, otherwise zero.
+    pub failovers: Option<u64>,
+}
+
+/// The nodes of a run.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ClusterPlan {
+    /// [`ClusterPlan::EMBEDDED`], the path of a cluster file, or `--nodes`.
+    pub origin: String,
+    /// The nodes. Empty selects an embedded lab of the system's default size.
+    pub nodes: Vec<Node>,
+    /// Derived: the names of the nodes that clients connect to.
+    pub client_nodes: Vec<String>,
+}
+
+impl ClusterPlan {
+    /// The origin of a cluster that the run creates on the local machine.
+    pub const EMBEDDED: &str = "embedded lab";
+
+    /// Whether the run creates its own lab.
+    pub fn is_embedded(&self) -> bool {
+        self.origin == Self::EMBEDDED
+    }
+}
+
+impl Default for ClusterPlan {
+    fn default() -> Self {
+        Self { origin: Self::EMBEDDED.into(), nodes: Vec::new(), client_nodes: Vec::new() }
+    }
+}
+
+/// The client load.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Load {
+    /// Number of concurrent clients. Zero selects three per node.
+    pub concurrency: usize,
+    /// Whether clients run on the nodes they connect to, instead of on the controller.
+    pub on_nodes: bool,
+    /// Total operations per second. `None` means unthrottled.
+    pub rate: Option<f64>,
+}
+
+impl Default for Load {
+    fn default() -> Self {
+        Self { concurrency: 0, on_nodes: false, rate: Some(300.0) }
+    }
+}
+
+/// Time and memory limits of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Limits {
+    /// Duration of the phase in which clients and faults are active.
+    #[serde(with = "humantime_serde")]
+    pub time: Duration,
+    /// Time after which an operation counts as indeterminate.
+    #[serde(with = "humantime_serde")]
+    pub op_timeout: Duration,
+    /// Time budget of each checker.
+    #[serde(with = "humantime_serde")]
+    pub check_time: Duration,
+    /// Memory budget of each checker, in bytes.
+    pub check_memory_bytes: u64,
+    /// Threads for each checker. `None` uses all cores.
+    pub check_threads: Option<usize>,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            time: Duration::from_secs(60),
+            op_timeout: Duration::from_secs(5),
+            check_time: Duration::from_secs(60),
+            check_memory_bytes: 4 << 30,
+            check_threads: None,
+        }
+    }
+}
+
+/// The software found on the controller and the nodes.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Environment {
+    /// The version of the store that was running, such as `3.4.23`.
+    pub system_version: Option<String>,
+    /// The controller.
+    pub controller: Host,
+    /// The nodes, by name.
+    pub nodes: BTreeMap<String, Host>,
+}
+
+/// The software on one machine.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Host {
+    /// The output of `uname -sr`.
+    pub kernel: String,
+    /// The distribution and its release.
+    pub os: String,
+    /// The versions of the system's packages.
+    pub packages: BTreeMap<String, String>,
+    /// The offset of local time from UTC in seconds, for log lines without a time zone.
+    pub utc_offset_s: i32,
+}
+
+impl Plan {
+    /// Creates the default plan for a registered system or the path of a `system.toml`.
+    pub fn new(system: impl Into<String>, seed: u64) -> Self {
+        let system = SystemPlan { locator: system.into(), ..SystemPlan::default() };
+        Self { schema: PLAN_SCHEMA, seed, system, ..Self::default() }
+    }
+
+    /// The version of the store that was found running, or else the one requested.
+    pub fn system_version(&self) -> Option<&str> {
+        let found = self.environment.as_ref().and_then(|e| e.system_version.as_deref());
+        found.or(self.system.version.as_deref())
+    }
+
+    /// The vendor's statements that concern a checker, including general ones.
+    pub fn claims<'p>(&'p self, checker: &'p str) -> impl Iterator<Item = &'p Claim> {
+        let claims = self.system.claims.iter();
+        claims.filter(move |claim| claim.checker.as_deref().is_none_or(|name| name == checker))
+    }
+
+    /// The distinct fault specifications, taken from the schedule in a replay. Empty for `none`.
+    pub fn fault_specs(&self) -> Vec<&str> {
+        let mut specs: Vec<&str> = match &self.faults.schedule {
+            Some(schedule) => schedule.iter().map(|injection| injection.fault.as_str()).collect(),
+            None => self.faults.faults.iter().map(|spec| spec.trim()).collect(),
+        };
+        let mut seen = std::collections::BTreeSet::from(["", "none"]);
+        specs.retain(|spec| seen.insert(spec));
+        specs
+    }
+
+    /// The workload and faults as in the path of the run directory: `register+partition+kill`.
+    pub fn cell(&self) -> String {
+        [vec![self.workload.name.as_str()], self.fault_specs()].concat().join("+")
+    }
+}

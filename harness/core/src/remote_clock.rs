@@ -1,0 +1,51 @@
+//! Measures a node's wall clock against the controller's, using Cristian's algorithm.
+
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use crate::{Command, Remote, RemoteError};
+
+/// Number of round trips. The shortest one gives the tightest bound.
+const ROUNDS: usize = 5;
+
+/// One reading of a node's wall clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClockReading {
+    /// The node's time, in nanoseconds since the Unix epoch.
+    pub wall_ns: i64,
+    /// The node's time minus the controller's, in nanoseconds.
+    pub offset_ns: i64,
+    /// The midpoint of the round trip on the controller's monotonic clock.
+    pub at: Instant,
+    /// Half the round trip, which bounds the error of `at` and `offset_ns`.
+    pub error: Duration,
+}
+
+impl ClockReading {
+    /// Reads a node's clock.
+    ///
+    /// # Errors
+    /// If the node is unreachable or its `date` cannot print nanoseconds.
+    pub async fn take(remote: &dyn Remote) -> Result<Self, RemoteError> {
+        let mut best = Self::round_trip(remote).await?;
+        for _ in 1..ROUNDS {
+            best = std::cmp::min_by_key(best, Self::round_trip(remote).await?, |r| r.error);
+        }
+        Ok(best)
+    }
+
+    async fn round_trip(remote: &dyn Remote) -> Result<Self, RemoteError> {
+        const SCRIPT: &str = "date +%s%N";
+        let (wall, start) = (SystemTime::now(), Instant::now());
+        let output =
+            remote.run(Command::new(SCRIPT).idempotent().deadline(Duration::from_secs(5))).await?;
+        let error = start.elapsed() / 2;
+        let wall_ns: i64 = output.parse().map_err(|_| RemoteError::Exit {
+            node: remote.node().name.to_string(),
+            command: SCRIPT.into(),
+            status: 0,
+            stderr: format!("expected nanoseconds, got {output:?}"),
+        })?;
+        let local = (wall + error).duration_since(UNIX_EPOCH).unwrap_or_default();
+        Ok(Self { wall_ns, offset_ns: wall_ns - local.as_nanos() as i64, at: start + error, error })
+    }
+}

@@ -1,0 +1,109 @@
+//! Adds a store, its client and a workload to deposed, and gets the whole command line for them.
+//!
+//! The store keeps one register in a file and does not replicate it. So it is linearizable on one
+//! node, even when killed, and not on two:
+//!
+//! ```text
+//! cargo run --example own_store -- run cell --time 15s --lab-nodes 1 --faults kill   # valid
+//! cargo run --example own_store -- run cell --time 3s --lab-nodes 2 --faults none    # INVALID
+//! ```
+//!
+//! Faults and checkers are added in the same way, with `with_nemesis` and `with_checker`.
+
+use deposed::checkers::{Checker, Guarantees, ModelOptions, checker};
+use deposed::core::generator::from_iter;
+use deposed::core::*;
+use deposed::history::Value;
+use deposed::{Registry, async_trait};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+const PORT: u16 = 7000;
+
+/// The server. It reads a number to write, or an empty line, and answers with the current value.
+const SERVER: &str = r#"
+    $server = IO::Socket::INET->new(LocalPort => shift, Listen => 64, ReuseAddr => 1) or die;
+    while ($client = $server->accept) {
+        if (<$client> =~ /(\d+)\n/) { unlink "new"; symlink $1, "new"; rename "new", "value" }
+        print $client readlink("value"), "\n"; close $client;
+    }"#;
+
+struct Cell(SystemInfo);
+
+impl System for Cell {
+    fn info(&self) -> &SystemInfo {
+        &self.0
+    }
+
+    fn services(&self, node: &Node) -> Vec<Service> {
+        let start = format!("exec perl -MIO::Socket::INET -e {} {PORT}", quote(SERVER));
+        let service = Service::new("cell", node, "cell", start);
+        let data = Some("/var/lib/deposed/cell".into());
+        vec![Service { data, ports: vec![PORT], ready: Readiness::Port(PORT), ..service }]
+    }
+
+    fn clients(&self) -> &dyn ClientFactory {
+        self
+    }
+}
+
+#[async_trait]
+impl ClientFactory for Cell {
+    async fn connect(&self, node: &Node, _process: u32) -> Result<Box<dyn Client>, ClientError> {
+        Ok(Box::new(CellClient(node.clone())))
+    }
+}
+
+struct CellClient(Node);
+
+#[async_trait]
+impl Client for CellClient {
+    async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        // Only a failure to connect is definite. After that, a write may have happened.
+        let stream = tokio::net::TcpStream::connect((self.0.client_addr(), PORT)).await;
+        let mut stream = stream.map_err(|error| ClientError::Definite(error.to_string()))?;
+        let lost = |error: std::io::Error| ClientError::Indefinite(error.to_string());
+        let request = if &*op.f == "write" { format!("{}\n", op.value) } else { "\n".into() };
+        stream.write_all(request.as_bytes()).await.map_err(lost)?;
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply).await.map_err(lost)?;
+        let value = reply.strip_suffix('\n').ok_or(ClientError::Indefinite("no reply".into()))?;
+        Ok(value.parse().map_or(Value::Nil, Value::Int))
+    }
+}
+
+struct ReadWrite;
+
+impl Workload for ReadWrite {
+    fn name(&self) -> &'static str {
+        "read-write"
+    }
+
+    fn about(&self) -> &'static str {
+        "alternating reads and unique writes of one register"
+    }
+
+    fn requires(&self) -> OpSet {
+        ["read".into(), "write".into()].into()
+    }
+
+    fn keyed(&self) -> bool {
+        false
+    }
+
+    fn generators(&self, _: &WorkloadOptions) -> Generators {
+        let pair =
+            |n| [Invocation::new("write", Value::Int(n)), Invocation::new("read", Value::Nil)];
+        Generators { main: from_iter((1..).flat_map(pair)).boxed(), final_reads: None }
+    }
+
+    fn checkers(&self, _: &Guarantees) -> Vec<Box<dyn Checker>> {
+        let register = checker("register", &ModelOptions::default()).and_then(Result::ok);
+        vec![register.expect("the register model is built in")]
+    }
+}
+
+fn main() -> std::process::ExitCode {
+    let mut info = SystemInfo::new("cell", &["read", "write"]);
+    info.defaults.workload = Some("read-write".into());
+    deposed::main(Registry::builtin().with_system(Cell(info)).with_workload(ReadWrite))
+}

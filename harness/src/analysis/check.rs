@@ -1,0 +1,93 @@
+//! Loads a history and runs one checker within its budget.
+
+use std::fs::File;
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::Context;
+use deposed_checkers::{Analysis, Budget, Checker, Undecided};
+use deposed_core::plan::Limits;
+use deposed_history::{History, ReadOptions};
+use deposed_report::Check;
+
+use crate::Failure;
+use crate::event::{Event, Events};
+use crate::panic::catch_panic;
+
+/// Reads a history in any supported format, and emits the reader's warnings.
+pub fn load_history(
+    path: &Path,
+    options: &ReadOptions,
+    events: &Events,
+) -> Result<History, Failure> {
+    let read = || anyhow::Ok(deposed_history::read(File::open(path)?, options)?);
+    let loaded = read().with_context(|| path.display().to_string()).map_err(Failure::usage)?;
+    for warning in loaded.warnings.listed() {
+        events.warn(format!("{}: {warning}", path.display()));
+    }
+    Ok(loaded.history)
+}
+
+/// Runs a checker. If it panics, its verdict is `unknown`.
+pub fn run_checker(
+    history: &History,
+    checker: &dyn Checker,
+    limits: &Limits,
+    events: &Events,
+) -> Check {
+    events.emit(Event::Checking {
+        checker: checker.name().into(),
+        budget_s: limits.check_time.as_secs(),
+    });
+    let cores = || std::thread::available_parallelism().map_or(1, Into::into);
+    let (start, threads) = (Instant::now(), limits.check_threads.unwrap_or_else(cores));
+    let budget =
+        Budget::new(move || start.elapsed(), limits.check_time, limits.check_memory_bytes, threads);
+    let analysis = catch_panic(|| checker.check(history, &budget)).unwrap_or_else(|panic| {
+        let reason = undecided(history, format!("the checker {panic}"));
+        Analysis::from_findings(
+            checker.name(),
+            "the checker crashed; please report this bug",
+            Vec::new(),
+            vec![reason],
+        )
+    });
+    let check = Check { analysis, elapsed_ms: start.elapsed().as_millis() as u64 };
+    events.emit(Event::Checked { check: Box::new(check.clone()) });
+    check
+}
+
+/// Builds a reason for `unknown` that concerns the whole history.
+pub(super) fn undecided(history: &History, reason: String) -> Undecided {
+    Undecided {
+        key: None,
+        window: (0, (history.len() as u32).saturating_sub(1)),
+        reason,
+        known: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Broken;
+
+    impl Checker for Broken {
+        fn name(&self) -> &str {
+            "broken"
+        }
+
+        fn check(&self, _: &History, _: &Budget) -> Analysis {
+            panic!("index out of bounds");
+        }
+    }
+
+    #[test]
+    fn a_panicking_checker_yields_unknown() {
+        let check =
+            run_checker(&History::default(), &Broken, &Limits::default(), &Events::new(drop));
+        assert_eq!(check.analysis.verdict, deposed_checkers::Verdict::Unknown);
+        assert!(check.analysis.undecided[0].reason.contains("index out of bounds"));
+    }
+}

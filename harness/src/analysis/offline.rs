@@ -1,0 +1,155 @@
+//! Checks a finished run and writes its results and reports.
+
+use std::path::Path;
+
+use anyhow::anyhow;
+use deposed_checkers::{Checker, Stats};
+use deposed_core::plan::Plan;
+use deposed_history::{History, ReadOptions, episodes};
+use deposed_report::{Check, Ending, File, Line, LogExcerpt, Report, Run, window_of_interest};
+
+use super::check::{load_history, run_checker};
+use super::coverage::Coverage;
+use super::logs;
+use crate::event::Events;
+use crate::run_dir::{RunDir, RunRecord, Status};
+use crate::{Failure, Registry};
+
+/// A checked run: all inputs of its reports.
+#[derive(Debug)]
+pub struct Analyzed {
+    /// The run directory.
+    pub dir: RunDir,
+    /// The plan that the run was checked against.
+    pub plan: Plan,
+    /// The history.
+    pub history: History,
+    /// The result of each checker.
+    pub checks: Vec<Check>,
+    ending: Ending,
+    logs: Vec<LogExcerpt>,
+    files: Vec<File>,
+}
+
+/// Checks a run against `plan`, normally [`RunDir::plan`]. Writes nothing. If `only` is not empty,
+/// just the checkers with those names run.
+///
+/// # Errors
+/// If the history cannot be read. Any other missing input makes the verdict `unknown`.
+pub fn analyze(
+    dir: &RunDir,
+    plan: Plan,
+    registry: &Registry,
+    only: &[String],
+    events: &Events,
+) -> Result<Analyzed, Failure> {
+    if !dir.history().exists() {
+        return Err(Failure::usage(anyhow!(
+            "{}: the run ended before anything was recorded",
+            dir.path().display()
+        )));
+    }
+    let history = load_history(&dir.history(), &ReadOptions::default(), events)?;
+    let mut record = dir.record().unwrap_or_else(|error| {
+        events.warn(error.to_string());
+        RunRecord { ending: Ending::Unknown, ..RunRecord::default() }
+    });
+    if (history.len() as u64) < record.events {
+        record.missing.push(format!(
+            "the history has only {} of the {} recorded events",
+            history.len(),
+            record.events
+        ));
+    }
+    let (crashes, unsearched) = logs::find_crashes(
+        dir.path(),
+        &record.logs,
+        &plan.system.crash_patterns,
+        &episodes(&history),
+    );
+    record.missing.extend(unsearched);
+    let mut logs = logs::crash_excerpts(&crashes);
+
+    let mut checkers: Vec<Box<dyn Checker + '_>> =
+        vec![Box::new(Stats { required: plan.required.faults.clone() })];
+    if crashes.files > 0 {
+        checkers.push(Box::new(crashes));
+    }
+    let (workload, guarantees) = (registry.workload(&plan.workload.name), &plan.system.guarantees);
+    let tests_failover = workload.as_ref().is_ok_and(|workload| workload.tests_failover());
+    let extra =
+        plan.extra_checkers.iter().map(|name| Ok(vec![(registry.checker(name)?.make)(guarantees)]));
+    for made in [workload.map(|workload| workload.checkers(guarantees))].into_iter().chain(extra) {
+        match made {
+            Ok(made) => checkers.extend(made),
+            Err(error) => record.missing.push(format!("this binary cannot check the run: {error}")),
+        }
+    }
+    let coverage = Coverage { plan: &plan, record: &record, tests_failover };
+    let checks: Vec<Check> = (checkers.iter().map(AsRef::as_ref))
+        .chain([&coverage as &dyn Checker])
+        .filter(|checker| only.is_empty() || only.iter().any(|name| name == checker.name()))
+        .map(|checker| run_checker(&history, checker, &plan.limits, events))
+        .collect();
+    if let Some(window) = window_of_interest(&history, &checks) {
+        logs.extend(logs::excerpts_around(dir.path(), &record.logs, &plan, window));
+    }
+    let files = list_files(dir.path(), dir.path());
+    Ok(Analyzed { dir: dir.clone(), plan, history, checks, ending: record.ending, logs, files })
+}
+
+impl Analyzed {
+    /// Loads the stored results of a run instead of checking it again.
+    pub fn load(dir: &RunDir, events: &Events) -> Result<Self, Failure> {
+        if !dir.file("results.json").exists() {
+            let path = dir.path().display();
+            return Err(Failure::usage(anyhow!(
+                "the run has not been checked; run `deposed check {path}`"
+            )));
+        }
+        let results = dir.results()?;
+        Ok(Self {
+            dir: dir.clone(),
+            plan: dir.plan()?,
+            history: load_history(&dir.history(), &ReadOptions::default(), events)?,
+            checks: results.checks,
+            ending: results.ending,
+            logs: results.logs,
+            files: list_files(dir.path(), dir.path()),
+        })
+    }
+
+    /// Builds the report, which has the verdict.
+    pub fn report(&self) -> Report<'_> {
+        let Self { plan, ending, history, checks, logs, files, .. } = self;
+        Report::new(Run { plan, ending, history, checks, logs, files })
+    }
+
+    /// Writes the results and reports into the run directory, and returns the terminal summary.
+    pub fn write(&self) -> Result<Vec<Line>, Failure> {
+        let (dir, report) = (&self.dir, self.report());
+        dir.write("results.json", report.results_json().as_bytes())?;
+        dir.write("report.html", report.html().as_bytes())?;
+        dir.write("report.md", report.markdown().as_bytes())?;
+        dir.write("junit.xml", report.junit("report.html").as_bytes())?;
+        dir.set_status(Status::Analysed)?;
+        Ok(report.closing(&dir.file("report.html").to_string_lossy(), &dir.handle(&self.plan.id)))
+    }
+}
+
+/// Lists the files below `dir` for the report's appendix, except the outputs of the analysis.
+fn list_files(root: &Path, dir: &Path) -> Vec<File> {
+    const OUTPUTS: [&str; 5] = [".", "results.json", "report", "junit.xml", "status"];
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        let (absolute, Ok(metadata)) = (entry.path(), entry.metadata()) else { continue };
+        let path = absolute.strip_prefix(root).unwrap_or(&absolute).display().to_string();
+        if metadata.is_dir() {
+            files.extend(list_files(root, &absolute));
+        } else if !OUTPUTS.iter().any(|prefix| path.starts_with(prefix)) {
+            files.push(File { path, bytes: metadata.len() });
+        }
+    }
+    files.sort_by(|a, b| a.path.cmp(&b.path));
+    files
+}

@@ -1,0 +1,168 @@
+//! The flags of `deposed run` that set fields of the plan.
+
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use deposed_core::FaultPlan;
+use deposed_core::plan::{Plan, WorkloadPlan};
+
+use super::values::{GuaranteeArgs, duration, pair};
+use crate::Failure;
+use crate::run_dir::{RunDir, read_schedule};
+
+/// Overrides of a plan. An absent flag leaves its field unchanged.
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct PlanArgs {
+    /// Set an option of the system: see `deposed list systems`
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair::<'=', String>, help_heading = "System")]
+    set: Vec<(String, String)>,
+    /// Short for --set read=KIND, e.g. linearizable or serializable
+    #[arg(long, value_name = "KIND", help_heading = "System")]
+    read: Option<String>,
+    /// Fetch and test this version of the store instead of the packaged one
+    #[arg(long, value_name = "VERSION", help_heading = "System")]
+    store_version: Option<String>,
+    /// Test your own build of the store from this directory
+    #[arg(long, value_name = "DIR", conflicts_with = "store_version", help_heading = "System")]
+    store_path: Option<PathBuf>,
+
+    /// The operations to perform: see `deposed list workloads` [default: the system's]
+    #[arg(long, help_heading = "Workload")]
+    workload: Option<String>,
+    /// Set an option of the workload
+    #[arg(long, short = 'o', value_name = "NAME=N", value_parser = pair::<'=', u64>, help_heading = "Workload")]
+    workload_option: Vec<(String, u64)>,
+    #[arg(long, hide = true)]
+    values: Option<u64>,
+    #[arg(long, hide = true)]
+    ops_per_key: Option<u64>,
+    #[arg(long, hide = true)]
+    clients_per_key: Option<u64>,
+    /// Duration of the workload and the faults [default: 60s]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
+    time: Option<Duration>,
+    /// Total operations per second, or max for no limit [default: 300]
+    #[arg(long, value_name = "N|max", value_parser = rate, help_heading = "Workload")]
+    rate: Option<f64>,
+    /// Number of concurrent clients [default: three per node]
+    #[arg(long, value_name = "N", help_heading = "Workload")]
+    concurrency: Option<NonZeroUsize>,
+    /// Where clients run; on a node they share its network faults [default: on-controller]
+    #[arg(long, value_parser = ["on-controller", "on-nodes"], help_heading = "Workload")]
+    clients: Option<String>,
+    /// Time after which an operation counts as indeterminate [default: 5s]
+    #[arg(long, alias = "op-deadline", value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
+    op_timeout: Option<Duration>,
+    /// Random seed for operations and faults [default: random]
+    #[arg(long, value_parser = seed, help_heading = "Workload")]
+    seed: Option<u64>,
+
+    /// Faults to inject, a preset, or none: see `deposed list faults` [default: the system's]
+    #[arg(long, value_name = "FAULT[:TARGET],…", value_delimiter = ',', help_heading = "Faults")]
+    faults: Vec<String>,
+    /// Mean time between injections of each fault; faults may then overlap [default: they take turns]
+    #[arg(long, alias = "fault-every", value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
+    fault_interval: Option<Duration>,
+    /// Duration of each injection [default: long enough for a failover]
+    #[arg(long, alias = "fault-hold", value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
+    fault_duration: Option<Duration>,
+    /// Replay the faults of an earlier run: its directory, id, `latest`, or a schedule.jsonl
+    #[arg(long, value_name = "RUN|FILE", conflicts_with_all = ["faults", "fault_interval", "fault_duration"], help_heading = "Faults")]
+    schedule: Option<String>,
+
+    #[command(flatten, next_help_heading = "Checking")]
+    guarantees: GuaranteeArgs,
+    /// Proven injections of a fault that `valid` requires [default: one of each]
+    #[arg(long, value_name = "FAULT:N", value_delimiter = ',', value_parser = pair::<':', u64>)]
+    require: Vec<(String, u64)>,
+    /// Failovers that `valid` requires [default: 1 for a failover workload under faults, else 0]
+    #[arg(long, value_name = "N")]
+    min_failovers: Option<u64>,
+    /// Also run a checker that this binary has added to the registry
+    #[arg(long, value_name = "NAME")]
+    checker: Vec<String>,
+    /// Check retired keys during the run, and stop at the first violation
+    #[arg(long)]
+    fail_fast: bool,
+    /// Time budget of each checker [default: 60s]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    check_time: Option<Duration>,
+}
+
+impl PlanArgs {
+    /// Applies the flags. `results` is searched for the run that `--schedule` names.
+    pub(super) fn apply(self, plan: &mut Plan, results: &Path) -> Result<(), Failure> {
+        let Plan { system, workload, faults, required, load, limits, .. } = plan;
+        system.set.extend(self.read.map(|read| ("read".into(), read)));
+        system.set.extend(self.set);
+        system.guarantee_overrides.extend(self.guarantees.assignments());
+        if self.store_version.is_some() || self.store_path.is_some() {
+            system.version = self.store_version;
+            system.path =
+                self.store_path.map(std::path::absolute).transpose().map_err(Failure::usage)?;
+        }
+
+        if let Some(name) = self.workload.filter(|name| *name != workload.name) {
+            *workload = WorkloadPlan { name, ..WorkloadPlan::default() };
+        }
+        let aliases = [
+            ("values", self.values),
+            ("ops-per-key", self.ops_per_key),
+            ("clients-per-key", self.clients_per_key),
+        ];
+        workload
+            .options
+            .extend(aliases.into_iter().filter_map(|(name, value)| Some((name.into(), value?))));
+        workload.options.extend(self.workload_option);
+        load.rate = self.rate.map_or(load.rate, |rate| (rate != f64::INFINITY).then_some(rate));
+        load.concurrency = self.concurrency.map_or(load.concurrency, Into::into);
+        load.on_nodes = self.clients.map_or(load.on_nodes, |place| place == "on-nodes");
+        limits.time = self.time.unwrap_or(limits.time);
+        limits.op_timeout = self.op_timeout.unwrap_or(limits.op_timeout);
+        limits.check_time = self.check_time.unwrap_or(limits.check_time);
+
+        if !self.faults.is_empty() {
+            (faults.faults, faults.schedule) = (self.faults, None);
+            required.faults.clear();
+        }
+        if faults.schedule.is_some() && self.fault_interval.or(self.fault_duration).is_some() {
+            return Err(Failure::usage(anyhow::anyhow!(
+                "the plan replays a schedule, which fixes the timing; pass --faults to replace it"
+            )));
+        }
+        faults.interval = self.fault_interval.or(faults.interval);
+        faults.duration = self.fault_duration.or(faults.duration);
+        if let Some(name) = &self.schedule {
+            let file = Path::new(name);
+            let schedule = if file.is_file() {
+                read_schedule(file)?
+            } else {
+                RunDir::find(results, name)?.schedule()?
+            };
+            *faults = FaultPlan { schedule: Some(schedule), ..FaultPlan::default() };
+        }
+
+        required.faults.extend(self.require);
+        required.failovers = self.min_failovers.or(required.failovers);
+        plan.extra_checkers.extend(self.checker);
+        plan.fail_fast |= self.fail_fast;
+        plan.seed = self.seed.unwrap_or(plan.seed);
+        Ok(())
+    }
+}
+
+fn rate(text: &str) -> Result<f64, &'static str> {
+    if text == "max" {
+        Ok(f64::INFINITY)
+    } else {
+        text.parse().map_err(|_| "expected a positive number, or max")
+    }
+}
+
+fn seed(text: &str) -> Result<u64, &'static str> {
+    let parsed = text
+        .strip_prefix("0x")
+        .map_or_else(|| text.parse(), |digits| u64::from_str_radix(digits, 16));
+    parsed.map_err(|_| "expected an integer below 2^64, in decimal or as 0x…")
+}

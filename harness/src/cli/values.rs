@@ -1,0 +1,52 @@
+//! Flags and value parsers that several subcommands share.
+
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use crate::run_dir::{RESULTS, RESULTS_VARIABLE};
+
+/// The location of run directories.
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct ResultsArgs {
+    /// Directory in which runs are stored
+    #[arg(long, value_name = "DIR", default_value = RESULTS, env = RESULTS_VARIABLE)]
+    pub(super) results: PathBuf,
+}
+
+/// Overrides of the guarantees to check.
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct GuaranteeArgs {
+    /// Require or waive a guarantee, e.g. durability=false, clock-error=100ms, clock-drift=1%
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub(super) guarantee: Vec<String>,
+    /// Consistency level to check, named as in Elle, e.g. snapshot-isolation
+    #[arg(long, value_name = "LEVEL")]
+    pub(super) consistency: Option<String>,
+}
+
+impl GuaranteeArgs {
+    /// All overrides as `NAME=VALUE`.
+    pub(super) fn assignments(&self) -> Vec<String> {
+        let level = self.consistency.iter().map(|level| format!("consistency={level}"));
+        self.guarantee.iter().cloned().chain(level).collect()
+    }
+}
+
+/// Parses a positive duration.
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    match humantime::parse_duration(text) {
+        Ok(Duration::ZERO) => Err("expected a duration above 0".into()),
+        Ok(duration) => Ok(duration),
+        Err(error) => Err(format!("{error}; expected a duration such as 30s, 1m 30s or 500ms")),
+    }
+}
+
+/// Parses a name and a value joined by `SEPARATOR`.
+pub(super) fn pair<const SEPARATOR: char, T: FromStr<Err: ToString>>(
+    text: &str,
+) -> Result<(String, T), String> {
+    let (name, value) =
+        text.split_once(SEPARATOR).ok_or(format!("expected NAME{SEPARATOR}VALUE"))?;
+    Ok((name.into(), value.parse().map_err(|error: T::Err| error.to_string())?))
+}

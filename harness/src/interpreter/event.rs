@@ -1,0 +1,61 @@
+//! Progress events emitted by the interpreter.
+
+use deposed_history::{Op, jsonl};
+use serde::{Serialize, Serializer};
+
+use super::{LaneEnd, Outcome, Progress};
+
+/// A phase of the interpreter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    /// Operations and faults.
+    Main,
+    /// No new operations; faults are healed.
+    Heal,
+    /// Final operations on the healed system.
+    Final,
+}
+
+/// A progress event. Client operations are reported only in aggregate.
+#[derive(Debug, Clone, Serialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+pub enum RunEvent {
+    /// A phase begins.
+    Phase {
+        /// Nanoseconds since the start of the run.
+        time: u64,
+        /// The new phase.
+        phase: Phase,
+    },
+    /// Operation statistics, twice a second.
+    Progress(Progress),
+    /// A nemesis event was recorded: a fault, or a change in leadership or liveness.
+    Fault {
+        /// The event as recorded in the history.
+        #[serde(serialize_with = "as_in_the_history")]
+        op: Op,
+    },
+    /// A lane ended.
+    LaneEnded {
+        /// Nanoseconds since the start of the run.
+        time: u64,
+        /// The lane's name.
+        lane: String,
+        /// The lane's result.
+        end: LaneEnd,
+    },
+    /// The run is over.
+    Ended(Outcome),
+}
+
+/// A callback for events. It runs on the interpreter thread and must not block.
+pub type EventSink = Box<dyn FnMut(RunEvent) + Send>;
+
+fn as_in_the_history<S: Serializer>(op: &Op, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut line = Vec::new();
+    jsonl::write_op(&mut line, op);
+    let value: serde_json::Value =
+        serde_json::from_slice(&line).expect("an op is written as a line of JSON");
+    value.serialize(serializer)
+}

@@ -1,0 +1,235 @@
+//! The interpreter: takes operations from a generator, dispatches them to clients, runs fault lanes
+//! beside them, and records the history.
+//!
+//! # Ordering
+//!
+//! One thread requests all events. An invocation is timestamped and written to the history file
+//! before it is dispatched. A completion is timestamped just after the client returns and is
+//! written later. Recorded intervals can therefore be too wide but never too narrow, and timestamps
+//! never decrease ([`Recorder::append`]). The thread does not depend on the async runtime, so a
+//! client that blocks cannot stall it.
+//!
+//! # Termination
+//!
+//! Every phase is bounded by a limit in [`RunSpec`]. A panic in a client, lane or generator ends
+//! that operation, lane or phase; faults are still healed.
+
+mod clock;
+mod event;
+mod event_loop;
+mod inbox;
+mod lanes;
+mod recorder;
+mod stats;
+#[cfg(test)]
+mod tests;
+mod worker;
+
+use std::pin::Pin;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use deposed_core::{ClientFactory, Generator, Lane, Node};
+use serde::Serialize;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use crate::interrupt::{Interrupt, Urgency};
+use event_loop::Interpreter;
+use lanes::Lanes;
+use worker::{CLOSE_LIMIT, WorkerContext};
+
+pub use clock::{Clock, Stamp};
+pub use event::{EventSink, Phase, RunEvent};
+pub use lanes::{LaneEnd, LaneOutcome};
+pub use recorder::{RecordError, Recorder};
+pub use stats::{Counts, Latency, Progress, Totals};
+
+/// A future that resolves when the system serves again, or fails if it does not recover.
+pub type Recovery = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+
+/// The inputs of the interpreter.
+pub struct RunSpec {
+    /// Operations of the main phase.
+    pub generator: Box<dyn Generator>,
+    /// Awaited when everything was healed, before the final operations.
+    pub recovery: Option<Recovery>,
+    /// Operations after everything was healed: final reads.
+    pub final_generator: Option<Box<dyn Generator>>,
+    /// A lane that only observes. It runs through all phases and is then aborted.
+    pub monitor: Option<Box<dyn Lane>>,
+    /// Creates a client for each process.
+    pub clients: Arc<dyn ClientFactory>,
+    /// The nodes. Thread `t` connects to node `t % nodes.len()`. Must not be empty.
+    pub nodes: Vec<Node>,
+    /// Number of client threads, at least one.
+    pub concurrency: usize,
+    /// Total operations per second in the main phase. `None` means unthrottled.
+    pub rate: Option<f64>,
+    /// Time after which an operation counts as indeterminate.
+    pub op_timeout: Duration,
+    /// Duration of the main phase.
+    pub time_limit: Duration,
+    /// Time limit for the lanes to heal, and again for the system to recover.
+    pub heal_limit: Duration,
+    /// Time limit for the final operations.
+    pub final_limit: Duration,
+    /// Random seed for the generators.
+    pub seed: u64,
+}
+
+impl RunSpec {
+    /// The default for [`RunSpec::op_timeout`].
+    pub const OP_TIMEOUT: Duration = Duration::from_secs(5);
+    /// The default for [`RunSpec::heal_limit`].
+    pub const HEAL_LIMIT: Duration = Duration::from_secs(180);
+    /// The default for [`RunSpec::final_limit`].
+    pub const FINAL_LIMIT: Duration = Duration::from_secs(60);
+}
+
+/// The reason why a phase ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "why", rename_all = "kebab-case")]
+pub enum Ended {
+    /// The generator had nothing more to do.
+    Exhausted,
+    /// The time limit was reached.
+    TimeLimit,
+    /// The [`Interrupt`] was raised.
+    Interrupted,
+    /// The history could not be recorded any further.
+    NotRecorded {
+        /// The I/O error, with advice.
+        reason: String,
+    },
+    /// A client violated the client protocol.
+    ClientFailed {
+        /// The node, the offending reply and the expected shape.
+        reason: String,
+    },
+    /// The generator panicked or broke its contract: a bug in a workload.
+    GeneratorFailed {
+        /// The panic message or the broken rule.
+        reason: String,
+    },
+}
+
+/// Whether the system served again after everything was healed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "recovered", rename_all = "kebab-case")]
+pub enum Recovered {
+    /// Recovery was not requested, or was interrupted.
+    Unknown,
+    /// The system recovered.
+    Yes,
+    /// The system did not recover in time.
+    No {
+        /// The last error.
+        reason: String,
+    },
+}
+
+/// The status of the final operations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Finals {
+    /// The workload has none.
+    None,
+    /// All were performed.
+    Complete,
+    /// They started but did not finish.
+    Incomplete,
+    /// They never started, because the run stopped early.
+    Skipped,
+}
+
+/// A summary of the interpreter's run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Outcome {
+    /// The reason why the main phase ended, or a client or generator failure in any phase.
+    pub ended: Ended,
+    /// Whether the system served again.
+    pub recovered: Recovered,
+    /// The status of the final operations.
+    pub finals: Finals,
+    /// The result of each lane.
+    pub lanes: Vec<LaneOutcome>,
+    /// The recording error, if any. The history is then a valid prefix of the run.
+    pub record_error: Option<String>,
+    /// Number of interrupts, from 0 to 2.
+    pub interrupts: u8,
+    /// Events recorded.
+    pub events: u64,
+    /// Counts and latencies.
+    pub totals: Totals,
+    /// Nanoseconds from the start of the run to its end.
+    pub time: u64,
+}
+
+/// Runs the interpreter on the current tokio runtime and syncs the history to disk. If the future
+/// is dropped, operations are abandoned and the lanes heal.
+///
+/// # Panics
+/// If `spec` has no node or no thread.
+pub async fn run(
+    mut spec: RunSpec,
+    lanes: Vec<Box<dyn Lane>>,
+    recorder: Recorder,
+    sink: EventSink,
+    interrupt: Interrupt,
+) -> Outcome {
+    let runtime = Handle::current();
+    let (sender, inbox) = mpsc::channel();
+    let lanes = Lanes::start(&runtime, lanes, spec.monitor.take(), &sender);
+    let context = WorkerContext {
+        runtime,
+        clients: Arc::clone(&spec.clients),
+        clock: recorder.clock(),
+        inbox: sender,
+    };
+    let guard = AbortOnDrop(Some(interrupt.clone()));
+    let (sender, result) = oneshot::channel();
+    let looping = std::thread::Builder::new().name("run-loop".into()).spawn(move || {
+        let interpreter = Interpreter::new(spec, context, inbox, lanes, recorder, sink, interrupt);
+        // Sending fails only if the caller's future was dropped.
+        let _ = sender.send(interpreter.run());
+    });
+    let looping = looping.expect("the system can start a thread");
+    let Ok((outcome, workers)) = result.await else {
+        match looping.join() {
+            Err(panic) => std::panic::resume_unwind(panic),
+            Ok(()) => unreachable!("the run loop sends its outcome before it ends"),
+        }
+    };
+    guard.disarm();
+    let deadline = Instant::now() + CLOSE_LIMIT;
+    for worker in workers {
+        let task = worker.dismiss();
+        let abort = task.abort_handle();
+        if timeout_at(deadline, task).await.is_err() {
+            abort.abort();
+        }
+    }
+    outcome
+}
+
+/// A guard that interrupts the event loop when the future of [`run`] is dropped.
+struct AbortOnDrop(Option<Interrupt>);
+
+impl AbortOnDrop {
+    /// Disarms the guard after the loop has ended.
+    fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        while let Some(interrupt) = &self.0
+            && interrupt.urgency() < Urgency::HealOnly
+        {
+            interrupt.raise("cancellation");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The flag through which a signal handler stops a run early.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
+
+/// The degree to which a run has been interrupted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    /// Not interrupted.
+    None,
+    /// Invoke no further operations, wait for those in flight, heal, and skip the final reads.
+    Stop,
+    /// Operations in flight are abandoned too; faults are healed.
+    HealOnly,
+}
+
+/// A shared interrupt flag, raised by a signal handler and polled by the runner.
+#[derive(Debug, Clone, Default)]
+pub struct Interrupt(Arc<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    urgency: AtomicU8,
+    by: OnceLock<String>,
+}
+
+impl Interrupt {
+    /// Creates a flag that has not been raised.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Escalates to [`Urgency::Stop`], then to [`Urgency::HealOnly`]. The first cause, such as
+    /// `SIGINT`, is kept.
+    pub fn raise(&self, by: &str) -> Urgency {
+        self.0.by.get_or_init(|| by.to_owned());
+        self.0
+            .urgency
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| Some((n + 1).min(2)))
+            .ok();
+        self.urgency()
+    }
+
+    /// Runs a future until it completes, or returns `None` once the urgency reaches `level`.
+    pub async fn unless<T>(&self, level: Urgency, future: impl Future<Output = T>) -> Option<T> {
+        let raised = async {
+            while self.urgency() < level {
+                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = raised => None,
+            output = future => Some(output),
+        }
+    }
+
+    /// The cause of the first interrupt, if any.
+    pub fn by(&self) -> Option<&str> {
+        self.0.by.get().map(String::as_str)
+    }
+
+    /// The current urgency.
+    pub fn urgency(&self) -> Urgency {
+        match self.0.urgency.load(Ordering::Relaxed) {
+            0 => Urgency::None,
+            1 => Urgency::Stop,
+            _ => Urgency::HealOnly,
+        }
+    }
+}

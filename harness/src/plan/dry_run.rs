@@ -1,0 +1,70 @@
+//! Describes the changes that a run would make, for `deposed run --dry-run`.
+
+use humantime::format_duration;
+
+use super::resolve::Test;
+
+/// Lists what a test installs, writes, deletes and injects on each node.
+pub fn dry_run(test: &Test) -> String {
+    let Test { plan, system, registry, .. } = test;
+    let mut lines = vec![format!(
+        "Dry run of {} on {}: workload {}, {} clients, {}.",
+        plan.system.name,
+        plan.cluster.origin,
+        plan.workload.name,
+        plan.load.concurrency,
+        format_duration(plan.limits.time)
+    )];
+    let specs = plan.fault_specs();
+    for node in &plan.cluster.nodes {
+        let mut steps = vec![
+            "write the lock file /run/deposed/claim, and heal faults left by earlier runs"
+                .to_owned(),
+        ];
+        if !specs.is_empty() || plan.load.on_nodes {
+            steps.push("install deposed's agent in /var/lib/deposed-agent".into());
+        }
+        let build = plan
+            .system
+            .path
+            .as_ref()
+            .map(|path| path.display().to_string())
+            .or(plan.system.version.clone());
+        steps.extend(build.map(|build| {
+            format!("upload the store's build ({build}), which replaces its package below")
+        }));
+        steps.extend(system.dry_run(node));
+        match &plan.faults.schedule {
+            None => steps.extend(
+                specs.iter().map(|spec| format!("inject {spec} whenever it selects this node")),
+            ),
+            Some(schedule) => {
+                let here = schedule
+                    .iter()
+                    .filter(|i| i.choice.nodes.iter().any(|name| **name == *node.name));
+                steps.extend(here.map(|i| {
+                    format!(
+                        "inject {} at {} ms for {} ms, if leadership is as recorded",
+                        i.fault, i.at_ms, i.duration_ms
+                    )
+                }));
+            }
+        }
+        lines.push(format!("\n{} ({})", node.name, node.addr));
+        lines.extend(steps.iter().map(|step| format!("  {step}")));
+    }
+    lines.push(String::new());
+    let nodes: Vec<String> = plan.cluster.nodes.iter().map(|node| node.name.to_string()).collect();
+    let planned = registry
+        .nemeses
+        .validate(&plan.faults, &nodes, &**system, plan.limits.time)
+        .unwrap_or_default();
+    let kinds = registry
+        .nemeses
+        .kinds()
+        .iter()
+        .filter(|kind| planned.iter().any(|name| *name == kind.name));
+    lines.extend(kinds.map(|kind| format!("{}: {}", kind.name, kind.about)));
+    lines.push("No node was contacted, and nothing was changed.\n".into());
+    test.redactor.text(&lines.join("\n"))
+}

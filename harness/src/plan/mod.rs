@@ -1,0 +1,8 @@
+//! Turns a [`Plan`] into a runnable [`Test`], without touching any node.
+
+mod dry_run;
+mod resolve;
+
+pub use deposed_core::plan::*;
+pub use dry_run::dry_run;
+pub use resolve::{Consent, Test, embedded_lab, random_seed, resolve, validate};

@@ -1,0 +1,238 @@
+//! Fills in a plan's defaults, looks up its components, and reports all its errors at once.
+
+use std::sync::Arc;
+
+use anyhow::anyhow;
+use chrono::Utc;
+use deposed_checkers::Guarantees;
+use deposed_core::plan::{Claim, ClusterPlan, PLAN_SCHEMA, Plan};
+use deposed_core::{Node, RunDefaults, System, Workload, WorkloadOptions};
+use deposed_lab::{LabSpec, MAX_NODES};
+use deposed_workloads::{SystemOptions, fetch_store, load_source, local_store};
+
+use crate::redact::{REDACTED, Redactor};
+use crate::{Failure, RegisteredSystem, Registry};
+
+const DEFAULT_WORKLOAD: &str = "register";
+const DEFAULT_FAULTS: [&str; 3] = ["partition", "kill", "pause"];
+const CLIENTS_PER_NODE: usize = 3;
+
+/// The user's permissions for one run. They are not part of the plan, so that repeating someone
+/// else's plan never inherits them.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Consent {
+    /// Missing packages may be installed.
+    pub install: bool,
+    /// Data that deposed did not create may be destroyed.
+    pub data_loss: bool,
+}
+
+/// A resolved plan together with the components that it names.
+#[derive(Clone)]
+pub struct Test {
+    /// The complete plan, with secrets redacted.
+    pub plan: Plan,
+    /// The system under test.
+    pub system: Arc<dyn System>,
+    /// The workload.
+    pub workload: Arc<dyn Workload>,
+    /// The registry that provides the faults and checkers.
+    pub registry: Registry,
+    /// The matcher for the system's secrets.
+    pub redactor: Redactor,
+}
+
+/// Draws a seed that survives JSON readers which store numbers as doubles.
+pub fn random_seed() -> u64 {
+    rand::random::<u64>() >> 11
+}
+
+/// Describes an embedded lab with the given number of nodes.
+pub fn embedded_lab(nodes: u8) -> ClusterPlan {
+    let node = |index| Node::new(format!("n{index}"), deposed_lab::node_v4(index).into());
+    ClusterPlan { nodes: (1..=nodes).map(node).collect(), ..ClusterPlan::default() }
+}
+
+/// Resolves a plan for running. This may download the requested version of the store, so call it
+/// before entering a lab.
+pub fn resolve(mut plan: Plan, registry: &Registry, consent: Consent) -> Result<Test, Failure> {
+    plan.system.build = None;
+    let test = validate(plan.clone(), registry, consent)?;
+    let RegisteredSystem::Described(source) = find_system(&plan, registry)? else {
+        return Ok(test);
+    };
+    plan.system.build = Some(match (&plan.system.path, &plan.system.version) {
+        (Some(path), _) => local_store(&source, path).map_err(Failure::usage)?,
+        (None, Some(version)) => fetch_store(&source, version).map_err(Failure::infrastructure)?,
+        (None, None) => return Ok(test),
+    });
+    validate(plan, registry, consent)
+}
+
+/// Resolves a plan without fetching the store, and so without any side effect.
+pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result<Test, Failure> {
+    let definition = find_system(&plan, registry)?;
+    let summary = definition.summary()?;
+    apply_defaults(&mut plan, &summary.info.defaults);
+    let workload = registry.workload(&plan.workload.name)?;
+    for name in &plan.extra_checkers {
+        registry.checker(name)?;
+    }
+    plan.system.claims =
+        summary.claims.iter().map(|(checker, text)| claim(checker, text)).collect();
+
+    let mut errors = Vec::new();
+    let system = load_system(&mut plan, &definition, registry, consent).or_else(|error| {
+        // Continue with default options, to report errors in the other flags as well.
+        errors.push(error.clone());
+        plan.system.set.clear();
+        load_system(&mut plan, &definition, registry, consent)
+            .map_err(|_| Failure::usage(anyhow!(error)))
+    })?;
+    plan.system.name = system.name().to_owned();
+    plan.system.crash_patterns.clone_from(&system.info().crash_patterns);
+    for assignment in &plan.system.guarantee_overrides {
+        let applied = plan.system.guarantees.apply(assignment);
+        errors.extend(applied.err().map(|error| format!("--guarantee {assignment}: {error}")));
+    }
+    errors.extend(resolve_workload(&mut plan, &*system, &*workload));
+    errors.extend(fault_errors(&plan, &*system, registry));
+
+    let redactor = Redactor::new(&system.info().secrets);
+    if !errors.is_empty() {
+        return Err(Failure::usage(anyhow!(redactor.text(&errors.join("\n  ")))));
+    }
+    Ok(Test { plan: redactor.plan(&plan), system, workload, registry: registry.clone(), redactor })
+}
+
+/// Finds the current definition of a plan's system, or else the copy stored in the plan.
+fn find_system(plan: &Plan, registry: &Registry) -> Result<RegisteredSystem, Failure> {
+    registry.system(&plan.system.locator).or_else(|error| {
+        let stored = plan.system.source.clone().filter(|source| !source.text.contains(REDACTED));
+        stored.map(RegisteredSystem::Described).ok_or(error)
+    })
+}
+
+fn apply_defaults(plan: &mut Plan, defaults: &RunDefaults) {
+    plan.schema = PLAN_SCHEMA;
+    plan.id = format!("{:06x}", rand::random::<u32>() >> 8);
+    plan.created = Utc::now();
+    plan.deposed = env!("CARGO_PKG_VERSION").into();
+    plan.environment = None;
+    if plan.workload.name.is_empty() {
+        plan.workload.name = defaults.workload.as_deref().unwrap_or(DEFAULT_WORKLOAD).into();
+    }
+    if plan.faults.faults.is_empty() && plan.faults.schedule.is_none() {
+        plan.faults.faults = if defaults.faults.is_empty() {
+            DEFAULT_FAULTS.map(Into::into).into()
+        } else {
+            defaults.faults.clone()
+        };
+    }
+    if plan.cluster.nodes.is_empty() {
+        let nodes = defaults.nodes.map(|nodes| nodes.clamp(1, MAX_NODES.into()) as u8);
+        plan.cluster = embedded_lab(nodes.unwrap_or(LabSpec::default().nodes));
+    }
+}
+
+/// Splits `statement (source)`.
+fn claim(checker: &str, text: &str) -> Claim {
+    let cited = text.trim_end().strip_suffix(')').and_then(|text| text.rsplit_once(" ("));
+    let (quote, source) = cited.unwrap_or((text, ""));
+    Claim { checker: Some(checker.into()), quote: quote.into(), source: source.into() }
+}
+
+/// Instantiates the system, and stores its description, options and guarantees in the plan.
+fn load_system(
+    plan: &mut Plan,
+    definition: &RegisteredSystem,
+    registry: &Registry,
+    consent: Consent,
+) -> Result<Arc<dyn System>, String> {
+    let planned = &mut plan.system;
+    if let Some((name, _)) = planned.set.iter().find(|(_, value)| value.contains(REDACTED)) {
+        return Err(format!("plans do not store secrets: pass --set {name}=VALUE again"));
+    }
+    let source = match definition {
+        RegisteredSystem::Described(source) => source,
+        RegisteredSystem::Native(system) => {
+            if !planned.set.is_empty() || planned.version.is_some() || planned.path.is_some() {
+                return Err(format!(
+                    "{} does not support --set, --store-version or --store-path",
+                    system.name()
+                ));
+            }
+            planned.guarantees = Guarantees::default();
+            return Ok(Arc::clone(system));
+        }
+    };
+    let options = SystemOptions {
+        set: planned.set.clone(),
+        op_limit: plan.limits.op_timeout,
+        install: consent.install,
+        allow_data_loss: consent.data_loss,
+        clients_on_nodes: plan.load.on_nodes,
+        store: planned.build.clone(),
+        client_kinds: registry.clients.clone(),
+        run_id: plan.id.clone(),
+    };
+    let system =
+        load_source(source, &plan.cluster.nodes, &options).map_err(|error| error.to_string())?;
+    if source.dir.is_some()
+        && let Ok(path) = std::path::absolute(&planned.locator)
+    {
+        planned.locator = path.display().to_string();
+    }
+    planned.source = Some(source.clone());
+    planned.options.clone_from(system.options());
+    planned.guarantees.clone_from(system.guarantees());
+    Ok(Arc::new(system))
+}
+
+/// Assigns clients to nodes and completes the workload's options. Returns the errors.
+fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workload) -> Vec<String> {
+    let (mut errors, name) = (Vec::new(), workload.name());
+    let serving = plan.cluster.nodes.iter().filter(|node| system.serves_clients(node));
+    plan.cluster.client_nodes = serving.map(|node| node.name.to_string()).collect();
+    let nodes = plan.cluster.client_nodes.len();
+    if nodes == 0 {
+        errors.push(format!("{} serves clients on none of the nodes", system.name()));
+    }
+    if plan.load.concurrency == 0 {
+        plan.load.concurrency = CLIENTS_PER_NODE * nodes;
+    }
+    if plan.load.rate.is_some_and(|rate| !(rate.is_finite() && rate > 0.0)) {
+        errors.push("--rate: expected a positive number, or max".into());
+    }
+    match WorkloadOptions::resolve(workload, plan.load.concurrency, nodes, &plan.workload.options) {
+        Ok(options) => plan.workload.options = options.values,
+        Err(error) => errors.push(error),
+    }
+    let lacking: Vec<_> = workload.requires().difference(system.supports()).cloned().collect();
+    if !lacking.is_empty() {
+        errors.push(format!(
+            "--workload: {name} needs {}, which {} does not support",
+            lacking.join(", "),
+            system.name()
+        ));
+    }
+    errors
+}
+
+fn fault_errors(plan: &Plan, system: &dyn System, registry: &Registry) -> Vec<String> {
+    let nodes: Vec<String> = plan.cluster.nodes.iter().map(|node| node.name.to_string()).collect();
+    match registry.nemeses.validate(&plan.faults, &nodes, system, plan.limits.time) {
+        Err(errors) => errors,
+        Ok(planned) => {
+            let unplanned = plan.required.faults.keys().filter(|fault| !planned.contains(fault));
+            unplanned
+                .map(|fault| {
+                    format!(
+                        "--require: `{fault}` is not among the planned faults ({})",
+                        planned.join(", ")
+                    )
+                })
+                .collect()
+        }
+    }
+}

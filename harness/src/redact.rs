@@ -1,0 +1,128 @@
+//! Removes secrets from everything that is written to a run directory.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+
+use deposed_core::plan::Plan;
+use deposed_history::{Op, Process, Value};
+use regex::bytes::Regex;
+
+/// The text that replaces a secret.
+pub const REDACTED: &str = "[redacted]";
+
+/// Shorter secrets are only replaced as whole words. Otherwise the password `a` would garble
+/// `panic:` in a log and hide a crash.
+const SUBSTRING_LEN_MIN: usize = 6;
+
+/// A matcher for a set of secret values. The default has no secrets.
+#[derive(Clone, Default)]
+pub struct Redactor(Option<Regex>);
+
+impl std::fmt::Debug for Redactor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Redactor")
+    }
+}
+
+impl Redactor {
+    /// Creates a matcher for the secrets, also in their JSON-, shell- and URL-escaped forms.
+    pub fn new(secrets: &[String]) -> Self {
+        // Logs are redacted line by line, so each line of a multi-line secret is matched alone.
+        let mut lines: Vec<&str> = secrets.iter().flat_map(|secret| secret.lines()).collect();
+        lines.retain(|line| !line.trim().is_empty());
+        lines.sort_by_key(|line| Reverse(line.len()));
+        let patterns: Vec<String> = lines.into_iter().map(pattern).collect();
+        let regex = || Regex::new(&patterns.join("|")).expect("the secrets were escaped");
+        Self((!patterns.is_empty()).then(regex))
+    }
+
+    /// Whether there is nothing to redact.
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Redacts bytes in any encoding.
+    pub fn bytes<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
+        self.0.as_ref().map_or(bytes.into(), |regex| regex.replace_all(bytes, REDACTED.as_bytes()))
+    }
+
+    /// Redacts text.
+    pub fn text(&self, text: &str) -> String {
+        String::from_utf8_lossy(&self.bytes(text.as_bytes())).into_owned()
+    }
+
+    /// Returns a plan with its command line, options and system description redacted.
+    pub fn plan(&self, plan: &Plan) -> Plan {
+        let mut plan = plan.clone();
+        let system = &mut plan.system;
+        let options = system.set.values_mut().chain(system.options.values_mut());
+        let description = system.source.as_mut().map(|source| &mut source.text);
+        for text in plan.argv.iter_mut().chain(options).chain(description) {
+            *text = self.text(text);
+        }
+        plan
+    }
+
+    /// Redacts the free text of an event: its error and the evidence of a fault. Operation values
+    /// come from the workload and must reach the checkers unchanged.
+    pub(crate) fn op(&self, op: &mut Op) {
+        if self.is_empty() {
+            return;
+        }
+        self.value(&mut op.error);
+        if let (Process::Nemesis, Value::Map(fields)) = (op.process, &mut op.value) {
+            let evidence = ["summary".into(), "figures".into()];
+            for (_, value) in fields.iter_mut().filter(|(key, _)| evidence.contains(key)) {
+                self.value(value);
+            }
+        }
+    }
+
+    fn value(&self, value: &mut Value) {
+        match value {
+            Value::Str(text) => *value = self.text(text).into(),
+            Value::List(items) => items.iter_mut().for_each(|item| self.value(item)),
+            Value::Map(fields) => fields.iter_mut().for_each(|(_, item)| self.value(item)),
+            _ => {}
+        }
+    }
+}
+
+/// Builds a pattern in which quotes and backslashes may surround each special character, which
+/// covers any nesting of JSON and shell quoting.
+fn pattern(secret: &str) -> String {
+    let character = |c: char| {
+        let literal = regex::escape(&c.to_string());
+        let percent: String = c.to_string().bytes().map(|byte| format!("%{byte:02x}")).collect();
+        if c.is_ascii_alphanumeric() { literal } else { format!("(?:{literal}|(?i:{percent}))") }
+    };
+    let separator = if secret.chars().all(char::is_alphanumeric) { "" } else { r#"[\\'"]*"# };
+    let escape = if secret.starts_with(['"', '\\']) { r"\\*" } else { "" };
+    let body = secret.chars().map(character).collect::<Vec<_>>().join(separator);
+    if secret.len() < SUBSTRING_LEN_MIN {
+        format!(r"(?-u:\b{{start-half}}){escape}{body}(?-u:\b{{end-half}})")
+    } else {
+        format!("{escape}{body}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escaped_secrets_are_found() {
+        let secret = "it's \"$ecret";
+        let redactor = Redactor::new(&[secret.into(), String::new()]);
+        let quoted = deposed_core::quote(secret);
+        for form in [secret, &quoted, &format!("{quoted:?}"), "it%27s%20%22%24ecret"] {
+            let redacted = redactor.text(form);
+            assert_eq!(redacted.trim_matches(['\\', '"', '\'']), REDACTED, "{form}");
+        }
+    }
+
+    #[test]
+    fn a_short_secret_does_not_garble_other_words() {
+        assert_eq!(Redactor::new(&["a".into()]).text("panic: pw=a"), "panic: pw=[redacted]");
+    }
+}

@@ -1,0 +1,52 @@
+//! Atomic file replacement.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+
+/// Writes and syncs a temporary file, then renames it to `path`. After an error the previous
+/// contents are intact. Pipes and devices are written directly.
+pub fn write_atomically(
+    path: &Path,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    if path.exists() && !path.is_file() {
+        return write(&mut File::options().write(true).open(path)?);
+    }
+    // Replace the target of a symbolic link, not the link.
+    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
+    let temporary = path.with_file_name(format!(".{name}.new"));
+    let written = || -> io::Result<()> {
+        let mut file = BufWriter::new(File::create(&temporary)?);
+        write(&mut file)?;
+        file.into_inner()?.sync_all()?;
+        fs::rename(&temporary, &path)
+    };
+    written().inspect_err(|_| drop(fs::remove_file(&temporary)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_write_keeps_the_previous_contents() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("file");
+        let link = dir.path().join("link");
+        std::os::unix::fs::symlink("file", &link)?;
+        write_atomically(&path, |file| file.write_all(b"old"))?;
+        let failed = write_atomically(&path, |file| {
+            file.write_all(b"ne")?;
+            Err(io::Error::other("no space left"))
+        });
+        assert!(failed.is_err());
+        assert_eq!(fs::read(&path)?, b"old");
+        write_atomically(&link, |file| file.write_all(b"new"))?;
+        assert_eq!(fs::read(&path)?, b"new");
+        assert!(link.is_symlink());
+        assert_eq!(fs::read_dir(dir.path())?.count(), 2, "no temporary file remains");
+        Ok(())
+    }
+}

@@ -1,0 +1,15 @@
+//! The run directory, which holds everything needed to check, report on and repeat a run.
+//!
+//! Its files are listed in `results/README.md`.
+
+mod atomic_write;
+mod compress;
+mod layout;
+mod read;
+mod record;
+
+pub use atomic_write::write_atomically;
+pub(crate) use layout::advice;
+pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, Status};
+pub use read::{read_json, read_plan, read_schedule};
+pub use record::{CollectedLog, RunRecord};

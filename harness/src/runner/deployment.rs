@@ -1,0 +1,216 @@
+//! Operations on the system under test across all nodes.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use chrono::FixedOffset;
+use deposed_core::plan::{Environment, Host};
+use deposed_core::{
+    Client, ClientError, ClientFactory, Cluster, Command, Node, Remote, System, SystemError, quote,
+};
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use crate::Failure;
+use crate::cluster::inventory::{HostKeyPolicy, NodeSpec};
+use crate::cluster::ssh::SshRemote;
+use crate::event::Events;
+use crate::panic::catch_async_panic;
+
+/// Time limit for starting one client in the preflight.
+const CLIENT_START_LIMIT: Duration = Duration::from_secs(20);
+/// Number of attempts to start that client.
+const CLIENT_ATTEMPTS: u32 = 3;
+
+/// Connects to all nodes concurrently, and warns about host keys that were not strictly checked.
+pub async fn connect(nodes: &[NodeSpec], events: &Events) -> Result<Cluster, Failure> {
+    let remotes = all(join_all(nodes.iter().map(SshRemote::connect)).await)?;
+    for (spec, remote) in nodes.iter().zip(&remotes) {
+        let policy = match spec.host_keys {
+            HostKeyPolicy::Strict => continue,
+            HostKeyPolicy::AcceptNew => "accepted if new (--host-keys accept-new)",
+            HostKeyPolicy::Off => "not checked (--host-keys off)",
+        };
+        if let Some(key) = remote.fingerprint() {
+            events.warn(format!("the host key of {} was {policy}: {key}", spec.node.name));
+        }
+    }
+    Ok(Cluster::new(remotes.into_iter().map(|remote| Arc::new(remote) as _).collect()))
+}
+
+/// Returns all values, or one error that lists every failure.
+pub(super) fn all<T>(
+    results: impl IntoIterator<Item = Result<T, impl Display>>,
+) -> Result<Vec<T>, Failure> {
+    let mut errors = Vec::new();
+    let values = results
+        .into_iter()
+        .filter_map(|result| result.map_err(|e| errors.push(e.to_string())).ok())
+        .collect();
+    if errors.is_empty() {
+        Ok(values)
+    } else {
+        Err(Failure::infrastructure(anyhow!(errors.join("\n"))))
+    }
+}
+
+/// Runs a step on all nodes concurrently and returns its results by node name.
+pub(super) async fn on_each<'a, F: Future>(
+    cluster: &'a Cluster,
+    step: impl Fn(&'a dyn Remote) -> F,
+) -> BTreeMap<String, F::Output> {
+    let steps: Vec<F> = cluster.remotes().iter().map(|remote| step(&**remote)).collect();
+    let results = join_all(steps).await;
+    cluster.nodes().map(|node| node.name.to_string()).zip(results).collect()
+}
+
+/// A system and the cluster that it runs on.
+#[derive(Clone)]
+pub(super) struct Deployment {
+    pub(super) cluster: Cluster,
+    pub(super) system: Arc<dyn System>,
+}
+
+impl Deployment {
+    /// Installs missing packages, starts the system with empty data and waits until it is ready.
+    pub(super) async fn setup(&self, events: &Events) -> Result<(), Failure> {
+        let installed = on_each(&self.cluster, |remote| self.system.install(remote)).await;
+        for (node, packages) in &installed {
+            if let Ok(packages @ [_, ..]) = packages.as_deref() {
+                events.warn(format!("installed {} on {node}", packages.join(", ")));
+            }
+        }
+        all(installed.into_values())?;
+        self.system.setup(&self.cluster).await.map_err(Failure::infrastructure)
+    }
+
+    /// Waits until every service is running and ready, and returns the nodes where one is not.
+    pub(super) async fn await_recovery(&self) -> BTreeMap<String, SystemError> {
+        let results = on_each(&self.cluster, |remote| async move {
+            self.system.ready(remote).await?;
+            // A readiness check can pass without the service, for example through a proxy.
+            for service in self.system.services(remote.node()) {
+                if service.processes(remote).await?.processes.is_empty() {
+                    let node = remote.node().name.to_string();
+                    return Err(SystemError::NotReady {
+                        service: service.name,
+                        node,
+                        reason: "it has no process".into(),
+                    });
+                }
+            }
+            Ok(())
+        });
+        results.await.into_iter().filter_map(|(node, result)| Some((node, result.err()?))).collect()
+    }
+
+    /// The nodes that clients connect to.
+    pub(super) fn client_nodes(&self) -> Vec<Node> {
+        self.cluster.nodes().filter(|node| self.system.serves_clients(node)).cloned().collect()
+    }
+
+    /// Starts and closes a client against each node, so that a broken client is not mistaken for
+    /// an unavailable store.
+    pub(super) async fn check_clients(&self, clients: &dyn ClientFactory) -> Result<(), String> {
+        let check = async |node: &Node| {
+            for attempt in 1..=CLIENT_ATTEMPTS {
+                match clients.connect(node, 0).await {
+                    Ok(mut client) => {
+                        client.close().await;
+                        break;
+                    }
+                    Err(error)
+                        if attempt == CLIENT_ATTEMPTS
+                            || matches!(error, ClientError::Protocol(_)) =>
+                    {
+                        return Err(error.to_string());
+                    }
+                    Err(_) => sleep(Duration::from_millis(500)).await,
+                }
+            }
+            Ok(())
+        };
+        let nodes = self.client_nodes();
+        let results = join_all(
+            nodes.iter().map(|node| timeout(CLIENT_START_LIMIT, catch_async_panic(check(node)))),
+        )
+        .await;
+        let mut nodes_by_error: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for (node, result) in nodes.iter().zip(results) {
+            if let Err(error) =
+                result.unwrap_or(Err(format!("no answer within {CLIENT_START_LIMIT:?}"))).flatten()
+            {
+                nodes_by_error.entry(error).or_default().push(&node.name);
+            }
+        }
+        let errors: Vec<_> = nodes_by_error
+            .iter()
+            .map(|(error, nodes)| {
+                format!("no client could be started for {}: {error}", nodes.join(" "))
+            })
+            .collect();
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
+    }
+
+    /// Collects software versions for the report. Anything unavailable is left empty.
+    pub(super) async fn environment(&self) -> Environment {
+        const HOST: &str =
+            "uname -sr; date +%z; (. /etc/os-release && echo \"$PRETTY_NAME\") || echo";
+        let packages = &self.system.info().packages;
+        let query =
+            |name| format!("dpkg-query -W -f '${{Package}} ${{Version}}\\n' {};", quote(name));
+        let queries: String = packages.iter().map(|package| query(&package.name)).collect();
+        let command = Command::new(format!("{HOST}; {queries} true")).idempotent();
+        let outputs = on_each(&self.cluster, |remote| remote.run(command.clone())).await;
+        let nodes: BTreeMap<_, _> = outputs
+            .into_iter()
+            .map(|(node, output)| (node, parse_host(&output.unwrap_or_default())))
+            .collect();
+        let versions = on_each(&self.cluster, |remote| self.system.version(remote)).await;
+        let local = tokio::process::Command::new("sh").args(["-c", HOST]).output().await;
+        Environment {
+            system_version: versions.into_values().find_map(|version| version.ok()?),
+            controller: local
+                .map(|output| parse_host(&String::from_utf8_lossy(&output.stdout)))
+                .unwrap_or_default(),
+            nodes,
+        }
+    }
+}
+
+/// The system's clients on the controller.
+#[async_trait::async_trait]
+impl ClientFactory for Deployment {
+    async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
+        self.system.clients().connect(node, process).await
+    }
+}
+
+fn parse_host(output: &str) -> Host {
+    let mut lines = output.lines();
+    let [kernel, zone, os] = [(); 3].map(|()| lines.next().unwrap_or_default().to_owned());
+    let packages = lines
+        .filter_map(|line| line.split_once(' '))
+        .map(|(name, version)| (name.into(), version.into()));
+    let utc_offset_s = zone.parse().map_or(0, |zone: FixedOffset| zone.local_minus_utc());
+    Host { kernel, os, packages: packages.collect(), utc_offset_s }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_facts_are_parsed() {
+        let host = parse_host("Linux 6.1.0\n-0130\nDebian 12\nstore-server 3.4.23+ds1-1\n");
+        assert_eq!(
+            (&*host.kernel, &*host.os, host.utc_offset_s),
+            ("Linux 6.1.0", "Debian 12", -5400)
+        );
+        assert_eq!(host.packages["store-server"], "3.4.23+ds1-1");
+        assert_eq!(parse_host(""), Host::default());
+    }
+}

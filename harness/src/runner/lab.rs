@@ -1,0 +1,30 @@
+//! Starts the embedded lab of a run.
+
+use deposed_core::SystemInfo;
+use deposed_lab::packages::{self, Requirement};
+use deposed_lab::{Hub, Lab, LabSpec};
+
+use crate::Failure;
+use crate::cluster::inventory::{ClusterArgs, Environment, NodeSpec};
+
+/// The packages that the local machine needs to run a system in a lab.
+pub fn lab_requirements(system: &SystemInfo) -> Vec<Requirement> {
+    let own = system.packages.iter().map(|package| Requirement {
+        program: package.program.clone(),
+        package: package.name.clone(),
+    });
+    packages::lab_requirements().into_iter().chain(own).collect()
+}
+
+/// Starts a lab and returns its nodes with a guard that removes it when dropped.
+///
+/// The process moves into the lab's network namespace, so this must be called once, before any
+/// thread or async runtime is started.
+pub fn start_lab(nodes: usize) -> Result<(Vec<NodeSpec>, (Lab, Hub)), Failure> {
+    let spec = LabSpec { nodes: nodes.try_into().map_err(Failure::usage)?, ..LabSpec::default() };
+    let hub = Hub::enter().map_err(Failure::infrastructure)?;
+    let lab = Lab::up(&hub, &spec).map_err(Failure::infrastructure)?;
+    let args = ClusterArgs { cluster: Some(lab.nodes_file()), ..ClusterArgs::default() };
+    let environment = Environment { ssh_config: None, agent: None, ..Environment::here() };
+    Ok((args.inventory(&environment).map_err(Failure::bug)?.nodes, (lab, hub)))
+}

@@ -1,0 +1,511 @@
+//! The phases of a run, and the cleanup that follows them however they end.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use deposed_checkers::Verdict;
+use deposed_core::plan::Plan;
+use deposed_core::{ClientFactory, FaultContext, Lane, SystemError, WorkloadOptions};
+use deposed_history::Header;
+use deposed_nemeses::heal_all;
+use deposed_report::{Ending, Line};
+use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
+
+use super::deployment::{Deployment, all, connect, on_each};
+use super::logs::LogCollector;
+use super::monitor::Monitor;
+use super::{audit_logs, node_lock};
+use crate::analysis::{analyze, online};
+use crate::cluster::inventory::{ClockOwner, NodeSpec};
+use crate::event::{Event, Events};
+use crate::interpreter::{self, Ended, Finals, LaneEnd, Outcome, Recorder, Recovered, RunSpec};
+use crate::interrupt::{Interrupt, Urgency};
+use crate::panic::catch_async_panic;
+use crate::plan::Test;
+use crate::run_dir::{RunDir, RunRecord, Status};
+use crate::{Failure, exit};
+
+/// The cause of the interrupt that the online checker raises.
+const FAIL_FAST: &str = "--fail-fast";
+
+/// The condition under which the system is left running after a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Keep {
+    /// Always remove it
+    Never,
+    /// Keep it for inspection if a violation was found
+    OnViolation,
+    /// Always keep it
+    Always,
+}
+
+/// The result of a run.
+#[derive(Debug, Default)]
+pub struct RunResult {
+    /// The way in which the run ended.
+    pub ending: Ending,
+    /// The verdict, if the history was checked.
+    pub verdict: Option<Verdict>,
+    /// The summary for a terminal.
+    pub summary: Vec<Line>,
+}
+
+impl RunResult {
+    /// The process exit code. A violation takes precedence over the way the run ended.
+    pub fn exit_code(&self) -> u8 {
+        match (&self.ending, self.verdict) {
+            (_, Some(Verdict::Invalid)) => exit::INVALID,
+            (Ending::Bug { .. }, _) => exit::BUG,
+            (Ending::Infrastructure { .. }, _) => exit::INFRASTRUCTURE,
+            (Ending::Interrupted { by }, _) if by == "SIGTERM" => exit::TERMINATED,
+            (Ending::Interrupted { by }, _) if by != FAIL_FAST => exit::INTERRUPTED,
+            (_, verdict) => verdict.map_or(exit::UNKNOWN, exit::of),
+        }
+    }
+}
+
+/// Runs a test on `nodes`, records it in `dir`, checks it and cleans up.
+pub async fn run(
+    test: &Test,
+    nodes: &[NodeSpec],
+    dir: &RunDir,
+    keep: Keep,
+    events: &Events,
+    interrupt: &Interrupt,
+) -> RunResult {
+    let (listener, redactor) = (events.clone(), test.redactor.clone());
+    let events = &Events::new(move |event| match event {
+        Event::Warned { warning } => {
+            listener.emit(Event::Warned { warning: redactor.text(&warning) })
+        }
+        event => listener.emit(event),
+    });
+    let attempt = async {
+        let _dir_lock = dir.lock()?;
+        dir.write_json("plan.json", &test.plan)?;
+        events.emit(Event::Planned {
+            plan: Box::new(test.plan.clone()),
+            dir: dir.path().display().to_string(),
+        });
+        let done = events.step("connect");
+        let cluster = until(interrupt, Urgency::Stop, connect(nodes, events)).await??;
+        done(&cluster.nodes().map(|node| &*node.name).collect::<Vec<_>>().join(" "));
+
+        let deployment = Deployment { cluster: cluster.clone(), system: Arc::clone(&test.system) };
+        let own_clocks = nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
+        let mut runner = Runner {
+            test,
+            dir,
+            events,
+            interrupt,
+            own_clocks: own_clocks.map(|spec| spec.node.name.to_string()).collect(),
+            logs: LogCollector::new(&deployment),
+            deployment,
+            record: RunRecord::default(),
+            pending: Pending::default(),
+        };
+        let result = tokio::select! {
+            result = runner.run(keep) => result,
+            never = node_lock::renew(&cluster, &test.plan.id) => match never {},
+        };
+        node_lock::release(&cluster, &test.plan.id).await;
+        Ok(result)
+    };
+    let mut result =
+        attempt.await.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
+    result.ending = redacted(test, result.ending);
+    if result.verdict.is_none() {
+        let recorded = dir.history().is_file();
+        // These writes are best effort: a full disk may be the reason for getting here.
+        if dir.record().is_err() {
+            let _ = dir.write_json(
+                "run.json",
+                &RunRecord { ending: result.ending.clone(), ..RunRecord::default() },
+            );
+        }
+        let _ = dir.set_status(if recorded { Status::Recorded } else { Status::Crashed });
+        let advice =
+            || format!("the history; to check it: deposed check {}", dir.handle(&test.plan.id));
+        result.summary.extend(recorded.then(|| Line::new("kept", advice(), None)));
+    }
+    result
+}
+
+/// The steps that are still due if the run ends now.
+#[derive(Default)]
+struct Pending {
+    heal: bool,
+    collect: bool,
+    teardown: bool,
+}
+
+/// The state of a run on a connected cluster.
+struct Runner<'a> {
+    test: &'a Test,
+    dir: &'a RunDir,
+    events: &'a Events,
+    interrupt: &'a Interrupt,
+    own_clocks: BTreeSet<String>,
+    deployment: Deployment,
+    logs: LogCollector,
+    record: RunRecord,
+    pending: Pending,
+}
+
+/// The faults and clients of a run that has passed the preflight.
+struct Prepared {
+    lanes: Vec<Box<dyn Lane>>,
+    clients: Arc<dyn ClientFactory>,
+}
+
+impl Runner<'_> {
+    async fn run(&mut self, keep: Keep) -> RunResult {
+        let result = catch_async_panic(self.phases())
+            .await
+            .unwrap_or_else(|reason| Err(Ending::Bug { reason }));
+        let mut result =
+            result.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
+        self.clean_up(keep, &mut result).await;
+        result
+    }
+
+    async fn phases(&mut self) -> Result<RunResult, Ending> {
+        let interrupt = self.interrupt;
+        node_lock::acquire(&self.deployment.cluster, &self.test.plan.id).await?;
+        let mut prepared = until(interrupt, Urgency::Stop, self.preflight()).await??;
+        until(interrupt, Urgency::Stop, self.set_up(&mut prepared)).await??;
+        self.run_workload(prepared).await?;
+        self.verify_locks().await?;
+        self.heal().await;
+        self.collect().await;
+        until(interrupt, Urgency::HealOnly, self.analyze()).await?
+    }
+
+    async fn clean_up(&mut self, keep: Keep, result: &mut RunResult) {
+        if self.pending.heal {
+            self.heal().await;
+        }
+        if self.pending.collect {
+            self.collect().await;
+        }
+        if !self.pending.teardown {
+            return;
+        }
+        let Deployment { cluster, system } = &self.deployment;
+        if keep == Keep::Always
+            || keep == Keep::OnViolation && result.verdict == Some(Verdict::Invalid)
+        {
+            return self
+                .events
+                .warn(format!("{} was left running because of --keep", system.name()));
+        }
+        let done = self.events.step("teardown");
+        match all(on_each(cluster, |remote| system.teardown(remote)).await.into_values()) {
+            Ok(_) => done(""),
+            Err(error) if result.ending == Ending::Normal => {
+                result.ending = infrastructure(format!("teardown failed: {error}"))
+            }
+            Err(error) => self.events.warn(format!("teardown failed: {error}")),
+        }
+    }
+
+    /// Makes every check that can refuse the run. Only deposed's own files and rules are touched.
+    async fn preflight(&self) -> Result<Prepared, Ending> {
+        let done = self.events.step("preflight");
+        let (Deployment { cluster, system }, plan) = (&self.deployment, &self.test.plan);
+        // A fault left by an earlier run would be blamed on the store.
+        all(heal_all(cluster, &[]).await.into_values())?;
+        for warning in
+            all(on_each(cluster, |remote| system.preflight(cluster, remote)).await.into_values())?
+                .concat()
+        {
+            self.events.warn(warning);
+        }
+        let context = FaultContext {
+            cluster: cluster.clone(),
+            system: Arc::clone(system),
+            own_clocks: self.own_clocks.clone(),
+        };
+        let lanes = self.test.registry.nemeses.lanes(
+            &plan.faults,
+            &context,
+            plan.seed,
+            plan.limits.time,
+            self.dir.path(),
+        );
+        let lanes = lanes.await.map_err(infrastructure)?;
+        let clients: Arc<dyn ClientFactory> = if plan.load.on_nodes {
+            system.clients_on_nodes(cluster).await.map_err(infrastructure)?.into()
+        } else {
+            Arc::new(self.deployment.clone())
+        };
+        done("");
+        Ok(Prepared { lanes, clients })
+    }
+
+    /// Starts the system, and verifies that clients work before any fault is injected.
+    async fn set_up(&mut self, prepared: &mut Prepared) -> Result<(), Ending> {
+        let done = self.events.step("setup");
+        (self.pending.collect, self.pending.teardown) = (true, true);
+        self.deployment.setup(self.events).await?;
+        let plan = Plan {
+            environment: Some(self.deployment.environment().await),
+            ..self.test.plan.clone()
+        };
+        self.dir.write_json("plan.json", &plan)?;
+        self.deployment
+            .check_clients(&*prepared.clients)
+            .await
+            .map_err(|reason| Ending::Client { reason })?;
+        for lane in &mut prepared.lanes {
+            lane.baseline().await.map_err(infrastructure)?;
+        }
+        let version =
+            plan.system_version().map_or_else(String::new, |version| format!(" {version}"));
+        done(&format!(
+            "{}{version} on {} nodes, ready",
+            plan.system.name,
+            plan.cluster.nodes.len()
+        ));
+        Ok(())
+    }
+
+    /// Runs clients and faults, waits for recovery and performs the final reads.
+    async fn run_workload(&mut self, Prepared { lanes, clients }: Prepared) -> Result<(), Ending> {
+        let Test { plan, workload, .. } = self.test;
+        let (nodes, concurrency) = (self.deployment.client_nodes(), plan.load.concurrency);
+        let generators = workload.generators(&WorkloadOptions {
+            concurrency,
+            nodes: nodes.len(),
+            values: plan.workload.options.clone(),
+        });
+        let (deployment, (sender, mut unready)) = (self.deployment.clone(), oneshot::channel());
+        let recovery = async move {
+            // Errors recur in the heal phase, which reports them.
+            heal_all(&deployment.cluster, &[]).await;
+            sender.send(deployment.await_recovery().await).map_err(|_| "the run has ended".into())
+        };
+        let spec = RunSpec {
+            generator: generators.main,
+            recovery: Some(Box::pin(recovery)),
+            final_generator: generators.final_reads,
+            monitor: Some(Box::new(Monitor(self.deployment.clone()))),
+            clients,
+            nodes,
+            concurrency,
+            rate: plan.load.rate,
+            op_timeout: plan.limits.op_timeout,
+            time_limit: plan.limits.time,
+            heal_limit: RunSpec::HEAL_LIMIT,
+            final_limit: RunSpec::FINAL_LIMIT,
+            seed: plan.seed,
+        };
+        let lanes = lanes.into_iter().map(|lane| self.logs.watch(lane)).collect();
+        let events = self.events.clone();
+        let sink = Box::new(move |run| events.emit(Event::Run { run }));
+        self.pending.heal = true;
+        let outcome =
+            interpreter::run(spec, lanes, self.recorder()?, sink, self.interrupt.clone()).await;
+
+        self.record.ending = redacted(self.test, ending(&outcome, self.interrupt));
+        self.record.events = outcome.events;
+        for (node, error) in unready.try_recv().unwrap_or_default() {
+            match error {
+                SystemError::NotReady { .. } => drop(
+                    self.record
+                        .not_recovered
+                        .insert(node, self.test.redactor.text(&error.to_string())),
+                ),
+                error => {
+                    self.missing(format!("the recovery of {node} could not be checked: {error}"))
+                }
+            }
+        }
+        if let Recovered::No { reason } = outcome.recovered {
+            self.missing(format!("the store did not recover: {reason}"));
+        }
+        if outcome.finals == Finals::Incomplete {
+            self.missing("the final reads did not finish".into());
+        }
+        Ok(())
+    }
+
+    /// Creates the history file, and starts the online checker for `--fail-fast`.
+    fn recorder(&self) -> Result<Recorder, Ending> {
+        let Test { plan, workload, redactor, .. } = self.test.clone();
+        let header = Header {
+            plan: Some(plan.id),
+            system: Some(plan.system.name),
+            workload: Some(plan.workload.name),
+            keyed: workload.keyed(),
+            ..Header::default()
+        };
+        let mut recorder = Recorder::create(self.dir.path(), header).map_err(infrastructure)?;
+        recorder.redact(redactor);
+        if plan.fail_fast && workload.retires_keys() {
+            let (ops, events, interrupt) =
+                (recorder.subscribe(), self.events.clone(), self.interrupt.clone());
+            spawn_blocking(move || {
+                let violation =
+                    online::first_violation(ops, &workload.checkers(&plan.system.guarantees));
+                if let Some(anomaly) = violation.filter(|_| interrupt.urgency() == Urgency::None) {
+                    events.warn(format!(
+                        "{FAIL_FAST}: stopping at {}: {}",
+                        anomaly.name, anomaly.summary
+                    ));
+                    interrupt.raise(FAIL_FAST);
+                }
+            });
+        } else if plan.fail_fast {
+            self.events.warn(format!(
+                "{FAIL_FAST} has no effect: {} can only be checked at the end of the run",
+                workload.name()
+            ));
+        }
+        Ok(recorder)
+    }
+
+    /// Fails if someone else has taken a node, which must then be left alone.
+    async fn verify_locks(&mut self) -> Result<(), Ending> {
+        let Some((node, holder)) =
+            node_lock::lost(&self.deployment.cluster, &self.test.plan.id).await
+        else {
+            return Ok(());
+        };
+        self.pending = Pending::default();
+        Err(infrastructure(format!(
+            "{node} was taken over by {holder} during this run, so the history says nothing about the store"
+        )))
+    }
+
+    /// Heals every node once more, whatever the lanes reported.
+    async fn heal(&mut self) {
+        self.pending.heal = false;
+        let done = self.events.step("heal");
+        match all(heal_all(&self.deployment.cluster, &[]).await.into_values()) {
+            Ok(_) => done("no fault is active"),
+            Err(error) => {
+                self.missing(format!("healing failed: {error}; {}", heal_advice(&self.test.plan)))
+            }
+        }
+    }
+
+    /// Collects logs and server-side records, until the next interrupt.
+    async fn collect(&mut self) {
+        self.pending.collect = false;
+        let done = self.events.step("collect");
+        let uninterrupted = self.interrupt.urgency() == Urgency::None && !self.test.plan.fail_fast;
+        let level = if uninterrupted { Urgency::Stop } else { Urgency::HealOnly };
+        let Some((logs, missing)) =
+            self.interrupt.unless(level, self.logs.collect(self.dir, &self.test.redactor)).await
+        else {
+            if self.record.ending == Ending::Normal {
+                self.record.ending = interrupted(self.interrupt);
+            }
+            return self.missing("log collection was interrupted".into());
+        };
+        missing.into_iter().for_each(|message| self.missing(message));
+        if self.record.events > 0 {
+            match audit_logs::append(&self.deployment, self.dir, &logs).await {
+                Ok(count) => self.record.events += count,
+                Err(error) => self.missing(format!(
+                    "the store's own records could not be added to the history: {error}"
+                )),
+            }
+        }
+        let bytes: u64 = logs.iter().map(|log| log.bytes).sum();
+        done(&format!("{} log files, {} KiB", logs.len(), bytes.div_ceil(1024)));
+        self.record.logs = logs;
+    }
+
+    /// Completes the run directory, then checks it exactly as `deposed check` would.
+    async fn analyze(&self) -> Result<RunResult, Ending> {
+        let (dir, record) = (self.dir.clone(), self.record.clone());
+        let (registry, events) = (self.test.registry.clone(), self.events.clone());
+        let analysis = spawn_blocking(move || {
+            dir.write_json("run.json", &record)?;
+            dir.compress_history().unwrap_or_else(|error| events.warn(error.to_string()));
+            dir.set_status(Status::Recorded)?;
+            let analyzed = analyze(&dir, dir.plan()?, &registry, &[], &events)?;
+            Ok(RunResult {
+                ending: record.ending,
+                verdict: Some(analyzed.report().verdict()),
+                summary: analyzed.write()?,
+            })
+        });
+        let result = analysis
+            .await
+            .map_err(|panic| Ending::Bug { reason: format!("the analysis failed: {panic}") })?;
+        result.map_err(|error: Failure| match &self.record.ending {
+            Ending::Infrastructure { reason } => {
+                infrastructure(format!("{reason}\nafter that: {error}"))
+            }
+            _ => error.into(),
+        })
+    }
+
+    /// Records missing evidence, which prevents `valid`.
+    fn missing(&mut self, message: String) {
+        self.record.missing.push(self.test.redactor.text(&message));
+        self.events.warn(message);
+    }
+}
+
+/// Tells the user how to remove faults that a run could not heal.
+pub fn heal_advice(plan: &Plan) -> String {
+    match &*plan.cluster.origin {
+        _ if plan.cluster.is_embedded() => "the lab and its faults end with this process".into(),
+        "--nodes" => "run `deposed heal --nodes …` to remove any remaining fault".into(),
+        file => format!("run `deposed heal --cluster {file}` to remove any remaining fault"),
+    }
+}
+
+/// Classifies the interpreter's outcome.
+fn ending(outcome: &Outcome, interrupt: &Interrupt) -> Ending {
+    let lane_error = outcome.lanes.iter().find_map(|lane| match &lane.end {
+        LaneEnd::Healed => None,
+        LaneEnd::Failed { reason } => Some(format!("fault {}: {reason}", lane.lane)),
+        LaneEnd::Abandoned => Some(format!("fault {} did not heal in time", lane.lane)),
+    });
+    match (outcome.ended.clone(), outcome.record_error.clone().or(lane_error)) {
+        (Ended::GeneratorFailed { reason }, _) => Ending::Bug { reason },
+        (Ended::NotRecorded { reason }, _) | (_, Some(reason)) => Ending::Infrastructure { reason },
+        (Ended::ClientFailed { reason }, _) => Ending::Client { reason },
+        _ if outcome.interrupts > 0 => interrupted(interrupt),
+        _ => Ending::Normal,
+    }
+}
+
+/// Runs a phase until the interrupt reaches `level`.
+async fn until<T>(
+    interrupt: &Interrupt,
+    level: Urgency,
+    phase: impl Future<Output = T>,
+) -> Result<T, Ending> {
+    interrupt.unless(level, phase).await.ok_or_else(|| interrupted(interrupt))
+}
+
+fn interrupted(interrupt: &Interrupt) -> Ending {
+    Ending::Interrupted { by: interrupt.by().unwrap_or("a signal").into() }
+}
+
+fn infrastructure(error: impl Display) -> Ending {
+    Ending::Infrastructure { reason: error.to_string() }
+}
+
+impl From<Failure> for Ending {
+    fn from(failure: Failure) -> Self {
+        infrastructure(failure)
+    }
+}
+
+fn redacted(test: &Test, mut ending: Ending) -> Ending {
+    if let Ending::Client { reason } | Ending::Infrastructure { reason } | Ending::Bug { reason } =
+        &mut ending
+    {
+        *reason = test.redactor.text(reason);
+    }
+    ending
+}

@@ -1,0 +1,15 @@
+//! Executes a [`Test`](crate::plan::Test) on a cluster and writes its run directory.
+
+mod audit_logs;
+mod deployment;
+mod heal;
+mod lab;
+mod lifecycle;
+mod logs;
+mod monitor;
+mod node_lock;
+
+pub use deployment::connect;
+pub use heal::heal;
+pub use lab::{lab_requirements, start_lab};
+pub use lifecycle::{Keep, RunResult, heal_advice, run};

@@ -1,0 +1,82 @@
+//! Polls leadership and service liveness throughout a run, and records every change.
+
+use std::time::{Duration, Instant};
+
+use deposed_core::{EventSender, FaultError, Lane, Remote, Stop};
+use deposed_history::{Leader, Leadership, Op, ServiceChange};
+use tokio::time::sleep;
+
+use super::deployment::{Deployment, on_each};
+
+const LEADER_INTERVAL: Duration = Duration::from_millis(400);
+const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A lane that injects nothing and only observes.
+pub(super) struct Monitor(pub(super) Deployment);
+
+#[async_trait::async_trait]
+impl Lane for Monitor {
+    fn name(&self) -> String {
+        "monitor".into()
+    }
+
+    async fn drive(self: Box<Self>, events: EventSender, mut stop: Stop) -> Result<(), FaultError> {
+        let liveness = on_each(&self.0.cluster, |remote| self.poll_services(remote, &events));
+        tokio::select! {
+            _ = futures_util::future::join(self.poll_leaders(&events), liveness) => {}
+            () = stop.wait() => {}
+        }
+        Ok(())
+    }
+}
+
+impl Monitor {
+    async fn poll_leaders(&self, events: &EventSender) {
+        let Some(primaries) = self.0.system.primaries() else { return };
+        let mut previous = None;
+        loop {
+            let found = primaries.primaries(&self.0.cluster).await.unwrap_or_default();
+            let mut leaders: Vec<_> = found
+                .iter()
+                .map(|p| Leader { node: p.node.name.to_string(), epoch: p.epoch })
+                .collect();
+            leaders.sort_by(|a, b| a.node.cmp(&b.node));
+            if previous.as_ref() != Some(&leaders) {
+                record(events, Leadership::op(&leaders)).await;
+                previous = Some(leaders);
+            }
+            sleep(LEADER_INTERVAL).await;
+        }
+    }
+
+    async fn poll_services(&self, remote: &dyn Remote, events: &EventSender) {
+        let services = self.0.system.services(remote.node());
+        // Setup has just seen every service running.
+        let mut states = vec![(true, Instant::now()); services.len()];
+        loop {
+            sleep(LIVENESS_INTERVAL).await;
+            for (service, (was_running, since)) in services.iter().zip(&mut states) {
+                let asked = Instant::now();
+                // A node that stays unreachable is reported by the recovery check.
+                let Ok(found) = service.processes(remote).await else { continue };
+                let running = !found.processes.is_empty();
+                if running != *was_running {
+                    let (node, within_ns) =
+                        (remote.node().name.to_string(), since.elapsed().as_nanos() as u64);
+                    record(
+                        events,
+                        ServiceChange { node, service: service.name.clone(), running, within_ns }
+                            .to_op(),
+                    )
+                    .await;
+                }
+                (*was_running, *since) = (running, asked);
+            }
+        }
+    }
+}
+
+async fn record(events: &EventSender, op: Op) {
+    // The interpreter itself ends the run if the history cannot be written.
+    let _ = events.record_nemesis(&op.f, op.kind, op.value).await;
+}

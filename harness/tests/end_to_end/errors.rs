@@ -1,0 +1,114 @@
+//! Error messages for bad input, missing packages and a full disk.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::lab::DetachedLab;
+use crate::sandbox::{Finished, Sandbox};
+
+#[test]
+fn bad_input_is_reported_with_advice() {
+    let sandbox = Sandbox::new();
+    // Nothing listens on port 1.
+    sandbox
+        .run("run etcd --nodes 127.0.0.1:1 --host-keys off --faults none")
+        .exits(3)
+        .prints(&["127.0.0.1:1", "connect"]);
+    // All errors are reported together.
+    sandbox.run("run etcd --faults partitoin,kill:n9 --set nosuch=1").exits(64).prints(&[
+        "partitoin",
+        "did you mean `partition`",
+        "n9",
+        "nosuch",
+    ]);
+    sandbox
+        .run("run etcd --faults kill --time 5s --fault-hold 22s --fault-every 40s --op-deadline 1s")
+        .exits(64)
+        .prints(&["22s"]);
+    sandbox
+        .run("run etcd --guarantee durabilty=false -o nosuch=1")
+        .exits(64)
+        .prints(&["durabilty", "nosuch"]);
+    sandbox.run("run nosuchstore").exits(4).prints(&["nosuchstore", "etcd"]);
+    sandbox.run("run etcd --workload nosuch").exits(4).prints(&["nosuch", "register"]);
+    sandbox.run("run etcd --time soon").exits(64).prints(&["--time"]);
+    sandbox.run("check /nonexistent").exits(4).prints(&["/nonexistent"]);
+    // A file of another kind has an error on every line, but only the first are shown.
+    let file = sandbox.write("notes.txt", &"no schedule\n".repeat(1000));
+    let finished = sandbox.run(&format!("run etcd --schedule {}", file.display()));
+    let finished = finished.exits(64).prints(&["is not a schedule", "line 1", "and 997 more"]);
+    assert!(finished.text.lines().count() < 10, "{}", finished.text);
+    // A failure to print the error does not change the exit code.
+    let mut no_stderr = sandbox.deposed("check /nonexistent");
+    no_stderr.stderr(std::fs::File::options().write(true).open("/dev/full").unwrap());
+    assert_eq!(no_stderr.status().unwrap().code(), Some(4));
+}
+
+#[test]
+fn a_missing_package_is_named_and_not_installed_with_no_install() {
+    let sandbox = Sandbox::new();
+    let bundled = Path::new(env!("CARGO_MANIFEST_DIR")).join("../workloads/systems/etcd.toml");
+    let text = std::fs::read_to_string(bundled).unwrap();
+    let own = text.replace("etcd = \"etcd-server\"", "no-such-program = \"no-such-package\"");
+    assert_ne!(own, text);
+    let file = sandbox.write("own.toml", &own);
+    sandbox.run(&format!("run {} --no-install", file.display())).exits(3).prints(&[
+        "no-such-program",
+        "no-such-package",
+        "apt-get install",
+    ]);
+}
+
+/// Removes the store's package from a node and offers it in a local apt repository, since lab nodes
+/// have no network access.
+const ONLY_IN_AN_ARCHIVE: &str = r#"set -e
+mkdir -p /opt/archive/tree/DEBIAN && cd /opt/archive
+dpkg-query -s etcd-server | sed '/^Status:/d; /^Conffiles:/,/^[^ ]/{/^Conffiles:/d; /^ /d}' > tree/DEBIAN/control
+dpkg-query -L etcd-server | while read -r file; do [ -f "$file" ] && cp --parents -a "$file" tree; done || true
+dpkg-deb -Znone --build tree etcd-server.deb >/dev/null && rm -r tree
+{ dpkg-deb -f etcd-server.deb; echo "Filename: ./etcd-server.deb"
+  echo "Size: $(stat -c %s etcd-server.deb)"; echo "SHA256: $(sha256sum etcd-server.deb | cut -d' ' -f1)"; } > Packages
+dpkg --purge etcd-server >/dev/null 2>&1
+rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/*
+echo 'deb [trusted=yes] file:/opt/archive ./' > /etc/apt/sources.list
+! command -v etcd"#;
+
+#[test]
+fn a_missing_package_is_installed_on_the_nodes_that_miss_it() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "installed", 3);
+    for node in ["n1", "n3"] {
+        lab.on(node, ONLY_IN_AN_ARCHIVE).exits(0);
+    }
+    lab.run("run etcd --no-install").exits(3).prints(&["n1", "etcd-server", "apt-get install"]);
+    lab.run("run etcd --time 2s --faults none").exits(0).prints(&["n1", "n3", "etcd-server"]);
+    for node in ["n1", "n3"] {
+        lab.on(node, "dpkg-query -W etcd-server").exits(0);
+    }
+}
+
+#[test]
+fn a_full_disk_ends_the_run_and_keeps_what_was_recorded() {
+    let sandbox = Sandbox::new();
+    let small = sandbox.dir.path().join("small");
+    std::fs::create_dir(&small).unwrap();
+    // The mount disappears with its namespace.
+    let binary = env!("CARGO_BIN_EXE_deposed");
+    let script = format!(
+        "mount -t tmpfs -o size=600k tmpfs {small} && {binary} run etcd --time 60s --faults none \
+         --lab-nodes 3 --rate max --results {small}; code=$?; \
+         {binary} check {small}/latest/history.jsonl; echo \"check $?\"; exit $code",
+        small = small.display()
+    );
+    let output = Command::new("unshare").args(["--mount", "sh", "-c", &script]).output().unwrap();
+    let finished = Finished::of(output);
+    assert!(finished.text.contains("No space left"), "{}", finished.text);
+    assert!(finished.text.contains("recording stopped after"), "{}", finished.text);
+    assert!(!finished.text.contains("tracing"), "{}", finished.text);
+    assert!(
+        finished.text.contains("check 0"),
+        "what was recorded can be checked:\n{}",
+        finished.text
+    );
+    finished.exits(3);
+}

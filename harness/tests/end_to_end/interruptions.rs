@@ -1,0 +1,159 @@
+//! Runs whose controller is interrupted or killed.
+
+use std::io::{BufRead, BufReader};
+
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::lab::DetachedLab;
+use crate::processes::{is_alive, process_tree, signal};
+use crate::sandbox::{Finished, Sandbox};
+use crate::waiting::until;
+
+/// Kills a controller `moment` milliseconds after it starts, or after it starts recording.
+fn killed_at(sandbox: &Sandbox, recording: bool, moment: u64) {
+    let results = sandbox.dir.path().join(format!("{recording}-{moment}"));
+    let history = results.join("latest").join("history.jsonl");
+    let mut child = sandbox
+        .deposed("run etcd --time 30s --faults partition,kill,pause --lab-nodes 3")
+        .env("DEPOSED_RESULTS", &results)
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    if recording {
+        until("the first record", || history.metadata().is_ok_and(|file| file.len() > 10_000));
+    }
+    std::thread::sleep(Duration::from_millis(moment));
+    let process_tree = process_tree(child.id());
+    signal(&child, "KILL");
+    child.wait().unwrap();
+    until("the end of the lab", || !process_tree.iter().any(|&pid| is_alive(pid)));
+    if recording {
+        let finished = Finished::of(sandbox.deposed("check").arg(&history).output().unwrap());
+        // A short history may be inconclusive, but never invalid or unreadable.
+        assert!(matches!(finished.code, Some(0 | 2)), "{:?}: {}", finished.code, finished.text);
+        let run =
+            Finished::of(sandbox.deposed("check").arg(results.join("latest")).output().unwrap());
+        run.exits(2).prints(&["no record of finishing"]);
+    }
+}
+
+#[test]
+fn a_killed_controller_leaves_no_lab_and_a_history_that_can_be_checked() {
+    let sandbox = &Sandbox::new();
+    for round in 1..=rounds() {
+        killed_at(sandbox, false, round * 618 % 3_000);
+        killed_at(sandbox, true, round * 3_090 % 6_000);
+    }
+}
+
+fn rounds() -> u64 {
+    std::env::var("DEPOSED_FUZZ").map_or(1, |rounds| rounds.parse().unwrap())
+}
+
+/// A script that prints every trace of a fault on a node, and nothing on a clean node.
+const LEFTOVERS: &str = "iptables -S | grep DEPOSED; ip6tables -S | grep DEPOSED; nft list tables | grep deposed; \
+    iptables -t mangle -S | grep DEPOSED; ip6tables -t mangle -S | grep DEPOSED; tc qdisc show | grep ' de05:'; \
+    grep -l 'clock-.*[.]cell' /proc/[0-9]*/maps; grep -q ' /var/lib/deposed ext4 rw' /proc/mounts || echo no disk; \
+    find /run/deposed/faults /var/lib/deposed-agent/faults -name '*.json'; grep -l '^State:.T' /proc/[0-9]*/status; \
+    grep -l :/deposed- /proc/[0-9]*/cgroup; grep deposed/cgroup /proc/mounts; grep fuse.deposed /proc/mounts; \
+    ls -A /var/lib/deposed/etcd | grep deposed; \
+    grep -qx etcd /proc/[0-9]*/comm || echo 'etcd does not run'";
+
+/// Firewall rules that belong to the host and must survive.
+const OWN_RULES: &str = "iptables -N MINE; iptables -A MINE -s 10.9.9.9 -j DROP; iptables -A INPUT -j MINE; \
+    iptables -A FORWARD -s 10.9.9.8 -j ACCEPT; ip6tables -A INPUT -s fd99::9 -j DROP";
+
+/// The lease of a fault plus the time to heal it.
+pub(crate) const HEALED_WITHIN: Duration = Duration::from_secs(15 + 5);
+
+/// Kills a controller at each of `moments` (milliseconds after the first fault), and waits for the
+/// nodes to heal themselves.
+fn orphaned(sandbox: &Sandbox, name: &str, moments: &[u64]) {
+    let nodes = ["n1", "n2", "n3"];
+    let lab = DetachedLab::new(sandbox, name, 3);
+    let ssh = |node: &str, script: &str| {
+        let output = lab.ssh(node, script).output().unwrap();
+        match output.status.success() {
+            true => String::from_utf8_lossy(&output.stdout).trim().to_owned(),
+            false => "no answer".to_owned(),
+        }
+    };
+    let rules = nodes.map(|node| ssh(node, &format!("{OWN_RULES}; iptables -S; ip6tables -S")));
+    assert!(rules[0].contains("10.9.9.9"), "{}", rules[0]);
+
+    for moment in moments {
+        // `power-off` is left out because a reboot also removes the host's own rules.
+        let faults = "partition,reject,flap,kill,restart,pause,freeze,slow,clock,packets,disk-power-loss,\
+                      disk-full,disk-error,slow-disk,corrupt:flip=*.wal,wipe,memory,cpu,node-freeze";
+        let mut run = lab
+            .deposed(&format!("run etcd --time 60s --faults {faults} --fault-interval 10s"))
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let lines = BufReader::new(run.stdout.take().unwrap()).lines().map_while(Result::ok);
+        let mut output = Vec::new();
+        let injected =
+            lines.inspect(|line| output.push(line.clone())).any(|l| l.contains(" fault "));
+        assert!(injected, "no fault came, {moment} ms:\n{}", output.join("\n"));
+        std::thread::sleep(Duration::from_millis(*moment));
+        for pid in process_tree(run.id()) {
+            let _ = Command::new("kill").args(["-s", "KILL", &pid.to_string()]).status();
+        }
+        let killed = Instant::now();
+
+        run.wait().unwrap();
+        let mut left = nodes.map(|node| ssh(node, LEFTOVERS));
+        while left.iter().any(|left| !left.is_empty()) {
+            // Allow for a busy machine.
+            let logs = || nodes.map(|node| ssh(node, "tail -n 5 /var/log/deposed/etcd/etcd.log"));
+            assert!(killed.elapsed() < 3 * HEALED_WITHIN, "{moment} ms: {left:?}\n{:#?}", logs());
+            std::thread::sleep(Duration::from_millis(200));
+            left = nodes.map(|node| ssh(node, LEFTOVERS));
+        }
+
+        let now = nodes.map(|node| ssh(node, "iptables -S; ip6tables -S"));
+        assert_eq!(now, rules, "{name} at {moment} ms");
+        lab.run("heal").exits(0);
+    }
+}
+
+/// `DEPOSED_FUZZ` sets the number of controllers to kill.
+#[test]
+fn nodes_whose_controller_is_killed_heal_themselves_and_touch_nothing_else() {
+    let sandbox = &Sandbox::new();
+
+    // Spread the moments over the period in which every fault is injected.
+    let moments: Vec<u64> = (1..=rounds()).map(|kill| kill * 6_180 % 10_000).collect();
+    orphaned(sandbox, "orphan", &moments);
+}
+
+#[test]
+fn an_interrupted_run_is_healed_and_checked_and_a_second_interrupt_only_heals() {
+    let sandbox = Sandbox::new();
+    let start =
+        || sandbox.start_recording(sandbox.deposed("run etcd --faults partition --lab-nodes 3"));
+    let child = start();
+    signal(&child, "INT");
+    Finished::of(child.wait_with_output().unwrap()).exits(130).prints(&[
+        "interrupted",
+        "linearizable",
+        "heal",
+    ]);
+    assert_eq!(sandbox.json("results.json")["verdict"], "unknown");
+    assert_eq!(sandbox.json("results.json")["ending"]["by"], "SIGINT");
+
+    std::fs::remove_dir_all(sandbox.results()).unwrap();
+    // Two signals of the same kind may be merged into one.
+    let child = start();
+    signal(&child, "INT");
+    signal(&child, "TERM");
+    let finished = Finished::of(child.wait_with_output().unwrap());
+    assert!(matches!(finished.code, Some(130 | 143)), "{:?}: {}", finished.code, finished.text);
+    finished.prints(&["healing only", "kept ", "deposed check "]);
+    assert!(!sandbox.latest().join("results.json").exists(), "nobody asked for a verdict any more");
+    assert!(sandbox.latest().join("history.jsonl").exists(), "what was recorded is kept");
+    sandbox.run("report").exits(64).prints(&["has not been checked", "deposed check"]);
+}

@@ -1,0 +1,22 @@
+//! The library interface, through `examples/own_store.rs`.
+
+use std::path::Path;
+
+use crate::sandbox::{Finished, Sandbox};
+
+#[test]
+fn a_binary_with_its_own_store_gets_the_whole_command_line() {
+    let sandbox = Sandbox::new();
+    let example = Path::new(env!("CARGO_BIN_EXE_deposed")).with_file_name("examples/own_store");
+    assert!(
+        example.is_file(),
+        "`cargo test` builds the example, but with --test add --example own_store to a `cargo build` first"
+    );
+    let run = |words| Finished::of(sandbox.command(&example, words).output().unwrap());
+    run("list").exits(0).prints(&["cell", "read-write", "etcd"]);
+    run("run cell --time 2s --lab-nodes 2 --faults none").exits(1).prints(&["linearizable"]);
+    run("run cell --time 6s --lab-nodes 1 --faults kill --fault-duration 1s").exits(0);
+    sandbox.assert_proven_and_healed(&["kill"]);
+    run("check latest").exits(0);
+    sandbox.run("check latest").exits(2).prints(&["unknown workload `read-write`"]);
+}

@@ -1,0 +1,96 @@
+//! Faults that freeze or power off whole nodes.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use crate::interruptions::HEALED_WITHIN;
+use crate::lab::DetachedLab;
+use crate::processes::process_tree;
+use crate::sandbox::Sandbox;
+use crate::waiting::within;
+
+#[test]
+fn whole_nodes_freeze_and_lose_their_power() {
+    let sandbox = Sandbox::new();
+    sandbox
+        .run("run etcd --lab-nodes 3 --time 15s --faults node-freeze:one,power-off:one")
+        .exits(0)
+        .prints(&["valid", " stand still", "unsynced bytes gone", "no answer over SSH"]);
+    sandbox.assert_proven_and_healed(&["node-freeze", "power-off"]);
+}
+
+#[test]
+fn faults_on_a_frozen_or_powered_off_node_are_skipped() {
+    let sandbox = Sandbox::new();
+    let finished = sandbox.run(
+        "run etcd --lab-nodes 3 --time 20s --fault-interval 6s --fault-duration 5s \
+         --faults node-freeze:n1,power-off:n2,partition:n1/n2,packets,kill:n3",
+    );
+    // A fault that was skipped every time makes the verdict unknown.
+    assert!(matches!(finished.code, Some(0 | 2)), "{}", finished.text);
+    sandbox.assert_proven_and_healed(&["node-freeze", "power-off"]);
+    let results = sandbox.json("results.json");
+    for (fault, counts) in results["faults"].as_object().unwrap() {
+        let number = |of: &str| counts[of].as_u64().unwrap();
+        assert_eq!(number("injected") - number("skipped"), number("healed"), "{fault}: {counts}");
+    }
+    finished.prints(&["frozen or off: "]);
+}
+
+#[test]
+fn frozen_and_powered_off_nodes_recover_without_their_controller() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "held", 3);
+    let stores = || {
+        let runs = |node: &&&str| lab.on(node, "grep -qx etcd /proc/[0-9]*/comm").code == Some(0);
+        ["n1", "n2", "n3"].iter().filter(runs).count()
+    };
+    for healed in [false, true] {
+        let mut run = lab
+            .deposed(
+                "run etcd --time 120s --output plain \
+                 --faults node-freeze:n1,power-off:n2 --fault-interval 100s --fault-duration 90s",
+            )
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let lines = BufReader::new(run.stdout.take().unwrap()).lines().map_while(Result::ok);
+        let injected = lines.filter(|line| line.contains(" fault ")).take(2).count();
+        assert_eq!(injected, 2, "a fault did not come");
+        let status = sandbox.run("lab status");
+        assert!(status.text.contains("n2  10.73.0.2  down"), "{}", status.text);
+        for pid in process_tree(run.id()) {
+            let _ = Command::new("kill").args(["-s", "KILL", &pid.to_string()]).status();
+        }
+
+        run.wait().unwrap();
+        if healed {
+            lab.run("heal").exits(0);
+        }
+        within(3 * HEALED_WITHIN, "etcd on every node", || stores() == 3);
+
+        let status = sandbox.run("lab status");
+        assert!(!status.text.contains("degraded"), "{}", status.text);
+        lab.run("heal").exits(0);
+    }
+    lab.run("run etcd --time 2s --faults none").exits(0);
+}
+
+#[test]
+fn machine_faults_are_refused_without_machine_control() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "bare", 1);
+    let inventory = format!("/run/deposed/labs/{}/cluster.toml", lab.name);
+    let text = std::fs::read_to_string(inventory).unwrap();
+    let lines = text.lines().filter(|line| !line.starts_with("warden"));
+    let bare = lines.map(|line| format!("{line}\n")).collect::<String>();
+    assert_ne!(bare, text);
+    let file = sandbox.write("bare.toml", &bare);
+    let run = format!("run etcd --cluster {} --faults", file.display());
+    for fault in ["node-freeze", "power-off:n1"] {
+        let refusal = format!("{fault}: n1 could not undo this by itself");
+        lab.run(&format!("{run} {fault}")).exits(3).prints(&[&refusal]);
+    }
+    lab.on("n1", "test ! -e /var/lib/deposed/etcd").exits(0);
+}

@@ -1,0 +1,197 @@
+//! The history survives a killed controller and a full disk.
+//!
+//! Each test executes itself again as a child process, which does the recording.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, OpenOptions};
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed::interpreter::{Ended, Finals, LaneEnd, Outcome, Recorder, RunSpec, run};
+use deposed::interrupt::Interrupt;
+use deposed::run_dir::HISTORY;
+use deposed_core::generator::{from_fn, once};
+use deposed_core::{
+    Client, ClientError, ClientFactory, EventSender, FaultError, Generator, Invocation, Lane, Node,
+    Stop,
+};
+use deposed_history::{Header, History, OpType, Process, ReadOptions, Value, read};
+
+/// The variable that marks the child process and tells it where to record.
+const DIR: &str = "DEPOSED_TEST_DIR";
+
+/// A client that logs each operation to a file before answering, as a store would.
+struct LoggingClient(Arc<Mutex<File>>);
+
+#[async_trait]
+impl Client for LoggingClient {
+    async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        writeln!(self.0.lock().unwrap(), "{}", op.value).unwrap();
+        Ok(op.value.clone())
+    }
+}
+
+struct LoggingClients(Arc<Mutex<File>>);
+
+#[async_trait]
+impl ClientFactory for LoggingClients {
+    async fn connect(&self, _node: &Node, _process: u32) -> Result<Box<dyn Client>, ClientError> {
+        Ok(Box::new(LoggingClient(Arc::clone(&self.0))))
+    }
+}
+
+/// Records unique writes in `dir`, while the clients log them to `seen`.
+async fn record(dir: &Path, seen: &Path, lanes: Vec<Box<dyn Lane>>) -> Outcome {
+    let seen = OpenOptions::new().create(true).append(true).open(seen).unwrap();
+    let mut n = 0;
+    let generator = from_fn(move |_, _| {
+        n += 1;
+        Some(Invocation::new("write", Value::Int(n)))
+    });
+    let spec = RunSpec {
+        generator: generator.boxed(),
+        recovery: None,
+        monitor: None,
+        final_generator: Some(once(Invocation::new("read", Value::Nil)).boxed()),
+        clients: Arc::new(LoggingClients(Arc::new(Mutex::new(seen)))),
+        nodes: vec![Node::new("n1", [127, 0, 0, 1].into())],
+        concurrency: 20,
+        rate: None,
+        op_timeout: RunSpec::OP_TIMEOUT,
+        time_limit: Duration::from_secs(20),
+        heal_limit: RunSpec::HEAL_LIMIT,
+        final_limit: RunSpec::FINAL_LIMIT,
+        seed: 1,
+    };
+    let recorder = Recorder::create(dir, Header::default()).unwrap();
+    run(spec, lanes, recorder, Box::new(drop), Interrupt::new()).await
+}
+
+/// A command that runs one test of this module as the child process.
+fn this_test(name: &str, dir: &Path) -> Command {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", &format!("recording::{name}"), "--nocapture"]).env(DIR, dir);
+    command
+}
+
+/// Reads a history with the validation of `deposed check`.
+fn history(dir: &Path) -> History {
+    let file = File::open(dir.join(HISTORY)).unwrap();
+    read(file, &ReadOptions::default()).unwrap().history
+}
+
+fn invoked(history: &History) -> BTreeSet<i64> {
+    let writes = history.ops().filter(|op| op.kind() == OpType::Invoke);
+    writes.filter_map(|op| op.value().as_int()).collect()
+}
+
+fn seen(path: &Path) -> BTreeSet<i64> {
+    let lines = BufReader::new(File::open(path).unwrap()).lines();
+    lines.filter_map(|line| line.unwrap().parse().ok()).collect()
+}
+
+/// A controller that is killed at any moment leaves a history that can be read, with the
+/// invocation of every operation that any client saw.
+#[test]
+fn a_killed_controller_leaves_the_invocation_of_all_that_happened() {
+    if let Some(dir) = std::env::var_os(DIR) {
+        return record_until_killed(Path::new(&dir));
+    }
+    for after_ms in [30, 50, 80, 130, 210] {
+        let dir = tempfile::tempdir().unwrap();
+        let seen_path = dir.path().join("seen");
+        let mut child =
+            this_test("a_killed_controller_leaves_the_invocation_of_all_that_happened", dir.path())
+                .stdout(Stdio::null())
+                .spawn()
+                .unwrap();
+        while fs::metadata(&seen_path).map_or(0, |file| file.len()) < 1000 {
+            std::thread::sleep(Duration::from_millis(1));
+            assert_eq!(child.try_wait().unwrap(), None, "the recording ended by itself");
+        }
+        std::thread::sleep(Duration::from_millis(after_ms));
+        child.kill().unwrap();
+        assert_eq!(child.wait().unwrap().signal(), Some(9));
+
+        let history = history(dir.path());
+        let (invoked, seen) = (invoked(&history), seen(&seen_path));
+        let missing: Vec<&i64> = seen.difference(&invoked).collect();
+        assert!(missing.is_empty(), "{missing:?} happened and were never invoked");
+        assert!(seen.len() > 100, "only {} operations", seen.len());
+    }
+}
+
+fn record_until_killed(dir: &Path) {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(record(dir, &dir.join("seen"), Vec::new()));
+}
+
+/// A lane with one active fault.
+struct OneFault(Arc<Mutex<bool>>);
+
+#[async_trait]
+impl Lane for OneFault {
+    fn name(&self) -> String {
+        "fault".into()
+    }
+
+    async fn drive(self: Box<Self>, events: EventSender, mut stop: Stop) -> Result<(), FaultError> {
+        events.record_nemesis("fault", OpType::Invoke, Value::Nil).await.unwrap();
+        stop.wait().await;
+        *self.0.lock().unwrap() = true;
+        let refused = events.record_nemesis("fault", OpType::Info, Value::Nil).await.unwrap_err();
+        assert!(refused.reason.contains("the disk is full"), "{refused}");
+        Ok(())
+    }
+}
+
+/// When the disk is full the run stops, heals, says so, and keeps what was recorded: whole lines,
+/// with the invocation of every operation that any client saw.
+#[test]
+fn a_full_disk_ends_the_run_and_keeps_what_was_recorded() {
+    if let Some(dir) = std::env::var_os(DIR) {
+        return record_on_a_full_disk(Path::new(&dir));
+    }
+    let dir = tempfile::tempdir().unwrap();
+    // The small file system disappears with its mount namespace.
+    let on_a_small_disk = "mount -t tmpfs -o size=512k none \"$DEPOSED_TEST_DIR\" && exec \"$@\"";
+    let recording = this_test("a_full_disk_ends_the_run_and_keeps_what_was_recorded", dir.path());
+    let status = Command::new("unshare")
+        .args(["--mount", "sh", "-c", on_a_small_disk, "sh"])
+        .arg(recording.get_program())
+        .args(recording.get_args())
+        .env(DIR, dir.path())
+        .stdout(Stdio::null())
+        .status()
+        .unwrap();
+    assert!(status.success(), "{status}");
+}
+
+fn record_on_a_full_disk(dir: &Path) {
+    let elsewhere = tempfile::tempdir().unwrap();
+    let seen_path = elsewhere.path().join("seen");
+    let healed = Arc::new(Mutex::new(false));
+    let lanes: Vec<Box<dyn Lane>> = vec![Box::new(OneFault(Arc::clone(&healed)))];
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let outcome = runtime.block_on(record(dir, &seen_path, lanes));
+
+    let Ended::NotRecorded { reason } = outcome.ended else { panic!("{:?}", outcome.ended) };
+    assert!(reason.contains("history.jsonl") && reason.contains("the disk is full"), "{reason}");
+    assert_eq!(outcome.record_error, Some(reason));
+    assert_eq!(outcome.finals, Finals::Skipped);
+    assert_eq!(outcome.lanes[0].end, LaneEnd::Healed);
+    assert!(*healed.lock().unwrap());
+
+    let bytes = fs::read(dir.join(HISTORY)).unwrap();
+    assert_eq!(bytes.last(), Some(&b'\n'), "whole lines only");
+    let history = history(dir);
+    assert!(history.len() > 1000, "{} events", history.len());
+    assert!(history.ops().any(|op| op.process() == Process::Nemesis));
+    let missing: Vec<i64> = seen(&seen_path).difference(&invoked(&history)).copied().collect();
+    assert!(missing.is_empty(), "{missing:?} happened and were never invoked");
+}

@@ -1,0 +1,120 @@
+//! Runs the binary in a temporary directory and makes assertions on its output.
+
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::{Condvar, Mutex};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+static RUNNING: Mutex<usize> = Mutex::new(0);
+static FINISHED: Condvar = Condvar::new();
+
+/// A temporary working directory, and one of the two slots for running a lab.
+pub(crate) struct Sandbox {
+    pub(crate) dir: TempDir,
+}
+
+impl Drop for Sandbox {
+    fn drop(&mut self) {
+        *RUNNING.lock().unwrap() -= 1;
+        FINISHED.notify_one();
+    }
+}
+
+impl Sandbox {
+    pub(crate) fn new() -> Self {
+        *FINISHED.wait_while(RUNNING.lock().unwrap(), |running| *running == 2).unwrap() += 1;
+        Self { dir: tempfile::tempdir().unwrap() }
+    }
+
+    pub(crate) fn results(&self) -> PathBuf {
+        self.dir.path().join("results")
+    }
+
+    /// A command that runs deposed with the given space-separated arguments.
+    pub(crate) fn deposed(&self, words: &str) -> Command {
+        self.command(env!("CARGO_BIN_EXE_deposed").as_ref(), words)
+    }
+
+    /// Spawns a run and waits until it has recorded some operations.
+    pub(crate) fn start_recording(&self, mut run: Command) -> Child {
+        let child = run.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let history = self.results().join("latest/history.jsonl");
+        crate::waiting::until("recording", || {
+            history.metadata().is_ok_and(|file| file.len() > 10_000)
+        });
+        child
+    }
+
+    pub(crate) fn command(&self, program: &Path, words: &str) -> Command {
+        let mut command = Command::new(program);
+        command
+            .current_dir(self.dir.path())
+            .args(words.split_whitespace())
+            .env("DEPOSED_RESULTS", self.results())
+            .env_remove("DEPOSED_CLUSTER")
+            .stdin(Stdio::null());
+        command
+    }
+
+    pub(crate) fn run(&self, words: &str) -> Finished {
+        Finished::of(self.deposed(words).output().unwrap())
+    }
+
+    pub(crate) fn latest(&self) -> PathBuf {
+        self.results().join("latest").canonicalize().unwrap()
+    }
+
+    pub(crate) fn json(&self, name: &str) -> Value {
+        serde_json::from_slice(&std::fs::read(self.latest().join(name)).unwrap()).unwrap()
+    }
+
+    pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
+        let path = self.dir.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        path
+    }
+
+    /// Asserts that each fault was proven in the latest run and that all injections were healed.
+    #[track_caller]
+    pub(crate) fn assert_proven_and_healed(&self, faults: &[&str]) {
+        let results = self.json("results.json");
+        for fault in faults {
+            let counts = &results["faults"][fault];
+            assert!(counts["proven"].as_u64().unwrap() >= 1, "{fault}: {counts}");
+            let number = |of: &str| counts[of].as_u64().unwrap();
+            assert_eq!(
+                number("injected") - number("skipped"),
+                number("healed"),
+                "{fault}: {counts}"
+            );
+        }
+    }
+}
+
+pub(crate) struct Finished {
+    pub(crate) code: Option<i32>,
+    pub(crate) text: String,
+}
+
+impl Finished {
+    pub(crate) fn of(output: Output) -> Self {
+        let text = [output.stdout, output.stderr].concat();
+        Self { code: output.status.code(), text: String::from_utf8_lossy(&text).into_owned() }
+    }
+
+    #[track_caller]
+    pub(crate) fn exits(self, code: u8) -> Self {
+        assert_eq!(self.code, Some(i32::from(code)), "{}", self.text);
+        self
+    }
+
+    #[track_caller]
+    pub(crate) fn prints(self, words: &[&str]) -> Self {
+        for word in words {
+            assert!(self.text.contains(word), "{word:?} is missing from:\n{}", self.text);
+        }
+        self
+    }
+}

@@ -1,0 +1,170 @@
+//! `valid` must be earned, a client's bugs are not blamed on the store, and secrets stay secret.
+//!
+//! The store here is one locked file on the controller, which is correct by construction. Its
+//! service does nothing, so each test can introduce exactly one defect.
+
+use std::fs;
+use std::process::Command;
+
+use crate::lab::DetachedLab;
+use crate::sandbox::{Finished, Sandbox};
+
+const CLIENT: &str = r#"
+use JSON::PP; use Fcntl ':flock'; $| = 1;
+$hello = decode_json(<STDIN>);
+print qq({"hello":1,"supports":["read","write","cas"]}\n);
+while (<STDIN>) {
+    $op = decode_json($_); ($key, $value) = @{$op->{value}};
+    $reply = {id => $op->{id}, type => 'ok'};
+    open my $file, '+>>', "key-$key"; flock $file, LOCK_EX; seek $file, 0, 0;
+    $current = (<$file>)[-1]; $current += 0 if defined $current;
+    if ($op->{f} eq 'read') { $reply->{value} = [$key, $current] }
+    elsif ($op->{f} eq 'write') { print $file "$value\n" }
+    elsif ($current eq $value->[0]) { print $file "$value->[1]\n" }
+    else { @$reply{'type', 'error'} = ('fail', 'precondition') }
+    close $file;
+    DEFECT;
+    print encode_json($reply), "\n";
+}"#;
+
+const SYSTEM: &str = r#"schema = 1
+name = "toy"
+supports = ["read", "write", "cas"]
+options.password = { about = "password", default = "" }
+logs.crash = ["^panic:"]
+[service]
+start = '''DEFECT; exec sleep 600'''
+ready = { run = "true", within = "5s" }
+data = "/var/lib/deposed/toy"
+[client]
+run = ["perl", "client.pl"]
+settings = { password = "{{ options.password }}" }
+"#;
+
+const RUN: &str = "run toy/system.toml --lab-nodes 1 --rate 100 --seed 1";
+
+/// Writes an empty store, with shell code to run at each start and Perl to run before each reply.
+fn write_store(sandbox: &Sandbox, at_start: &str, before_reply: &str) {
+    let dir = sandbox.dir.path().join("toy");
+    let _ = fs::remove_dir_all(&dir);
+    fs::create_dir(dir).unwrap();
+    sandbox.write("toy/client.pl", &CLIENT.replace("DEFECT", before_reply));
+    sandbox.write("toy/system.toml", &SYSTEM.replace("DEFECT", at_start));
+}
+
+fn run_store(sandbox: &Sandbox, at_start: &str, before_reply: &str, flags: &str) -> Finished {
+    write_store(sandbox, at_start, before_reply);
+    sandbox.run(&format!("{RUN} {flags}"))
+}
+
+#[track_caller]
+fn assert_in_every_report(sandbox: &Sandbox, text: &str) {
+    for file in ["results.json", "report.html", "report.md", "junit.xml"] {
+        assert!(
+            fs::read_to_string(sandbox.latest().join(file)).unwrap().contains(text),
+            "{file} lacks {text:?}"
+        );
+    }
+}
+
+#[test]
+fn a_broken_client_stops_the_run_and_is_not_blamed_on_the_store() {
+    let sandbox = Sandbox::new();
+    run_store(&sandbox, ":", "use NoSuchDriver", "--faults kill")
+        .exits(2)
+        .prints(&["no client could be started for n1", "NoSuchDriver"]);
+    assert_eq!(fs::read_to_string(sandbox.latest().join("status")).unwrap(), "crashed\n");
+    for (defect, shown) in
+        [(r#"print "stray line\n""#, "stray line"), ("delete $reply->{value}", "expected")]
+    {
+        run_store(&sandbox, ":", defect, "--faults none --time 1h")
+            .exits(2)
+            .prints(&["protocol error", shown]);
+        assert_in_every_report(&sandbox, "the client failed, not the store");
+    }
+}
+
+#[test]
+fn a_store_that_dies_or_fails_to_restart_is_not_valid() {
+    let sandbox = Sandbox::new();
+    let dies = "until [ -e /run/die ]; do sleep 0.1; done; exit";
+    write_store(&sandbox, dies, "");
+    let lab = DetachedLab::new(&sandbox, "dies", 1);
+    let run = sandbox
+        .start_recording(lab.deposed(&format!("{RUN} --faults none --time 5s --min-failovers 1")));
+    lab.on("n1", "touch /run/die").exits(0);
+    Finished::of(run.wait_with_output().unwrap())
+        .exits(2)
+        .prints(&["died on n1", "no leader was ever observed"]);
+    assert_in_every_report(&sandbox, "died on n1");
+    assert_in_every_report(&sandbox, "no leader was ever observed");
+
+    let once = "[ ! -e started ] || { echo cannot replay my log; exit 1; }; touch started";
+    run_store(&sandbox, once, "", "--faults kill --fault-duration 1s --time 5s")
+        .exits(2)
+        .prints(&["the store", "n1", "cannot replay my log"]);
+}
+
+#[test]
+fn a_crash_before_a_disk_fault_is_a_violation_in_any_copy_of_the_run() {
+    let sandbox = Sandbox::new();
+    run_store(
+        &sandbox,
+        "echo panic: early",
+        "",
+        "--faults disk-full --fault-duration 1s --time 5s",
+    )
+    .exits(1)
+    .prints(&["panic: early"]);
+    assert_eq!(sandbox.json("run.json")["logs"][0]["lines_before"]["1"], 1);
+    let copy = sandbox.dir.path().join("copy");
+    fs::rename(sandbox.latest(), &copy).unwrap();
+    fs::remove_dir_all(sandbox.dir.path().join("toy")).unwrap();
+    sandbox.run("check copy").exits(1);
+    fs::remove_dir_all(copy.join("nodes")).unwrap();
+    sandbox.run("check copy").exits(2).prints(&["could not be searched", "were not updated"]);
+    sandbox.run("report copy").exits(0).prints(&["INVALID"]);
+}
+
+#[test]
+fn secrets_appear_nowhere_in_the_run_directory() {
+    let sandbox = Sandbox::new();
+    let leak = r#"$reply = {id => $op->{id}, type => 'fail', error => "denied: $hello->{settings}{password}"}
+        if $op->{f} eq 'read' && $reads++ % 2; warn $hello->{settings}{password}"#;
+    let flags = "--faults none --time 2s --set password=hunter2's";
+    let output =
+        run_store(&sandbox, "echo login {{ options.password }}", leak, flags).exits(0).text;
+    let history = sandbox
+        .run("convert --to jsonl results/latest/history.jsonl.zst")
+        .prints(&["denied: [redacted]"])
+        .text;
+    assert!(!output.contains("hunter2") && !history.contains("hunter2"));
+    let grep = |text| {
+        Finished::of(
+            Command::new("grep").args(["-rF", text]).arg(sandbox.latest()).output().unwrap(),
+        )
+    };
+    grep("hunter2").exits(1);
+    grep("[redacted]").prints(&["plan.json", "login [redacted]"]);
+    sandbox.run("run --plan latest").exits(64).prints(&["--set password="]);
+    sandbox.run("run --plan latest --set password=other --dry-run").exits(0);
+}
+
+#[test]
+fn foreign_data_is_deleted_only_with_consent() {
+    let sandbox = Sandbox::new();
+    write_store(&sandbox, ":", "");
+    let lab = DetachedLab::new(&sandbox, "foreign", 2);
+    lab.on("n2", "mkdir /var/lib/deposed/toy && touch /var/lib/deposed/toy/theirs").exits(0);
+    let run = format!("{RUN} --faults none --time 2s");
+    lab.run(&format!("{RUN} --allow-data-loss --dry-run")).exits(0).prints(&[
+        "n2",
+        "/var/lib/deposed/toy",
+        "inject kill",
+    ]);
+    lab.run(&run).exits(3).prints(&["n2", "--allow-data-loss"]);
+    lab.on("n1", "test ! -e /var/lib/deposed/toy").exits(0);
+    lab.on("n2", "test -e /var/lib/deposed/toy/theirs").exits(0);
+    lab.run(&format!("{run} --allow-data-loss")).exits(0);
+    lab.on("n2", "test ! -e /var/lib/deposed/toy/theirs").exits(0);
+}
