@@ -12,6 +12,7 @@ mod histories;
 #[path = "../src/random.rs"]
 mod random;
 #[path = "../tests/simulator/mod.rs"]
+#[allow(dead_code, reason = "the table uses only some isolation levels")]
 mod simulator;
 #[path = "../benches/histories/strings.rs"]
 mod strings;

@@ -303,23 +303,6 @@ impl<'h> Decider<'_, 'h> {
         self.has_real_time_order(Isolation::Serial, budget)
     }
 
-    /// Whether an order exists in which only read-only transactions violate real time, as when
-    /// replicas serve them (PROOFS.md, S24). `false` proves nothing.
-    fn has_order_with_lagging_reads(&self, isolation: Isolation, budget: &Budget) -> bool {
-        let Ok(facts) = self.facts().and_then(|facts| Ok(facts.with_lagging_reads(budget)?)) else {
-            return false;
-        };
-        let exists = |isolation| {
-            order::exists_bounded(
-                &facts,
-                isolation,
-                OrderKind::RealTime,
-                &budget.share(SHARE_OF_NEIGHBOUR),
-            ) == Ok(true)
-        };
-        isolation.has_snapshots() && exists(Isolation::Serial) || exists(isolation)
-    }
-
     fn has_real_time_order(&self, isolation: Isolation, budget: &Budget) -> bool {
         let budget = budget.share(SHARE_OF_REAL_TIME);
         let possible = |facts| order::exists(facts, isolation, OrderKind::RealTime, &budget);
@@ -377,11 +360,7 @@ impl<'h> Decider<'_, 'h> {
                 if level.order != OrderKind::RealTime && in_time(isolation) {
                     return Ok(true);
                 }
-                if level.order == OrderKind::Data
-                    && self.has_order_with_lagging_reads(isolation, budget)
-                {
-                    return Ok(true);
-                }
+
                 order::exists_bounded(self.facts()?, isolation, level.order, budget)
             }
             _ => Ok(true),

@@ -38,9 +38,7 @@ impl<'h> ListAnalysis<'_, 'h> {
             self.add_versions(versioned, edges);
             sessions.add_edges(self.graph, txns.committed(), writes, edges);
             // A read observes the writers of all its elements, not only the last.
-            let write = |value| match txns.writer(value)? {
-                writer => Some(sessions.shown(writer)),
-            };
+            let write = |value| Some(sessions.shown(txns.writer(value)?));
             self.add_shown(shown, edges, write, |txn, _| sessions.seen(txn));
             nodes as u32
         })?;

@@ -47,6 +47,9 @@ const LIKELY_ROUNDS: usize = 4;
 /// The conflict limit of a bounded search.
 const CONFLICTS_MAX: usize = 100;
 
+/// The share of the remaining time for [`exists_with_lagging_reads`].
+const SHARE_OF_LAGGING_READS: f64 = 0.25;
+
 /// Whether a valid order exists.
 pub(crate) fn exists(
     facts: &Facts,
@@ -67,6 +70,16 @@ pub(crate) fn exists_bounded(
     search(facts, isolation, order, CONFLICTS_MAX, budget)
 }
 
+/// Whether an order exists in which only read-only transactions violate real time, as when
+/// replicas serve them (PROOFS.md, S24). `false` proves nothing.
+fn exists_with_lagging_reads(facts: &Facts, isolation: Isolation, budget: &Budget) -> bool {
+    let Ok(facts) = facts.with_lagging_reads(budget) else { return false };
+    let budget = budget.share(SHARE_OF_LAGGING_READS);
+    let exists =
+        |isolation| exists_bounded(&facts, isolation, OrderKind::RealTime, &budget) == Ok(true);
+    isolation.has_snapshots() && exists(Isolation::Serial) || exists(isolation)
+}
+
 fn search(
     facts: &Facts,
     isolation: Isolation,
@@ -81,6 +94,9 @@ fn search(
     if isolation == Isolation::Updates {
         let writing = facts.restrict(&facts.writers(budget)?, budget)?;
         return search(&writing, Isolation::Serial, order, conflicts_max, budget);
+    }
+    if order == OrderKind::Data && exists_with_lagging_reads(facts, isolation, budget) {
+        return Ok(true);
     }
     let graph = facts.graph(order, budget)?;
     match isolation {

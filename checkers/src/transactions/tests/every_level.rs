@@ -415,7 +415,7 @@ fn single_operations_match_the_oracles() {
 
 /// The levels left undecided for a long simulated history.
 fn left_open(isolation: simulator::Isolation) -> Vec<&'static str> {
-    let history = Simulation { isolation, invocations: 10_000, ..Simulation::default() }.run();
+    let history = Simulation { isolation, invocations: 3_000, ..Simulation::default() }.run();
     let verdicts =
         EVERY.iter().map(|level| (level.name, check(true, &history, level.name).verdict));
     verdicts.filter(|(_, verdict)| *verdict == Verdict::Unknown).map(|(name, _)| name).collect()

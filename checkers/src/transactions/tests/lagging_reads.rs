@@ -1,6 +1,9 @@
 //! Register histories in which read-only transactions see stale snapshots, as on a replica.
 
-use super::oracle;
+use deposed_history::{Header, History};
+
+use super::oracle::{self, SmallHistory};
+use super::register_examples::{X, Y, r, w};
 use super::simulator::{Isolation, Simulation};
 use super::{check, disagreement, expected, fuzz};
 use crate::Verdict;
@@ -29,6 +32,21 @@ fn long_histories_with_lagging_reads_are_decided() {
                 "{name}: {simulation:?}"
             );
         }
+    }
+}
+
+#[test]
+fn a_late_violation_among_lagging_reads_has_a_minimal_witness() {
+    let valid =
+        Simulation { append: false, invocations: 2_000, lag_max: 5, ..Simulation::default() }.run();
+    let fractured = [[w(X, -1), w(Y, -1)], [w(X, -2), w(Y, -2)], [r(X, -1), r(Y, -2)]];
+    let tail =
+        SmallHistory::sequential(false, fractured.map(|mops| (9_999, mops.to_vec()))).history();
+    let ops: Vec<_> = valid.ops().chain(tail.ops()).map(|op| op.to_op()).collect();
+    for name in ["serializable", "snapshot-isolation"] {
+        let analysis = check(false, &History::from_ops(Header::default(), &ops), name);
+        assert_eq!(analysis.verdict, Verdict::Invalid, "{analysis:#?}");
+        assert_eq!(analysis.anomalies[0].witness.len(), 3);
     }
 }
 
