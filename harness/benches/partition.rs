@@ -132,15 +132,17 @@ struct Took {
 
 /// Cuts so often.
 async fn cut(lab: &Lab, probe: &Probe, cuts: u64) -> Took {
-    let specs = lab.nodes().into_iter().map(|node| NodeSpec {
-        keys: vec![lab.key()],
-        known_hosts: vec![lab.known_hosts()],
-        ..NodeSpec::new(node.name(), node.v4().into())
+    let specs = lab.nodes().into_iter().map(|node| {
+        let mut spec = NodeSpec::new(node.name(), node.v4().into());
+        spec.ssh.keys = vec![lab.key()];
+        spec.ssh.known_hosts = vec![lab.known_hosts()];
+        spec
     });
     let cluster =
         deposed::runner::connect(&specs.collect::<Vec<_>>(), &deposed::event::Events::new(drop))
             .await
             .unwrap();
+
     let nodes: Vec<deposed_core::Node> = cluster.nodes().cloned().collect();
     let names: Vec<String> = nodes.iter().map(|node| node.name.to_string()).collect();
     // A partition asks it for nothing: it need not run.

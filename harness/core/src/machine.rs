@@ -1,4 +1,4 @@
-//! Who holds the machine of a node from outside of it.
+//! Out-of-band control of a node's machine: freezing it and switching its power.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,60 +6,64 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-/// In what a whole machine can be held.
+/// A kind of whole-machine outage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Hold {
-    /// Nothing in it runs. Its kernel still answers pings.
+    /// All processes are frozen, but the kernel still answers pings.
     Frozen,
-    /// It has no power: no process is left, and what its disk was not told to sync is gone.
+    /// The machine is powered off, and unsynced writes are lost.
     Off,
 }
 
-/// A machine, seen from outside.
+/// A machine's status as seen from outside.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Machine {
-    /// In what it is held, if it is.
+    /// The current outage, if any.
     pub held: Option<Hold>,
-    /// Its processes, by their pids outside: how often the threads of each were ever switched off a
-    /// processor. That grows whenever one of them runs, however briefly.
+    /// The total context switches of each process, by host pid. Available only in a lab.
     pub processes: BTreeMap<u32, u64>,
-    /// What the last loss of power took from its disk.
+    /// The data lost in the last power-off. Available only in a lab.
     pub loss: Option<Loss>,
 }
 
-/// What a loss of power took from a disk: of two files that were written just before, one was synced.
+impl Machine {
+    /// The timeout for a machine to boot. Server firmware alone can take minutes.
+    pub const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
+}
+
+/// The state of two canary files after a power-off. Only one of them had been synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
-    /// Whether the synced one is whole.
+    /// Whether the synced file is intact.
     pub synced: bool,
     /// Bytes that were written and not synced.
     pub unsynced: u64,
-    /// How many of them are gone.
+    /// The number of unsynced bytes that were lost.
     pub lost: u64,
 }
 
-/// A warden could not do what was asked of it.
+/// A failed [`MachineControl`] operation.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{action} the machine of {node}: {reason}")]
 pub struct MachineError {
     /// The node.
     pub node: String,
-    /// What was attempted: `freeze`, `look at`, ...
+    /// The failed action, such as `freeze`.
     pub action: &'static str,
-    /// What is in the way, and how to mend it.
+    /// The cause and a suggested fix.
     pub reason: String,
 }
 
-/// Holds the machine of one node: a node that is frozen or off can undo nothing by itself, so that whoever
-/// holds it stands outside of it, and outlives the controller or takes the machine along.
+/// Controls one node's machine from outside, since a frozen or powered-off node cannot heal itself.
 #[async_trait]
 pub trait MachineControl: Send + Sync {
-    /// Errs where the machine cannot be held so. Touches nothing.
+    /// Fails if this kind of outage is unavailable. Changes nothing.
     async fn check(&self, how: Hold) -> Result<(), MachineError>;
 
-    /// Holds the machine, until it is released or for so long without another word. Returns when that
-    /// is so. A machine that was off runs `start` (for `/bin/sh`, as root) at the end of its boot.
+    /// Starts an outage and waits for it to take effect. A lab ends it after `ttl` unless it is
+    /// renewed, and runs the shell script `start` after the next boot; power commands support
+    /// neither.
     async fn hold(
         &self,
         how: Hold,
@@ -67,12 +71,12 @@ pub trait MachineControl: Send + Sync {
         start: Option<String>,
     ) -> Result<(), MachineError>;
 
-    /// Holds it for another while, from now on. Errs if it is not held any more.
+    /// Extends the outage to `ttl` from now.
     async fn renew(&self, ttl: Duration) -> Result<(), MachineError>;
 
-    /// What can be seen of the machine now.
+    /// Returns the machine's current status.
     async fn look(&self) -> Result<Machine, MachineError>;
 
-    /// Lets the machine go on, or boots it, and returns when its SSH server answers. Idempotent.
+    /// Thaws or boots the machine and waits for its SSH server. Idempotent.
     async fn release(&self) -> Result<(), MachineError>;
 }

@@ -1,4 +1,4 @@
-//! Commands on a node.
+//! The interface for running commands and transferring files on a node.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,24 +7,24 @@ use async_trait::async_trait;
 
 use crate::{MachineControl, Node};
 
-/// One shell command for a node, with everything that decides how it may be run.
+/// A shell command to run on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
     /// A script for `/bin/sh`, run as root (through sudo where the login user is not root).
     pub script: String,
-    /// What it reads on standard input.
+    /// The command's standard input.
     pub stdin: Vec<u8>,
-    /// How long it may take. Past that it is killed and the call errs.
+    /// The timeout, after which the command is killed.
     pub deadline: Duration,
     /// Whether it may be sent again after a lost connection.
     pub idempotent: bool,
 }
 
 impl Command {
-    /// How long a command may take unless it says otherwise.
+    /// The default timeout.
     pub const DEADLINE: Duration = Duration::from_secs(30);
 
-    /// A script, short enough to be shown in an error: its first line, cut.
+    /// Abbreviates a script for use in an error message.
     pub fn label(script: &str) -> String {
         const CHARS_MAX: usize = 80;
         let first = script.trim().lines().next().unwrap_or_default();
@@ -32,7 +32,7 @@ impl Command {
         if cut.len() < script.trim().len() { format!("{cut} …") } else { cut }
     }
 
-    /// A script that is sent once and given [`Command::DEADLINE`].
+    /// Creates a command that is sent at most once, with the default timeout.
     pub fn new(script: impl Into<String>) -> Self {
         Self {
             script: script.into(),
@@ -42,21 +42,21 @@ impl Command {
         }
     }
 
-    /// Feeds it standard input.
+    /// Sets the standard input.
     #[must_use]
     pub fn stdin(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         self.stdin = bytes.into();
         self
     }
 
-    /// Gives it another deadline.
+    /// Sets the timeout.
     #[must_use]
     pub const fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// Says that running it twice is as good as once.
+    /// Allows the command to be retried after a lost connection.
     #[must_use]
     pub const fn idempotent(mut self) -> Self {
         self.idempotent = true;
@@ -64,10 +64,10 @@ impl Command {
     }
 }
 
-/// What a command that ran to its end left behind.
+/// The result of a completed command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Output {
-    /// Its exit status. A command killed by a signal has 128 + the signal.
+    /// The exit status, or 128 plus the number of a fatal signal.
     pub status: i32,
     /// Standard output.
     pub stdout: Vec<u8>,
@@ -87,27 +87,27 @@ impl Output {
     }
 }
 
-/// Why a command has no output. It may or may not have run, except where a variant says so.
+/// A failed remote operation. The command may have run unless the variant says otherwise.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum RemoteError {
-    /// No connection could be made; nothing ran. `reason` says how to mend it.
+    /// No connection could be made, so nothing ran.
     #[error("connect to {node} ({addr}): {reason}")]
     Connect {
         /// The node.
         node: String,
-        /// Where it was looked for, `host:port`.
+        /// The SSH destination.
         addr: String,
-        /// What went wrong and what to do.
+        /// The cause and a suggested fix.
         reason: String,
     },
-    /// The server at the node's address shows another host key than the one known. Nothing ran.
+    /// The host key of the node or a bastion differs from the known one. Nothing ran.
     #[error("connect to {node} ({addr}): {reason}")]
     HostKeyChanged {
         /// The node.
         node: String,
-        /// Where it was looked for, `host:port`.
+        /// The SSH destination.
         addr: String,
-        /// Both keys' whereabouts and what to do.
+        /// The conflicting keys and a suggested fix.
         reason: String,
     },
     /// The deadline passed. The command was killed if the node could still be reached.
@@ -127,22 +127,22 @@ pub enum RemoteError {
         node: String,
         /// The script, shortened.
         command: String,
-        /// What the transport said.
+        /// The transport's error.
         reason: String,
     },
-    /// The command ran and exited with something else than 0.
+    /// The command exited with a non-zero status.
     #[error("{node}: `{command}` exited with {status}: {stderr}")]
     Exit {
         /// The node.
         node: String,
         /// The script, shortened.
         command: String,
-        /// Its status.
+        /// The exit status.
         status: i32,
         /// The end of its standard error (or output, if that is all there is).
         stderr: String,
     },
-    /// A file could not be moved.
+    /// A file transfer failed.
     #[error("{node}: {action} {path}: {reason}")]
     Transfer {
         /// The node.
@@ -151,18 +151,16 @@ pub enum RemoteError {
         action: &'static str,
         /// The file on the node.
         path: String,
-        /// What went wrong.
+        /// The cause.
         reason: String,
     },
 }
 
-/// A program on a node that is spoken to for as long as it is wanted: a line there, a line back.
-/// Dropping it closes the program's standard input.
+/// A line-based request channel to a program on a node. Dropping it closes the program's stdin.
 #[async_trait]
 pub trait LineChannel: Send + Sync {
-    /// Says a line (without its end) and waits for the line that answers it. Lines are answered in
-    /// order, one at a time. After an error the conversation is over: every further call errs with
-    /// [`RemoteError::Lost`].
+    /// Sends a line, given without its newline, and returns the response line. Requests are handled
+    /// one at a time. After any error, further calls fail with [`RemoteError::Lost`].
     async fn ask(&self, line: &str, deadline: Duration) -> Result<String, RemoteError>;
 }
 
@@ -172,7 +170,7 @@ pub trait Remote: Send + Sync {
     /// The node.
     fn node(&self) -> &Node;
 
-    /// Who holds its machine from outside, where somebody does: enables faults of the whole machine.
+    /// Returns the out-of-band control of the node's machine, which whole-machine faults need.
     fn machine_control(&self) -> Option<&dyn MachineControl> {
         None
     }
@@ -180,15 +178,14 @@ pub trait Remote: Send + Sync {
     /// Runs a command to its end, whatever its exit status.
     async fn exec(&self, command: Command) -> Result<Output, RemoteError>;
 
-    /// Writes a file on the node, atomically, with a mode such as `0o755`. Parents are made.
+    /// Writes a file atomically with the given mode, creating its parent directories.
     async fn upload(&self, bytes: &[u8], to: &str, mode: u32) -> Result<(), RemoteError>;
 
-    /// Copies a file from the node into a local file. Parents are made.
+    /// Copies a file to the controller, creating the parent directories of `to`.
     async fn download(&self, from: &str, to: &Path) -> Result<(), RemoteError>;
 
-    /// Starts a program, as root, on a connection of its own, and speaks to it. `script` is for
-    /// `/bin/sh` and becomes the program: `exec /usr/bin/cat`. Whether it has started shows when it
-    /// answers.
+    /// Runs a shell script as root on a dedicated connection. A failure to start shows at the first
+    /// request.
     async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError>;
 
     /// Runs a command that must exit with 0 and returns its trimmed standard output.
@@ -198,9 +195,9 @@ pub trait Remote: Send + Sync {
         if output.success() {
             return Ok(output.text());
         }
-        let said = if output.stderr.is_empty() { &output.stdout } else { &output.stderr };
-        let said = String::from_utf8_lossy(said);
-        let tail: String = said.trim().chars().rev().take(2000).collect();
+        let text = if output.stderr.is_empty() { &output.stdout } else { &output.stderr };
+        let text = String::from_utf8_lossy(text);
+        let tail: String = text.trim().chars().rev().take(2000).collect();
         Err(RemoteError::Exit {
             node: self.node().name.to_string(),
             command: Command::label(&script),

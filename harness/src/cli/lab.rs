@@ -1,4 +1,4 @@
-//! `deposed lab …`: clusters on this machine.
+//! `deposed lab`: starts, uses and removes clusters on this machine.
 
 use std::fmt::Write as _;
 use std::process::Command;
@@ -33,13 +33,13 @@ enum Action {
     /// Bring up a lab that outlives this command
     Up {
         #[command(flatten)]
-        shape: Shape,
+        options: LabOptions,
         #[command(flatten)]
         name: Name,
     },
     /// Take a lab down
     Down(Name),
-    /// Show the labs there are
+    /// List the labs and their nodes
     Status,
     /// Log in to a node, or run a command there
     Ssh {
@@ -47,7 +47,7 @@ enum Action {
         name: Name,
         /// The node
         node: String,
-        /// The command; a shell if there is none
+        /// The command to run [default: a shell]
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         command: Vec<String>,
     },
@@ -55,23 +55,23 @@ enum Action {
     Exec {
         #[command(flatten)]
         name: Name,
-        /// The command; the variable DEPOSED_CLUSTER names the lab's inventory to it
+        /// The command, which finds the lab's cluster.toml in DEPOSED_CLUSTER
         #[arg(required = true, last = true)]
         command: Vec<String>,
     },
     /// Bring up a lab that lasts as long as a command, which runs in its network
     With {
         #[command(flatten)]
-        shape: Shape,
-        /// The command; the variable DEPOSED_CLUSTER names the lab's inventory to it
+        options: LabOptions,
+        /// The command, which finds the lab's cluster.toml in DEPOSED_CLUSTER
         #[arg(required = true, last = true)]
         command: Vec<String>,
     },
 }
 
 #[derive(Debug, clap::Args)]
-struct Shape {
-    /// How many nodes
+struct LabOptions {
+    /// Number of nodes
     #[arg(
         long,
         default_value_t = LabSpec::default().nodes,
@@ -81,37 +81,39 @@ struct Shape {
     /// Refuse if packages are missing, instead of installing them
     #[arg(long)]
     no_install: bool,
-    /// Programs of the nodes' future work to install now, while there is a way to the host's
-    /// package registry: names of bundled systems
+    /// Install this system's packages first, since nodes cannot reach a package registry
     #[arg(long = "for", value_name = "SYSTEM")]
     systems: Vec<String>,
 }
 
 #[derive(Debug, clap::Args)]
 struct Name {
-    /// Which lab
+    /// Name of the lab
     #[arg(long, default_value = DEFAULT_NAME)]
     name: String,
 }
 
 pub(super) fn main(args: Args, registry: &Registry) -> Result<u8, Failure> {
+    if !matches!(args.action, Action::Status) {
+        super::sudo::ensure_root()?;
+    }
     match args.action {
-        Action::Up { shape, name } => up(&name.name, &shape, registry)?,
+        Action::Up { options, name } => up(&name.name, &options, registry)?,
         Action::Down(name) => down(&name.name)?,
         Action::Status => status()?,
-        // These two replace this process, so that they only return to say why they could not.
+        // These replace the current process, and return only on failure.
         Action::Ssh { name, node, command } => {
             return Err(failure(detached::ssh(&name.name, &node, &command)));
         }
         Action::Exec { name, command } => {
             return Err(failure(detached::exec(&name.name, &command)));
         }
-        Action::With { shape, command } => return with(&shape, &command, registry),
+        Action::With { options, command } => return with(&options, &command, registry),
     }
     Ok(exit::VALID)
 }
 
-/// Installs what is missing for a lab, or refuses.
+/// Installs missing packages, unless `no_install` is set.
 pub(super) fn ensure(
     requirements: &[packages::Requirement],
     no_install: bool,
@@ -121,8 +123,8 @@ pub(super) fn ensure(
         .map_err(Failure::infrastructure)
 }
 
-impl Shape {
-    /// The lab asked for, once all it needs is installed.
+impl LabOptions {
+    /// Installs the required packages and returns the lab's configuration.
     fn spec(&self, registry: &Registry) -> Result<LabSpec, Failure> {
         let spec = LabSpec { nodes: self.nodes, ..LabSpec::default() };
         let mut requirements = packages::lab_requirements();
@@ -135,19 +137,19 @@ impl Shape {
     }
 }
 
-fn up(name: &str, shape: &Shape, registry: &Registry) -> Result<(), Failure> {
-    let lab = detached::up(name, &shape.spec(registry)?).map_err(failure)?;
+fn up(name: &str, options: &LabOptions, registry: &Registry) -> Result<(), Failure> {
+    let lab = detached::up(name, &options.spec(registry)?).map_err(failure)?;
     out(&format!(
         "lab {name} is up: {} nodes, inventory {}\n\
          run a command in its network: deposed lab exec --name {name} -- COMMAND\n",
-        shape.nodes,
+        options.nodes,
         lab.nodes_file().display()
     ))
 }
 
-/// Runs a command in a lab of its own, and ends as it ended.
-fn with(shape: &Shape, command: &[String], registry: &Registry) -> Result<u8, Failure> {
-    let spec = shape.spec(registry)?;
+/// Runs a command in a temporary lab and returns its exit code.
+fn with(options: &LabOptions, command: &[String], registry: &Registry) -> Result<u8, Failure> {
+    let spec = options.spec(registry)?;
     let hub = Hub::enter().map_err(failure)?;
     let lab = Lab::up(&hub, &spec).map_err(failure)?;
     let status = Command::new(&command[0])
@@ -161,7 +163,6 @@ fn with(shape: &Shape, command: &[String], registry: &Registry) -> Result<u8, Fa
 
 fn down(name: &str) -> Result<(), Failure> {
     let was = match detached::down(name) {
-        // What was asked for is so.
         Err(LabError::NotUp { .. }) => return out(&format!("no lab named {name:?} is up\n")),
         was => was.map_err(failure)?,
     };
@@ -193,7 +194,7 @@ fn status() -> Result<(), Failure> {
     out(&text)
 }
 
-/// What is wrong with the command is told from what is wrong with the machine.
+/// Distinguishes usage errors from infrastructure failures.
 pub(super) fn failure(error: LabError) -> Failure {
     match error {
         LabError::Spec(_)

@@ -16,6 +16,7 @@ mod run;
 mod run_log;
 mod screen;
 mod signals;
+mod sudo;
 mod values;
 
 use std::path::Path;

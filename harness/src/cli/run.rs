@@ -7,7 +7,7 @@ use deposed_lab::MAX_NODES;
 
 use super::plan_args::PlanArgs;
 use super::screen::{Output, Screen};
-use super::{ResultsArgs, lab, note, out, run_log, signals};
+use super::{ResultsArgs, lab, note, out, run_log, signals, sudo};
 use crate::cluster::inventory::{ClusterArgs, Environment, NodeSpec};
 use crate::interrupt::Interrupt;
 use crate::plan::{self, Consent, Plan, SystemPlan, Test};
@@ -17,7 +17,7 @@ use crate::{Failure, Registry, exit};
 
 /// Run a workload against a store while injecting faults, then check the history.
 ///
-/// Without --cluster or --nodes, the run creates a temporary lab on this machine, which needs root.
+/// Without --cluster or --nodes, the run creates a temporary lab on this machine, using sudo.
 ///
 ///     deposed run etcd --time 30s --faults partition,kill,pause
 ///     deposed run etcd --read serializable --faults partition --time 30s
@@ -64,6 +64,9 @@ pub(super) struct Args {
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
+    if !args.dry_run && !args.cluster.name_a_cluster() {
+        sudo::ensure_root()?;
+    }
     let mut plan = args.plan()?;
     let nodes = args.select_cluster(&mut plan)?;
     let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
@@ -127,6 +130,7 @@ impl Args {
             Some(path) => RunDir::create_at(path)?,
             None => RunDir::create(&self.results.results, &test.plan)?,
         };
+        let _owner = sudo::UserOwned::new(dir.path());
         run_log::start(&dir.file("run.log"), test.redactor.clone())
             .map_err(Failure::infrastructure)?;
         let (screen, interrupt) = (Screen::new(self.output), Interrupt::new());

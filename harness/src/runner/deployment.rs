@@ -15,8 +15,8 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use crate::Failure;
+use crate::cluster::connect_node;
 use crate::cluster::inventory::{HostKeyPolicy, NodeSpec};
-use crate::cluster::ssh::SshRemote;
 use crate::event::Events;
 use crate::panic::catch_async_panic;
 
@@ -27,9 +27,9 @@ const CLIENT_ATTEMPTS: u32 = 3;
 
 /// Connects to all nodes concurrently, and warns about host keys that were not strictly checked.
 pub async fn connect(nodes: &[NodeSpec], events: &Events) -> Result<Cluster, Failure> {
-    let remotes = all(join_all(nodes.iter().map(SshRemote::connect)).await)?;
+    let remotes = all(join_all(nodes.iter().map(connect_node)).await)?;
     for (spec, remote) in nodes.iter().zip(&remotes) {
-        let policy = match spec.host_keys {
+        let policy = match spec.ssh.host_keys {
             HostKeyPolicy::Strict => continue,
             HostKeyPolicy::AcceptNew => "accepted if new (--host-keys accept-new)",
             HostKeyPolicy::Off => "not checked (--host-keys off)",

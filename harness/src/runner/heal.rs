@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::slice;
 
 use anyhow::anyhow;
-use deposed_core::MachineControl;
+
 use deposed_nemeses::heal_all;
 use futures_util::future::join_all;
 
@@ -12,7 +12,7 @@ use super::deployment::{all, connect};
 use super::node_lock;
 use crate::Failure;
 use crate::cluster::inventory::NodeSpec;
-use crate::cluster::ssh::{LabControl, SshRemote};
+use crate::cluster::{connect_node, machine_control};
 use crate::event::Events;
 
 /// Undoes every fault that the nodes have journaled, and returns the result for each node. An
@@ -25,7 +25,7 @@ pub async fn heal(
     force: bool,
     events: &Events,
 ) -> Result<BTreeMap<String, Result<(), Failure>>, Failure> {
-    let holder = async |spec| node_lock::live_holder(&SshRemote::connect(spec).await.ok()?).await;
+    let holder = async |spec| node_lock::live_holder(&connect_node(spec).await.ok()?).await;
     if !force
         && let Some(run) = join_all(nodes.iter().map(holder)).await.into_iter().flatten().next()
     {
@@ -35,7 +35,7 @@ pub async fn heal(
     }
     let heal_node = async |spec: &NodeSpec| {
         // A frozen or powered-off node must be running before it accepts a connection.
-        if let Some(control) = LabControl::of(spec) {
+        if let Some(control) = machine_control(spec) {
             control.release().await.map_err(Failure::infrastructure)?;
         }
         let node = connect(slice::from_ref(spec), events).await?;

@@ -43,7 +43,7 @@ async fn examine_node(spec: &NodeSpec) -> Vec<Finding> {
         Err(error) => return vec![unreachable(node, &error)],
     };
     let key = remote.fingerprint().map_or_else(String::new, |key| format!(", {key}"));
-    let reached = format!("{}@{}{key}", spec.user, spec.endpoint());
+    let reached = format!("{}{key}", spec.ssh);
     let mut findings = vec![Finding::ok(node, "reach", reached)];
     match look(&remote).await {
         Ok((facts, offset)) => findings.extend(judge::judge(node, &facts, offset)),

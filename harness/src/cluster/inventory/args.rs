@@ -1,4 +1,4 @@
-//! The flags that say which cluster.
+//! The command-line flags that select a cluster.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -6,23 +6,24 @@ use std::path::{Path, PathBuf};
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 
+use super::resolve::{Sources, resolve};
 use super::settings::{NodeEntry, Settings};
 use super::{
-    Environment, HostKeyPolicy, Inventory, InventoryError, NotASource, SecretSource, Sources, Sudo,
-    cluster_file, node_word,
+    Environment, HostKeyPolicy, Inventory, InventoryError, NotASource, SecretSource, Sudo,
+    cluster_file, node_argument,
 };
 
-/// Flags for commands that work on a cluster. A flag outweighs the file.
+/// Flags for commands that use a cluster. They override `cluster.toml`.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Cluster")]
 pub struct ClusterArgs {
-    /// The nodes and how to log in to them, as TOML
+    /// A cluster.toml that lists the nodes and their login settings
     #[arg(long, value_name = "FILE", env = "DEPOSED_CLUSTER")]
     pub cluster: Option<PathBuf>,
     /// Nodes as [NAME=][USER@]HOST[:PORT]; with --cluster, the names of those to use
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     pub nodes: Vec<String>,
-    /// The same from a file, one a line
+    /// Read nodes from a file, one per line
     #[arg(long, value_name = "FILE")]
     pub nodes_file: Option<PathBuf>,
     /// Login user [default: root]
@@ -34,19 +35,19 @@ pub struct ClusterArgs {
     /// Private key to log in with
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// Where the key's passphrase is: env:NAME, file:PATH or prompt
+    /// Source of the key's passphrase: env:NAME, file:PATH or prompt
     #[arg(long, value_name = "SOURCE", value_parser = SourceParser)]
     pub key_passphrase: Option<SecretSource>,
-    /// Where the login password is: env:NAME, file:PATH or prompt
+    /// Source of the login password: env:NAME, file:PATH or prompt
     #[arg(long, value_name = "SOURCE", value_parser = SourceParser)]
     pub password: Option<SecretSource>,
-    /// How commands become root's [default: auto]
+    /// Whether to use sudo on the nodes [default: auto]
     #[arg(long, value_enum)]
     pub sudo: Option<Sudo>,
-    /// Where sudo's password is, if not the login's: env:NAME, file:PATH or prompt
+    /// Source of the sudo password: env:NAME, file:PATH or prompt [default: the login password]
     #[arg(long, value_name = "SOURCE", value_parser = SourceParser)]
     pub sudo_password: Option<SecretSource>,
-    /// What to do about the nodes' host keys [default: strict]
+    /// Host key checking [default: strict]
     #[arg(long, value_enum, value_name = "POLICY")]
     pub host_keys: Option<HostKeyPolicy>,
     /// Known-hosts file [default: ~/.ssh/known_hosts and the system's]
@@ -55,6 +56,9 @@ pub struct ClusterArgs {
     /// OpenSSH configuration to honour, or none [default: ~/.ssh/config]
     #[arg(long, value_name = "FILE")]
     pub ssh_config: Option<PathBuf>,
+    /// Reach the nodes through these bastions, as with ssh -J
+    #[arg(long, value_name = "[USER@]HOST[:PORT],…")]
+    pub proxy_jump: Option<String>,
 }
 
 impl ClusterArgs {
@@ -63,54 +67,54 @@ impl ClusterArgs {
         self.cluster.is_some() || self.nodes_file.is_some() || !self.nodes.is_empty()
     }
 
-    /// Where the nodes come from, for the plan.
+    /// Describes the source of the node list.
     pub fn origin(&self) -> String {
         let file = self.cluster.as_ref().or(self.nodes_file.as_ref());
         file.map_or_else(|| "--nodes".to_owned(), |file| file.display().to_string())
     }
 
-    /// The cluster the flags name. Reads files, looks host names up, asks for secrets; blocks.
-    pub fn inventory(&self, around: &Environment) -> Result<Inventory, InventoryError> {
-        let mut mistakes = Vec::new();
-        let mut sources = Sources { flags: self.settings(around), ..Sources::default() };
+    /// Builds the inventory. Blocks to read files, resolve host names and prompt for secrets.
+    pub fn inventory(&self, env: &Environment) -> Result<Inventory, InventoryError> {
+        let mut errors = Vec::new();
+        let mut sources = Sources { flags: self.settings(env), ..Sources::default() };
         if let Some(path) = &self.cluster {
             match std::fs::read_to_string(path) {
                 Ok(text) => {
                     let base = path.parent().unwrap_or(Path::new(""));
                     let file = cluster_file::parse(&text, path);
-                    mistakes.extend(file.mistakes);
-                    sources.defaults = file.defaults.with_paths(|path| around.path(&path, base));
+                    errors.extend(file.errors);
+                    sources.defaults = file.defaults.with_paths(|path| env.path(&path, base));
                     sources.nodes = file.nodes;
                     for node in &mut sources.nodes {
                         let own = std::mem::take(&mut node.settings);
-                        node.settings = own.with_paths(|path| around.path(&path, base));
+                        node.settings = own.with_paths(|path| env.path(&path, base));
                     }
                 }
-                Err(error) => mistakes.push(format!("{} cannot be read: {error}", path.display())),
+                Err(error) => errors.push(format!("{} cannot be read: {error}", path.display())),
             }
         }
-        let words = self.words(&mut mistakes);
+        let words = self.words(&mut errors);
         if self.cluster.is_some() && !words.is_empty() {
-            select(&mut sources.nodes, &words, &mut mistakes);
+            select(&mut sources.nodes, &words, &mut errors);
         } else {
             for (at, word) in &words {
-                match node_word::parse(word, at) {
+                match node_argument::parse(word, at) {
                     Ok(entry) => sources.nodes.push(entry),
-                    Err(mistake) => mistakes.push(mistake),
+                    Err(error) => errors.push(error),
                 }
             }
         }
         sources.ssh_config = match &self.ssh_config {
             Some(none) if none.as_os_str() == "none" => None,
-            Some(file) => Some(around.path(file, Path::new(""))),
-            None => around.ssh_config.clone(),
+            Some(file) => Some(env.path(file, Path::new(""))),
+            None => env.ssh_config.clone().filter(|file| file.exists()),
         };
-        sources.mistakes = mistakes;
-        Inventory::resolve(sources, around)
+        sources.errors = errors;
+        resolve(sources, env)
     }
 
-    /// The words of `--nodes` and the lines of `--nodes-file`, each with its place.
-    fn words(&self, mistakes: &mut Vec<String>) -> Vec<(String, String)> {
+    /// Lists the entries of `--nodes` and `--nodes-file`, each with its location.
+    fn words(&self, errors: &mut Vec<String>) -> Vec<(String, String)> {
         let mut words: Vec<_> =
             self.nodes.iter().map(|word| ("--nodes".to_owned(), word.trim().to_owned())).collect();
         let Some(file) = &self.nodes_file else { return words };
@@ -123,12 +127,12 @@ impl ClusterArgs {
                     }
                 }
             }
-            Err(error) => mistakes.push(format!("{} cannot be read: {error}", file.display())),
+            Err(error) => errors.push(format!("{} cannot be read: {error}", file.display())),
         }
         words
     }
 
-    fn settings(&self, around: &Environment) -> Settings {
+    fn settings(&self, env: &Environment) -> Settings {
         Settings {
             user: self.user.clone(),
             port: self.port,
@@ -139,27 +143,26 @@ impl ClusterArgs {
             sudo_password: self.sudo_password.clone(),
             host_keys: self.host_keys,
             known_hosts: self.known_hosts.clone(),
-            clock: None,
-            lab_socket: None,
+            proxy_jump: self.proxy_jump.clone(),
+            ..Settings::default()
         }
-        .with_paths(|path| around.path(&path, Path::new("")))
+        .with_paths(|path| env.path(&path, Path::new("")))
     }
 }
 
 /// Keeps the nodes that are named, in the order of the file.
-fn select(nodes: &mut Vec<NodeEntry>, words: &[(String, String)], mistakes: &mut Vec<String>) {
+fn select(nodes: &mut Vec<NodeEntry>, words: &[(String, String)], errors: &mut Vec<String>) {
     let name = |node: &NodeEntry| node.name.clone().or(node.addr.clone());
     for (at, word) in words {
         if !nodes.iter().any(|node| name(node).as_ref() == Some(word)) {
             let names: Vec<String> = nodes.iter().filter_map(name).collect();
-            mistakes
-                .push(format!("{at}: there is no node `{word}`; there are {}", names.join(", ")));
+            errors.push(format!("{at}: there is no node `{word}`; there are {}", names.join(", ")));
         }
     }
     nodes.retain(|node| words.iter().any(|(_, word)| name(node).as_ref() == Some(word)));
 }
 
-/// Reads a [`SecretSource`]. clap's own errors repeat the value, which may well be the secret itself.
+/// Parses a [`SecretSource`] without echoing an invalid value, which may be the secret itself.
 #[derive(Clone)]
 struct SourceParser;
 

@@ -1,21 +1,7 @@
-//! `cluster.toml`: the nodes, and how to log in to all or one of them.
+//! The parser for `cluster.toml`, whose format is described in `docs/real-hosts.md`.
 //!
-//! ```toml
-//! user = "root"                    # for all nodes, unless a node says otherwise
-//! key = "keys/lab"                 # relative to this file; ~ is your home
-//! sudo_password = "env:LAB_SUDO"   # secrets are never written down here
-//!
-//! [[nodes]]
-//! name = "n1"
-//! addr = "10.0.0.1"                # a name, IPv4 or IPv6; without it, `name` is looked up
-//! port = 2222
-//! clock = "own"                    # its machine's clock may be set; without it, never
-//! ```
-//!
-//! A lab also writes `warden`, the socket of who holds its machines.
-//!
-//! Values are read one by one, so that every mistake in the file is told, each with its place. Lines
-//! are never quoted in a message: one might hold a secret.
+//! Values are deserialized one at a time so that all errors are reported, each with its location.
+//! Messages never quote a line, which might contain a secret.
 
 use std::ops::Range;
 use std::path::Path;
@@ -25,22 +11,22 @@ use toml::de::{DeTable, DeValue, ValueDeserializer};
 
 use super::settings::{NodeEntry, Settings};
 
-/// What a file says, in its order.
+/// The contents of the file, and the errors in it.
 #[derive(Debug, Default)]
 pub(super) struct ClusterFile {
     pub(super) defaults: Settings,
     pub(super) nodes: Vec<NodeEntry>,
-    pub(super) mistakes: Vec<String>,
+    pub(super) errors: Vec<String>,
 }
 
 /// Reads the text of a file; `path` is for messages.
 pub(super) fn parse(text: &str, path: &Path) -> ClusterFile {
     let mut reader = Reader { text, path, file: ClusterFile::default() };
     match DeTable::parse(text) {
-        Ok(table) => reader.top(table.into_inner()),
+        Ok(table) => reader.read_root(table.into_inner()),
         Err(error) => {
             let at = reader.at(error.span().unwrap_or_default(), "");
-            reader.file.mistakes.push(format!("{at}: {}", error.message()));
+            reader.file.errors.push(format!("{at}: {}", error.message()));
         }
     }
     reader.file
@@ -53,7 +39,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn top(&mut self, table: DeTable<'_>) {
+    fn read_root(&mut self, table: DeTable<'_>) {
         for (key, value) in table {
             if key.get_ref() != "nodes" {
                 let defaults = std::mem::take(&mut self.file.defaults);
@@ -67,7 +53,7 @@ impl Reader<'_> {
                         self.node(node, &format!("nodes[{index}]"));
                     }
                 }
-                _ => self.mistake(span, "nodes", "write every node as a [[nodes]] table"),
+                _ => self.report(span, "nodes", "write every node as a [[nodes]] table"),
             }
         }
     }
@@ -76,13 +62,15 @@ impl Reader<'_> {
         let span = node.span();
         let mut entry = NodeEntry { at: self.at(span.clone(), path), ..NodeEntry::default() };
         let DeValue::Table(table) = node.into_inner() else {
-            return self.mistake(span, path, "write every node as a [[nodes]] table");
+            return self.report(span, path, "write every node as a [[nodes]] table");
         };
         for (key, value) in table {
             let within = format!("{path}.");
             let place = match key.get_ref().as_ref() {
                 "name" => &mut entry.name,
                 "addr" => &mut entry.addr,
+                "ssh_addr" => &mut entry.ssh_addr,
+                "client_addr" => &mut entry.client_addr,
                 _ => {
                     entry.settings = self.setting(key, value, &within, entry.settings);
                     continue;
@@ -91,7 +79,7 @@ impl Reader<'_> {
             match value.get_ref().as_str() {
                 Some(text) => *place = Some(text.to_owned()),
                 None => {
-                    self.mistake(
+                    self.report(
                         value.span(),
                         &format!("{within}{}", key.get_ref()),
                         "is not a string",
@@ -113,6 +101,11 @@ impl Reader<'_> {
         let path = format!("{within}{}", key.get_ref());
         let is_secret = key.get_ref().contains("pass");
         let (key_span, value_span) = (key.span(), value.span());
+        if key.get_ref().starts_with("proxy_")
+            && (layer.proxy_jump.is_some() || layer.proxy_command.is_some())
+        {
+            self.report(key.span(), &path, "set `proxy_jump` or `proxy_command`, not both");
+        }
         let alone =
             Spanned::new(value_span.clone(), DeValue::Table([(key, value)].into_iter().collect()));
         match serde_path_to_error::deserialize(ValueDeserializer::from(alone)) {
@@ -121,20 +114,20 @@ impl Reader<'_> {
                 let reason = error.inner().message().to_owned();
                 if reason.starts_with("unknown field") {
                     let reason = reason.replace("unknown field", "unknown setting");
-                    self.mistake(key_span, &path, &reason);
+                    self.report(key_span, &path, &reason);
                 } else if is_secret {
-                    self.mistake(value_span, &path, &super::secret::NotASource.to_string());
+                    self.report(value_span, &path, &super::secret::NotASource.to_string());
                 } else {
-                    self.mistake(value_span, &path, &reason);
+                    self.report(value_span, &path, &reason);
                 }
                 layer
             }
         }
     }
 
-    fn mistake(&mut self, span: Range<usize>, path: &str, reason: &str) {
+    fn report(&mut self, span: Range<usize>, path: &str, reason: &str) {
         let at = self.at(span, path);
-        self.file.mistakes.push(format!("{at}: {reason}"));
+        self.file.errors.push(format!("{at}: {reason}"));
     }
 
     /// `cluster.toml:7:1 nodes[1].port`.
@@ -152,11 +145,11 @@ mod tests {
     use crate::cluster::inventory::{ClockOwner, HostKeyPolicy, SecretSource};
 
     #[test]
-    fn defaults_and_nodes_are_read_with_their_places() {
+    fn parses_defaults_and_nodes() {
         let text = "user = \"ada\"\nhost_keys = \"accept-new\"\n[[nodes]]\nname = \"n1\"\n\
             [[nodes]]\nname = \"n2\"\naddr = \"::1\"\nport = 2222\nclock = \"own\"\npassword = \"env:X\"\n";
         let file = parse(text, Path::new("cluster.toml"));
-        assert_eq!(file.mistakes, [""; 0]);
+        assert_eq!(file.errors, [""; 0]);
         assert_eq!(file.defaults.user.as_deref(), Some("ada"));
         assert_eq!(file.defaults.host_keys, Some(HostKeyPolicy::AcceptNew));
         assert_eq!(file.nodes[0].at, "cluster.toml:3:1 nodes[0]");
@@ -167,33 +160,30 @@ mod tests {
     }
 
     #[test]
-    fn every_mistake_is_told_with_its_place_and_no_secret_is_repeated() {
+    fn reports_all_errors_without_echoing_secrets() {
         let text = "prot = 1\npassword = \"hunter2\"\nsudo_password = 271828\n[[nodes]]\nname = 7\n\
             port = 99999\nsudo = \"maybe\"\nhost = \"n1\"\n";
-        let mistakes = parse(text, Path::new("c.toml")).mistakes;
+        let errors = parse(text, Path::new("c.toml")).errors;
         let starts = [
             "c.toml:1:1 prot: unknown setting `prot`, expected one of",
-            "c.toml:2:12 password: a secret is not written down here",
-            "c.toml:3:17 sudo_password: a secret is not written down here",
+            "c.toml:2:12 password: secrets cannot be given literally",
+            "c.toml:3:17 sudo_password: secrets cannot be given literally",
             "c.toml:5:8 nodes[0].name: is not a string",
             "c.toml:6:8 nodes[0].port: invalid value",
             "c.toml:7:8 nodes[0].sudo: unknown variant `maybe`",
             "c.toml:8:1 nodes[0].host: unknown setting `host`",
         ];
-        assert_eq!(mistakes.len(), starts.len(), "{mistakes:#?}");
+        assert_eq!(errors.len(), starts.len(), "{errors:#?}");
         for start in starts {
-            assert!(
-                mistakes.iter().any(|mistake| mistake.starts_with(start)),
-                "{start}: {mistakes:#?}"
-            );
+            assert!(errors.iter().any(|report| report.starts_with(start)), "{start}: {errors:#?}");
         }
-        assert!(!mistakes.concat().contains("hunter2") && !mistakes.concat().contains("271828"));
+        assert!(!errors.concat().contains("hunter2") && !errors.concat().contains("271828"));
     }
 
     #[test]
-    fn a_syntax_error_has_a_place_and_quotes_nothing() {
-        let mistakes = parse("user = \"ada\"\npassword = hunter2\n", Path::new("c.toml")).mistakes;
-        assert!(mistakes[0].starts_with("c.toml:2:12"), "{mistakes:?}");
-        assert!(!mistakes[0].contains("hunter2"));
+    fn syntax_error_has_a_location_but_no_excerpt() {
+        let errors = parse("user = \"ada\"\npassword = hunter2\n", Path::new("c.toml")).errors;
+        assert!(errors[0].starts_with("c.toml:2:12"), "{errors:?}");
+        assert!(!errors[0].contains("hunter2"));
     }
 }

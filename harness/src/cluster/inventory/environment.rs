@@ -1,31 +1,31 @@
-//! What the machine we run on contributes: home, environment, agent, terminal.
+//! The controller's environment: home directory, variables, SSH agent and terminal.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 
-/// Finds a value by its name.
-pub type Lookup = Box<dyn Fn(&str) -> Option<String>>;
-/// Asks for a secret, by what it is.
-pub type Ask = Box<dyn Fn(&str) -> std::io::Result<String>>;
+/// A function that looks up an environment variable.
+type Lookup = Box<dyn Fn(&str) -> Option<String>>;
+/// A function that prompts for a secret with the given label.
+type Prompter = Box<dyn Fn(&str) -> std::io::Result<String>>;
 
-/// What is taken from the machine and the user that run the harness, so that tests can give their own.
+/// The inputs to an inventory that come from the controller's environment.
 pub struct Environment {
-    /// What `~` stands for.
+    /// The expansion of `~`.
     pub home: PathBuf,
-    /// OpenSSH's configuration, if it is to be honoured.
+    /// The default OpenSSH configuration file.
     pub ssh_config: Option<PathBuf>,
     /// The socket of an SSH agent.
     pub agent: Option<PathBuf>,
-    /// An environment variable, by name.
+    /// Looks up an environment variable.
     pub env: Lookup,
-    /// Asks for a secret at the terminal, by what it is.
-    pub ask: Ask,
+    /// Prompts for a secret.
+    pub ask: Prompter,
 }
 
 impl Environment {
-    /// Those of this process.
+    /// Returns the environment of this process.
     pub fn here() -> Self {
         let home = std::env::home_dir().unwrap_or_else(|| PathBuf::from("/"));
         Self {
@@ -37,7 +37,7 @@ impl Environment {
         }
     }
 
-    /// A path as users write it: `~` is home, and what is relative lies in `base`.
+    /// Expands `~` and resolves a relative path against `base`.
     pub(super) fn path(&self, written: &Path, base: &Path) -> PathBuf {
         match written.strip_prefix("~") {
             Ok(rest) => self.home.join(rest),
@@ -46,7 +46,7 @@ impl Environment {
     }
 }
 
-/// Asks at the terminal itself, whatever standard input is, without an echo.
+/// Prompts on the controlling terminal, with echo off.
 fn ask(what: &str) -> std::io::Result<String> {
     let mut terminal = std::fs::OpenOptions::new().read(true).write(true).open("/dev/tty")?;
     write!(terminal, "{what}: ")?;

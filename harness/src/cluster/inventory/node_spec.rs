@@ -1,130 +1,152 @@
-//! Everything needed to log in to one node.
+//! The fully resolved settings of one node.
 
-use std::net::{IpAddr, SocketAddr};
+use std::fmt;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use clap::ValueEnum;
 use deposed_core::Node;
+use serde::Deserialize;
 
 use super::Secret;
 
-/// What to do about the key a node's SSH server shows.
-#[derive(
-    Debug,
-    Clone,
-    Copy,
-    PartialEq,
-    Eq,
-    Default,
-    serde::Serialize,
-    serde::Deserialize,
-    clap::ValueEnum,
-)]
+/// The policy for checking SSH host keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum HostKeyPolicy {
-    /// It must be in a known-hosts file.
+    /// Require the key to be in a known-hosts file.
     #[default]
     Strict,
-    /// An unknown one is written to the known-hosts file; a changed one is refused.
+    /// Record unknown keys, but refuse changed ones.
     AcceptNew,
-    /// It is not looked at.
+    /// Accept any key.
     Off,
 }
 
-/// How commands become root's.
-#[derive(
-    Debug,
-    Clone,
-    Copy,
-    PartialEq,
-    Eq,
-    Default,
-    serde::Serialize,
-    serde::Deserialize,
-    clap::ValueEnum,
-)]
+/// Whether commands on a node run through sudo.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Sudo {
-    /// Through sudo, unless the login user is root. Without a password if sudo allows it.
+    /// Use sudo unless the login user is root.
     #[default]
     Auto,
-    /// Never: commands run as the login user.
+    /// Run commands as the login user.
     None,
 }
 
-/// Whose the clock of a node's machine is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
+/// Whether clock faults may set a node's system clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ClockOwner {
-    /// The machine's alone, and the machine is the node's alone: it may be set.
+    /// The node has its kernel to itself, so the clock may be set.
     Own,
-    /// Somebody else's too, or that is not known: it is never set.
+    /// Clock faults affect only the store's processes.
     #[default]
     Shared,
 }
 
-/// One node and the way in, with nothing left to look up.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
-pub struct NodeSpec {
-    /// Its name and address.
-    pub node: Node,
-    /// The host as the user names it: what known-hosts files are searched for, beside the address.
+/// Shell commands that switch a node's power. They run on the controller, with the node's name in
+/// `DEPOSED_NODE`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PowerCommands {
+    /// Cuts the power without a clean shutdown.
+    pub off: String,
+    /// Switches the power on. It need not wait for the boot.
+    pub on: String,
+}
+
+/// An indirect route to an SSH server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Proxy {
+    /// A bastion, which may have a proxy of its own.
+    Jump(Box<SshHost>),
+    /// A shell command whose stdin and stdout are connected to the server.
+    Command(String),
+}
+
+/// The address and credentials of an SSH server: a node or a bastion.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SshHost {
+    /// The host name or address. With a proxy, the proxy resolves it.
     pub host: String,
-    /// The port of its SSH server.
+    /// The TCP port.
     pub port: u16,
+    /// The route to the server, unless it is reached directly.
+    pub proxy: Option<Proxy>,
     /// The login user.
     pub user: String,
-    /// Private keys the user named, tried first.
+    /// Explicitly configured private keys, which are tried first.
     pub keys: Vec<PathBuf>,
-    /// The socket of an SSH agent, tried next, identity by identity.
+    /// User certificates, in addition to the `KEY-cert.pub` beside each key.
+    pub certificates: Vec<PathBuf>,
+    /// The socket of an SSH agent, which is tried next.
     pub agent: Option<PathBuf>,
-    /// Private keys tried after that where they exist: the usual files under `~/.ssh`.
+    /// The default keys in `~/.ssh`, which are tried after the agent.
     pub fallback_keys: Vec<PathBuf>,
-    /// What decrypts the private keys.
+    /// The passphrase of encrypted keys.
     pub key_passphrase: Option<Secret>,
-    /// The login password, tried last.
+    /// The login password, which is tried last.
     pub password: Option<Secret>,
-    /// How commands become root's.
-    pub sudo: Sudo,
-    /// The password sudo may ask for. Where absent, the login password.
-    pub sudo_password: Option<Secret>,
-    /// What to do about the server's key.
+    /// The host key policy.
     pub host_keys: HostKeyPolicy,
+    /// The name to look up in known-hosts files instead of the host and port.
+    pub host_key_alias: Option<String>,
     /// Known-hosts files. `accept-new` writes to the first.
     pub known_hosts: Vec<PathBuf>,
-    /// Whose its clock is.
+}
+
+impl SshHost {
+    /// The default SSH port.
+    pub const PORT: u16 = 22;
+}
+
+/// Formats the route, as in `root@10.0.0.1:22 via ada@gate:22`.
+impl fmt::Display for SshHost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { user, host, port, .. } = self;
+        let host = if host.contains(':') { &format!("[{host}]") } else { host };
+        write!(f, "{user}@{host}:{port}")?;
+        match &self.proxy {
+            Some(Proxy::Jump(bastion)) => write!(f, " via {bastion}"),
+            Some(Proxy::Command(_)) => write!(f, " via a proxy command"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// A node and everything needed to control it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeSpec {
+    /// The node's name, peer address and client address.
+    pub node: Node,
+    /// The node's SSH server.
+    pub ssh: SshHost,
+    /// Whether to use sudo.
+    pub sudo: Sudo,
+    /// The sudo password. Defaults to the login password.
+    pub sudo_password: Option<Secret>,
+    /// Whether the system clock may be set.
     pub clock: ClockOwner,
-    /// The socket of who holds its machine, where it is that of a lab.
+    /// Commands that switch the node's power.
+    pub power: Option<PowerCommands>,
+    /// The control socket of the lab that the node belongs to.
     pub lab_socket: Option<PathBuf>,
 }
 
 impl NodeSpec {
-    /// The port of an SSH server unless said otherwise.
-    pub const PORT: u16 = 22;
-
-    /// A node that root logs in to on port 22, with no key and no known hosts yet.
+    /// Creates a spec for `root@addr:22`, without credentials or known hosts.
     pub fn new(name: impl Into<Arc<str>>, addr: IpAddr) -> Self {
+        let (host, user) = (addr.to_string(), "root".into());
         Self {
             node: Node::new(name, addr),
-            host: addr.to_string(),
-            port: Self::PORT,
-            user: "root".to_owned(),
-            keys: Vec::new(),
-            agent: None,
-            fallback_keys: Vec::new(),
-            key_passphrase: None,
-            password: None,
+            ssh: SshHost { host, port: SshHost::PORT, user, ..SshHost::default() },
             sudo: Sudo::Auto,
             sudo_password: None,
-            host_keys: HostKeyPolicy::Strict,
-            known_hosts: Vec::new(),
             clock: ClockOwner::Shared,
+            power: None,
             lab_socket: None,
         }
-    }
-
-    /// Where its SSH server listens.
-    pub fn endpoint(&self) -> SocketAddr {
-        SocketAddr::new(self.node.addr, self.port)
     }
 }

@@ -1,4 +1,5 @@
-//! Layers of settings into [`NodeSpec`]s: flags, over the node's own, over the file's, over OpenSSH's.
+//! Merging of settings into [`NodeSpec`]s. In decreasing precedence, they come from flags, a node's
+//! table, the top of `cluster.toml` and the OpenSSH configuration.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -7,158 +8,263 @@ use std::path::{Path, PathBuf};
 use deposed_core::Node;
 
 use super::settings::{NodeEntry, Settings};
-use super::ssh_config::{HostConfig, SshConfig};
-use super::{Environment, NodeSpec, Secret, SecretSource};
+use super::ssh_config::HostConfig;
+use super::{
+    Environment, HostKeyPolicy, NodeSpec, Proxy, Secret, SecretSource, SshHost, node_argument,
+};
 
-/// The user's usual keys, in the order in which they are tried.
-const USUAL_KEYS: [&str; 3] = ["id_ed25519", "id_ecdsa", "id_rsa"];
-/// Where known hosts are looked for unless said otherwise; the first is the user's own.
-const SYSTEM_KNOWN_HOSTS: &str = "/etc/ssh/ssh_known_hosts";
+/// The keys in `~/.ssh` that are tried without being configured.
+const DEFAULT_KEYS: [&str; 3] = ["id_ed25519", "id_ecdsa", "id_rsa"];
 
-/// Turns entries into specs, collecting every mistake and note.
-pub(super) struct Resolver<'a> {
+/// The longest chain of bastions. The limit catches loops in the configuration.
+const MAX_HOPS: usize = 8;
+
+/// The nodes of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Inventory {
+    /// The nodes in the order given. Their names and peer addresses are distinct.
+    pub nodes: Vec<NodeSpec>,
+    /// Warnings about OpenSSH settings that were ignored.
+    pub notes: Vec<String>,
+}
+
+/// All errors in the description of a cluster.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("the cluster cannot be used:\n  {}", .errors.join("\n  "))]
+pub struct InventoryError {
+    /// One message per error, each starting with its location.
+    pub errors: Vec<String>,
+}
+
+/// The parsed flags and files, with the errors found so far.
+#[derive(Debug, Default)]
+pub(super) struct Sources {
     pub(super) flags: Settings,
     pub(super) defaults: Settings,
-    pub(super) ssh_config: SshConfig,
-    pub(super) around: &'a Environment,
-    pub(super) mistakes: Vec<String>,
-    pub(super) notes: Vec<String>,
-    /// Secrets found so far, so that none is asked for twice.
-    pub(super) secrets: BTreeMap<(SecretSource, String), Result<Secret, String>>,
+    pub(super) nodes: Vec<NodeEntry>,
+    pub(super) ssh_config: Option<PathBuf>,
+    pub(super) errors: Vec<String>,
+}
+
+pub(super) fn resolve(sources: Sources, env: &Environment) -> Result<Inventory, InventoryError> {
+    let Sources { flags, defaults, nodes: entries, ssh_config, mut errors } = sources;
+    if entries.is_empty() && errors.is_empty() {
+        errors.push("there are no nodes: add [[nodes]] tables, or use --nodes".into());
+    }
+    let (notes, secrets) = Default::default();
+    let mut resolver = Resolver { env, ssh_config, at: String::new(), errors, notes, secrets };
+    let mut nodes: Vec<NodeSpec> = Vec::new();
+    for entry in entries {
+        resolver.at.clone_from(&entry.at);
+        let settings = flags.clone().over(&entry.settings).over(&defaults);
+        let spec = resolver.node(entry, settings);
+        let Ok(spec) = spec.map_err(|error| resolver.report(error)) else { continue };
+        let Node { name, addr, .. } = &spec.node;
+        if nodes.iter().any(|other| other.node.name == *name) {
+            resolver.report(format!("duplicate node name `{name}`"));
+        } else if let Some(other) = nodes.iter().find(|other| other.node.addr == *addr) {
+            resolver.report(format!(
+                "{name} has the address of {}, {addr}; `addr` is the address that peers use, and a \
+                 shared SSH address belongs in `ssh_addr`",
+                other.node.name
+            ));
+        }
+        nodes.push(spec);
+    }
+    let Resolver { mut errors, notes, .. } = resolver;
+    errors.dedup();
+    if errors.is_empty() { Ok(Inventory { nodes, notes }) } else { Err(InventoryError { errors }) }
+}
+
+struct Resolver<'a> {
+    env: &'a Environment,
+    ssh_config: Option<PathBuf>,
+    /// The location of the node being resolved.
+    at: String,
+    errors: Vec<String>,
+    notes: Vec<String>,
+    /// Secrets by source and label, so that each is prompted for only once.
+    secrets: BTreeMap<(SecretSource, String), Result<Secret, String>>,
 }
 
 impl Resolver<'_> {
-    pub(super) fn nodes(&mut self, entries: Vec<NodeEntry>) -> Vec<NodeSpec> {
-        if entries.is_empty() && self.mistakes.is_empty() {
-            self.mistakes
-                .push("there are no nodes: write [[nodes]] tables, or say --nodes".to_owned());
-        }
-        let places: Vec<String> = entries.iter().map(|entry| entry.at.clone()).collect();
-        let specs: Vec<Option<NodeSpec>> =
-            entries.into_iter().map(|entry| self.node(entry)).collect();
-        self.check_distinct(&places, &specs);
-        specs.into_iter().flatten().collect()
+    fn report(&mut self, error: String) {
+        self.errors.push(format!("{}: {error}", self.at));
     }
 
-    fn node(&mut self, entry: NodeEntry) -> Option<NodeSpec> {
-        let NodeEntry { at, name, addr, settings: own } = entry;
-        let Some(name) = name.or_else(|| addr.clone()) else {
-            self.mistakes.push(format!("{at}: has no `name`"));
-            return None;
-        };
+    fn node(&mut self, entry: NodeEntry, settings: Settings) -> Result<NodeSpec, String> {
+        let NodeEntry { name, addr, ssh_addr, client_addr, settings: own, .. } = entry;
+        let name = name.or_else(|| addr.clone()).ok_or("has no `name`")?;
         if !is_name(&name) {
-            self.mistakes.push(format!(
-                "{at}: `{name}` cannot name a node: use letters, digits and . _ : -, a letter or digit first"
+            self.report(format!(
+                "`{name}` cannot name a node: use letters, digits and . _ : -, starting with a \
+                 letter or digit"
             ));
         }
-        let written = addr.unwrap_or_else(|| name.clone());
-        let HostConfig { hostname, user, port, identity_files, identities_only, refused, noted } =
-            self.ssh_config.host(&written);
-        self.mistakes.extend(refused.into_iter().map(|reason| format!("{name}: {reason}")));
-        self.notes.extend(noted.into_iter().map(|reason| format!("{name}: {reason}")));
-        let host = hostname.unwrap_or(written);
-        let addr = self.lookup(&at, &host)?;
-
-        let settings = self.flags.clone().over(&own).over(&self.defaults);
-        let mut spec = NodeSpec::new(name, addr);
-        spec.host = host;
-        spec.user = settings.user.or(user).unwrap_or(spec.user);
-        spec.port = settings.port.or(port).unwrap_or(spec.port);
-        if spec.port == 0 {
-            self.mistakes.push(format!("{at}: port 0 is no port"));
+        if let Some(key) = &settings.key
+            && let Err(error) = std::fs::File::open(key)
+        {
+            self.report(format!("key {} cannot be read: {error}", key.display()));
         }
-        spec.sudo = settings.sudo.unwrap_or_default();
-        spec.host_keys = settings.host_keys.unwrap_or_default();
-        spec.clock = settings.clock.unwrap_or_default();
-        spec.lab_socket = settings.lab_socket;
-        let home = &self.around.home;
-        spec.known_hosts = match settings.known_hosts {
-            Some(file) => vec![file],
-            None => vec![home.join(".ssh/known_hosts"), SYSTEM_KNOWN_HOSTS.into()],
+        let alias = ssh_addr.as_ref().or(addr.as_ref()).unwrap_or(&name);
+        let mut ssh = self.ssh_host(alias, &settings, Some("root"), 0)?;
+        // Without `ssh_addr`, `addr` may be an alias that the SSH configuration expands.
+        let addr = lookup(ssh_addr.and(addr).as_ref().unwrap_or(&ssh.host), "addr")?;
+        let client_addr = client_addr.map(|host| lookup(&host, "client_addr")).transpose()?;
+
+        let mut secret = |label: &str, source: Option<SecretSource>, own: Option<SecretSource>| {
+            let owner = if own.is_some() { &name } else { "all nodes" };
+            self.secret(format!("{label} for {owner}"), source?)
         };
-        spec.keys = match settings.key {
-            Some(key) => vec![key],
-            None => self.configured_keys(&identity_files, &spec.user, &spec.host),
+        let passphrase = secret("key passphrase", settings.key_passphrase, own.key_passphrase);
+        set_passphrase(&mut ssh, passphrase);
+        ssh.password = secret("password", settings.password, own.password);
+        Ok(NodeSpec {
+            sudo_password: secret("sudo password", settings.sudo_password, own.sudo_password),
+            node: Node { client_addr, ..Node::new(name, addr) },
+            ssh,
+            sudo: settings.sudo.unwrap_or_default(),
+            clock: settings.clock.unwrap_or_default(),
+            power: settings.power,
+            lab_socket: settings.lab_socket,
+        })
+    }
+
+    /// Resolves a node (`hop` 0) or a bastion. A `default_user` of `None` means the local user.
+    fn ssh_host(
+        &mut self,
+        alias: &str,
+        settings: &Settings,
+        default_user: Option<&str>,
+        hop: usize,
+    ) -> Result<SshHost, String> {
+        if hop > MAX_HOPS {
+            return Err(format!("the bastions form a loop; set `ProxyJump none` for `{alias}`"));
+        }
+        if settings.port == Some(0) {
+            self.report("port 0 is invalid".into());
+        }
+        let (env, home) = (self.env, &self.env.home);
+        let config = match &self.ssh_config {
+            Some(file) => HostConfig::query(file, alias, settings.user.as_deref(), default_user)?,
+            None => HostConfig::default(),
         };
-        for key in &spec.keys {
-            if let Err(error) = std::fs::File::open(key) {
-                self.mistakes.push(format!("{at}: key {} cannot be read: {error}", key.display()));
+        self.notes.extend(config.unsupported().map(|key| format!("{alias}: {key} is ignored")));
+        let host = config.get("hostname").unwrap_or(alias);
+        let user =
+            settings.user.as_deref().or(config.get("user")).or(default_user).unwrap_or("root");
+        let port =
+            settings.port.or_else(|| config.get("port")?.parse().ok()).unwrap_or(SshHost::PORT);
+        let (port_text, home_text) = (port.to_string(), home.to_string_lossy());
+        let tokens = [('h', host), ('p', &port_text), ('r', user), ('n', alias), ('d', &home_text)];
+        let path = |text: &str| env.path(Path::new(&expand(text, &tokens, str::to_owned)), home);
+        // OpenSSH skips configured files that do not exist.
+        let files = |key| config.all(key).map(path).filter(|file| file.exists());
+
+        let (jump, command, bastion_user) = match (&settings.proxy_jump, &settings.proxy_command) {
+            (None, None) => (config.get("proxyjump"), config.get("proxycommand"), None),
+            (jump, command) => (jump.as_deref(), command.as_deref(), Some(user)),
+        };
+        let proxy = match (jump, command) {
+            (Some("none"), _) | (_, Some("none")) | (None, None) => None,
+            (_, Some(command)) => {
+                Some(Proxy::Command(expand(command, &tokens, deposed_core::quote)))
             }
-        }
-        if !identities_only {
-            spec.agent.clone_from(&self.around.agent);
-        }
-        let usual = USUAL_KEYS.map(|name| home.join(".ssh").join(name));
-        spec.fallback_keys = usual.into_iter().filter(|key| key.exists()).collect();
-
-        let mut secret = |what: &str, source: Option<SecretSource>, is_own: bool| {
-            let of = if is_own { spec.node.name.to_string() } else { "all nodes".to_owned() };
-            self.secret(&at, what, &of, source?)
+            (Some(chain), _) => {
+                let user = if hop == 0 { bastion_user } else { bastion_user.and(default_user) };
+                Some(Proxy::Jump(self.bastion(chain, settings, user, hop + 1)?.into()))
+            }
         };
-        let key_passphrase =
-            secret("passphrase of the key", settings.key_passphrase, own.key_passphrase.is_some());
-        let password = secret("password", settings.password, own.password.is_some());
-        let sudo_password =
-            secret("sudo password", settings.sudo_password, own.sudo_password.is_some());
-        Some(NodeSpec { key_passphrase, password, sudo_password, ..spec })
+        let known_hosts = [
+            ("userknownhostsfile", "~/.ssh/known_hosts"),
+            ("globalknownhostsfile", "/etc/ssh/ssh_known_hosts"),
+        ];
+        let known_hosts = known_hosts
+            .into_iter()
+            .flat_map(|(key, default)| config.get(key).unwrap_or(default).split(' ').map(path));
+        let default_keys = DEFAULT_KEYS.map(|name| home.join(".ssh").join(name));
+        Ok(SshHost {
+            host: host.into(),
+            port,
+            proxy,
+            user: user.into(),
+            keys: settings.key.iter().cloned().chain(files("identityfile")).collect(),
+            certificates: settings
+                .certificate
+                .iter()
+                .cloned()
+                .chain(files("certificatefile"))
+                .collect(),
+            // `IdentitiesOnly` is not a reason to skip the agent, which may hold the decrypted key.
+            agent: files("identityagent").next().or(env.agent.clone()),
+            fallback_keys: default_keys.into_iter().filter(|key| key.exists()).collect(),
+            host_keys: settings.host_keys.unwrap_or(match config.get("stricthostkeychecking") {
+                Some("false" | "accept-new") => HostKeyPolicy::AcceptNew,
+                _ => HostKeyPolicy::Strict,
+            }),
+            host_key_alias: config.get("hostkeyalias").map(str::to_owned),
+            known_hosts: settings
+                .known_hosts
+                .clone()
+                .map_or(known_hosts.collect(), |file| vec![file]),
+            ..SshHost::default()
+        })
     }
 
-    /// OpenSSH passes over an `IdentityFile` that is missing; so do we.
-    fn configured_keys(&self, files: &[String], user: &str, host: &str) -> Vec<PathBuf> {
-        let home = &self.around.home;
-        files
-            .iter()
-            .map(|file| {
-                let home = home.to_string_lossy();
-                file.replace("%d", &home).replace("%h", host).replace("%r", user)
-            })
-            .map(|file| self.around.path(Path::new(&file), home))
-            .filter(|file| file.exists())
-            .collect()
+    /// Resolves the last bastion of a comma-separated chain. It inherits the node's key and host
+    /// key settings, but is never sent the node's password.
+    fn bastion(
+        &mut self,
+        chain: &str,
+        node: &Settings,
+        default_user: Option<&str>,
+        hop: usize,
+    ) -> Result<SshHost, String> {
+        let (earlier, last) = chain.rsplit_once(',').unzip();
+        let last = last.unwrap_or(chain).trim().trim_start_matches("ssh://");
+        let entry = node_argument::parse(last, "bastion")?;
+        let Settings { user, port, .. } = entry.settings;
+        let proxy_jump = earlier.map(str::to_owned);
+        let settings = Settings { user, port, proxy_jump, proxy_command: None, ..node.clone() };
+        self.ssh_host(&entry.addr.unwrap_or_default(), &settings, default_user, hop)
     }
 
-    fn lookup(&mut self, at: &str, host: &str) -> Option<IpAddr> {
-        if let Ok(addr) = host.parse() {
-            return Some(addr);
-        }
-        match (host, 0).to_socket_addrs().map(|mut found| found.next()) {
-            Ok(Some(found)) => return Some(found.ip()),
-            Ok(None) => self.mistakes.push(format!("{at}: `{host}` has no address")),
-            Err(error) => self.mistakes.push(format!(
-                "{at}: the host name `{host}` cannot be looked up ({error}): give an IP address as `addr`, \
-                 or add the name to /etc/hosts"
-            )),
-        }
-        None
-    }
-
-    fn secret(&mut self, at: &str, what: &str, of: &str, source: SecretSource) -> Option<Secret> {
-        let label = format!("{what} for {of}");
-        let key = (source.clone(), label.clone());
-        // Nobody is asked for anything while there are mistakes to mend first.
-        if source == SecretSource::Prompt && !self.mistakes.is_empty() {
+    fn secret(&mut self, label: String, source: SecretSource) -> Option<Secret> {
+        // Do not prompt if the inventory is going to be rejected anyway.
+        if source == SecretSource::Prompt && !self.errors.is_empty() {
             return None;
         }
-        let found =
-            self.secrets.entry(key).or_insert_with(|| source.find(&label, self.around)).clone();
-        found.map_err(|reason| self.mistakes.push(format!("{at}: {what}: {reason}"))).ok()
+        let cached = self.secrets.entry((source.clone(), label.clone()));
+        let secret = cached.or_insert_with(|| source.find(&label, self.env)).clone();
+        secret.map_err(|reason| self.report(format!("{label}: {reason}"))).ok()
     }
+}
 
-    fn check_distinct(&mut self, places: &[String], specs: &[Option<NodeSpec>]) {
-        let mut names = BTreeMap::new();
-        let mut addrs = BTreeMap::new();
-        for (at, spec) in places.iter().zip(specs) {
-            let Some(spec) = spec else { continue };
-            let Node { name, addr, .. } = &spec.node;
-            if names.insert(name.clone(), ()).is_some() {
-                self.mistakes.push(format!("{at}: a node `{name}` is there already"));
-            } else if let Some(other) = addrs.insert(*addr, name.clone()) {
-                self.mistakes.push(format!(
-                    "{at}: {name} has the address of {other}, {addr}; faults could not tell them apart"
-                ));
-            }
-        }
+fn set_passphrase(host: &mut SshHost, passphrase: Option<Secret>) {
+    if let Some(Proxy::Jump(bastion)) = &mut host.proxy {
+        set_passphrase(bastion, passphrase.clone());
     }
+    host.key_passphrase = passphrase;
+}
+
+/// Expands OpenSSH's `%` tokens, passing each value through `escape`.
+fn expand(text: &str, tokens: &[(char, &str)], escape: fn(&str) -> String) -> String {
+    let parts = text.split("%%").map(|part| {
+        tokens.iter().fold(part.to_owned(), |part, (token, value)| {
+            part.replace(&format!("%{token}"), &escape(value))
+        })
+    });
+    parts.collect::<Vec<_>>().join("%")
+}
+
+fn lookup(host: &str, setting: &str) -> Result<IpAddr, String> {
+    let found = (host, 0).to_socket_addrs().ok().and_then(|mut found| found.next());
+    found.map(|addr| addr.ip()).ok_or_else(|| {
+        format!(
+            "`{host}` cannot be resolved on this machine: set `{setting}` to an IP address (a name \
+             that only a bastion knows belongs in `ssh_addr`)"
+        )
+    })
 }
 
 fn is_name(name: &str) -> bool {

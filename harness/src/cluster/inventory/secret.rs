@@ -1,11 +1,11 @@
-//! Passwords and passphrases: where they come from, and that they never show.
+//! Passwords and passphrases: their sources, and a wrapper that keeps them out of logs.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::Environment;
 
-/// A password or passphrase. `Debug` and `Serialize` show that there is one, never what it is.
+/// A password or passphrase. `Debug` hides the value, and it cannot be serialized.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
@@ -15,7 +15,7 @@ impl Secret {
         Self(text.into())
     }
 
-    /// The secret itself, for the one call that needs it.
+    /// Returns the plain text.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -27,13 +27,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-impl serde::Serialize for Secret {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str("hidden")
-    }
-}
-
-/// Where a secret is to be found. What users write is this, never the secret itself.
+/// The source of a secret. Configuration names a source, never the secret itself.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
 #[serde(try_from = "String")]
 pub enum SecretSource {
@@ -45,9 +39,9 @@ pub enum SecretSource {
     Prompt,
 }
 
-/// Said of anything else, without repeating it: it may well be the secret.
+/// An invalid [`SecretSource`]. The message omits the value, which may be the secret.
 #[derive(Debug, thiserror::Error)]
-#[error("a secret is not written down here: say env:NAME, file:PATH or prompt")]
+#[error("secrets cannot be given literally: use env:NAME, file:PATH or prompt")]
 pub struct NotASource;
 
 impl TryFrom<String> for SecretSource {
@@ -72,14 +66,14 @@ impl std::str::FromStr for SecretSource {
 }
 
 impl SecretSource {
-    /// Finds the secret; `what` is asked for at the terminal. Errs with what to do.
-    pub(super) fn find(&self, what: &str, around: &Environment) -> Result<Secret, String> {
+    /// Reads the secret, using `what` as the prompt.
+    pub(super) fn find(&self, what: &str, env: &Environment) -> Result<Secret, String> {
         match self {
-            Self::Env(name) => (around.env)(name)
+            Self::Env(name) => (env.env)(name)
                 .map(Secret)
                 .ok_or_else(|| format!("the environment variable {name} is not set")),
             Self::File(path) => read(path),
-            Self::Prompt => (around.ask)(what)
+            Self::Prompt => (env.ask)(what)
                 .map(Secret)
                 .map_err(|error| format!("cannot ask at the terminal: {error}; use env:NAME")),
         }
@@ -107,15 +101,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_shows_neither_in_debug_nor_in_json() {
+    fn debug_hides_the_value() {
         let secret = Secret::new("hunter2");
         assert_eq!(format!("{secret:?}"), "Secret(hidden)");
-        assert_eq!(serde_json::to_string(&secret).unwrap(), "\"hidden\"");
+
         assert_eq!(secret.expose(), "hunter2");
     }
 
     #[test]
-    fn a_secret_written_in_the_clear_is_refused_without_being_repeated() {
+    fn literal_secret_is_refused_without_being_echoed() {
         let error = "hunter2".parse::<SecretSource>().unwrap_err().to_string();
         assert!(!error.contains("hunter2"));
         assert_eq!("env:X".parse::<SecretSource>().unwrap(), SecretSource::Env("X".to_owned()));
@@ -123,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_others_can_read_holds_no_secret() {
+    fn file_readable_by_others_is_refused() {
         use std::os::unix::fs::PermissionsExt;
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "hunter2\nnext\n").unwrap();

@@ -1,10 +1,10 @@
-//! The settings of a node, from whatever layer they come: each may be absent.
+//! One layer of optional node settings.
 
 use std::path::PathBuf;
 
-use super::{ClockOwner, HostKeyPolicy, SecretSource, Sudo};
+use super::{ClockOwner, HostKeyPolicy, PowerCommands, SecretSource, Sudo};
 
-/// How to log in, whose the clock is and who holds the machine, as far as one layer says: flags, a node's table, the file's top level.
+/// The settings given by flags, by a node's table or at the top of `cluster.toml`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Settings {
@@ -17,16 +17,29 @@ pub(super) struct Settings {
     pub(super) sudo_password: Option<SecretSource>,
     pub(super) host_keys: Option<HostKeyPolicy>,
     pub(super) known_hosts: Option<PathBuf>,
+    pub(super) certificate: Option<PathBuf>,
+    pub(super) proxy_jump: Option<String>,
+    pub(super) proxy_command: Option<String>,
+    pub(super) power: Option<PowerCommands>,
     pub(super) clock: Option<ClockOwner>,
     #[serde(alias = "warden")]
     pub(super) lab_socket: Option<PathBuf>,
 }
 
 impl Settings {
-    /// This layer, and beneath it another.
+    /// Fills unset values from a layer of lower precedence.
     pub(super) fn over(self, below: &Self) -> Self {
         let below = below.clone();
+        // The two kinds of proxy are alternatives, so either overrides both.
+        let (proxy_jump, proxy_command) = match (self.proxy_jump, self.proxy_command) {
+            (None, None) => (below.proxy_jump, below.proxy_command),
+            own => own,
+        };
         Self {
+            proxy_jump,
+            proxy_command,
+            certificate: self.certificate.or(below.certificate),
+            power: self.power.or(below.power),
             user: self.user.or(below.user),
             port: self.port.or(below.port),
             key: self.key.or(below.key),
@@ -41,9 +54,10 @@ impl Settings {
         }
     }
 
-    /// The same with every path run through `path`.
+    /// Maps every path through `path`.
     pub(super) fn with_paths(mut self, path: impl Fn(PathBuf) -> PathBuf) -> Self {
         self.key = self.key.map(&path);
+        self.certificate = self.certificate.map(&path);
         self.known_hosts = self.known_hosts.map(&path);
         self.lab_socket = self.lab_socket.map(&path);
         for secret in [&mut self.key_passphrase, &mut self.password, &mut self.sudo_password] {
@@ -55,12 +69,14 @@ impl Settings {
     }
 }
 
-/// A node before its login is resolved: where it was written, and what was said there.
+/// A node as written by the user.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct NodeEntry {
-    /// The place, for messages: `cluster.toml:7:1 nodes[1]` or `--nodes n2`.
+    /// The location for error messages: `cluster.toml:7:1 nodes[1]` or `--nodes n2`.
     pub(super) at: String,
     pub(super) name: Option<String>,
     pub(super) addr: Option<String>,
+    pub(super) ssh_addr: Option<String>,
+    pub(super) client_addr: Option<String>,
     pub(super) settings: Settings,
 }

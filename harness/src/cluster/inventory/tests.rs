@@ -1,4 +1,6 @@
-//! Flags, file and OpenSSH configuration together.
+//! Tests of the precedence and validation of flags, `cluster.toml` and the SSH configuration.
+
+use std::path::PathBuf;
 
 use clap::Parser;
 
@@ -45,24 +47,24 @@ impl Home {
 }
 
 #[test]
-fn flags_alone_make_a_cluster() {
+fn flags_alone_define_a_cluster() {
     let home = Home::new(&[(".ssh/id_rsa", ""), ("key", "")]);
     let line = "--nodes n1=127.0.0.1,n2=ada@[::1]:23 --user bob --key %/key --password env:SECRET";
     let nodes = home.resolve(line).unwrap().nodes;
-    assert_eq!(nodes[0].endpoint(), "127.0.0.1:22".parse().unwrap());
-    assert_eq!(nodes[1].endpoint(), "[::1]:23".parse().unwrap());
-    assert_eq!(nodes[1].user, "bob", "a flag outweighs");
-    assert_eq!(nodes[0].keys, [home.path("key")]);
-    assert_eq!(nodes[0].fallback_keys, [home.path(".ssh/id_rsa")]);
-    assert_eq!(nodes[0].known_hosts[0], home.path(".ssh/known_hosts"));
-    assert_eq!(nodes[0].password, Some(Secret::new("hunter2")));
-    assert_eq!(nodes[0].agent, Some(home.path("agent")));
-    let shown = format!("{nodes:?} {}", serde_json::to_string(&nodes).unwrap());
+    assert_eq!(nodes[0].ssh.to_string(), "bob@127.0.0.1:22");
+    assert_eq!(nodes[1].ssh.to_string(), "bob@[::1]:23");
+    assert_eq!(nodes[1].ssh.user, "bob", "flags take precedence");
+    assert_eq!(nodes[0].ssh.keys, [home.path("key")]);
+    assert_eq!(nodes[0].ssh.fallback_keys, [home.path(".ssh/id_rsa")]);
+    assert_eq!(nodes[0].ssh.known_hosts[0], home.path(".ssh/known_hosts"));
+    assert_eq!(nodes[0].ssh.password, Some(Secret::new("hunter2")));
+    assert_eq!(nodes[0].ssh.agent, Some(home.path("agent")));
+    let shown = format!("{nodes:?}");
     assert!(!shown.contains("hunter2"));
 }
 
 #[test]
-fn a_node_outweighs_the_file_and_the_file_outweighs_openssh() {
+fn node_overrides_file_and_file_overrides_openssh() {
     let home = Home::new(&[
         (
             "lab/cluster.toml",
@@ -71,17 +73,14 @@ fn a_node_outweighs_the_file_and_the_file_outweighs_openssh() {
         ),
         ("lab/keys/all", ""),
         ("mine", ""),
-        (
-            ".ssh/config",
-            "Host alias\nHostName 127.0.0.1\nUser openssh\nPort 2201\nIdentitiesOnly yes\n",
-        ),
+        (".ssh/config", "Host alias\nHostName 127.0.0.1\nUser openssh\nPort 2201\n"),
     ]);
     let nodes = home.resolve("--cluster %/lab/cluster.toml").unwrap().nodes;
-    assert_eq!(nodes[0].endpoint(), "127.0.0.1:2201".parse().unwrap());
-    assert_eq!((&*nodes[0].user, &*nodes[1].user), ("file", "own"));
-    assert_eq!(nodes[0].keys, [home.path("lab/keys/all")]);
-    assert_eq!(nodes[1].keys, [home.path("mine")]);
-    assert_eq!(nodes[0].agent, None);
+    assert_eq!(nodes[0].ssh.to_string(), "file@127.0.0.1:2201");
+    assert_eq!((&*nodes[0].ssh.user, &*nodes[1].ssh.user), ("file", "own"));
+    assert_eq!(nodes[0].ssh.keys, [home.path("lab/keys/all")]);
+    assert_eq!(nodes[1].ssh.keys, [home.path("mine")]);
+
     let one = home.resolve("--cluster %/lab/cluster.toml --nodes n2").unwrap().nodes;
     assert_eq!(one, nodes[1..]);
     let error = home.resolve("--cluster %/lab/cluster.toml --nodes n3").unwrap_err();
@@ -89,22 +88,22 @@ fn a_node_outweighs_the_file_and_the_file_outweighs_openssh() {
 }
 
 #[test]
-fn a_nodes_file_has_a_node_a_line() {
+fn nodes_file_has_one_node_per_line() {
     let home = Home::new(&[("nodes", "# lab\nn1=127.0.0.1\n\nn2=127.0.0.2:2222 # two\n")]);
     let nodes = home.resolve("--nodes-file %/nodes").unwrap().nodes;
     assert_eq!(nodes.len(), 2);
-    assert_eq!(nodes[1].port, 2222);
+    assert_eq!(nodes[1].ssh.port, 2222);
 }
 
 #[test]
 fn host_names_are_looked_up() {
     let node = Home::new(&[]).resolve("--nodes n1=localhost").unwrap().nodes.remove(0);
     assert!(node.node.addr.is_loopback());
-    assert_eq!(node.host, "localhost");
+    assert_eq!(node.ssh.host, "localhost");
 }
 
 #[test]
-fn every_mistake_is_told_at_once() {
+fn all_errors_are_reported_together() {
     let home = Home::new(&[
         (
             "cluster.toml",
@@ -113,19 +112,22 @@ fn every_mistake_is_told_at_once() {
              port = 0\n[[nodes]]\nname = \"n/4\"\naddr = \"127.0.0.4\"\npassword = \"env:UNSET\"\n\
              [[nodes]]\nname = \"n5\"\naddr = \"no.such.invalid\"\n[[nodes]]\nname = \"jump\"\n",
         ),
-        (".ssh/config", "Host jump\nHostName 127.0.0.9\nProxyJump gate\n"),
+        (
+            ".ssh/config",
+            "Host jump\nHostName 127.0.0.9\nProxyJump gate\nHost gate\nProxyJump jump\n",
+        ),
     ]);
     let error = home.resolve("--cluster %/cluster.toml").unwrap_err().to_string();
     for part in [
         "cluster.toml:2:1 prot: unknown setting",
         "missing cannot be read",
-        "a node `n1` is there already",
+        "duplicate node name `n1`",
         "n3 has the address of n1, 127.0.0.1",
-        "port 0 is no port",
+        "port 0 is invalid",
         "`n/4` cannot name a node",
         "the environment variable UNSET is not set",
-        "`no.such.invalid` cannot be looked up",
-        "proxyjump `gate`",
+        "`no.such.invalid` cannot be resolved",
+        "the bastions form a loop",
     ] {
         assert!(error.contains(part), "{part}: {error}");
     }
@@ -134,15 +136,15 @@ fn every_mistake_is_told_at_once() {
 }
 
 #[test]
-fn a_secret_for_all_nodes_is_asked_for_once_and_never_before_mistakes_are_mended() {
+fn shared_secret_is_prompted_once_and_only_without_errors() {
     let home = Home::new(&[]);
-    let around = Environment { ask: Box::new(|_| panic!("asked")), ..home.environment() };
+    let env = Environment { ask: Box::new(|_| panic!("asked")), ..home.environment() };
     let args = |nodes: &str| ClusterArgs {
         nodes: nodes.split(',').map(str::to_owned).collect(),
         password: Some(SecretSource::Prompt),
         ..ClusterArgs::default()
     };
-    assert!(args("n1=127.0.0.1,bad=127.0.0.1:0").inventory(&around).is_err());
+    assert!(args("n1=127.0.0.1,bad=127.0.0.1:0").inventory(&env).is_err());
     let asked = std::rc::Rc::new(std::cell::Cell::new(0));
     let counter = asked.clone();
     let ask = Box::new(move |what: &str| {
@@ -154,12 +156,32 @@ fn a_secret_for_all_nodes_is_asked_for_once_and_never_before_mistakes_are_mended
         .unwrap()
         .nodes;
     assert_eq!(asked.get(), 1);
-    assert_eq!(nodes[1].password, Some(Secret::new("password for all nodes")));
+    assert_eq!(nodes[1].ssh.password, Some(Secret::new("password for all nodes")));
 }
 
 #[test]
-fn a_password_on_the_command_line_is_refused_and_not_repeated() {
+fn literal_password_flag_is_refused_without_being_echoed() {
     let parsed = Cli::try_parse_from(["deposed", "--nodes", "n1", "--password", "hunter2"]);
     let error = parsed.err().unwrap().to_string();
     assert!(!error.contains("hunter2"), "{error}");
+}
+
+#[test]
+fn proxies_and_separate_addresses_are_resolved() {
+    let cluster = r#"password = "env:SECRET"
+        nodes = [
+            { name = "n1", addr = "10.0.0.1", ssh_addr = "db1", client_addr = "192.0.2.1" },
+            { name = "n2", addr = "10.0.0.2", user = "ada", proxy_jump = "a:23,bob@b" },
+            { name = "n3", addr = "10.0.0.3" },
+        ]"#;
+    let config = "Match originalhost db*\nHostName %h.internal\nProxyJump gate\n\
+        Host gate\nUser ops\nPort 2222\nHost 10.*\nProxyCommand sh -c \"nc %h %p\" 100%%\n";
+    let home = Home::new(&[("cluster.toml", cluster), (".ssh/config", config)]);
+    let nodes = home.resolve("--cluster %/cluster.toml").unwrap().nodes;
+    assert_eq!(nodes[0].ssh.to_string(), "root@db1.internal:22 via ops@gate:2222");
+    assert_eq!(nodes[0].node.addr.to_string(), "10.0.0.1");
+    assert_eq!(nodes[0].node.client_addr().to_string(), "192.0.2.1");
+    assert!(matches!(&nodes[0].ssh.proxy, Some(Proxy::Jump(gate)) if gate.password.is_none()));
+    assert_eq!(nodes[1].ssh.to_string(), "ada@10.0.0.2:22 via bob@b:22 via ada@a:23");
+    assert_eq!(nodes[2].ssh.proxy, Some(Proxy::Command("sh -c \"nc 10.0.0.3 22\" 100%".into())));
 }

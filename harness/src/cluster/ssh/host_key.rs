@@ -1,7 +1,6 @@
-//! Is this the server we know? Known-hosts files, read as OpenSSH reads them.
+//! Host key checking against OpenSSH known-hosts files.
 //!
-//! Certificates (`@cert-authority`) are not supported: such lines are passed over, so that a host known
-//! only by one counts as unknown.
+//! Host certificates are not supported: `@cert-authority` lines are ignored.
 
 use std::fmt;
 use std::io::Write;
@@ -12,10 +11,11 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use ssh2::{CheckResult, HashType, KnownHostFileKind, MethodType, Session};
 
-use super::handshake::Refused;
-use crate::cluster::inventory::{HostKeyPolicy, NodeSpec, host_pattern};
+use super::error::ConnectError;
+use super::host_pattern;
+use crate::cluster::inventory::{HostKeyPolicy, SshHost};
 
-/// A server's key, as people compare it: `ssh-ed25519 SHA256:…`.
+/// A host key fingerprint, displayed as `ssh-ed25519 SHA256:…`.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Fingerprint {
     /// The kind of key.
@@ -30,35 +30,26 @@ impl fmt::Display for Fingerprint {
     }
 }
 
-/// Why a host key is refused, and how to mend it.
-#[derive(Debug)]
-pub(super) enum HostKeyError {
-    /// No file knows the host, or the file cannot be used.
-    Unknown(String),
-    /// A file knows the host by another key.
-    Changed(String),
-}
-
-/// One line of a known-hosts file that speaks of the host.
+/// A known-hosts entry that matches the host.
 #[derive(Debug, PartialEq, Eq)]
-struct Known {
+struct KnownHost {
     at: String,
     revoked: bool,
     algorithm: String,
     key: String,
 }
 
-/// Appending to a known-hosts file: one lane at a time, so that each key is written once.
+/// Serializes checks, so that concurrent connections append a new key only once.
 static APPENDING: Mutex<()> = Mutex::new(());
 
-/// Asks the server for the kind of key that is known, where one is: it may have several.
-pub(super) fn prefer_known(session: &Session, spec: &NodeSpec) -> Result<(), Refused> {
+/// Prefers the key types that are already known for the host, which may have several.
+pub(super) fn prefer_known(session: &Session, spec: &SshHost) -> Result<(), ConnectError> {
     if spec.host_keys == HostKeyPolicy::Off {
         return Ok(());
     }
-    let known = known(spec).map_err(Refused::Lasting)?;
+    let known = known(spec).map_err(ConnectError::Permanent)?;
     let is_known = |method: &str| known.iter().any(|line| line.algorithm == key_kind(method));
-    // Without certificates, which could not be checked.
+    // Host certificates could not be verified.
     let supported = session.supported_algs(MethodType::HostKey)?;
     let (mut first, rest): (Vec<&str>, Vec<&str>) = supported
         .into_iter()
@@ -70,41 +61,41 @@ pub(super) fn prefer_known(session: &Session, spec: &NodeSpec) -> Result<(), Ref
 }
 
 /// Checks the key of a session after its handshake.
-pub(super) fn check(session: &Session, spec: &NodeSpec) -> Result<Fingerprint, HostKeyError> {
+pub(super) fn check(session: &Session, spec: &SshHost) -> Result<Fingerprint, ConnectError> {
     let shown = session
         .host_key()
         .and_then(|(blob, _)| Some((key_algorithm(blob)?, STANDARD.encode(blob))))
         .zip(session.host_key_hash(HashType::Sha256));
     let Some(((algorithm, key), hash)) = shown else {
-        return Err(HostKeyError::Unknown("the server showed no host key".to_owned()));
+        return Err(ConnectError::Permanent("the server showed no host key".to_owned()));
     };
     let fingerprint = Fingerprint { algorithm, sha256: STANDARD_NO_PAD.encode(hash) };
     if spec.host_keys == HostKeyPolicy::Off {
         return Ok(fingerprint);
     }
-    let _one_at_a_time = APPENDING.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let known = known(spec).map_err(HostKeyError::Unknown)?;
+    let _guard = APPENDING.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let known = known(spec).map_err(ConnectError::Permanent)?;
     if let Some(line) = known.iter().find(|line| line.revoked && line.key == key) {
-        return Err(HostKeyError::Changed(format!(
+        return Err(ConnectError::HostKeyChanged(format!(
             "its host key {fingerprint} IS REVOKED by {}; do not log in with it",
             line.at
         )));
     }
-    let valid: Vec<&Known> = known.iter().filter(|line| !line.revoked).collect();
+    let valid: Vec<&KnownHost> = known.iter().filter(|line| !line.revoked).collect();
     if valid.iter().any(|line| line.key == key) {
         return Ok(fingerprint);
     }
     match (valid.first(), spec.host_keys) {
-        (Some(line), _) => Err(HostKeyError::Changed(changed(spec, &fingerprint, line))),
+        (Some(line), _) => Err(ConnectError::HostKeyChanged(changed(spec, &fingerprint, line))),
         (None, HostKeyPolicy::AcceptNew) => {
             append(spec, &fingerprint.algorithm, &key)?;
             Ok(fingerprint)
         }
-        (None, _) => Err(HostKeyError::Unknown(unknown(spec, &fingerprint))),
+        (None, _) => Err(ConnectError::Permanent(unknown(spec, &fingerprint))),
     }
 }
 
-fn unknown(spec: &NodeSpec, fingerprint: &Fingerprint) -> String {
+fn unknown(spec: &SshHost, fingerprint: &Fingerprint) -> String {
     let kind = fingerprint.algorithm.trim_start_matches("ssh-").split('-').next().unwrap_or("*");
     let file =
         spec.known_hosts.first().map_or("FILE".to_owned(), |file| file.display().to_string());
@@ -116,30 +107,29 @@ fn unknown(spec: &NodeSpec, fingerprint: &Fingerprint) -> String {
     )
 }
 
-fn changed(spec: &NodeSpec, fingerprint: &Fingerprint, line: &Known) -> String {
+fn changed(spec: &SshHost, fingerprint: &Fingerprint, line: &KnownHost) -> String {
     let file = line.at.rsplit_once(':').map_or(line.at.as_str(), |(file, _)| file);
     format!(
         "ITS HOST KEY HAS CHANGED. It shows {fingerprint}, but {} has another {} key. Either the node \
-         was set up anew or someone sits in between. If you know that it was set up anew: ssh-keygen \
+         was reinstalled or the connection is being intercepted. If you know that it was reinstalled: ssh-keygen \
          -R '{}' -f {file}, then connect again",
         line.at,
         line.algorithm,
-        names(spec)[0],
+        name(spec),
     )
 }
 
-/// The names a known-hosts file may list the host under.
-fn names(spec: &NodeSpec) -> Vec<String> {
-    let mut names = vec![spec.host.clone(), spec.node.addr.to_string()];
-    names.dedup();
-    if spec.port != NodeSpec::PORT {
-        names.iter_mut().for_each(|name| *name = format!("[{name}]:{}", spec.port));
+/// Returns the name under which known-hosts files list the host.
+fn name(spec: &SshHost) -> String {
+    match (&spec.host_key_alias, spec.port) {
+        (Some(alias), _) => alias.clone(),
+        (None, SshHost::PORT) => spec.host.clone(),
+        (None, port) => format!("[{}]:{port}", spec.host),
     }
-    names
 }
 
-/// Every line of every known-hosts file that speaks of the host. A missing file is an empty one.
-fn known(spec: &NodeSpec) -> Result<Vec<Known>, String> {
+/// Collects the host's entries from all known-hosts files that exist.
+fn known(spec: &SshHost) -> Result<Vec<KnownHost>, String> {
     let mut known = Vec::new();
     for file in &spec.known_hosts {
         let text = match std::fs::read_to_string(file) {
@@ -147,12 +137,12 @@ fn known(spec: &NodeSpec) -> Result<Vec<Known>, String> {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
             Err(error) => return Err(format!("known hosts {}: {error}", file.display())),
         };
-        known.extend(matching(&text, file, &names(spec)));
+        known.extend(matching(&text, file, &name(spec)));
     }
     Ok(known)
 }
 
-fn matching(text: &str, file: &Path, names: &[String]) -> Vec<Known> {
+fn matching(text: &str, file: &Path, name: &str) -> Vec<KnownHost> {
     let mut known = Vec::new();
     for (number, line) in text.lines().enumerate() {
         let mut words = line.split_whitespace().peekable();
@@ -164,8 +154,8 @@ fn matching(text: &str, file: &Path, names: &[String]) -> Vec<Known> {
         if hosts.starts_with('#') || marker == Some("@cert-authority") {
             continue;
         }
-        if names.iter().any(|name| speaks_of(hosts, name)) {
-            known.push(Known {
+        if matches_host(hosts, name) {
+            known.push(KnownHost {
                 at: format!("{}:{}", file.display(), number + 1),
                 revoked: marker == Some("@revoked"),
                 algorithm: algorithm.to_owned(),
@@ -176,16 +166,16 @@ fn matching(text: &str, file: &Path, names: &[String]) -> Vec<Known> {
     known
 }
 
-fn speaks_of(hosts: &str, name: &str) -> bool {
+fn matches_host(hosts: &str, name: &str) -> bool {
     if hosts.starts_with("|1|") {
-        return hashed_is(hosts, name).unwrap_or(false);
+        return matches_hashed(hosts, name).unwrap_or(false);
     }
     host_pattern::list_matches(hosts.split(','), name)
 }
 
-/// Whether a hashed name (HMAC-SHA1) is `name`. libssh2 knows how, if it is given a line.
-fn hashed_is(hashed: &str, name: &str) -> Option<bool> {
-    /// Any key: only the name is of interest.
+/// Compares a hashed host name (HMAC-SHA1) with `name`, using libssh2's implementation.
+fn matches_hashed(hashed: &str, name: &str) -> Option<bool> {
+    /// A placeholder, since only the name matters.
     const KEY: &str = "AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
     let mut hosts = Session::new().ok()?.known_hosts().ok()?;
     hosts.read_str(&format!("{hashed} ssh-ed25519 {KEY}"), KnownHostFileKind::OpenSSH).ok()?;
@@ -201,29 +191,26 @@ fn key_kind(method: &str) -> &str {
     }
 }
 
-/// The name at the head of a public key: a length in four bytes, then that many.
+/// Reads the length-prefixed algorithm name at the start of a public key.
 fn key_algorithm(blob: &[u8]) -> Option<String> {
     let length = u32::from_be_bytes(blob.get(..4)?.try_into().ok()?) as usize;
     String::from_utf8(blob.get(4..4 + length)?.to_vec()).ok()
 }
 
-fn append(spec: &NodeSpec, algorithm: &str, key: &str) -> Result<(), HostKeyError> {
+fn append(spec: &SshHost, algorithm: &str, key: &str) -> Result<(), ConnectError> {
     use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
     let Some(file) = spec.known_hosts.first() else {
         let reason = "accept-new needs a known-hosts file to write to: set `known_hosts`";
-        return Err(HostKeyError::Unknown(reason.to_owned()));
+        return Err(ConnectError::Permanent(reason.to_owned()));
     };
     let write = |file: &PathBuf| -> std::io::Result<()> {
-        if let Some(folder) = file.parent() {
-            std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        if let Some(dir) = file.parent() {
+            std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         }
         let ends_open =
             std::fs::read(file).is_ok_and(|old| old.last().is_some_and(|b| *b != b'\n'));
-        let line = format!(
-            "{}{} {algorithm} {key}\n",
-            if ends_open { "\n" } else { "" },
-            names(spec).join(",")
-        );
+        let line =
+            format!("{}{} {algorithm} {key}\n", if ends_open { "\n" } else { "" }, name(spec));
         std::fs::OpenOptions::new()
             .create(true)
             .append(true)
@@ -232,7 +219,7 @@ fn append(spec: &NodeSpec, algorithm: &str, key: &str) -> Result<(), HostKeyErro
             .write_all(line.as_bytes())
     };
     write(file).map_err(|error| {
-        HostKeyError::Unknown(format!(
+        ConnectError::Permanent(format!(
             "cannot write the new host key to {}: {error}",
             file.display()
         ))
@@ -243,23 +230,22 @@ fn append(spec: &NodeSpec, algorithm: &str, key: &str) -> Result<(), HostKeyErro
 mod tests {
     use super::*;
 
-    fn found(text: &str, names: &[&str]) -> Vec<String> {
-        let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        matching(text, Path::new("kh"), &names).into_iter().map(|line| line.at).collect()
+    fn found(text: &str, name: &str) -> Vec<String> {
+        matching(text, Path::new("kh"), name).into_iter().map(|line| line.at).collect()
     }
 
     #[test]
-    fn names_are_found_plain_listed_hashed_and_by_pattern() {
+    fn matches_plain_hashed_and_wildcard_entries() {
         // The hashed line is what `ssh-keygen -H` made of 192.168.1.61.
         let text = "# n1 ssh-ed25519 AAAA\n\nn1,10.0.0.1 ssh-ed25519 AAAA\n[n1]:2222 ssh-rsa AAAA\n\
             *.lab,!bad.lab ssh-ed25519 AAAA\n@cert-authority n1 ssh-ed25519 AAAA\n\
             @revoked n1 ssh-ed25519 BBBB\n\
             |1|4cuRYQFOTKJJceyoI/zoYh9ls+4=|nJ/Us6agTFIDOt/KRLZvjNQkWgA= ssh-ed25519 AAAA\n";
-        assert_eq!(found(text, &["n1"]), ["kh:3", "kh:7"]);
-        assert_eq!(found(text, &["10.0.0.1"]), ["kh:3"]);
-        assert_eq!(found(text, &["[n1]:2222"]), ["kh:4"]);
-        assert_eq!(found(text, &["a.lab"]), ["kh:5"]);
-        assert!(found(text, &["bad.lab"]).is_empty());
-        assert_eq!(found(text, &["192.168.1.61"]), ["kh:8"]);
+        assert_eq!(found(text, "n1"), ["kh:3", "kh:7"]);
+        assert_eq!(found(text, "10.0.0.1"), ["kh:3"]);
+        assert_eq!(found(text, "[n1]:2222"), ["kh:4"]);
+        assert_eq!(found(text, "a.lab"), ["kh:5"]);
+        assert!(found(text, "bad.lab").is_empty());
+        assert_eq!(found(text, "192.168.1.61"), ["kh:8"]);
     }
 }

@@ -1,25 +1,25 @@
-//! Who are we? Named keys, then the agent's identities, then the usual files, then the password.
+//! SSH user authentication: configured keys, the agent, default keys, and then the password.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ssh2::{ErrorCode, KeyboardInteractivePrompt, Prompt, Session};
 
-use super::handshake::Refused;
-use crate::cluster::inventory::NodeSpec;
+use super::error::ConnectError;
+use crate::cluster::inventory::SshHost;
 
 /// Logs the session in. The error lists everything that was tried.
-pub(super) fn login(session: &Session, spec: &NodeSpec) -> Result<(), Refused> {
+pub(super) fn login(session: &Session, spec: &SshHost) -> Result<(), ConnectError> {
     let offered = session.auth_methods(&spec.user)?.to_owned();
     if session.authenticated() {
         return Ok(());
     }
     let offers = |method: &str| offered.split(',').any(|word| word == method);
     let mut attempts = Attempts { session, spec, tried: Vec::new() };
-    let is_in = offers("publickey")
+    let authenticated = offers("publickey")
         && (attempts.keys(&spec.keys, true)?
             || attempts.agent()?
             || attempts.keys(&spec.fallback_keys, false)?);
-    if is_in || attempts.password(offers("password"), offers("keyboard-interactive"))? {
+    if authenticated || attempts.password(offers("password"), offers("keyboard-interactive"))? {
         return Ok(());
     }
     if attempts.tried.len() > 1 && session.auth_methods(&spec.user).is_err() {
@@ -30,8 +30,8 @@ pub(super) fn login(session: &Session, spec: &NodeSpec) -> Result<(), Refused> {
     } else {
         format!("tried {}", attempts.tried.join("; "))
     };
-    Err(Refused::Lasting(format!(
-        "{} could not log in: {tried}. The server takes {offered}. Name the right key (`key`) or user \
+    Err(ConnectError::Permanent(format!(
+        "{} could not log in: {tried}. The server accepts {offered}. Name the right key (`key`) or user \
          (`user`), or add the public key to ~{}/.ssh/authorized_keys on the node",
         spec.user, spec.user
     )))
@@ -39,13 +39,14 @@ pub(super) fn login(session: &Session, spec: &NodeSpec) -> Result<(), Refused> {
 
 struct Attempts<'a> {
     session: &'a Session,
-    spec: &'a NodeSpec,
+    spec: &'a SshHost,
     tried: Vec<String>,
 }
 
 impl Attempts<'_> {
-    /// Tries private keys. One that is not `named` is passed over quietly if it cannot be used.
-    fn keys(&mut self, files: &[std::path::PathBuf], named: bool) -> Result<bool, Refused> {
+    /// Tries private keys, each with its certificates first. Unreadable files are reported only if
+    /// `named`.
+    fn keys(&mut self, files: &[std::path::PathBuf], named: bool) -> Result<bool, ConnectError> {
         for file in files {
             let what = format!("key {}", file.display());
             let text = match std::fs::read_to_string(file) {
@@ -58,29 +59,37 @@ impl Attempts<'_> {
             };
             let passphrase = self.spec.key_passphrase.as_ref().filter(|_| is_encrypted(&text));
             if is_encrypted(&text) && passphrase.is_none() {
-                self.tried.push(format!("{what} (is encrypted: say its `key_passphrase`)"));
+                self.tried.push(format!("{what} (is encrypted: set `key_passphrase`)"));
                 continue;
             }
-            let result = self.session.userauth_pubkey_memory(
-                &self.spec.user,
-                None,
-                &text,
-                passphrase.map(|secret| secret.expose()),
-            );
+
             let wrong_file = if passphrase.is_some() {
                 "cannot be decrypted: the passphrase is wrong"
             } else {
                 "is not a private key that can be used"
             };
-            if self.note(&what, result, wrong_file)? {
-                return Ok(true);
+            let beside = format!("{}-cert.pub", file.display()).into();
+            let certificates = self.spec.certificates.iter().chain([&beside]).filter_map(|file| {
+                let label = format!("{what} with certificate {}", file.display());
+                Some((label, Some(std::fs::read_to_string(file).ok()?)))
+            });
+            for (label, certificate) in certificates.chain([(what.clone(), None)]) {
+                let result = self.session.userauth_pubkey_memory(
+                    &self.spec.user,
+                    certificate.as_deref(),
+                    &text,
+                    passphrase.map(|secret| secret.expose()),
+                );
+                if self.record(&label, result, wrong_file)? {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)
     }
 
-    /// Tries every identity of the agent: libssh2's own way in tries the first alone.
-    fn agent(&mut self) -> Result<bool, Refused> {
+    /// Tries every identity of the agent. libssh2's helper would try only the first.
+    fn agent(&mut self) -> Result<bool, ConnectError> {
         let Some(socket) = &self.spec.agent else { return Ok(false) };
         let identities = || -> Result<_, ssh2::Error> {
             let mut agent = self.session.agent()?;
@@ -100,7 +109,7 @@ impl Attempts<'_> {
         for identity in &identities {
             let what = format!("agent's {}", identity.comment());
             let result = agent.userauth(&self.spec.user, identity);
-            if self.note(&what, result, "the agent would not sign")? {
+            if self.record(&what, result, "the agent would not sign")? {
                 return Ok(true);
             }
         }
@@ -110,42 +119,42 @@ impl Attempts<'_> {
         Ok(false)
     }
 
-    /// Tries the password in both of the ways a server may ask for one.
-    fn password(&mut self, plainly: bool, interactively: bool) -> Result<bool, Refused> {
+    /// Tries the password and keyboard-interactive methods, where offered.
+    fn password(&mut self, plainly: bool, interactively: bool) -> Result<bool, ConnectError> {
         let Some(password) = &self.spec.password else { return Ok(false) };
         let (user, password) = (&self.spec.user, password.expose());
-        if plainly && self.note("password", self.session.userauth_password(user, password), "")? {
+        if plainly && self.record("password", self.session.userauth_password(user, password), "")? {
             return Ok(true);
         }
         if !interactively {
             return Ok(false);
         }
-        let result = self.session.userauth_keyboard_interactive(user, &mut Answer(password));
-        self.note("password (keyboard-interactive)", result, "")
+        let result =
+            self.session.userauth_keyboard_interactive(user, &mut PasswordResponder(password));
+        self.record("password (keyboard-interactive)", result, "")
     }
 
-    /// Whether an attempt led in. Errs when the server will hear no more.
-    fn note(
+    /// Records an attempt and returns whether it succeeded. Fails if the connection is gone.
+    fn record(
         &mut self,
         what: &str,
         result: Result<(), ssh2::Error>,
         wrong_file: &str,
-    ) -> Result<bool, Refused> {
+    ) -> Result<bool, ConnectError> {
         let Err(error) = result else { return Ok(self.session.authenticated()) };
         match error.code() {
             ErrorCode::Session(-18 | -19) => self.tried.push(format!("{what} (refused)")),
             ErrorCode::Session(-16) => self.tried.push(format!("{what} ({wrong_file})")),
             ErrorCode::Session(-7 | -13 | -43) => return Err(self.hung_up(what)),
-            ErrorCode::Session(-9 | -30) => return Err(Refused::Late),
+            ErrorCode::Session(-9 | -30) => return Err(ConnectError::TimedOut),
             _ => self.tried.push(format!("{what} ({})", error.message())),
         }
         Ok(false)
     }
 
-    /// A server that ends a connection after some attempts may fail the rest without a word.
-    fn hung_up(&self, during: &str) -> Refused {
+    fn hung_up(&self, during: &str) -> ConnectError {
         let tried = self.tried.join("; ");
-        Refused::Lasting(format!(
+        ConnectError::Permanent(format!(
             "the server hung up during login: tried {tried}; {during}. It may allow few attempts \
              (MaxAuthTries): name the one right `key`"
         ))
@@ -165,9 +174,9 @@ fn is_encrypted(text: &str) -> bool {
 }
 
 /// Answers every hidden prompt with the password, and leaves visible ones empty.
-struct Answer<'a>(&'a str);
+struct PasswordResponder<'a>(&'a str);
 
-impl KeyboardInteractivePrompt for Answer<'_> {
+impl KeyboardInteractivePrompt for PasswordResponder<'_> {
     fn prompt(&mut self, _: &str, _: &str, prompts: &[Prompt<'_>]) -> Vec<String> {
         let answer = |prompt: &Prompt<'_>| if prompt.echo { "" } else { self.0 };
         prompts.iter().map(|prompt| answer(prompt).to_owned()).collect()

@@ -1,29 +1,24 @@
-//! Commands and files over SSH.
+//! Commands and file transfers over SSH, on libssh2.
 //!
-//! [`SshRemote`] is one node. It owns a queue and a few *lanes*; a lane is an OS thread with an SSH
-//! session of its own, on which one `/bin/sh` runs for as long as the session lives. Commands are
-//! framed over that shell, so that one costs a round trip and not a login, and so that an exit
-//! status is only ever what the shell said, never what a broken connection looks like.
+//! An [`SshRemote`] has a small pool of threads, each with its own session and one long-running
+//! `/bin/sh`. Commands are framed over that shell, so each costs one round trip, and a broken
+//! connection can never be mistaken for an exit status.
 //!
-//! A program that is spoken to for long ([`deposed_core::LineChannel`]) has a thread and a session of
-//! its own as well; its shell becomes it.
-//!
-//! What libssh2 does not do well is avoided by construction: a session and its channel stay on one
-//! thread; no keepalive is set on a session; a channel is never dropped while its socket is open;
-//! exit statuses of channels are not asked for.
+//! The design avoids the weak spots of libssh2: a session is used by one thread at a time, has no
+//! keepalive, and its channels are dropped only after the socket has been shut down.
 
-mod conversation;
-mod handshake;
+mod channel;
+mod connection;
+mod error;
 mod host_key;
-mod lab_control;
+mod host_pattern;
 mod login;
 mod pool;
-mod quote;
+mod remote;
 mod shell;
-mod ssh_remote;
 mod transfer;
+mod transport;
 
 pub use host_key::Fingerprint;
-pub use lab_control::LabControl;
-pub use quote::quote;
-pub use ssh_remote::SshRemote;
+pub use remote::SshRemote;
+pub(super) use transport::responds;

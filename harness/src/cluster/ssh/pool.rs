@@ -1,46 +1,47 @@
-//! The queue of a node and the threads that serve it.
+//! A node's connection pool: a job queue served by threads that each own one connection.
 //!
-//! A lane is one thread with one connection of its own. Lanes are started as commands pile up, to a
-//! limit well below what an SSH server accepts at once (10 logins under way, 10 channels a session).
+//! Threads start on demand, up to a limit below sshd's default `MaxStartups` of 10.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::{Shutdown, TcpStream};
+use std::os::fd::OwnedFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use deposed_core::{Command, Output, RemoteError};
+use nix::errno::Errno;
 use rand::RngExt;
 use tokio::sync::oneshot;
 
-use super::handshake::{self, CONNECT_DEADLINE, Pulse, Refused, SshWire};
+use super::connection::{self, Connection};
+use super::error::ConnectError;
 use super::host_key::Fingerprint;
-use super::shell::{Broken, OUTPUT_BYTES_MAX, Shell};
+use super::shell::{OUTPUT_BYTES_MAX, Shell, ShellError};
+use super::transport::shut_down;
 use crate::cluster::inventory::NodeSpec;
 
-/// How many commands run on a node at once; the rest wait their turn.
-const LANES_MAX: usize = 6;
-/// How many may wait.
-const WAITING_MAX: usize = 4096;
-/// How often an idle connection is used, so that it is known to live.
-const FRESH: Duration = Duration::from_secs(10);
-/// How long a connection is trusted to live without having been used.
-const TRUSTED: Duration = Duration::from_secs(1);
-/// How long a connection may take to show that it lives.
+/// The timeout from the first packet to a running shell, including bastions.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(20);
+const MAX_WORKERS: usize = 6;
+const MAX_QUEUED: usize = 4096;
+/// The interval between pings on an idle connection.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+/// The idle time after which a connection is pinged before it is used.
+const MAX_IDLE: Duration = Duration::from_secs(1);
 const PING_DEADLINE: Duration = Duration::from_secs(5);
-/// How often an idempotent command is sent that gets lost.
+/// The number of attempts for an idempotent command whose connection breaks.
 const TRIES_MAX: u32 = 5;
-/// How often a login is tried that a busy server drops.
+/// The number of attempts for a login that the server drops.
 const LOGINS_MAX: u32 = 8;
 
-/// A command on its way.
+/// A queued command.
 pub(super) struct Job {
     pub(super) command: Command,
     pub(super) deadline: Instant,
     pub(super) reply: oneshot::Sender<Result<Output, RemoteError>>,
 }
 
-/// What a node's lanes share.
-pub(super) struct Queue {
+/// The state shared by a node's workers.
+pub(super) struct Pool {
     pub(super) spec: NodeSpec,
     state: Mutex<State>,
     wake: Condvar,
@@ -49,46 +50,46 @@ pub(super) struct Queue {
 #[derive(Default)]
 struct State {
     waiting: VecDeque<Job>,
-    lanes: usize,
+    workers: usize,
     idle: usize,
     started: usize,
     closed: bool,
-    sockets: BTreeMap<usize, TcpStream>,
+    sockets: BTreeMap<usize, OwnedFd>,
     fingerprint: Option<Fingerprint>,
 }
 
 enum Next {
     Job(Box<Job>),
-    Nothing,
+    Idle,
     Closed,
 }
 
-impl Queue {
+impl Pool {
     pub(super) fn new(spec: NodeSpec) -> Arc<Self> {
         Arc::new(Self { spec, state: Mutex::default(), wake: Condvar::new() })
     }
 
-    /// Hands in a job, starting a lane for it if all are busy.
+    /// Queues a job, starting another worker if all are busy.
     pub(super) fn submit(self: &Arc<Self>, job: Job) -> Result<(), RemoteError> {
         let mut state = self.state();
         let refused = |reason: String| RemoteError::Connect {
             node: self.spec.node.name.to_string(),
-            addr: self.spec.endpoint().to_string(),
+            addr: self.spec.ssh.to_string(),
             reason,
         };
-        if state.waiting.len() >= WAITING_MAX {
-            return Err(refused(format!("{WAITING_MAX} commands already wait for this node")));
+        if state.waiting.len() >= MAX_QUEUED {
+            return Err(refused(format!("{MAX_QUEUED} commands already wait for this node")));
         }
         state.waiting.push_back(job);
-        if state.waiting.len() > state.idle && state.lanes < LANES_MAX {
+        if state.waiting.len() > state.idle && state.workers < MAX_WORKERS {
             state.started += 1;
             let (queue, number) = (Arc::clone(self), state.started);
             let name = format!("ssh {} {number}", self.spec.node.name);
-            // The thread's first act is to ask for the state, so it finds itself counted.
-            let live = move || Lane::new(queue, number).live();
-            match std::thread::Builder::new().name(name).spawn(live) {
-                Ok(_) => state.lanes += 1,
-                Err(error) if state.lanes == 0 => {
+            // The worker locks the state first, so it will already have been counted.
+            let run = move || Worker::new(queue, number).run();
+            match std::thread::Builder::new().name(name).spawn(run) {
+                Ok(_) => state.workers += 1,
+                Err(error) if state.workers == 0 => {
                     state.waiting.pop_back();
                     return Err(refused(format!("cannot start a thread: {error}")));
                 }
@@ -100,26 +101,26 @@ impl Queue {
         Ok(())
     }
 
-    /// Ends all lanes at once, cutting the connections.
+    /// Stops all workers and shuts their connections down.
     pub(super) fn close(&self) {
         let mut state = self.state();
         state.closed = true;
         state.waiting.clear();
         for socket in state.sockets.values() {
-            let _ = socket.shutdown(Shutdown::Both);
+            shut_down(socket);
         }
         drop(state);
         self.wake.notify_all();
     }
 
-    /// The key the server showed last.
+    /// Returns the host key of the latest connection.
     pub(super) fn fingerprint(&self) -> Option<Fingerprint> {
         self.state().fingerprint.clone()
     }
 
     fn next(&self) -> Next {
         let mut state = self.state();
-        let until = Instant::now() + FRESH;
+        let until = Instant::now() + PING_INTERVAL;
         loop {
             if state.closed {
                 return Next::Closed;
@@ -129,7 +130,7 @@ impl Queue {
             }
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Next::Nothing;
+                return Next::Idle;
             }
             state.idle += 1;
             state = self.wake.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
@@ -137,17 +138,17 @@ impl Queue {
         }
     }
 
-    fn opened(&self, lane: usize, socket: &TcpStream) {
+    fn opened(&self, id: usize, socket: &OwnedFd) {
         let mut state = self.state();
         if state.closed {
-            let _ = socket.shutdown(Shutdown::Both);
+            shut_down(socket);
         }
         if let Ok(socket) = socket.try_clone() {
-            state.sockets.insert(lane, socket);
+            state.sockets.insert(id, socket);
         }
     }
 
-    /// A number for one more connection that is not a lane's.
+    /// Allocates an id for a connection outside the pool.
     pub(super) fn number(&self) -> usize {
         let mut state = self.state();
         state.started += 1;
@@ -160,24 +161,24 @@ impl Queue {
         number: usize,
         orphan: Option<&str>,
         deadline: Instant,
-    ) -> Result<Shell<SshWire>, Refused> {
+    ) -> Result<Shell<Connection>, ConnectError> {
         let token = format!("{:032x}", rand::rng().random::<u128>());
-        let opened = |socket: &TcpStream| self.opened(number, socket);
+        let opened = |socket: &OwnedFd| self.opened(number, socket);
         let within = Instant::now() + CONNECT_DEADLINE;
-        let mut said = String::new();
+        let mut message = String::new();
         for attempt in 0..LOGINS_MAX {
             if attempt > 0 {
-                pause(attempt, deadline);
+                back_off(attempt, deadline);
             }
             let spec = &self.spec;
-            match handshake::open(spec, &token, orphan, deadline.min(within), &opened) {
+            match connection::open(spec, &token, orphan, deadline.min(within), &opened) {
                 Ok((shell, fingerprint)) => {
                     self.state().fingerprint = Some(fingerprint);
                     return Ok(shell);
                 }
-                Err(Refused::Passing(reason)) => said = reason,
-                Err(Refused::Late) if within < deadline => {
-                    return Err(Refused::Lasting(format!(
+                Err(ConnectError::Transient(reason)) => message = reason,
+                Err(ConnectError::TimedOut) if within < deadline => {
+                    return Err(ConnectError::Permanent(format!(
                         "no answer within {CONNECT_DEADLINE:?}: is the node up, and `addr` and `port` \
                          right?"
                     )));
@@ -185,23 +186,27 @@ impl Queue {
                 Err(refused) => return Err(refused),
             }
         }
-        Err(Refused::Lasting(format!("{said} ({LOGINS_MAX} tries); is its SSH server overloaded?")))
+        Err(ConnectError::Permanent(format!(
+            "{message} ({LOGINS_MAX} attempts); the SSH server may be overloaded"
+        )))
     }
 
-    /// Says that a connection is no more.
+    /// Forgets a closed connection.
     pub(super) fn closed(&self, number: usize) {
         self.state().sockets.remove(&number);
     }
 
-    /// The error of a command that never ran because there was no connection for it.
-    pub(super) fn refused(&self, refused: Refused, command: &Command) -> RemoteError {
-        let (node, addr) = (self.spec.node.name.to_string(), self.spec.endpoint().to_string());
+    /// Converts a connection failure into the error for a command that never ran.
+    pub(super) fn refused(&self, refused: ConnectError, command: &Command) -> RemoteError {
+        let (node, addr) = (self.spec.node.name.to_string(), self.spec.ssh.to_string());
         match refused {
-            Refused::Late => late(&self.spec, command),
-            Refused::Passing(reason) | Refused::Lasting(reason) => {
+            ConnectError::TimedOut => timed_out(&self.spec, command),
+            ConnectError::Transient(reason) | ConnectError::Permanent(reason) => {
                 RemoteError::Connect { node, addr, reason }
             }
-            Refused::HostKeyChanged(reason) => RemoteError::HostKeyChanged { node, addr, reason },
+            ConnectError::HostKeyChanged(reason) => {
+                RemoteError::HostKeyChanged { node, addr, reason }
+            }
         }
     }
 
@@ -210,33 +215,32 @@ impl Queue {
     }
 }
 
-/// One thread's view: its connection, if it has one.
-struct Lane {
-    queue: Arc<Queue>,
+/// A pool thread and its connection.
+struct Worker {
+    queue: Arc<Pool>,
     number: usize,
-    shell: Option<Shell<SshWire>>,
+    shell: Option<Shell<Connection>>,
     used: Instant,
-    /// The folder of a shell that was given up while it ran a command.
+    /// The directory of an abandoned shell, whose command the next shell must kill.
     orphan: Option<String>,
 }
 
-impl Drop for Lane {
+impl Drop for Worker {
     fn drop(&mut self) {
         let mut state = self.queue.state();
-        state.lanes -= 1;
+        state.workers -= 1;
         state.sockets.remove(&self.number);
     }
 }
 
-impl Lane {
-    fn new(queue: Arc<Queue>, number: usize) -> Self {
+impl Worker {
+    fn new(queue: Arc<Pool>, number: usize) -> Self {
         Self { queue, number, shell: None, used: Instant::now(), orphan: None }
     }
 
-    fn live(mut self) {
-        // While there are others, a command is not taken before there is a connection for it: one of
-        // them may be free sooner, and this one may never be.
-        if self.queue.state().lanes > 1 {
+    fn run(mut self) {
+        // Additional workers connect before taking a job, since an existing one may be free sooner.
+        if self.queue.state().workers > 1 {
             match self.connect(Instant::now() + CONNECT_DEADLINE) {
                 Ok(shell) => self.shell = Some(shell),
                 Err(_) => return,
@@ -246,7 +250,7 @@ impl Lane {
         loop {
             match self.queue.next() {
                 Next::Closed => return,
-                Next::Nothing => self.refresh(Instant::now() + PING_DEADLINE),
+                Next::Idle => self.refresh(Instant::now() + PING_DEADLINE),
                 Next::Job(job) if job.reply.is_closed() => {}
                 Next::Job(job) => {
                     let Job { command, deadline, reply } = *job;
@@ -256,32 +260,32 @@ impl Lane {
         }
     }
 
-    /// Runs a command, once, or until it is answered if it is idempotent.
+    /// Runs a command, retrying after a lost connection only if it is idempotent.
     fn serve(&mut self, command: &Command, deadline: Instant) -> Result<Output, RemoteError> {
         let mut lost = None;
         for attempt in 0..TRIES_MAX {
             if attempt > 0 {
-                pause(attempt, deadline);
+                back_off(attempt, deadline);
             }
             let shell = match self.connected(deadline) {
                 Ok(shell) => shell,
                 Err(refused) => return Err(self.refused(refused, command, lost)),
             };
             let result = shell.run(command, deadline);
-            let folder = shell.folder().to_owned();
+            let dir = shell.dir().to_owned();
             self.used = Instant::now();
-            let broken = match result {
+            let error = match result {
                 Ok(output) => return Ok(output),
-                Err(broken) => broken,
+                Err(error) => error,
             };
-            if broken != Broken::Killed {
+            if error != ShellError::Killed {
                 self.shell = None;
-                self.orphan = Some(folder);
+                self.orphan = Some(dir);
             }
-            match broken {
-                Broken::Killed | Broken::Silent => return Err(self.late(command)),
-                Broken::Big(length) => return Err(self.big(command, length)),
-                Broken::Lost(reason) => lost = Some(reason),
+            match error {
+                ShellError::Killed | ShellError::TimedOut => return Err(self.timed_out(command)),
+                ShellError::TooLarge(length) => return Err(self.too_large(command, length)),
+                ShellError::Lost(reason) => lost = Some(reason),
             }
             if !command.idempotent {
                 break;
@@ -290,55 +294,60 @@ impl Lane {
         Err(self.lost(command, lost.unwrap_or_default()))
     }
 
-    /// A shell that is known to have lived a moment ago.
-    fn connected(&mut self, deadline: Instant) -> Result<&mut Shell<SshWire>, Refused> {
+    /// Returns a live shell, reconnecting if necessary.
+    fn connected(&mut self, deadline: Instant) -> Result<&mut Shell<Connection>, ConnectError> {
         self.refresh(deadline.min(Instant::now() + PING_DEADLINE));
         if self.shell.is_none() {
             self.shell = Some(self.connect(deadline)?);
             self.used = Instant::now();
         }
-        self.shell.as_mut().ok_or(Refused::Late)
+        self.shell.as_mut().ok_or(ConnectError::TimedOut)
     }
 
     /// Drops a connection that has died unnoticed.
     fn refresh(&mut self, deadline: Instant) {
         let Some(shell) = &mut self.shell else { return };
-        let lives = match shell.wire().pulse() {
-            Pulse::Quiet if self.used.elapsed() < TRUSTED => return,
-            Pulse::Quiet | Pulse::Stirred => shell.ping(deadline).is_ok(),
-            Pulse::Gone => false,
+        let alive = match shell.stream().transport.peek() {
+            Err(Errno::EAGAIN) if self.used.elapsed() < MAX_IDLE => return,
+            Err(Errno::EAGAIN) | Ok(1) => shell.ping(deadline).is_ok(),
+            _ => false,
         };
-        if !lives {
+        if !alive {
             self.shell = None;
         }
         self.used = Instant::now();
     }
 
-    fn connect(&mut self, deadline: Instant) -> Result<Shell<SshWire>, Refused> {
+    fn connect(&mut self, deadline: Instant) -> Result<Shell<Connection>, ConnectError> {
         let shell = self.queue.connect(self.number, self.orphan.as_deref(), deadline)?;
         self.orphan = None;
         Ok(shell)
     }
 
-    fn refused(&self, refused: Refused, command: &Command, lost: Option<String>) -> RemoteError {
+    fn refused(
+        &self,
+        refused: ConnectError,
+        command: &Command,
+        lost: Option<String>,
+    ) -> RemoteError {
         match (lost, refused) {
-            // It was sent once already: this is not "nothing ran".
-            (Some(lost), Refused::Passing(reason) | Refused::Lasting(reason)) => {
+            // The command was already sent once, so it may have run.
+            (Some(lost), ConnectError::Transient(reason) | ConnectError::Permanent(reason)) => {
                 self.lost(command, format!("{lost}; then {reason}"))
             }
             (_, refused) => self.queue.refused(refused, command),
         }
     }
 
-    fn late(&self, command: &Command) -> RemoteError {
-        late(&self.queue.spec, command)
+    fn timed_out(&self, command: &Command) -> RemoteError {
+        timed_out(&self.queue.spec, command)
     }
 
     fn lost(&self, command: &Command, reason: String) -> RemoteError {
         lost(&self.queue.spec, command, reason)
     }
 
-    fn big(&self, command: &Command, length: u64) -> RemoteError {
+    fn too_large(&self, command: &Command, length: u64) -> RemoteError {
         RemoteError::Transfer {
             node: self.node(),
             action: "read the output of",
@@ -354,8 +363,7 @@ impl Lane {
     }
 }
 
-/// The error of a command whose time is up.
-pub(super) fn late(spec: &NodeSpec, command: &Command) -> RemoteError {
+pub(super) fn timed_out(spec: &NodeSpec, command: &Command) -> RemoteError {
     RemoteError::Deadline {
         node: spec.node.name.to_string(),
         command: Command::label(&command.script),
@@ -369,8 +377,8 @@ pub(super) fn lost(spec: &NodeSpec, command: &Command, reason: String) -> Remote
     RemoteError::Lost { node, command: Command::label(&command.script), reason }
 }
 
-/// Waits longer each time, and never as long as the neighbour does.
-fn pause(attempt: u32, deadline: Instant) {
+/// Sleeps for a growing, jittered delay.
+fn back_off(attempt: u32, deadline: Instant) {
     let jittered = Duration::from_millis(rand::rng().random_range(50..150)) * attempt;
     std::thread::sleep(jittered.min(deadline.saturating_duration_since(Instant::now())));
 }

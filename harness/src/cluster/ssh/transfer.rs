@@ -1,20 +1,18 @@
-//! Files, piece by piece, as commands. A piece lost on the way is sent again.
+//! File transfer as a series of idempotent commands, which works under sudo and survives
+//! reconnects.
 
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use deposed_core::{Command, Output, Remote, RemoteError};
+use deposed_core::{Command, Output, Remote, RemoteError, quote};
 use rand::RngExt;
 
-use super::quote;
+const CHUNK_BYTES: usize = 4 << 20;
+/// The timeout per chunk, which allows for links as slow as 70 kB/s.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How much travels in one command.
-const PIECE_BYTES: usize = 4 << 20;
-/// How long one piece may take: 70 kB/s will do.
-const PIECE_DEADLINE: Duration = Duration::from_secs(60);
-
-/// Writes a file beside its place and moves it there when it is whole.
+/// Writes a temporary file, renames it into place and syncs it, so that it survives a power-off.
 pub(super) async fn upload(
     remote: &dyn Remote,
     bytes: &[u8],
@@ -24,24 +22,24 @@ pub(super) async fn upload(
     let path = quote(to);
     let part = quote(&format!("{to}.{:016x}.part", rand::rng().random::<u64>()));
     let open = format!("mkdir -p -- \"$(dirname -- {path})\" && umask 077");
-    // The last line must also hold when it is sent twice: the first may have moved the file.
+    // This may run twice, in which case the file has already been renamed.
     let close = format!(
         "[ ! -e {part} ] || {{ chmod {mode:o} {part} && mv -fT -- {part} {path}; }} && \
-         [ \"$(wc -c <{path})\" = {} ]",
+         [ \"$(wc -c <{path})\" = {} ] && sync -- {path} \"$(dirname -- {path})\"",
         bytes.len()
     );
     let step = async |script: String, stdin: &[u8]| {
-        let command = Command::new(script).stdin(stdin).deadline(PIECE_DEADLINE).idempotent();
+        let command = Command::new(script).stdin(stdin).deadline(CHUNK_TIMEOUT).idempotent();
         checked(remote, "upload", to, remote.exec(command).await?)
     };
-    if bytes.len() <= PIECE_BYTES {
+    if bytes.len() <= CHUNK_BYTES {
         return step(format!("{open} && cat >{part} && {close}"), bytes).await.map(drop);
     }
     let result = async {
-        for (number, piece) in bytes.chunks(PIECE_BYTES).enumerate() {
-            let seek = number * PIECE_BYTES;
+        for (number, chunk) in bytes.chunks(CHUNK_BYTES).enumerate() {
+            let seek = number * CHUNK_BYTES;
             let write = format!("dd of={part} bs=1M oflag=seek_bytes seek={seek} conv=notrunc");
-            step(format!("{open} && {write} status=none"), piece).await?;
+            step(format!("{open} && {write} status=none"), chunk).await?;
         }
         step(close, &[]).await
     };
@@ -52,7 +50,7 @@ pub(super) async fn upload(
     result.map(drop)
 }
 
-/// Copies a file into `to`, which appears when it is whole. What is appended meanwhile may be missing.
+/// Downloads the bytes that a file has at the start. `to` appears only when it is complete.
 pub(super) async fn download(
     remote: &dyn Remote,
     from: &str,
@@ -64,33 +62,25 @@ pub(super) async fn download(
         path: from.to_owned(),
         reason: format!("cannot write {}: {error}", to.display()),
     };
-    let folder = to.parent().filter(|folder| !folder.as_os_str().is_empty());
-    std::fs::create_dir_all(folder.unwrap_or(Path::new("."))).map_err(local)?;
-    let part = to
-        .with_file_name(format!(".{}.part", to.file_name().unwrap_or_default().to_string_lossy()));
-    let mut file = std::fs::File::create(&part).map_err(local)?;
-    let pieces = async {
-        for number in 0u64.. {
-            let read = format!(
-                "dd if={} bs=1M iflag=fullblock,skip_bytes,count_bytes skip={} count={PIECE_BYTES}",
-                quote(from),
-                number * PIECE_BYTES as u64,
-            );
-            let command =
-                Command::new(format!("{read} status=none")).deadline(PIECE_DEADLINE).idempotent();
-            let piece = checked(remote, "download", from, remote.exec(command).await?)?.stdout;
-            file.write_all(&piece).map_err(local)?;
-            if piece.len() < PIECE_BYTES {
-                break;
-            }
-        }
-        std::fs::rename(&part, to).map_err(local)
+    let dir = to.parent().filter(|dir| !dir.as_os_str().is_empty());
+    let dir = dir.unwrap_or(Path::new("."));
+    std::fs::create_dir_all(dir).map_err(local)?;
+    let mode = std::os::unix::fs::PermissionsExt::from_mode(0o666);
+    let mut file = tempfile::Builder::new().permissions(mode).tempfile_in(dir).map_err(local)?;
+    let step = async |script: String| {
+        let command = Command::new(script).deadline(CHUNK_TIMEOUT).idempotent();
+        checked(remote, "download", from, remote.exec(command).await?)
     };
-    let result = pieces.await;
-    if result.is_err() {
-        let _ = std::fs::remove_file(&part);
+    let path = quote(from);
+    let size = step(format!("stat -L -c %s -- {path}")).await?.text().parse::<usize>();
+    let size = size.map_err(|error| local(std::io::Error::other(error)))?;
+    for skip in (0..size).step_by(CHUNK_BYTES) {
+        let count = CHUNK_BYTES.min(size - skip);
+        let options = "bs=1M iflag=fullblock,skip_bytes,count_bytes status=none";
+        let chunk = step(format!("dd if={path} {options} skip={skip} count={count}")).await?;
+        file.write_all(&chunk.stdout).map_err(local)?;
     }
-    result
+    file.persist(to).map(drop).map_err(|error| local(error.error))
 }
 
 fn checked(
@@ -102,11 +92,11 @@ fn checked(
     if output.success() {
         return Ok(output);
     }
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     Err(RemoteError::Transfer {
         node: remote.node().name.to_string(),
         action,
         path: path.to_owned(),
-        reason: if said.is_empty() { "the file is not whole".to_owned() } else { said },
+        reason: if message.is_empty() { "the file is incomplete".to_owned() } else { message },
     })
 }

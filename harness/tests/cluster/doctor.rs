@@ -1,12 +1,8 @@
 //! The doctor on real nodes.
 
-#![expect(clippy::unwrap_used, reason = "clippy excuses test functions alone")]
-
-mod sshd;
-
+use crate::sshd::{self, Sshd};
 use deposed::cluster::doctor::{self, State};
 use deposed::cluster::inventory::Inventory;
-use sshd::Sshd;
 
 /// The doctor makes a firewall chain: the test runs itself again in a network of its own.
 fn in_a_network_of_its_own(test: &str) {
@@ -39,7 +35,9 @@ const INSIDE: &str = "DEPOSED_TEST_INSIDE";
 #[test]
 fn a_node_is_examined_and_an_unreachable_one_says_why() {
     if std::env::var_os(INSIDE).is_none() {
-        return in_a_network_of_its_own("a_node_is_examined_and_an_unreachable_one_says_why");
+        return in_a_network_of_its_own(
+            "doctor::a_node_is_examined_and_an_unreachable_one_says_why",
+        );
     }
     tokio::runtime::Runtime::new().unwrap().block_on(examine());
 }
@@ -49,7 +47,7 @@ async fn examine() {
     let good = sshd.spec();
     let mut gone = good.clone();
     gone.node.name = "n2".into();
-    gone.port = 1;
+    gone.ssh.port = 1;
     let inventory = Inventory { nodes: vec![good, gone], notes: Vec::new() };
     let findings = doctor::examine(&inventory).await;
     let of = |node: &str, check: &str| {

@@ -1,8 +1,8 @@
-//! A node in one word: `[NAME=][USER@]HOST[:PORT]`.
+//! The `[NAME=][USER@]HOST[:PORT]` syntax for nodes and bastions.
 
 use super::settings::{NodeEntry, Settings};
 
-/// Reads a word of `--nodes` or a line of `--nodes-file`. Errs with what is wrong.
+/// Parses one entry. `at` is its location, for error messages.
 pub(super) fn parse(word: &str, at: &str) -> Result<NodeEntry, String> {
     let wrong = |why: &str| format!("{at}: `{word}` {why}; write [NAME=][USER@]HOST[:PORT]");
     let (name, rest) = match word.split_once('=') {
@@ -14,9 +14,9 @@ pub(super) fn parse(word: &str, at: &str) -> Result<NodeEntry, String> {
         None => (None, rest),
     };
     if user.is_some_and(|user| user.contains(':')) {
-        // Not the word itself: it holds a password.
+        // Do not echo the entry, which contains a password.
         return Err(format!(
-            "{at}: a password does not go into a node's address; say --password env:NAME"
+            "{at}: a password does not go into a node's address; use --password env:NAME"
         ));
     }
     let (host, port) = if let Some(rest) = rest.strip_prefix('[') {
@@ -32,7 +32,7 @@ pub(super) fn parse(word: &str, at: &str) -> Result<NodeEntry, String> {
         return Err(wrong("has no host"));
     }
     let port = match port.map(str::parse) {
-        Some(Ok(0) | Err(_)) => return Err(wrong("has a port that is none")),
+        Some(Ok(0) | Err(_)) => return Err(wrong("has an invalid port")),
         Some(Ok(port)) => Some(port),
         None => None,
     };
@@ -41,6 +41,7 @@ pub(super) fn parse(word: &str, at: &str) -> Result<NodeEntry, String> {
         name: Some(name.unwrap_or(host).to_owned()),
         addr: Some(host.to_owned()),
         settings: Settings { user: user.map(str::to_owned), port, ..Settings::default() },
+        ..NodeEntry::default()
     })
 }
 
@@ -49,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_users_ports_and_both_kinds_of_address_are_understood() {
+    fn parses_names_users_ports_and_ipv6() {
         for (word, name, addr, user, port) in [
             ("n1", "n1", "n1", None, None),
             ("n1=10.0.0.1:22", "n1", "10.0.0.1", None, Some(22)),
@@ -72,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_in_an_address_is_refused_and_not_repeated() {
+    fn embedded_password_is_refused_without_being_echoed() {
         let error = parse("ada:hunter2@host", "--nodes").unwrap_err();
         assert!(!error.contains("hunter2"), "{error}");
     }

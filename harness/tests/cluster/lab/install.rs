@@ -2,7 +2,7 @@
 
 use crate::support::{TestLab, succeeded};
 
-const SCRIPT: &str = include_str!("../../lab/src/install.sh");
+const SCRIPT: &str = include_str!("../../../lab/src/install.sh");
 
 #[test]
 fn install_blocks_service_starts_and_updates_lists_only_if_needed() {

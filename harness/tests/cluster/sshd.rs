@@ -1,7 +1,4 @@
-//! A real SSH server on loopback with keys and configuration of its own, in a private mount namespace
-//! so that users and sudoers can be added without touching this machine's. Gone when dropped.
-
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "only tests use it")]
+//! A real sshd on loopback. A private mount namespace gives it extra users and sudoers.
 
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
@@ -16,15 +13,15 @@ use deposed_lab::packages::{self, Install, Requirement};
 pub(crate) const PASSWORD: &str = "correct horse";
 
 pub(crate) struct Sshd {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     server: Child,
     pub(crate) port: u16,
 }
 
 impl Sshd {
-    /// A user who is not root, with a password and the right to use sudo with it.
+    /// A user who needs a password for sudo.
     pub(crate) const USER: &str = "deposed-test";
-    /// Another, whom sudo asks for nothing.
+    /// A user with passwordless sudo.
     pub(crate) const TRUSTED_USER: &str = "deposed-free";
 
     /// A server on which root logs in by key, and [`Self::USER`] by key or password.
@@ -32,11 +29,11 @@ impl Sshd {
         Self::start_with("")
     }
 
-    /// The same with more lines of sshd_config.
+    /// Starts a server with extra `sshd_config` lines.
     pub(crate) fn start_with(config: &str) -> Self {
         install();
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name);
         for name in ["host_key", "key", "other_key"] {
             keygen("ed25519", &path(name), "");
         }
@@ -47,29 +44,29 @@ impl Sshd {
             .concat();
         std::fs::write(path("authorized"), authorized).unwrap();
         let port = free_port();
-        write_config(&path("sshd_config"), folder.path(), port, config);
-        write_users(folder.path());
-        let mut sshd = Self { server: serve(folder.path()), folder, port };
+        write_config(&path("sshd_config"), dir.path(), port, config);
+        write_users(dir.path());
+        let mut sshd = Self { server: serve(dir.path()), dir, port };
         sshd.wait_until_it_answers();
         sshd
     }
 
-    /// Root by key, the server's own host key known.
+    /// Returns the settings for root to log in by key, with the host key known.
     pub(crate) fn spec(&self) -> NodeSpec {
         let known_hosts = self.path("known_hosts");
         let key = std::fs::read_to_string(self.path("host_key.pub")).unwrap();
         std::fs::write(&known_hosts, format!("[127.0.0.1]:{} {key}", self.port)).unwrap();
         let mut spec = NodeSpec::new("n1", Ipv4Addr::LOCALHOST.into());
-        spec.port = self.port;
-        spec.keys = vec![self.path("key")];
-        spec.known_hosts = vec![known_hosts];
-        spec.host_keys = HostKeyPolicy::Strict;
+        spec.ssh.port = self.port;
+        spec.ssh.keys = vec![self.path("key")];
+        spec.ssh.known_hosts = vec![known_hosts];
+        spec.ssh.host_keys = HostKeyPolicy::Strict;
         spec
     }
 
-    /// A file in the server's folder.
+    /// Returns the path of a file in the server's directory.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// The processes that serve logins: children of the listener, and theirs.
@@ -110,8 +107,7 @@ impl Sshd {
     fn wait_until_it_answers(&mut self) {
         let end = Instant::now() + Duration::from_secs(10);
         while TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_err() {
-            let log =
-                || std::fs::read_to_string(self.folder.path().join("log")).unwrap_or_default();
+            let log = || std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
             if let Some(status) = self.server.try_wait().unwrap() {
                 panic!("sshd ended with {status}: {}", log());
             }
@@ -130,7 +126,7 @@ impl Drop for Sshd {
     }
 }
 
-/// Installs what the tests need, once, saying so. Whoever leaves the machine's network calls it before.
+/// Installs the packages that these tests need.
 pub(crate) fn install() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
@@ -148,7 +144,7 @@ pub(crate) fn install() {
     });
 }
 
-fn keygen(kind: &str, file: &Path, passphrase: &str) {
+pub(crate) fn keygen(kind: &str, file: &Path, passphrase: &str) {
     let status = Command::new("ssh-keygen")
         .args(["-q", "-t", kind, "-N", passphrase, "-C", "deposed test", "-f"])
         .arg(file)
@@ -161,15 +157,15 @@ fn free_port() -> u16 {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port()
 }
 
-fn write_config(file: &Path, folder: &Path, port: u16, more: &str) {
-    let folder = folder.display();
+fn write_config(file: &Path, dir: &Path, port: u16, more: &str) {
+    let dir = dir.display();
     let config = format!(
         "{more}
         ListenAddress 127.0.0.1:{port}
         ListenAddress [::1]:{port}
-        HostKey {folder}/host_key
-        HostKey {folder}/ecdsa_host_key
-        AuthorizedKeysFile {folder}/authorized
+        HostKey {dir}/host_key
+        HostKey {dir}/ecdsa_host_key
+        AuthorizedKeysFile {dir}/authorized
         PidFile none
         UsePAM no
         StrictModes no
@@ -181,8 +177,8 @@ fn write_config(file: &Path, folder: &Path, port: u16, more: &str) {
     std::fs::write(file, config).unwrap();
 }
 
-/// This machine's users and two more; sudoers for those two.
-fn write_users(folder: &Path) {
+/// Writes copies of the host's account files with the two test users added.
+fn write_users(dir: &Path) {
     let hash = Command::new("openssl").args(["passwd", "-6", PASSWORD]).output().unwrap().stdout;
     let hash = String::from_utf8(hash).unwrap();
     let mut passwd = std::fs::read_to_string("/etc/passwd").unwrap();
@@ -196,24 +192,24 @@ fn write_users(folder: &Path) {
         Sshd::USER,
         Sshd::TRUSTED_USER
     );
-    std::fs::write(folder.join("passwd"), passwd).unwrap();
-    std::fs::write(folder.join("shadow"), shadow).unwrap();
-    std::fs::write(folder.join("sudoers"), sudoers).unwrap();
+    std::fs::write(dir.join("passwd"), passwd).unwrap();
+    std::fs::write(dir.join("shadow"), shadow).unwrap();
+    std::fs::write(dir.join("sudoers"), sudoers).unwrap();
     let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    std::fs::set_permissions(folder, open).unwrap();
+    std::fs::set_permissions(dir, open).unwrap();
     let sudoers = std::os::unix::fs::PermissionsExt::from_mode(0o440);
-    std::fs::set_permissions(folder.join("sudoers"), sudoers).unwrap();
+    std::fs::set_permissions(dir.join("sudoers"), sudoers).unwrap();
 }
 
 /// Starts the listener. It dies with this process, and its mounts with it.
-fn serve(folder: &Path) -> Child {
+fn serve(dir: &Path) -> Child {
     let script = "set -e
         for file in passwd shadow sudoers; do mount --bind \"$0/$file\" \"/etc/$file\"; done
         exec /usr/sbin/sshd -D -f \"$0/sshd_config\" -E \"$0/log\"";
     Command::new("setpriv")
         .args(["--pdeathsig", "KILL", "unshare", "--mount", "--propagation", "private"])
         .args(["/bin/sh", "-c", script])
-        .arg(folder)
+        .arg(dir)
         .stdin(Stdio::null())
         .spawn()
         .unwrap()

@@ -1,4 +1,4 @@
-//! The warden of a lab, who holds a node's machine from outside of it.
+//! Machine control through a lab's control socket.
 
 use std::time::Duration;
 
@@ -9,32 +9,31 @@ use deposed_lab::{LabError, MachineStatus, chain};
 
 use crate::cluster::inventory::NodeSpec;
 
-/// The warden of one node of a lab.
+/// An asynchronous adapter for the lab's blocking client.
 #[derive(Debug, Clone)]
-pub struct LabControl {
+pub(super) struct LabControl {
     node: String,
-    line: ControlClient,
+    client: ControlClient,
 }
 
 impl LabControl {
-    /// Of a node, if its inventory names one. Touches nothing.
-    pub fn of(spec: &NodeSpec) -> Option<Self> {
+    /// Returns `None` unless the node belongs to a lab.
+    pub(super) fn of(spec: &NodeSpec) -> Option<Self> {
         let node = spec.node.name.to_string();
-        let line = ControlClient::new(spec.lab_socket.as_ref()?, &*node);
-        Some(Self { node, line })
+        let client = ControlClient::new(spec.lab_socket.as_ref()?, &*node);
+        Some(Self { node, client })
     }
 
-    /// Asks on a thread that may block.
-    async fn ask<T: Send + 'static>(
+    async fn blocking<T: Send + 'static>(
         &self,
         action: &'static str,
-        question: impl FnOnce(&ControlClient) -> Result<T, LabError> + Send + 'static,
+        call: impl FnOnce(&ControlClient) -> Result<T, LabError> + Send + 'static,
     ) -> Result<T, MachineError> {
-        let line = self.line.clone();
-        let answer = tokio::task::spawn_blocking(move || question(&line)).await;
+        let client = self.client.clone();
+        let result = tokio::task::spawn_blocking(move || call(&client)).await;
         let failed = |reason: String| MachineError { node: self.node.clone(), action, reason };
-        match answer {
-            Ok(answer) => answer.map_err(|error| failed(chain(&error))),
+        match result {
+            Ok(result) => result.map_err(|error| failed(chain(&error))),
             Err(panic) => Err(failed(panic.to_string())),
         }
     }
@@ -42,27 +41,27 @@ impl LabControl {
 
 #[async_trait]
 impl MachineControl for LabControl {
-    async fn check(&self, how: Hold) -> Result<(), MachineError> {
-        self.ask(action(how), move |line| line.check(of_lab(how))).await
+    async fn check(&self, kind: Hold) -> Result<(), MachineError> {
+        self.blocking(action(kind), move |client| client.check(of_lab(kind))).await
     }
 
     async fn hold(
         &self,
-        how: Hold,
+        kind: Hold,
         ttl: Duration,
         start: Option<String>,
     ) -> Result<(), MachineError> {
-        self.ask(action(how), move |line| line.hold(of_lab(how), ttl, start)).await
+        self.blocking(action(kind), move |client| client.hold(of_lab(kind), ttl, start)).await
     }
 
     async fn renew(&self, ttl: Duration) -> Result<(), MachineError> {
-        self.ask("go on to hold", move |line| line.renew(ttl)).await
+        self.blocking("renew the outage of", move |client| client.renew(ttl)).await
     }
 
     async fn look(&self) -> Result<Machine, MachineError> {
         let MachineStatus { held, processes, loss } =
-            self.ask("look at", ControlClient::status).await?;
-        let held = held.map(|how| match how {
+            self.blocking("inspect", ControlClient::status).await?;
+        let held = held.map(|kind| match kind {
             deposed_lab::Hold::Frozen => Hold::Frozen,
             deposed_lab::Hold::Off => Hold::Off,
         });
@@ -75,19 +74,19 @@ impl MachineControl for LabControl {
     }
 
     async fn release(&self) -> Result<(), MachineError> {
-        self.ask("release", ControlClient::release).await
+        self.blocking("release", ControlClient::release).await
     }
 }
 
-const fn action(how: Hold) -> &'static str {
-    match how {
+const fn action(kind: Hold) -> &'static str {
+    match kind {
         Hold::Frozen => "freeze",
-        Hold::Off => "cut the power of",
+        Hold::Off => "power off",
     }
 }
 
-const fn of_lab(how: Hold) -> deposed_lab::Hold {
-    match how {
+const fn of_lab(kind: Hold) -> deposed_lab::Hold {
+    match kind {
         Hold::Frozen => deposed_lab::Hold::Frozen,
         Hold::Off => deposed_lab::Hold::Off,
     }

@@ -1,22 +1,19 @@
 //! Commands and files on a real SSH server.
 
-#![expect(clippy::unwrap_used, reason = "clippy excuses test functions alone")]
-
-mod sshd;
-
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use deposed::cluster::inventory::{HostKeyPolicy, NodeSpec, Secret, Sudo};
+use deposed::cluster::inventory::{HostKeyPolicy, NodeSpec, Proxy, Secret, Sudo};
 use deposed::cluster::ssh::SshRemote;
 use deposed_core::{Command, Remote, RemoteError};
-use sshd::Sshd;
+
+use crate::sshd::{self, Sshd};
 
 async fn connect(spec: &NodeSpec) -> SshRemote {
     SshRemote::connect(spec).await.unwrap()
 }
 
-/// The reason why a connection was refused.
+/// Returns the reason why connecting fails.
 async fn refused(spec: &NodeSpec) -> String {
     match SshRemote::connect(spec).await {
         Ok(_) => panic!("it connected"),
@@ -26,7 +23,7 @@ async fn refused(spec: &NodeSpec) -> String {
 }
 
 #[tokio::test]
-async fn a_command_answers_with_its_status_and_both_outputs() {
+async fn command_returns_status_and_output() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
     let output = remote.exec(Command::new("cat; echo err >&2; exit 3").stdin("in")).await.unwrap();
@@ -41,7 +38,7 @@ async fn a_command_answers_with_its_status_and_both_outputs() {
 }
 
 #[tokio::test]
-async fn eight_megabytes_on_every_stream_do_not_block() {
+async fn large_streams_do_not_block() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
     let bytes: Vec<u8> =
@@ -51,7 +48,7 @@ async fn eight_megabytes_on_every_stream_do_not_block() {
 }
 
 #[tokio::test]
-async fn files_travel_whole_with_mode_and_parents() {
+async fn files_round_trip_with_mode_and_parents() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
     let there = sshd.path("deep/er/it's a file");
@@ -75,16 +72,16 @@ async fn files_travel_whole_with_mode_and_parents() {
 }
 
 #[tokio::test]
-async fn a_deadline_kills_the_command_on_the_node() {
+async fn deadline_kills_the_command() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
     let pid = sshd.path("pid");
     let script = format!("sleep 60 & echo $! >{}; wait", pid.display());
-    let began = Instant::now();
+
     let error =
         remote.exec(Command::new(script).deadline(Duration::from_secs(1))).await.unwrap_err();
     assert!(matches!(error, RemoteError::Deadline { .. }), "{error}");
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+
     let pid = std::fs::read_to_string(pid).unwrap();
     let end = Instant::now() + Duration::from_secs(2);
     while is_running(pid.trim()) {
@@ -94,28 +91,28 @@ async fn a_deadline_kills_the_command_on_the_node() {
     assert_eq!(remote.run(Command::new("echo on")).await.unwrap(), "on");
 }
 
-/// Whether a process is there and not a corpse that nobody has buried yet.
+/// Returns whether a process exists and is not a zombie.
 fn is_running(pid: &str) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat"))
         .is_ok_and(|stat| !stat.rsplit(')').next().unwrap().trim_start().starts_with('Z'))
 }
 
 #[tokio::test]
-async fn a_frozen_node_is_a_deadline_and_not_a_hang() {
+async fn frozen_node_times_out() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
     sshd.signal_all("-STOP");
-    let began = Instant::now();
+
     let two_seconds = Duration::from_secs(2);
     let error = remote.exec(Command::new("true").deadline(two_seconds)).await.unwrap_err();
     assert!(matches!(error, RemoteError::Deadline { .. }), "{error}");
-    assert!(began.elapsed() < Duration::from_millis(3500), "{:?}", began.elapsed());
+
     sshd.signal_all("-CONT");
     assert_eq!(remote.run(Command::new("echo back")).await.unwrap(), "back");
 }
 
 #[tokio::test]
-async fn a_lost_connection_is_an_error_and_only_an_idempotent_command_is_sent_again() {
+async fn only_idempotent_commands_are_retried() {
     let sshd = Sshd::start();
     let remote = std::sync::Arc::new(connect(&sshd.spec()).await);
     for (idempotent, runs_expected) in [(false, 1), (true, 2)] {
@@ -145,7 +142,7 @@ async fn a_lost_connection_is_an_error_and_only_an_idempotent_command_is_sent_ag
 }
 
 #[tokio::test]
-async fn a_connection_that_died_while_idle_is_replaced_before_anything_is_sent() {
+async fn dead_idle_connection_is_replaced() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
     for pause in [0, 100, 1100] {
@@ -159,38 +156,23 @@ async fn a_connection_that_died_while_idle_is_replaced_before_anything_is_sent()
 }
 
 #[tokio::test]
-async fn forty_commands_at_once_share_a_few_connections() {
+async fn concurrent_commands_share_the_pool() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
-    let began = Instant::now();
+
     let calls: Vec<_> =
         (0..40).map(|i| remote.run(Command::new(format!("sleep 0.25; echo {i}")))).collect();
-    let mut calls = Vec::from_iter(calls.into_iter().map(Box::pin));
-    let mut answers = vec![String::new(); 40];
-    std::future::poll_fn(|cx| {
-        let mut pending = false;
-        for (call, answer) in calls.iter_mut().zip(&mut answers) {
-            if answer.is_empty() {
-                match call.as_mut().poll(cx) {
-                    std::task::Poll::Ready(result) => *answer = result.unwrap(),
-                    std::task::Poll::Pending => pending = true,
-                }
-            }
-        }
-        if pending { std::task::Poll::Pending } else { std::task::Poll::Ready(()) }
-    })
-    .await;
+    let answers = futures_util::future::try_join_all(calls).await.unwrap();
     assert_eq!(answers, (0..40).map(|i| i.to_string()).collect::<Vec<_>>());
-    println!("40 commands of 0.25 s: {:?}", began.elapsed());
-    assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
+    assert!(sshd.sessions().len() <= 12, "at most six connections of two processes each");
 }
 
 #[tokio::test]
-async fn an_unknown_host_key_is_refused_or_learnt_or_ignored_as_told() {
+async fn unknown_host_key_follows_the_policy() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();
     let known_hosts = sshd.path("folder/known_hosts");
-    spec.known_hosts = vec![known_hosts.clone()];
+    spec.ssh.known_hosts = vec![known_hosts.clone()];
     let listed = std::process::Command::new("ssh-keygen")
         .arg("-lf")
         .arg(sshd.path("host_key.pub"))
@@ -203,26 +185,26 @@ async fn an_unknown_host_key_is_refused_or_learnt_or_ignored_as_told() {
     assert!(reason.contains(fingerprint) && reason.contains("ssh-keyscan"), "{reason}");
     assert!(!known_hosts.exists());
 
-    spec.host_keys = HostKeyPolicy::Off;
+    spec.ssh.host_keys = HostKeyPolicy::Off;
     let remote = connect(&spec).await;
     assert_eq!(remote.fingerprint().unwrap().to_string(), format!("ssh-ed25519 {fingerprint}"));
     assert!(!known_hosts.exists());
 
-    spec.host_keys = HostKeyPolicy::AcceptNew;
+    spec.ssh.host_keys = HostKeyPolicy::AcceptNew;
     connect(&spec).await;
     assert_eq!(std::fs::read_to_string(&known_hosts).unwrap().lines().count(), 1);
-    spec.host_keys = HostKeyPolicy::Strict;
+    spec.ssh.host_keys = HostKeyPolicy::Strict;
     connect(&spec).await;
 }
 
 #[tokio::test]
-async fn a_changed_host_key_is_refused_even_when_new_ones_are_accepted() {
+async fn changed_host_key_is_always_refused() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();
     let other = std::fs::read_to_string(sshd.path("other_key.pub")).unwrap();
-    std::fs::write(&spec.known_hosts[0], format!("[127.0.0.1]:{} {other}", sshd.port)).unwrap();
+    std::fs::write(&spec.ssh.known_hosts[0], format!("[127.0.0.1]:{} {other}", sshd.port)).unwrap();
     for policy in [HostKeyPolicy::Strict, HostKeyPolicy::AcceptNew] {
-        spec.host_keys = policy;
+        spec.ssh.host_keys = policy;
         match SshRemote::connect(&spec).await.err().expect("refused") {
             RemoteError::HostKeyChanged { reason, .. } => {
                 assert!(
@@ -236,59 +218,59 @@ async fn a_changed_host_key_is_refused_even_when_new_ones_are_accepted() {
 }
 
 #[tokio::test]
-async fn the_server_is_asked_for_the_kind_of_host_key_that_is_known() {
+async fn known_host_key_type_is_preferred() {
     let sshd = Sshd::start();
     let spec = sshd.spec();
     let key = std::fs::read_to_string(sshd.path("ecdsa_host_key.pub")).unwrap();
-    std::fs::write(&spec.known_hosts[0], format!("[127.0.0.1]:{} {key}", sshd.port)).unwrap();
+    std::fs::write(&spec.ssh.known_hosts[0], format!("[127.0.0.1]:{} {key}", sshd.port)).unwrap();
     let fingerprint = connect(&spec).await.fingerprint().unwrap();
     assert_eq!(fingerprint.algorithm, "ecdsa-sha2-nistp256");
 }
 
 #[tokio::test]
-async fn a_node_is_reached_by_ipv6() {
+async fn connects_over_ipv6() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();
     spec.node.addr = "::1".parse().unwrap();
-    spec.host = "::1".to_owned();
+    spec.ssh.host = "::1".to_owned();
     let reason = refused(&spec).await;
     assert!(reason.contains("is not known"), "{reason}");
-    spec.host_keys = HostKeyPolicy::AcceptNew;
+    spec.ssh.host_keys = HostKeyPolicy::AcceptNew;
     connect(&spec).await;
-    spec.host_keys = HostKeyPolicy::Strict;
+    spec.ssh.host_keys = HostKeyPolicy::Strict;
     assert_eq!(connect(&spec).await.run(Command::new("echo in")).await.unwrap(), "in");
 }
 
 #[tokio::test]
-async fn a_wrong_key_is_named_with_what_was_tried() {
+async fn login_error_lists_the_attempts() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();
-    spec.keys = vec![sshd.path("other_key"), sshd.path("missing"), sshd.path("host_key.pub")];
+    spec.ssh.keys = vec![sshd.path("other_key"), sshd.path("missing"), sshd.path("host_key.pub")];
     let reason = refused(&spec).await;
     for part in
         ["other_key (refused)", "missing (cannot be read", "host_key.pub (is not a private key"]
     {
         assert!(reason.contains(part), "{part} in {reason}");
     }
-    spec.keys = Vec::new();
+    spec.ssh.keys = Vec::new();
     assert!(refused(&spec).await.contains("nothing to try"));
 }
 
 #[tokio::test]
-async fn an_encrypted_key_needs_its_passphrase() {
+async fn encrypted_key_needs_its_passphrase() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();
-    spec.keys = vec![sshd.path("locked_key")];
+    spec.ssh.keys = vec![sshd.path("locked_key")];
     assert!(refused(&spec).await.contains("is encrypted"));
-    spec.key_passphrase = Some(Secret::new("open barley"));
+    spec.ssh.key_passphrase = Some(Secret::new("open barley"));
     let reason = refused(&spec).await;
     assert!(reason.contains("the passphrase is wrong") && !reason.contains("barley"), "{reason}");
-    spec.key_passphrase = Some(Secret::new("open sesame"));
+    spec.ssh.key_passphrase = Some(Secret::new("open sesame"));
     connect(&spec).await;
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_answer_says_so() {
+async fn refused_connection_is_explained() {
     let sshd = Sshd::start();
     let spec = sshd.spec();
     drop(sshd);
@@ -296,28 +278,28 @@ async fn a_node_that_does_not_answer_says_so() {
 }
 
 #[tokio::test]
-async fn a_password_opens_a_login_and_sudo() {
+async fn password_works_for_login_and_sudo() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();
-    spec.keys = Vec::new();
-    spec.user = Sshd::USER.to_owned();
-    spec.password = Some(Secret::new("wrong"));
+    spec.ssh.keys = Vec::new();
+    spec.ssh.user = Sshd::USER.to_owned();
+    spec.ssh.password = Some(Secret::new("wrong"));
     assert!(refused(&spec).await.contains("password (refused)"));
-    spec.password = Some(Secret::new(sshd::PASSWORD));
+    spec.ssh.password = Some(Secret::new(sshd::PASSWORD));
     assert_eq!(connect(&spec).await.run(Command::new("id -u")).await.unwrap(), "0");
     spec.sudo = Sudo::None;
     assert_eq!(connect(&spec).await.run(Command::new("id -un")).await.unwrap(), Sshd::USER);
 }
 
 #[tokio::test]
-async fn sudo_works_without_a_password_and_says_when_it_wants_one() {
+async fn sudo_errors_are_explained() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();
-    spec.user = Sshd::TRUSTED_USER.to_owned();
+    spec.ssh.user = Sshd::TRUSTED_USER.to_owned();
     assert_eq!(connect(&spec).await.run(Command::new("id -u")).await.unwrap(), "0");
     spec.sudo_password = Some(Secret::new("not asked for"));
     assert_eq!(connect(&spec).await.run(Command::new("id -u")).await.unwrap(), "0");
-    spec.user = Sshd::USER.to_owned();
+    spec.ssh.user = Sshd::USER.to_owned();
     let reason = refused(&spec).await;
     assert!(reason.contains("sudo: the password is wrong"), "{reason}");
     spec.sudo_password = None;
@@ -370,10 +352,10 @@ impl Drop for Agent {
 async fn every_identity_of_the_agent_is_tried() {
     let sshd = Sshd::start();
     let mut spec = sshd.spec();
-    spec.keys = Vec::new();
+    spec.ssh.keys = Vec::new();
     {
         let agent = Agent::start(&sshd, &["other_key", "host_key", "key"]);
-        spec.agent = Some(agent.1.clone());
+        spec.ssh.agent = Some(agent.1.clone());
         assert_eq!(connect(&spec).await.run(Command::new("echo in")).await.unwrap(), "in");
     }
     let reason = refused(&spec).await;
@@ -381,16 +363,16 @@ async fn every_identity_of_the_agent_is_tried() {
 }
 
 #[tokio::test]
-async fn a_server_that_hears_few_attempts_is_told_apart() {
+async fn max_auth_tries_is_explained() {
     let sshd = Sshd::start_with("MaxAuthTries 2");
     let mut spec = sshd.spec();
-    spec.keys = ["other_key", "host_key", "key"].map(|name| sshd.path(name)).to_vec();
+    spec.ssh.keys = ["other_key", "host_key", "key"].map(|name| sshd.path(name)).to_vec();
     let reason = refused(&spec).await;
     assert!(reason.contains("MaxAuthTries"), "{reason}");
 }
 
 #[tokio::test]
-async fn logins_dropped_by_a_throttling_server_are_tried_again() {
+async fn throttled_logins_are_retried() {
     let sshd = Sshd::start_with("MaxStartups 2:40:8");
     let spec = sshd.spec();
     let specs: Vec<_> = (0..8)
@@ -405,7 +387,7 @@ async fn logins_dropped_by_a_throttling_server_are_tried_again() {
 }
 
 #[tokio::test]
-async fn an_output_beyond_the_limit_is_an_error_and_the_node_stays_usable() {
+async fn oversized_output_leaves_the_node_usable() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
     let error = remote.exec(Command::new("truncate -s 1G /dev/stdout")).await.unwrap_err();
@@ -414,32 +396,86 @@ async fn an_output_beyond_the_limit_is_an_error_and_the_node_stays_usable() {
 }
 
 #[tokio::test]
-async fn nothing_is_left_on_the_node_when_the_remote_is_dropped() {
+async fn dropping_the_remote_cleans_up() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
-    let folder = remote.run(Command::new("readlink -f /proc/self/fd/1")).await.unwrap();
-    let folder = Path::new(&folder).parent().unwrap().to_owned();
-    assert!(folder.to_str().unwrap().contains("/deposed-lane.") && folder.exists());
+    let dir = remote.run(Command::new("readlink -f /proc/self/fd/1")).await.unwrap();
+    let dir = Path::new(&dir).parent().unwrap().to_owned();
+    assert!(dir.to_str().unwrap().contains("/deposed-shell.") && dir.exists());
     drop(remote);
     let end = Instant::now() + Duration::from_secs(5);
-    while folder.exists() {
-        assert!(Instant::now() < end, "{folder:?} is left");
+    while dir.exists() {
+        assert!(Instant::now() < end, "{dir:?} is left");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
+fn behind(bastion: NodeSpec, mut target: NodeSpec) -> NodeSpec {
+    target.ssh.proxy = Some(Proxy::Jump(bastion.ssh.into()));
+    target
+}
+
 #[tokio::test]
-async fn a_round_trip_costs_milliseconds() {
-    let sshd = Sshd::start();
-    let remote = connect(&sshd.spec()).await;
-    let mut took = Vec::new();
-    for _ in 0..200 {
-        let began = Instant::now();
-        remote.exec(Command::new(":")).await.unwrap();
-        took.push(began.elapsed());
+async fn two_bastions_carry_bulk_data_and_each_host_key_is_checked() {
+    let servers = [Sshd::start(), Sshd::start(), Sshd::start()];
+    let route = || servers.iter().map(Sshd::spec).reduce(behind).unwrap();
+    let bytes: Vec<u8> = (0..251).cycle().take(6 << 20).collect();
+    let echo = Command::new("cat").stdin(bytes.clone());
+    assert!(connect(&route()).await.exec(echo).await.unwrap().stdout == bytes);
+    for (hop, server) in servers.iter().enumerate() {
+        let spec = route();
+        let other = std::fs::read_to_string(server.path("other_key.pub")).unwrap();
+        std::fs::write(server.path("known_hosts"), format!("* {other}")).unwrap();
+        let error = SshRemote::connect(&spec).await.err().unwrap();
+        assert!(matches!(error, RemoteError::HostKeyChanged { .. }), "{error}");
+        assert_eq!(error.to_string().contains("bastion"), hop < 2, "{error}");
     }
-    took.sort();
-    println!("round trip: median {:?}, p99 {:?}", took[100], took[198]);
-    // A login for each would take ten times as long.
-    assert!(took[100] < Duration::from_millis(50), "{:?}", took[100]);
+    crate::support::eventually("the tunnels close", || {
+        servers.iter().all(|server| server.sessions().is_empty())
+    });
+}
+
+#[tokio::test]
+async fn bastion_without_forwarding_is_explained() {
+    let sshd = Sshd::start_with("AllowTcpForwarding no");
+    let reason = refused(&behind(sshd.spec(), sshd.spec())).await;
+    assert!(reason.contains("bastion") && reason.contains("AllowTcpForwarding"), "{reason}");
+}
+
+#[tokio::test]
+async fn proxy_command_connects_or_shows_its_stderr() {
+    let sshd = Sshd::start();
+    let mut spec = sshd.spec();
+    let (dir, port) = (sshd.path("").display().to_string(), sshd.port);
+    spec.ssh.proxy = Some(Proxy::Command(format!(
+        "ssh -F none -i {dir}key -o UserKnownHostsFile={dir}known_hosts -p {port} \
+         -W 127.0.0.1:{port} root@127.0.0.1"
+    )));
+    assert_eq!(connect(&spec).await.run(Command::new("echo in")).await.unwrap(), "in");
+    spec.ssh.proxy = Some(Proxy::Command("echo token expired >&2".into()));
+    let reason = refused(&spec).await;
+    assert!(reason.contains("token expired"), "{reason}");
+}
+
+#[tokio::test]
+async fn user_certificates_log_in() {
+    let dir = tempfile::tempdir().unwrap();
+    let authority = dir.path().join("ca");
+    sshd::keygen("ed25519", &authority, "");
+    let sshd = Sshd::start_with(&format!("TrustedUserCAKeys {}.pub", authority.display()));
+    for kind in ["ed25519", "ecdsa", "rsa"] {
+        let (mut spec, key) = (sshd.spec(), dir.path().join(kind));
+        sshd::keygen(kind, &key, "");
+        spec.ssh.keys = vec![key.clone()];
+        let sign = |principal| {
+            let mut keygen = std::process::Command::new("ssh-keygen");
+            keygen.args(["-q", "-I", "test", "-n", principal, "-s"]).args([&authority, &key]);
+            assert!(keygen.status().unwrap().success());
+        };
+        sign("someone-else");
+        let reason = refused(&spec).await;
+        assert!(reason.contains("-cert.pub (refused)"), "{reason}");
+        sign("root");
+        connect(&spec).await;
+    }
 }

@@ -1,6 +1,6 @@
-//! Host patterns as OpenSSH has them: `*`, `?`, and `!` for "but not".
+//! OpenSSH host patterns: the wildcards `*` and `?`, and negation with `!`.
 
-/// Whether a list of patterns matches a name: one of them does, and none with a `!` does.
+/// Returns whether some pattern matches `name` and no negated one does.
 pub(crate) fn list_matches<'a>(patterns: impl Iterator<Item = &'a str>, name: &str) -> bool {
     let mut found = false;
     for pattern in patterns {
@@ -13,7 +13,7 @@ pub(crate) fn list_matches<'a>(patterns: impl Iterator<Item = &'a str>, name: &s
     found
 }
 
-/// Whether one pattern matches a name, whatever the case of either.
+/// Matches one pattern, ignoring case.
 fn matches(pattern: &str, name: &str) -> bool {
     let pattern: Vec<char> = pattern.to_lowercase().chars().collect();
     let name: Vec<char> = name.to_lowercase().chars().collect();

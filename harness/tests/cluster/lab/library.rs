@@ -1,7 +1,7 @@
 //! The lab's library API.
 
 use std::fs;
-use std::path::Path;
+
 use std::process::Command;
 use std::time::Instant;
 
@@ -83,24 +83,4 @@ fn on_host_uses_the_host_network() {
     assert_ne!(namespace(), before);
     assert_eq!(hub.on_host(namespace).unwrap(), before);
     assert_ne!(namespace(), before);
-}
-
-#[test]
-fn root_is_required() {
-    use std::os::unix::fs::PermissionsExt;
-    use std::os::unix::process::CommandExt;
-    // Built programs may lie where others than root cannot go.
-    let directory = tempfile::tempdir().unwrap();
-    let copy = directory.path().join("deposed");
-    fs::copy(PROGRAM, &copy).unwrap();
-    for path in [directory.path(), Path::new(&copy)] {
-        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
-    }
-    for arguments in [&["up"][..], &["down"], &["with", "--", "true"]] {
-        let output =
-            Command::new(&copy).arg("lab").args(arguments).uid(65534).gid(65534).output().unwrap();
-        let error = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(3));
-        assert!(error.contains("needs root"), "{arguments:?}: {error}");
-    }
 }

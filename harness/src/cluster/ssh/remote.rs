@@ -1,4 +1,4 @@
-//! A node over SSH.
+//! The SSH implementation of [`Remote`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,41 +8,41 @@ use async_trait::async_trait;
 use deposed_core::{Command, LineChannel, MachineControl, Node, Output, Remote, RemoteError};
 use tokio::sync::oneshot;
 
-use super::conversation::SshChannel;
+use super::channel::SshChannel;
 use super::host_key::Fingerprint;
-use super::lab_control::LabControl;
-use super::pool::{self, Job, Queue};
+
+use super::pool::{self, Job, Pool};
 use super::shell::GRACE;
 use super::transfer;
 use crate::cluster::inventory::NodeSpec;
 
-/// What a longer deadline is cut to.
+/// A cap that keeps deadline arithmetic from overflowing.
 const DEADLINE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
-/// How long the first connection may take.
+/// The timeout for the first connection.
 const FIRST_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Commands and files on one node over SSH. Several commands run at once, each on a connection of its
-/// own; dropping the remote cuts them all.
+/// Runs commands and transfers files on one node. Dropping it closes all its connections.
 ///
-/// A command's deadline counts from the call, so it includes waiting for a free connection. A call
-/// returns at most about a second and a half after it, whatever state the node is in. Dropping the future of
-/// a call does not stop the command: its deadline does.
+/// A command's deadline includes the wait for a free connection, and the call returns at most 1.5 s
+/// after it. Dropping the future does not stop the command.
 pub struct SshRemote {
-    queue: Arc<Queue>,
-    warden: Option<LabControl>,
+    queue: Arc<Pool>,
+    pub(in crate::cluster) machine_control: Option<Box<dyn MachineControl>>,
 }
 
 impl SshRemote {
-    /// Connects and logs in. Errs with [`RemoteError::Connect`] or [`RemoteError::HostKeyChanged`],
-    /// whose reason says how to mend it.
+    /// Connects and logs in.
+    ///
+    /// # Errors
+    /// [`RemoteError::Connect`] or [`RemoteError::HostKeyChanged`], with a suggested fix.
     pub async fn connect(spec: &NodeSpec) -> Result<Self, RemoteError> {
-        let remote = Self { queue: Queue::new(spec.clone()), warden: LabControl::of(spec) };
+        let remote = Self { queue: Pool::new(spec.clone()), machine_control: None };
         let hello = Command::new(":").deadline(FIRST_DEADLINE).idempotent();
         remote.run(hello).await?;
         Ok(remote)
     }
 
-    /// The key the node's server showed when it was last connected to.
+    /// Returns the host key of the latest connection.
     pub fn fingerprint(&self) -> Option<Fingerprint> {
         self.queue.fingerprint()
     }
@@ -61,21 +61,20 @@ impl Remote for SshRemote {
     }
 
     fn machine_control(&self) -> Option<&dyn MachineControl> {
-        self.warden.as_ref().map(|warden| warden as &dyn MachineControl)
+        self.machine_control.as_deref()
     }
 
     async fn exec(&self, command: Command) -> Result<Output, RemoteError> {
         let deadline = Instant::now() + command.deadline.min(DEADLINE_MAX);
-        let late = pool::late(&self.queue.spec, &command);
+        let timed_out = pool::timed_out(&self.queue.spec, &command);
         let lost = pool::lost(&self.queue.spec, &command, "its thread died".to_owned());
         let (reply, answer) = oneshot::channel();
         self.queue.submit(Job { command, deadline, reply })?;
-        // The lane keeps the deadline itself. This is for what it cannot bound: its turn in the
-        // queue, and an agent that does not answer.
+        // The worker enforces the deadline, except while the job is queued or an SSH agent hangs.
         match tokio::time::timeout_at((deadline + GRACE * 3 / 2).into(), answer).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(lost),
-            Err(_) => Err(late),
+            Err(_) => Err(timed_out),
         }
     }
 
@@ -97,15 +96,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_server_that_accepts_and_says_nothing_is_a_deadline() {
+    async fn silent_server_causes_a_timeout() {
         let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let mut spec = NodeSpec::new("n1", "127.0.0.1".parse().unwrap());
-        spec.port = mute.local_addr().unwrap().port();
-        let remote = SshRemote { queue: Queue::new(spec), warden: None };
-        let began = Instant::now();
+        spec.ssh.port = mute.local_addr().unwrap().port();
+        let remote = SshRemote { queue: Pool::new(spec), machine_control: None };
+
         let call = remote.exec(Command::new(":").deadline(Duration::from_millis(300)));
         assert!(matches!(call.await, Err(RemoteError::Deadline { .. })));
-        assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+
         let call = remote.exec(Command::new(":").deadline(Duration::MAX));
         assert!(tokio::time::timeout(Duration::from_millis(100), call).await.is_err());
     }

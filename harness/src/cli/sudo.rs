@@ -1,0 +1,86 @@
+//! Re-executes the program through sudo for the lab, and gives the results back to the user.
+
+use std::ffi::OsString;
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+use std::{env, fs};
+
+use anyhow::anyhow;
+
+use super::output::note;
+use crate::Failure;
+
+/// Returns if this process is root, and otherwise replaces it with the same command under sudo.
+pub(super) fn ensure_root() -> Result<(), Failure> {
+    if nix::unistd::geteuid().is_root() {
+        return Ok(());
+    }
+    note("the lab needs root to create namespaces, mounts and loop devices; continuing with sudo");
+    // The environment is kept for secrets and client programs. Caches go to root's own home.
+    let sudo = || {
+        let mut command = Command::new("sudo");
+        command.args(["-E", "-H", "--"]).env_remove("XDG_CACHE_HOME");
+        command
+    };
+    // Probe first: sudo exits with 1 when it refuses, which would be read as the verdict `invalid`.
+    let reason = match sudo().arg("true").status() {
+        Ok(status) if status.success() => {
+            let mut path = OsString::from("PATH=");
+            path.push(env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into()));
+            let program = env::current_exe().map_err(Failure::infrastructure)?;
+            sudo().arg("env").arg(path).arg(program).args(env::args_os().skip(1)).exec().to_string()
+        }
+        Ok(status) => status.to_string(),
+        Err(error) => error.to_string(),
+    };
+    Err(Failure::infrastructure(anyhow!(
+        "sudo failed ({reason}): run deposed as root, or test other machines with --cluster"
+    )))
+}
+
+/// A new output directory, which is given to the user who ran sudo when this guard is dropped.
+pub(super) struct UserOwned {
+    dir: PathBuf,
+    since: SystemTime,
+}
+
+impl UserOwned {
+    /// Guards `dir`, which this process has just created or found empty.
+    pub(super) fn new(dir: &Path) -> Self {
+        let guard = Self { dir: dir.into(), since: SystemTime::now() - Duration::from_secs(2) };
+        // Even after a SIGKILL, the user can then check or delete the directory.
+        guard.hand_over();
+        guard
+    }
+
+    fn hand_over(&self) {
+        let id = |name| env::var(name).ok()?.parse().ok();
+        let (Some(uid), Some(gid)) = (id("SUDO_UID"), id("SUDO_GID")) else { return };
+        // Failures are ignored, because some file systems have no owners.
+        let chown = |path: &Path| drop(lchown(path, Some(uid), Some(gid)));
+        let is_new =
+            |file: fs::Metadata| file.uid() == 0 && file.created().is_ok_and(|at| at >= self.since);
+        let parents = self.dir.ancestors().flat_map(|dir| [dir.into(), dir.join("latest")]);
+        parents
+            .filter(|path| path.symlink_metadata().is_ok_and(is_new))
+            .for_each(|path| chown(&path));
+        let mut pending = vec![self.dir.clone()];
+        while let Some(dir) = pending.pop() {
+            for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+                chown(&entry.path());
+                pending.extend(
+                    entry.file_type().is_ok_and(|kind| kind.is_dir()).then(|| entry.path()),
+                );
+            }
+        }
+    }
+}
+
+impl Drop for UserOwned {
+    fn drop(&mut self) {
+        self.hand_over();
+    }
+}

@@ -1,0 +1,13 @@
+//! Tests on real labs, SSH servers and virtual machines. They need root.
+#![expect(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "tests fail by panicking, and show figures"
+)]
+
+mod doctor;
+mod lab;
+mod ssh;
+mod sshd;
+mod sudo;
+mod support;
