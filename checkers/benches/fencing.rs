@@ -1,4 +1,4 @@
-//! How long it takes to judge fencing. `cargo bench -p deposed-checkers --bench fencing`
+//! Benchmarks of the fencing checker: `cargo bench -p deposed-checkers --bench fencing`.
 
 use std::hint::black_box;
 use std::thread::available_parallelism;

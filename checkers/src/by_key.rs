@@ -1,4 +1,4 @@
-//! Checkers that judge one object, for histories of many.
+//! An adapter that applies a single-object checker to each key of a history.
 
 use std::cmp::Reverse;
 
@@ -13,16 +13,16 @@ use crate::prefix::{PrefixViolation, with_prefix};
 use crate::reservation::Reservation;
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Figures, Undecided, Verdict};
 
-/// Objects whose findings are listed, the worst first; more are counted.
+/// The number of keys whose findings are listed, worst first. All are counted.
 const OBJECTS_MAX: usize = 32;
 
-/// Objects that are judged between looks at the clock. What was found of them is in memory at the same time.
+/// The number of keys checked between budget checks, which also bounds the results held in memory.
 const OBJECTS_AT_ONCE: usize = 1 << 10;
 
-/// Judges every object of a keyed history by itself, and a history that is not keyed as it is.
+/// Checks each key of a keyed history independently, and any other history as a whole.
 pub(crate) struct ByKey<C> {
     pub(crate) checker: C,
-    /// Values are `[key, value]` pairs. A history whose header says so is keyed in any case.
+    /// Treat values as `[key, value]` pairs even if the history's header does not say so.
     pub(crate) keyed: bool,
 }
 
@@ -35,14 +35,18 @@ impl<C: Checker> Checker for ByKey<C> {
         if !self.keyed && !history.header().keyed {
             return self.checker.check(history, budget);
         }
-        with_prefix(history, "are fine", PrefixViolation::Provisional, budget, |history, budget| {
-            self.judge_each(history, budget)
-        })
+        with_prefix(
+            history,
+            "are valid",
+            PrefixViolation::Provisional,
+            budget,
+            |history, budget| self.analyze_keys(history, budget),
+        )
     }
 }
 
 impl<C: Checker> ByKey<C> {
-    fn judge_each(&self, history: &History, budget: &Budget) -> Analysis {
+    fn analyze_keys(&self, history: &History, budget: &Budget) -> Analysis {
         let mut memory = Reservation::new(budget);
         let Objects { mut objects, keyless } = match split(history, true, budget, &mut memory) {
             Ok(objects) => objects,
@@ -61,7 +65,7 @@ impl<C: Checker> ByKey<C> {
         }
         let mut each = budget.clone();
         each.threads = 1;
-        let (mut found, final_phase) = (Found::default(), final_phase(history));
+        let (mut found, final_phase) = (Totals::default(), final_phase(history));
         let mut objects = objects.into_iter();
         while objects.len() > 0 {
             if let Err(exhausted) = budget.check() {
@@ -69,17 +73,17 @@ impl<C: Checker> ByKey<C> {
                 break;
             }
             let some = objects.by_ref().take(OBJECTS_AT_ONCE).collect();
-            let judged = in_parallel(budget.threads, some, |object| {
-                judge(&self.checker, history, &object, final_phase, &each)
+            let result = in_parallel(budget.threads, some, |object| {
+                analyze(&self.checker, history, &object, final_phase, &each)
             });
-            judged.into_iter().for_each(|(key, analysis)| found.add(key, analysis));
+            result.into_iter().for_each(|(key, analysis)| found.add(key, analysis));
         }
-        found.sum_up(self.checker.name(), without_key(history, &keyless))
+        found.finish(self.checker.name(), without_key(history, &keyless))
     }
 }
 
-/// What is found of one object, told of the whole history.
-fn judge(
+/// Checks one key and translates positions back to the whole history.
+fn analyze(
     checker: &impl Checker,
     history: &History,
     object: &Object,
@@ -115,21 +119,21 @@ fn judge(
     (key, analysis)
 }
 
-/// What was found of all objects.
+/// The combined results of all keys.
 #[derive(Default)]
-struct Found {
+struct Totals {
     keys: usize,
     invalid: usize,
     unknown: usize,
     anomaly_count: u64,
     figures: Figures,
-    /// The worst, in the order of their first calls.
+    /// The worst keys, in order of first use.
     listed: Vec<(String, Analysis)>,
-    /// Of those that were not judged.
+    /// The keys left unchecked when the budget ran out.
     left_out: Option<Undecided>,
 }
 
-impl Found {
+impl Totals {
     fn add(&mut self, key: String, mut analysis: Analysis) {
         let (total, figures) = (&mut self.figures, std::mem::take(&mut analysis.figures));
         total.acknowledged_writes += figures.acknowledged_writes;
@@ -147,7 +151,7 @@ impl Found {
         self.anomaly_count += analysis.anomaly_count;
         if self.listed.len() == OBJECTS_MAX {
             let verdicts = self.listed.iter().map(|(_, other)| other.verdict);
-            // The last of the least bad ones makes room.
+            // Evict the last of the keys with the best verdict.
             let least = verdicts.enumerate().min_by_key(|&(at, verdict)| (verdict, Reverse(at)));
             let Some((at, _)) = least.filter(|(_, verdict)| *verdict < analysis.verdict) else {
                 return;
@@ -157,27 +161,27 @@ impl Found {
         self.listed.push((key, analysis));
     }
 
-    /// Counts objects for which there is no time.
+    /// Records the keys for which the budget ran out.
     fn leave_out(
         &mut self,
         history: &History,
         objects: impl ExactSizeIterator<Item = Object>,
         exhausted: &Exhausted,
     ) {
-        let reason = format!("{exhausted}: {} not judged", counted(objects.len(), "key"));
-        let fine = self.keys - self.invalid - self.unknown;
+        let reason = format!("{exhausted}: {} not checked", counted(objects.len(), "key"));
+        let valid = self.keys - self.invalid - self.unknown;
         let known =
-            (fine > 0).then(|| format!("before that, {} had nothing wrong", counted(fine, "key")));
+            (valid > 0).then(|| format!("before that, {} had no violation", counted(valid, "key")));
         (self.keys, self.unknown) = (self.keys + objects.len(), self.unknown + objects.len());
         let mut first = objects.filter_map(|object| object.calls.first().copied());
         let since = first.next().map_or(0, |call| history.calls()[call as usize].invoke);
         self.left_out = Some(Undecided { known, ..Undecided::since(history, since, reason) });
     }
 
-    fn sum_up(mut self, checker: &str, keyless: Option<Undecided>) -> Analysis {
+    fn finish(mut self, checker: &str, keyless: Option<Undecided>) -> Analysis {
         let of = counted(self.keys, "key");
         let summary = match (self.invalid, self.unknown) {
-            (0, 0) => format!("{of}, all fine"),
+            (0, 0) => format!("{of}, all valid"),
             (invalid, 0) => format!("{of}, {invalid} with violations"),
             (0, unknown) => format!("{of}, {unknown} not decided"),
             (invalid, unknown) => {
@@ -227,7 +231,7 @@ mod tests {
         {:process 0, :type :ok, :f :read, :value [a [1]]}\n";
 
     #[test]
-    fn every_object_is_judged() {
+    fn every_key_is_checked() {
         let lost = "{:process 1, :type :invoke, :f :read, :value [b nil]}\n\
                     {:process 1, :type :ok, :f :read, :value [b []]}\n";
         let (history, analysis) = check(&format!("{TWO_SETS}{lost}"));
@@ -235,13 +239,13 @@ mod tests {
         assert_eq!(analysis.summary, "2 keys, 1 with violations");
         let [anomaly] = &analysis.anomalies[..] else { panic!("{:?}", analysis.anomalies) };
         assert_eq!((&*anomaly.name, anomaly.key.as_deref()), ("lost-element", Some("\"b\"")));
-        // The witness stands in the whole history.
+        // The witness refers to the whole history.
         assert_eq!(anomaly.witness, [1, 6]);
         assert!(anomaly.witness.iter().all(|&at| history.op(at).process().client() == Some(1)));
     }
 
     #[test]
-    fn what_is_not_known_of_one_object_is_not_known_of_all() {
+    fn one_undecided_key_makes_the_verdict_unknown() {
         let (_, analysis) = check(TWO_SETS);
         assert_eq!(analysis.verdict, Verdict::Unknown);
         assert_eq!(analysis.undecided[0].key.as_deref(), Some("\"b\""));
@@ -250,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_without_a_key_are_not_passed_over() {
+    fn operations_without_a_key_are_reported() {
         let keyless = "{:process 2, :type :invoke, :f :add, :value 7}\n\
                        {:process 2, :type :ok, :f :add, :value 7}\n";
         let history =

@@ -2,29 +2,29 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Percentiles of a distribution with more values than these.
+/// Larger samples are reduced to this many percentiles.
 const PERCENTILES: usize = 100;
 
-/// Sizes that a checker measured, of windows, delays or margins, in nanoseconds. If there are none, all is zero.
+/// A summary of measured durations, in nanoseconds. All fields are zero for an empty sample.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Distribution {
-    /// How many values.
+    /// The number of values.
     pub count: u64,
     /// Every value if they are few, else their percentiles from 0 to 100, ascending.
     pub curve_ns: Vec<i64>,
-    /// The greatest.
+    /// The maximum.
     pub max_ns: i64,
-    /// The smallest.
+    /// The minimum.
     pub min_ns: i64,
-    /// Half of them are at most this.
+    /// The median.
     pub p50_ns: i64,
-    /// 99 of a hundred are at most this.
+    /// The 99th percentile.
     pub p99_ns: i64,
 }
 
 impl Distribution {
-    /// Of values in any order.
+    /// Summarizes values given in any order.
     pub(crate) fn of(values: &[i64]) -> Self {
         let mut sorted = values.to_vec();
         sorted.sort_unstable();

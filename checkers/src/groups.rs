@@ -1,23 +1,23 @@
-//! Things by group, in linear time.
+//! Grouping of items by a small integer, using a counting sort.
 
 use crate::reservation::ReservedVec;
 use crate::{Budget, Exhausted};
 
-/// The numbers of some things by group, those of each in the order they came.
+/// Item indices by group, ascending within each group.
 pub(crate) struct Groups {
-    /// Where each group begins, and where the last one ends.
+    /// The offset of each group in `numbers`, followed by the total length.
     pub(crate) starts: ReservedVec<u32>,
     pub(crate) numbers: ReservedVec<u32>,
 }
 
 impl Groups {
-    /// By the groups of all things, of so many groups.
+    /// Groups items, given the number of groups and the group of each item.
     pub(crate) fn of(
         groups: usize,
         of: impl Iterator<Item = u32> + Clone,
         budget: &Budget,
     ) -> Result<Self, Exhausted> {
-        // Two places on, so that filling the groups leaves where each begins in place.
+        // Counts are offset by two, so that filling the groups leaves their start offsets in place.
         let mut starts = ReservedVec::filled(0u32, groups + 2, budget)?;
         let mut count = 0;
         for group in budget.pace(of.clone()) {
@@ -38,13 +38,13 @@ impl Groups {
         Ok(Self { starts, numbers })
     }
 
-    /// Those of one group.
+    /// Returns the indices in a group.
     pub(crate) fn get(&self, group: usize) -> &[u32] {
         &self.numbers[self.starts[group] as usize..self.starts[group + 1] as usize]
     }
 
-    /// The things of one group.
-    pub(crate) fn things<'t, T>(&self, group: usize, all: &'t [T]) -> Vec<&'t T> {
+    /// Returns the items of `all` that are in a group.
+    pub(crate) fn items<'t, T>(&self, group: usize, all: &'t [T]) -> Vec<&'t T> {
         self.get(group).iter().map(|&number| &all[number as usize]).collect()
     }
 }

@@ -32,8 +32,8 @@ pub struct Guarantees {
     pub durability: bool,
     /// A write takes effect once, however often it is retried.
     pub writes_once: bool,
-    /// Resources validate each token with the lock service, and so reject it as soon as it is
-    /// released or superseded. Off by default, because fencing does not require it.
+    /// Resources validate each token with the lock service, and so reject it as soon as a newer
+    /// one is granted. Off by default, because fencing does not require it.
     pub validated_tokens: bool,
     /// The maximum offset between two clocks, in milliseconds.
     pub clock_error_ms: u64,

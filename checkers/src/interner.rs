@@ -1,12 +1,12 @@
-//! Numbers for values: by a table where they are small whole numbers or texts, as most are.
+//! Maps from history values to numbers, using direct indexing for small integers and strings.
 
 use deposed_history::{History, ValueRef, Word};
 use rustc_hash::FxHashMap;
 
-/// Stands for no number, no node, no transaction.
+/// The sentinel for an absent number, node or transaction.
 pub(crate) const NONE: u32 = u32::MAX;
 
-/// Values and the numbers given to them. Strings, keywords and all others are told apart as if under three keys.
+/// A map from values to numbers. Strings, keywords and other values use three separate tables.
 #[derive(Debug)]
 pub(crate) struct Interner<'h>(Interners<'h>);
 
@@ -19,25 +19,25 @@ impl Default for Interner<'_> {
 }
 
 impl<'h> Interner<'h> {
-    /// What it takes, in bytes.
+    /// Returns the memory used, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.0.bytes()
     }
 
-    /// The number of a value that has one.
+    /// Returns the number of a value, if it has one.
     #[inline]
     pub(crate) fn find(&self, history: &'h History, value: Word) -> Option<u32> {
         let (key, slot) = Self::place(value);
         self.0.find_at(history, key, slot, value)
     }
 
-    /// Gives a value that has none a number.
+    /// Assigns a number to a new value.
     pub(crate) fn insert(&mut self, history: &'h History, value: Word, number: u32) {
         let (key, slot) = Self::place(value);
         self.0.insert_at(history, key, slot, value, number);
     }
 
-    /// The key and the slot of a value. Of texts it is their symbol.
+    /// Returns the table and slot of a value. The slot of a string or keyword is its symbol.
     #[inline]
     fn place(value: Word) -> (u32, Option<u32>) {
         match value.symbol() {
@@ -47,20 +47,20 @@ impl<'h> Interner<'h> {
     }
 }
 
-/// The whole number that a value is, if it has 32 bits and no sign.
+/// Returns a value as a `u32`, if it is one.
 #[inline]
 fn small(value: Word) -> Option<u32> {
     value.small_int().and_then(|n| u32::try_from(n).ok())
 }
 
-/// Numbers for the values of each of many keys, in one table: there may be very many of them.
+/// One map from values to numbers per key, sharing an allocation because keys can be numerous.
 #[derive(Debug, Default)]
 pub(crate) struct Interners<'h> {
-    /// By key.
+    /// Each key's range of `slots`.
     blocks: Vec<Block>,
-    /// Of each block the numbers of the values 0, 1, ...
+    /// Within each block, the numbers of the values 0, 1, ...
     slots: Vec<u32>,
-    /// Where blocks were that have grown, by the logarithm of their length.
+    /// The starts of outgrown blocks, indexed by the base-2 logarithm of their length.
     free: [Vec<u32>; u32::BITS as usize],
     /// Values that have no slot.
     far: FxHashMap<(u32, ValueRef<'h>), u32>,
@@ -71,12 +71,13 @@ pub(crate) struct Interners<'h> {
 struct Block {
     start: u32,
     len: u32,
-    /// How many values the key has.
+    /// The number of values that the key has.
     count: u32,
 }
 
 impl<'h> Interners<'h> {
-    /// A block may have this many slots for each value of its key, and some to begin with.
+    /// A block is limited to `SLOTS_MIN` slots plus this many per value, so sparse values go to
+    /// `far`.
     const SLOTS_PER_VALUE: usize = 8;
     const SLOTS_MIN: usize = 16;
 
@@ -85,7 +86,7 @@ impl<'h> Interners<'h> {
         self.blocks.push(Block::default());
     }
 
-    /// What it takes, in bytes.
+    /// Returns the memory used, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.blocks.len() * size_of::<Block>()
             + self.slots.len() * size_of::<u32>()
@@ -116,7 +117,7 @@ impl<'h> Interners<'h> {
         }
     }
 
-    /// Gives a key's value that has none a number.
+    /// Assigns a number to a new value of a key.
     pub(crate) fn insert(&mut self, history: &'h History, key: u32, value: Word, number: u32) {
         self.insert_at(history, key, small(value), value, number);
     }
@@ -144,7 +145,7 @@ impl<'h> Interners<'h> {
         }
     }
 
-    /// Moves a key's block to where it has a slot of a number, if there is room. Lengths are powers of two.
+    /// Grows a key's block to a power of two that includes `slot`. Returns false on overflow.
     fn grow(&mut self, key: u32, slot: u32) -> bool {
         let Some(longer) = slot.checked_add(1).and_then(u32::checked_next_power_of_two) else {
             return false;
@@ -198,7 +199,7 @@ mod tests {
         assert_eq!(interner.find(&history, word(last)), None);
     }
 
-    /// Small and large, dense and sparse values of keys that grow in turns keep their numbers.
+    /// Keys keep their numbers while their blocks grow in turn.
     #[test]
     fn numbers_of_each_key_are_kept() {
         let odd = [1 << 40, -1, 0, 30, i64::MAX].map(Value::Int);

@@ -1,8 +1,8 @@
-//! Was it right: pure checkers over histories.
+//! Pure checkers for histories of operations.
 //!
-//! A [`Checker`] takes an immutable history and a [`Budget`] and returns an [`Analysis`]: a
-//! [`Verdict`] and, for anything but `valid`, the [`Anomaly`]s or the [`Undecided`] windows behind it.
-//! Nothing here knows tokio, clocks, files or the network; time comes in through the budget.
+//! A [`Checker`] takes a history and a [`Budget`] and returns an [`Analysis`]: a [`Verdict`], with
+//! the [`Anomaly`]s behind `invalid` or the [`Undecided`] windows behind `unknown`. [`Guarantees`]
+//! say which anomalies are violations. Checkers do no I/O, and read time only through the budget.
 
 mod analysis;
 mod budget;
@@ -43,10 +43,10 @@ use deposed_history::History;
 
 /// Decides one property of a history.
 pub trait Checker: Send + Sync {
-    /// Its name, as in `results.json` and on the command line: `linearizable`, `stats`, ...
+    /// Returns the name used in `results.json` and reports, such as `linearizable`.
     fn name(&self) -> &str;
 
-    /// Judges a history. Never panics on any history, however malformed; never blocks for longer
-    /// than the budget, by more than a tenth.
+    /// Checks a history. Must not panic on malformed input, nor exceed the time budget by more than
+    /// a tenth.
     fn check(&self, history: &History, budget: &Budget) -> Analysis;
 }

@@ -1,4 +1,4 @@
-//! Nothing crashed: lines of node logs that match a pattern of the system's.
+//! Reports node log lines that match the system's crash patterns.
 
 use std::collections::BTreeSet;
 
@@ -25,16 +25,16 @@ pub struct LogMatch {
 /// At most this many matches are listed; all are counted.
 const LISTED_MAX: usize = 16;
 
-/// Judges what was found in the logs; the history has no say.
+/// Reports crashes found in node logs. It does not use the history.
 #[derive(Debug, Clone, Default)]
 pub struct LogPatterns {
-    /// The patterns that were looked for: regular expressions.
+    /// The regular expressions that were searched for.
     pub patterns: Vec<String>,
-    /// How many files were searched.
+    /// The number of files searched.
     pub files: usize,
-    /// What was found.
+    /// The matching lines.
     pub matches: Vec<LogMatch>,
-    /// How much more was found where it is no fault of the system's.
+    /// The number of further matches that an injected fault excuses.
     pub forgiven: u64,
 }
 
@@ -46,8 +46,8 @@ impl LogPatterns {
         self.forgiven += (before - self.matches.len()) as u64;
     }
 
-    /// Whether a line that is shown is one of those that were asked for.
-    fn stands(&self, anomaly: &Anomaly) -> bool {
+    /// Verifies that a reported line matches one of the patterns.
+    fn verifies(&self, anomaly: &Anomaly) -> bool {
         let shown = |found: &&LogMatch| anomaly.sentences == [sentence(found)];
         self.matches.iter().filter(shown).any(|found| {
             let asked = self.patterns.contains(&found.pattern);
@@ -79,13 +79,13 @@ impl Checker for LogPatterns {
         let (patterns, files) = (self.patterns.len(), self.files);
         let mut summary = format!("{count} matches of {patterns} patterns in {files} files");
         if self.forgiven > 0 {
-            summary += &format!("; {} more where data was made to fail", self.forgiven);
+            summary += &format!("; {} more excused by faults", self.forgiven);
         }
         Analysis {
             anomaly_count: count,
             ..Analysis::from_findings(self.name(), summary, anomalies.collect(), Vec::new())
         }
-        .verified(history, budget, |anomaly| self.stands(anomaly))
+        .verified(history, budget, |anomaly| self.verifies(anomaly))
     }
 }
 
@@ -116,7 +116,7 @@ mod tests {
         forgiven.forgive(&BTreeSet::from(["n1".into()]));
         let analysis = forgiven.check(&history, &Budget::unlimited());
         assert_eq!(analysis.verdict, Verdict::Valid);
-        assert!(analysis.summary.contains("20 more where data"), "{}", analysis.summary);
+        assert!(analysis.summary.contains("20 more excused"), "{}", analysis.summary);
     }
 
     /// What the checker and the definition do not agree on, given what was found on which node and who is
@@ -140,7 +140,8 @@ mod tests {
         let passed = found.len() - left;
         let analysis = checker.check(&History::default(), &Budget::unlimited());
         let verdict = if left > 0 { Verdict::Invalid } else { Verdict::Valid };
-        let told = passed == 0 || analysis.summary.contains(&format!("; {passed} more where data"));
+        let reported =
+            passed == 0 || analysis.summary.contains(&format!("; {passed} more excused"));
         let of_left = |anomaly: &Anomaly| {
             let on = |node: &usize| anomaly.summary.starts_with(&format!("n{node} "));
             found.iter().any(|node| on(node) && !forgiven.contains(node))
@@ -150,7 +151,7 @@ mod tests {
             && analysis.anomalies.len() == left.min(LISTED_MAX)
             && analysis.anomalies.iter().all(of_left)
             && analysis.summary.starts_with(&format!("{left} matches"))
-            && told;
+            && reported;
         (!agrees).then(|| format!("{found:?}, {forgiven:?}: {analysis:#?}"))
     }
 
@@ -168,7 +169,7 @@ mod tests {
         each.next().or_else(believed)
     }
 
-    /// A line that is no match is no violation, whatever is said of it.
+    /// A line that matches no pattern is not a violation, even if it is passed in as a match.
     fn believed() -> Option<String> {
         let lies = [("no panic:", "^panic"), ("fatal: x", "fatal")];
         lies.into_iter().find_map(|(line, pattern)| {

@@ -1,11 +1,11 @@
-//! Work on several threads, with results that do not depend on how many there are.
+//! Parallel execution whose results do not depend on the number of threads.
 
 use std::panic::resume_unwind;
 
 use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
-/// Does something with each item, on up to so many threads; the results are in order.
+/// Maps items on up to `threads` threads, preserving their order.
 pub(crate) fn in_parallel<T: Send, R: Send>(
     threads: usize,
     items: Vec<T>,
@@ -17,7 +17,7 @@ pub(crate) fn in_parallel<T: Send, R: Send>(
     }
 }
 
-/// Does two things, at the same time if there are two threads: the first on this one, whose memory is warm.
+/// Runs two closures, concurrently if `threads` allows. The first runs on the calling thread.
 pub(crate) fn both<A: Send, B: Send>(
     threads: usize,
     one: impl FnOnce() -> A + Send,
@@ -33,7 +33,7 @@ pub(crate) fn both<A: Send, B: Send>(
     })
 }
 
-/// Threads to share work, if it can be shared.
+/// Returns a thread pool, or `None` if the work should run on the calling thread.
 fn pool(threads: usize) -> Option<ThreadPool> {
     (threads > 1).then(|| ThreadPoolBuilder::new().num_threads(threads).build().ok()).flatten()
 }

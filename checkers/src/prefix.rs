@@ -1,4 +1,4 @@
-//! What is known of the beginning of a history that is not decided as a whole.
+//! Partial results: checking prefixes of a history that cannot be decided as a whole.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -8,23 +8,24 @@ use deposed_history::{History, Outcome};
 
 use crate::{Analysis, Budget, Exhausted, Undecided, Verdict};
 
-/// The share of the time that is left for each beginning, until one is valid: the next is shorter.
+/// The share of the remaining time given to each prefix until one is found valid.
 const SHARE_OF_SHORTER: f64 = 0.5;
 
-/// The first beginning that is judged is such a part of the whole, and each next one so many times as long.
+/// The first prefix is `1 / FIRST_PART` of the history; lengths then change by a factor of
+/// `GROWTH`.
 const FIRST_PART: u32 = 1 << 10;
 const GROWTH: u32 = 4;
 
-/// What a violation in a beginning of a history, taken alone, says of the whole.
+/// The meaning, for the whole history, of a violation in a prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PrefixViolation {
-    /// It is one, whatever comes after.
+    /// The violation holds whatever follows.
     Final,
-    /// Later events may explain it, or it is one only if nothing else comes.
+    /// Later events may explain the violation.
     Provisional,
 }
 
-/// What a checker says of a history, and where the first operation was invoked of which it does not know what it did.
+/// An analysis, with the position of the first operation that the checker does not understand.
 pub(crate) struct Checked {
     pub(crate) analysis: Analysis,
     pub(crate) unknown: Option<u32>,
@@ -37,14 +38,14 @@ impl From<Analysis> for Checked {
 }
 
 impl Checked {
-    /// By a checker that knows operations of these functions.
+    /// Wraps the result of a checker that understands only `functions`.
     pub(crate) fn by_functions(
         checker: &str,
         functions: &[&str],
         history: &History,
-        judged: Result<Analysis, Exhausted>,
+        result: Result<Analysis, Exhausted>,
     ) -> Self {
-        let mut analysis = judged.unwrap_or_else(|why| Analysis::exhausted(checker, history, why));
+        let mut analysis = result.unwrap_or_else(|why| Analysis::exhausted(checker, history, why));
         if analysis.verdict == Verdict::Unknown {
             return analysis.into();
         }
@@ -54,7 +55,7 @@ impl Checked {
         let Some(op) = unknown.map(|call| history.op(call.invoke)) else { return analysis.into() };
         let (f, index) = (op.f(), op.index());
         if analysis.verdict == Verdict::Valid {
-            analysis.summary += &format!("; not judged: calls such as {f} (op {index})");
+            analysis.summary += &format!("; not checked: operations such as {f} (op {index})");
             return analysis.into();
         }
         let has = functions.join(", ");
@@ -64,22 +65,22 @@ impl Checked {
     }
 }
 
-/// Judges a history. What an operation did that the checker does not know, nobody can say: it may explain all that
-/// was seen once it was invoked. So only what is found before that is a violation.
-fn judge_what_is_known(
+/// Checks a history, keeping only violations that precede the first unknown operation, since that
+/// operation could explain anything observed after it.
+fn analyze_known_ops(
     history: &History,
-    early: PrefixViolation,
-    judge: impl Fn(&History) -> Checked,
+    in_prefix: PrefixViolation,
+    analyze: impl Fn(&History) -> Checked,
 ) -> Analysis {
-    let Checked { analysis: whole, unknown } = judge(history);
+    let Checked { analysis: whole, unknown } = analyze(history);
     let Some(unknown) = unknown.filter(|_| whole.verdict == Verdict::Invalid) else { return whole };
     let Analysis { mut undecided, anomalies, .. } = whole;
-    let mut before = judge(&history.beginning(unknown)).analysis;
+    let mut before = analyze(&history.beginning(unknown)).analysis;
     let index = history.op(unknown).index();
     let summary = format!("{}, before op {index}", before.summary);
     let names: BTreeSet<&str> = anomalies.iter().map(|anomaly| anomaly.name.as_str()).collect();
-    if early == PrefixViolation::Provisional {
-        // What was wrong by then is not any more, if nothing of that name is in the whole.
+    if in_prefix == PrefixViolation::Provisional {
+        // Drop the anomalies that later events resolved.
         let whole: BTreeSet<_> = anomalies.iter().map(|one| (&one.name, &one.key)).collect();
         before.anomalies.retain(|one| whole.contains(&(&one.name, &one.key)));
     }
@@ -93,37 +94,37 @@ fn judge_what_is_known(
     Analysis { figures: before.figures, details: before.details, ..analysis }
 }
 
-/// Judges a history. Where it is undecided, adds what is known of its beginning, judged by itself: whether all before
-/// the event from which on it is undecided is valid; or how much, if that is the first event, or there is a violation
-/// that may pass. What valid means is said by `fine`, e.g. `keep to PL-2`. A violation that turns up so is the answer
-/// if it stands. Where nothing was put to the test, nothing can be wrong, and that is what is said.
+/// Checks a history and, if it is undecided, reports the longest prefix found to be valid.
+///
+/// `property` completes the sentence "the operations before op N ...". A [`PrefixViolation::Final`]
+/// violation in a prefix becomes the result.
 pub(crate) fn with_prefix<J: Into<Checked>>(
     history: &History,
-    fine: impl Display,
-    early: PrefixViolation,
+    property: impl Display,
+    in_prefix: PrefixViolation,
     budget: &Budget,
-    judge: impl Fn(&History, &Budget) -> J,
+    analyze: impl Fn(&History, &Budget) -> J,
 ) -> Analysis {
-    let judge = |history: &History, budget: &Budget| {
-        judge_what_is_known(history, early, |history| judge(history, budget).into())
+    let analyze = |history: &History, budget: &Budget| {
+        analyze_known_ops(history, in_prefix, |history| analyze(history, budget).into())
     };
-    let mut analysis = judge(history, budget);
+    let mut analysis = analyze(history, budget);
     if analysis.verdict != Verdict::Unknown {
         return analysis;
     }
     let is_bare = |open: &Undecided| open.known.is_none();
     for open in analysis.undecided.iter_mut().filter(|open| is_bare(open)) {
         if open.is_vacuous() {
-            open.known = Some("nothing in it was seen to be wrong".into());
+            open.known = Some("no anomaly was observed".into());
         }
     }
     let bare = analysis.undecided.iter().filter(|open| is_bare(open));
     let Some(since) = bare.map(|open| open.window.0).min() else { return analysis };
-    match valid_beginning(history, since, &fine, early, budget, judge) {
+    match valid_prefix(history, since, &property, in_prefix, budget, analyze) {
         Err(violation) => violation,
         Ok(valid) => {
             let known = valid.unwrap_or_else(|| {
-                format!("of no beginning is it known that its calls, taken alone, {fine}")
+                format!("no prefix was found whose operations, taken alone, {property}")
             });
             for open in analysis.undecided.iter_mut().filter(|open| is_bare(open)) {
                 open.known = Some(known.clone());
@@ -133,30 +134,30 @@ pub(crate) fn with_prefix<J: Into<Checked>>(
     }
 }
 
-/// What is to be said of the longest beginning that was found to be valid. Errs with a violation that stands.
-fn valid_beginning(
+/// Describes the longest prefix found to be valid, or fails with a final violation.
+fn valid_prefix(
     history: &History,
     since: u32,
-    fine: &impl Display,
-    early: PrefixViolation,
+    property: &impl Display,
+    in_prefix: PrefixViolation,
     budget: &Budget,
-    judge: impl Fn(&History, &Budget) -> Analysis,
+    analyze: impl Fn(&History, &Budget) -> Analysis,
 ) -> Result<Option<String>, Analysis> {
-    let look = |part: u32, budget: &Budget| {
-        let beginning = history.beginning(part);
-        let judged = judge(&beginning, budget);
+    let check_prefix = |part: u32, budget: &Budget| {
+        let prefix = history.beginning(part);
+        let result = analyze(&prefix, budget);
         let index = history.op(part).index();
-        match judged.verdict {
+        match result.verdict {
             Verdict::Valid => {
-                let calls = beginning.calls().iter();
+                let calls = prefix.calls().iter();
                 let succeeded = calls.filter(|call| call.outcome() == Outcome::Ok).count();
                 Ok(Some(format!(
-                    "the {succeeded} calls that succeeded before op {index}, taken alone, {fine}"
+                    "the {succeeded} operations that succeeded before op {index}, taken alone, {property}"
                 )))
             }
-            Verdict::Invalid if early == PrefixViolation::Final => {
-                let summary = format!("{}, before op {index}", judged.summary);
-                Err(Analysis { summary, ..judged })
+            Verdict::Invalid if in_prefix == PrefixViolation::Final => {
+                let summary = format!("{}, before op {index}", result.summary);
+                Err(Analysis { summary, ..result })
             }
             _ => Ok(None),
         }
@@ -165,19 +166,19 @@ fn valid_beginning(
     let least = (len / FIRST_PART).max(1);
     let first = since.max(least);
     let mut valid = None;
-    // Something is to be known even where the time was up too soon.
+    // Use the grace period, so that there is a partial result even when the time has run out.
     let late = budget.late();
     let shorter = successors(Some(first), |part| Some(part / GROWTH)).take_while(|part| *part > 0);
     for part in shorter.filter(|part| *part < len) {
-        valid = look(part, &late.share(SHARE_OF_SHORTER))?;
+        valid = check_prefix(part, &late.share(SHARE_OF_SHORTER))?;
         if valid.is_some() {
             break;
         }
     }
     let longer = successors(Some(first), |part| part.checked_mul(GROWTH)).skip(1);
-    // One that tells nothing need not be the last: of a longer one something may be said.
+    // A longer prefix may be decided although a shorter one was not.
     for part in longer.take_while(|part| since <= least && *part < len && budget.check().is_ok()) {
-        valid = look(part, budget)?.or(valid);
+        valid = check_prefix(part, budget)?.or(valid);
     }
     Ok(valid)
 }

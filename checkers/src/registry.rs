@@ -1,6 +1,4 @@
-//! The models a history can be judged by on its own: `deposed check FILE --model MODEL`.
-//!
-//! Adding one is a line here.
+//! The models available to `deposed check FILE --model MODEL`.
 
 use crate::by_key::ByKey;
 use crate::linearizable::models::{MultiRegister, Register};
@@ -10,34 +8,36 @@ use crate::{
     UniqueIds,
 };
 
-/// What a user may say of a model.
+/// The user's options for a model.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ModelOptions {
     /// Values are `[key, value]` pairs, one object for each key.
     pub keyed: bool,
-    /// The level that is demanded, named as Elle names it; `None`: the model's strongest.
+    /// The consistency level, named as in Elle. `None` selects the model's default.
     pub consistency: Option<String>,
     /// The guarantees to check. Their level applies to transactions if `consistency` is `None`.
     pub guarantees: Guarantees,
 }
 
-/// Makes the checker of a model, or says what is wrong with the options.
+/// Creates the checker of a model, or explains why the options do not apply.
 type Make = fn(&ModelOptions) -> Result<Box<dyn Checker>, String>;
 
-/// A model by its name.
+/// An entry of [`MODELS`].
 pub struct NamedModel {
-    /// Its name.
+    /// The name given to `--model`.
     pub name: &'static str,
-    /// What it judges, in one line.
+    /// A one-line description.
     pub about: &'static str,
     make: Make,
 }
 
-/// The checker of a model by its name: one of [`MODELS`], `semaphore:3` for one of three permits, or `register:0`,
-/// `cas-register:0` and `multi-register:0` for registers that begin with 0. `None` if no model has the name.
+/// Creates the checker for a model, or returns `None` if the name is unknown.
+///
+/// Besides the names in [`MODELS`], this accepts `semaphore:N` for N permits, and `register:N`,
+/// `cas-register:N` and `multi-register:N` for an initial value of N.
 ///
 /// # Errors
-/// If the options make no sense for this model: says what would.
+/// If the options do not apply to the model.
 pub fn checker(name: &str, options: &ModelOptions) -> Option<Result<Box<dyn Checker>, String>> {
     if let Some((model, number)) = name.split_once(':')
         && let Ok(number) = number.parse()
@@ -59,7 +59,7 @@ pub fn checker(name: &str, options: &ModelOptions) -> Option<Result<Box<dyn Chec
     MODELS.iter().find(|model| model.name == name).map(|model| (model.make)(options))
 }
 
-/// A checker of one object that knows no levels: of a keyed history it judges each object.
+/// Boxes a single-object checker without levels, applying it to each key of a keyed history.
 fn by_key(
     options: &ModelOptions,
     checker: impl Checker + 'static,
@@ -68,45 +68,47 @@ fn by_key(
     plain(&ModelOptions { keyed: false, ..options.clone() }, ByKey { checker, keyed })
 }
 
-/// A checker that knows no levels and no keys.
+/// Boxes a checker that takes neither a level nor `--keyed`.
 fn plain(
     options: &ModelOptions,
     checker: impl Checker + 'static,
 ) -> Result<Box<dyn Checker>, String> {
     if let Some(level) = &options.consistency {
-        return Err(format!("this model has no levels of consistency, so not {level:?} either"));
+        return Err(format!("this model has no consistency levels; remove --consistency {level}"));
     }
     if options.keyed {
-        return Err("this model has its keys inside; --keyed makes no sense".into());
+        return Err("this model finds its keys itself; remove --keyed".into());
     }
     Ok(Box::new(checker))
 }
 
-/// A checker of linearizability.
+/// Boxes a linearizability checker.
 fn linearizable(
     options: &ModelOptions,
     model: impl Into<Linearizable>,
 ) -> Result<Box<dyn Checker>, String> {
     match options.consistency.as_deref() {
         None | Some("linearizable") => Ok(Box::new(model.into().keyed(options.keyed))),
-        Some(level) => Err(format!("this model knows one level, linearizable, and not {level:?}")),
+        Some(level) => {
+            Err(format!("this model supports only the level linearizable, not {level:?}"))
+        }
     }
 }
 
-/// A checker of transactions, at a level: strict serializability if none is demanded.
+/// Boxes a transaction checker at the requested level.
 fn transactional<C: Checker + 'static>(
     options: &ModelOptions,
     checker: impl FnOnce(Consistency) -> C,
 ) -> Result<Box<dyn Checker>, String> {
     if options.keyed {
-        return Err("transactions have their keys inside; --keyed makes no sense".into());
+        return Err("transactions name their own keys; remove --keyed".into());
     }
     let level = options.consistency.as_deref().map(Consistency::parse).transpose();
     let level = level.map_err(|unknown| unknown.to_string())?.unwrap_or(options.guarantees.level());
     Ok(Box::new(checker(level)))
 }
 
-/// Every model there is.
+/// All built-in models.
 pub static MODELS: &[NamedModel] = &[
     NamedModel {
         name: "register",
@@ -135,7 +137,7 @@ pub static MODELS: &[NamedModel] = &[
     },
     NamedModel {
         name: "lock",
-        about: "acquire, release by the owner alone (its process, or a name given or told); linearizable",
+        about: "acquire, release by the owner alone (its process, or a client name); linearizable",
         make: |options| linearizable(options, ModelKind::Lock),
     },
     NamedModel {
@@ -178,7 +180,7 @@ pub static MODELS: &[NamedModel] = &[
     },
     NamedModel {
         name: "set-full",
-        about: "a set by all of its reads: nothing acknowledged is lost",
+        about: "a grow-only set: no acknowledged element is lost",
         make: |options| match options.consistency.as_deref() {
             None => by_key(
                 options,
@@ -191,12 +193,12 @@ pub static MODELS: &[NamedModel] = &[
                     SetFull { linearizable: true, ..SetFull::new(&options.guarantees) },
                 )
             }
-            Some(_) => Err("set-full knows one level: linearizable".into()),
+            Some(_) => Err("set-full supports only the level linearizable".into()),
         },
     },
     NamedModel {
         name: "total-queue",
-        about: "a queue in any order: what was enqueued comes out, and nothing else",
+        about: "an unordered queue: no element is lost or invented",
         make: |options| by_key(options, TotalQueue::new(&options.guarantees)),
     },
     NamedModel {
@@ -211,27 +213,27 @@ pub static MODELS: &[NamedModel] = &[
     },
     NamedModel {
         name: "lease-expiry",
-        about: "keys put under leases that nobody renews: gone with the lease, at most 5 s later",
+        about: "leased keys expire with their lease, at most 5 s late",
         make: |options| plain(options, LeaseExpiry { late_max_ns: 5_000_000_000 }),
     },
     NamedModel {
         name: "availability",
-        about: "the share of the calls that succeeded, of any function; only measures",
+        about: "the fraction of operations that succeeded; only measures",
         make: |options| plain(options, Availability { goal: 0.0 }),
     },
     NamedModel {
         name: "list-append",
-        about: "transactions of appends to lists and reads of them, at a level of consistency",
+        about: "transactions of appends to lists and reads of them, at a consistency level",
         make: |options| transactional(options, |consistency| ListAppend { consistency }),
     },
     NamedModel {
         name: "fenced-lock",
-        about: "locks, leases, fencing tokens and failover: what a deposed holder could still do",
+        about: "locks, leases, fencing tokens and failover",
         make: |options| plain(options, Fencing::new(&options.guarantees)),
     },
     NamedModel {
         name: "rw-register",
-        about: "transactions of writes to registers and reads of them, at a level of consistency",
+        about: "transactions of writes to registers and reads of them, at a consistency level",
         make: |options| transactional(options, |consistency| RwRegister { consistency }),
     },
     NamedModel {
@@ -241,7 +243,7 @@ pub static MODELS: &[NamedModel] = &[
     },
     NamedModel {
         name: "bank:overdraft",
-        about: "the same, of accounts whose balances may be negative",
+        about: "like bank, but balances may be negative",
         make: |options| by_key(options, Bank { negative_balances: true, ..Bank::default() }),
     },
     NamedModel {
@@ -258,7 +260,6 @@ mod tests {
     use super::*;
     use crate::{Budget, Verdict};
 
-    /// Every model of the list has a checker under its name.
     #[test]
     fn every_model_has_a_checker() {
         for model in MODELS {
@@ -271,7 +272,6 @@ mod tests {
         }
     }
 
-    /// A negative balance is wrong unless the model says otherwise.
     #[test]
     fn a_bank_may_allow_overdrafts() {
         let balances = Value::Map(vec![(0.into(), (-5).into()), (1.into(), 15.into())]);
@@ -286,7 +286,6 @@ mod tests {
         assert_eq!(verdict("bank:overdraft"), Verdict::Valid);
     }
 
-    /// A semaphore has as many permits as its name says.
     #[test]
     fn a_semaphore_has_as_many_permits_as_its_name_says() {
         let acquire =

@@ -1,7 +1,6 @@
-//! How fencing, leases and failover stand in a history: what clients ask and are told, and what was
-//! collected of others' logs after the run.
+//! The payloads of lock, lease and failover operations, and of the logs collected after a run.
 //!
-//! Calls of clients have `[resource, payload]` as value:
+//! The value of a client operation is `[resource, payload]`:
 //!
 //! | f              | invocation                    | ok                                          |
 //! |----------------|-------------------------------|---------------------------------------------|
@@ -12,15 +11,14 @@
 //! | `append`       | `{"id", "value"}`             | a [`Served`] with that id                   |
 //! | `read`         | nil                           | an [`Observation`]                          |
 //!
-//! A write that the resource refused for its token is a `fail` with the error [`STALE_TOKEN`]. A `renew` that fails ends
-//! a hold without a lease: whoever asked may have been told that it holds nothing.
+//! A write rejected because of its token is a `fail` with the error [`STALE_TOKEN`].
 //!
-//! Logs are events of [`Process::Log`], all `info`, each a [`LogEvent`]. They stand behind the
-//! run, with the time of their collection; *when* something happened is a [`Stamp`] inside.
+//! Each [`LogEvent`] is an `info` event of [`Process::Log`]. Collected logs follow the run in the
+//! history, so the time at which an entry happened is a [`Stamp`] in its payload.
 
 use crate::{History, Op, OpRef, OpType, Process, Value, ValueRef};
 
-/// What the events of each function look like, as JSON.
+/// An example value for each function, as JSON.
 const SHAPES: &[(&str, &str)] = &[
     ("acquire", r#"["lock", null], answered by ["lock", {"token": 33, "lease_ms": 10000}]"#),
     ("renew", r#"["lock", {"token": 33}], answered by ["lock", {"token": 33, "lease_ms": 10000}]"#),
@@ -42,168 +40,169 @@ const SHAPES: &[(&str, &str)] = &[
     ("led", r#"{"node": "n1", "epoch": 5, "from_ns": 0, "to_ns": 1000, "error_ns": 10}"#),
 ];
 
-/// What the value of a function's events looks like, if it is one of these.
+/// Returns an example value for a fencing function, for error messages.
 pub fn shape_of(f: &str) -> Option<&'static str> {
     SHAPES.iter().find(|(name, _)| *name == f).map(|(_, shape)| *shape)
 }
 
-/// The `error` of a write that the resource refused because it knew a newer token.
+/// The `error` of a write that the resource rejected because it had seen a newer token.
 pub const STALE_TOKEN: &str = "stale-token";
 
-/// A moment of the run's clock, as far as it is known.
+/// A timestamp from another clock, converted to the run's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Stamp {
-    /// Nanoseconds since the start of the run: the reading of another clock, converted.
+    /// Nanoseconds since the start of the run.
     pub at_ns: u64,
-    /// The true moment is at most so far away, before or after.
+    /// The maximum error in either direction, in nanoseconds.
     pub error_ns: u64,
 }
 
 impl Stamp {
-    /// It was not earlier than this.
+    /// Returns the earliest possible true time.
     pub const fn earliest_ns(self) -> u64 {
         self.at_ns.saturating_sub(self.error_ns)
     }
 
-    /// It was not later than this.
+    /// Returns the latest possible true time.
     pub const fn latest_ns(self) -> u64 {
         self.at_ns.saturating_add(self.error_ns)
     }
 }
 
-/// What an `acquire` or a `renew` got: `{"token": 33, "lease_ms": 10000, "valid_until_ns": …}`.
+/// The result of an `acquire` or `renew`: `{"token": 33, "lease_ms": 10000, "valid_until_ns": …}`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Grant {
     /// The fencing token, greater than all before it.
     pub token: i64,
-    /// How long it lasts from when it was granted, by the clock of who granted it; `None`: until it
-    /// is released.
+    /// The length of the lease on the grantor's clock. `None` means that the lock is held until
+    /// released.
     pub lease_ms: Option<u64>,
-    /// Until when the client took it for valid, on the run's clock, if it works that out.
+    /// The time on the run's clock until which the client considers the lease valid, if it computes
+    /// one.
     pub valid_until_ns: Option<u64>,
 }
 
 /// The argument of a `renew` and a `release`: `{"token": 33}`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Token(
-    /// The token of the grant that is meant.
+    /// The token of the grant.
     pub i64,
 );
 
 /// The argument of a `fenced-write`: `{"token": 33, "id": "7-12", "value": 5}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FencedWrite<'a> {
-    /// The token it is made under; `None`: the client has none and shows none.
+    /// The fencing token, if the client has one.
     pub token: Option<i64>,
-    /// Different for every write of a run. A write that is tried again keeps its id.
+    /// The unique id of the write, which retries keep.
     pub id: &'a str,
-    /// What is written.
+    /// The value written.
     pub value: Value,
-    /// The client had looked just before, and held its lease for valid.
+    /// Whether the client had just checked its lease and considered it valid.
     pub believed_valid: bool,
 }
 
-/// Who served a call, as it said itself: `{"id": …, "node": "n2", "epoch": 5, "role": "leader"}`.
-/// It proves that the node acted in that role between invocation and completion.
+/// The node that served an operation: `{"id": …, "node": "n2", "epoch": 5, "role": "leader"}`. It
+/// shows that the node acted in that role between invocation and completion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Served<'a> {
     /// The id of the write, for a write.
     pub id: Option<&'a str>,
     /// The node.
     pub node: &'a str,
-    /// The term, the generation or the token it led under; greater for a later leader.
+    /// The node's term, generation or token, which is greater for each later leader.
     pub epoch: i64,
-    /// Whether it served as a leader; left out for one, `"role": "follower"` for another.
+    /// Whether the node served as leader. True unless `role` says otherwise.
     pub leader: bool,
 }
 
-/// What a `read` or a [`LogEvent::Snapshot`] saw of a resource.
+/// The writes that a `read` or [`LogEvent::Snapshot`] observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Seen<'a> {
-    /// The ids of all writes that took effect, in that order, which is evidence too: `"values": ["7-12", …]`.
+    /// The ids of all writes, in the order in which they took effect: `"values": ["7-12", …]`.
     Every(Vec<&'a str>),
     /// The id of the last write that took effect, or nil if none ever did: `"last": "7-12"`.
     Last(Option<&'a str>),
 }
 
-/// The result of a `read`: what was seen, and the fields of [`Served`] if the node told them.
+/// The result of a `read`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observation<'a> {
-    /// What was read.
+    /// The writes observed.
     pub seen: Seen<'a>,
-    /// Who served it.
+    /// The serving node, if the reply has both `node` and `epoch`.
     pub served: Option<Served<'a>>,
 }
 
-/// One line of a log that was collected after the run.
+/// An event of [`Process::Log`]: an entry collected from the system's logs, or a phase marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogEvent<'a> {
     /// `final-phase`: all faults are healed and the store has had time to recover. Reads invoked
     /// after this event are *final reads*. Unlike the other events, it is recorded as it happens.
     FinalPhase,
-    /// A resource's own log, `resource-write`: it was asked for a write. Complete for each resource
-    /// that has one.
+    /// `resource-write`: a write reached a resource. A resource that logs any write must log them
+    /// all.
     Write {
         /// The resource.
         resource: &'a str,
-        /// Its place in the order of this resource.
+        /// The sequence number within the resource.
         seq: u64,
-        /// The token it came with. If it is left out, that of the client's call with this id counts.
+        /// The token. If absent, the token that the client sent with this id is used.
         token: Option<i64>,
-        /// Its id.
+        /// The id of the write.
         id: Option<&'a str>,
-        /// What was written.
+        /// The value written.
         value: Value,
         /// Whether it took effect, or was refused.
         accepted: bool,
-        /// When.
+        /// The time of the write.
         at: Option<Stamp>,
     },
-    /// What a resource (or one copy of it) held when everything had settled, `snapshot`.
+    /// `snapshot`: the contents of one replica of a resource after recovery.
     Snapshot {
         /// The resource.
         resource: &'a str,
-        /// The copy, if there are several.
+        /// The replica, if there are several.
         node: Option<&'a str>,
-        /// The epoch it is of. Of several snapshots only those of the greatest epoch count.
+        /// The replica's epoch. Only snapshots of the greatest epoch count.
         epoch: Option<i64>,
         /// The writes in it, in the field `applied` or `last`.
         seen: Seen<'a>,
-        /// Its contents.
+        /// The stored value.
         value: Value,
     },
-    /// The service granted a token or renewed its grant, `granted`. Complete for each token of
-    /// which it notes any.
+    /// `granted`: the service granted or renewed a token. If one grant of a token is logged, all
+    /// must be.
     Granted {
         /// The resource.
         resource: &'a str,
         /// The token.
         token: i64,
-        /// When.
+        /// The time of the grant.
         at: Option<Stamp>,
     },
-    /// The service took a grant for expired (`expired`) or withdrew it (`revoked`).
+    /// `expired` or `revoked`: the service ended a grant.
     Ended {
         /// The resource.
         resource: &'a str,
         /// The token.
         token: i64,
-        /// It was withdrawn before its time.
+        /// Whether the grant was revoked rather than expired.
         revoked: bool,
-        /// When.
+        /// The time at which it ended.
         at: Option<Stamp>,
     },
-    /// A node held itself entitled to act as leader, `led`.
+    /// `led`: a period in which a node considered itself the leader.
     Led {
         /// The node.
         node: &'a str,
-        /// Its epoch.
+        /// The node's epoch.
         epoch: i64,
-        /// From when, nanoseconds since the start of the run.
+        /// The start, in nanoseconds since the run began.
         from_ns: u64,
-        /// Until when.
+        /// The end, in nanoseconds since the run began.
         to_ns: u64,
-        /// Both bounds are at most so far off.
+        /// The maximum error of both times, in nanoseconds.
         error_ns: u64,
     },
 }
@@ -285,7 +284,7 @@ impl<'h> Fields<'h> {
         self.int(key).and_then(|n| u64::try_from(n).ok())
     }
 
-    /// What may be left out: `None` if something else is in its place.
+    /// Reads an optional field. The outer `None` means that it has the wrong type.
     fn any<T>(self, key: &str, read: impl Fn(Self, &str) -> Option<T>) -> Option<Option<T>> {
         match self.0.get(key) {
             None | Some(ValueRef::Nil) => Some(None),
@@ -322,7 +321,7 @@ impl<'h> Fields<'h> {
 }
 
 impl Grant {
-    /// As it stands in a value.
+    /// Encodes the payload.
     pub fn to_value(&self) -> Value {
         let pairs = Pairs::default().with("token", self.token);
         let pairs = pairs.with_any("lease_ms", self.lease_ms.map(|ms| ms as i64));
@@ -332,7 +331,7 @@ impl Grant {
         }
     }
 
-    /// Reads it back; `None` if it is not in this shape.
+    /// Decodes the payload. Returns `None` if it has the wrong shape.
     pub fn parse(value: ValueRef<'_>) -> Option<Self> {
         let fields = Fields::of(value)?;
         Some(Self {
@@ -344,19 +343,19 @@ impl Grant {
 }
 
 impl Token {
-    /// As it stands in a value.
+    /// Encodes the payload.
     pub fn to_value(self) -> Value {
         Pairs::default().with("token", self.0).map()
     }
 
-    /// Reads it back; `None` if it is not in this shape.
+    /// Decodes the payload. Returns `None` if it has the wrong shape.
     pub fn parse(value: ValueRef<'_>) -> Option<Self> {
         Fields::of(value)?.int("token").map(Self)
     }
 }
 
 impl<'h> FencedWrite<'h> {
-    /// As it stands in a value.
+    /// Encodes the payload.
     pub fn to_value(&self) -> Value {
         Pairs::default()
             .with("token", self.token)
@@ -366,7 +365,7 @@ impl<'h> FencedWrite<'h> {
             .map()
     }
 
-    /// Reads it back; `None` if it is not in this shape.
+    /// Decodes the payload. Returns `None` if it has the wrong shape.
     pub fn parse(value: ValueRef<'h>) -> Option<Self> {
         let fields = Fields::of(value)?;
         Some(Self {
@@ -379,12 +378,12 @@ impl<'h> FencedWrite<'h> {
 }
 
 impl<'h> Served<'h> {
-    /// As it stands in a value.
+    /// Encodes the payload.
     pub fn to_value(&self) -> Value {
         Pairs::default().with_served(Some(self)).map()
     }
 
-    /// Reads it back; `None` if it is not in this shape.
+    /// Decodes the payload. Returns `None` if it has the wrong shape.
     pub fn parse(value: ValueRef<'h>) -> Option<Self> {
         let fields = Fields::of(value)?;
         Some(Self {
@@ -397,13 +396,13 @@ impl<'h> Served<'h> {
 }
 
 impl<'h> Observation<'h> {
-    /// As it stands in a value.
+    /// Encodes the payload.
     pub fn to_value(&self) -> Value {
         let pairs = Pairs::default().with_seen("values", &self.seen);
         pairs.with_served(self.served.as_ref()).map()
     }
 
-    /// Reads it back; `None` if it is not in this shape.
+    /// Decodes the payload. Returns `None` if it has the wrong shape.
     pub fn parse(value: ValueRef<'h>) -> Option<Self> {
         let seen = Fields::of(value)?.seen("values")?;
         Some(Self { seen, served: Served::parse(value) })
@@ -411,7 +410,7 @@ impl<'h> Observation<'h> {
 }
 
 impl<'h> LogEvent<'h> {
-    /// The op that records it.
+    /// Encodes the event as a history op.
     pub fn to_op(&self) -> Op {
         let pairs = Pairs::default();
         let (f, pairs) = match self {
@@ -456,7 +455,7 @@ impl<'h> LogEvent<'h> {
         Op::new(OpType::Info, Process::Log, f, pairs.map())
     }
 
-    /// Reads it back; `None` if it is no event of a log, or not in this shape.
+    /// Decodes an op. Returns `None` if it is not a well-formed log event.
     pub fn parse(op: OpRef<'h>) -> Option<Self> {
         if op.process() != Process::Log {
             return None;
@@ -556,7 +555,6 @@ mod tests {
         ]
     }
 
-    /// What was collected is read back unchanged, also from a file.
     #[test]
     fn log_events_survive_a_history_and_a_file() {
         let events = events();
@@ -574,7 +572,7 @@ mod tests {
         assert_eq!(read, events);
     }
 
-    /// One of each kind that clients have: grants, tokens, writes, who served, what was read.
+    /// Returns an example of every client payload.
     fn payloads() -> Vec<Value> {
         let (grants, write, bare, leader, reads) = samples();
         let mut values: Vec<Value> = grants.iter().map(Grant::to_value).collect();
@@ -608,7 +606,6 @@ mod tests {
         (grants, write, bare, leader, reads)
     }
 
-    /// Payloads of clients are read back unchanged.
     #[test]
     fn payloads_survive_a_history() {
         let (grants, write, bare, leader, reads) = samples();
@@ -624,9 +621,8 @@ mod tests {
         assert_eq!([6, 7].map(|at| Observation::parse(value(at))), reads.map(Some));
     }
 
-    /// What is in another shape, or by another process, is not taken for one of ours.
     #[test]
-    fn other_events_are_no_log_events() {
+    fn other_events_are_not_log_events() {
         let mut ops: Vec<Op> = events().iter().map(LogEvent::to_op).collect();
         for op in &mut ops {
             op.process = Process::Nemesis;

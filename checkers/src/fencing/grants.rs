@@ -1,36 +1,36 @@
-//! Tokens as a service grants them: each once, and each greater than those before.
+//! Checks that the lock service grants unique, increasing tokens.
 
 use rustc_hash::FxHashMap;
 
+use super::explain::Proof;
 use super::facts::{Acquire, Facts, Release};
-use super::found::Found;
-use super::tell::Story;
+use super::findings::Findings;
 use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
 
-/// Judges which tokens were granted when.
-pub(super) fn judge(
+/// Runs the grant checks on every lock.
+pub(super) fn check(
     facts: &Facts<'_>,
     guarantees: &Guarantees,
-    found: &mut Found,
+    findings: &mut Findings,
 ) -> Result<(), Exhausted> {
     let acquires = facts.by_resource(facts.acquires.iter().map(|acquire| acquire.resource))?;
     let releases = facts.by_resource(facts.releases.iter().map(|release| release.resource))?;
     for (number, resource) in facts.resources.iter().enumerate() {
-        let judge = Judge {
+        let sweep = Sweep {
             facts,
             guarantees,
             resource,
-            acquires: acquires.things(number, &facts.acquires),
-            releases: releases.things(number, &facts.releases),
+            acquires: acquires.items(number, &facts.acquires),
+            releases: releases.items(number, &facts.releases),
         };
-        judge.duplicates(found);
-        judge.grant_order(found);
+        sweep.duplicates(findings);
+        sweep.grant_order(findings);
     }
     Ok(())
 }
 
-struct Judge<'a, 'h> {
+struct Sweep<'a, 'h> {
     facts: &'a Facts<'h>,
     guarantees: &'a Guarantees,
     resource: &'h str,
@@ -38,16 +38,16 @@ struct Judge<'a, 'h> {
     releases: Vec<&'a Release>,
 }
 
-impl Judge<'_, '_> {
-    /// Two grants with one token. A holder that asks again and gets the token it still has is
-    /// no harm: the lock is reentrant. It may go by another name after a call of unknown outcome.
-    fn duplicates(&self, found: &mut Found) {
+impl Sweep<'_, '_> {
+    /// Reports tokens granted twice. A holder may reenter its lock and get the same token, even as
+    /// a new process after an indeterminate operation.
+    fn duplicates(&self, findings: &mut Findings) {
         let mut granted: Vec<(i64, &Acquire)> =
             self.acquires.iter().filter_map(|a| Some((a.grant?.token, *a))).collect();
         granted.sort_by_key(|(token, acquire)| (*token, acquire.span.complete));
-        // Where each process gave each token back, once anybody wants to know.
+        // Release invocations by process and token, computed on demand.
         let mut released: Option<FxHashMap<(u32, i64), Vec<u32>>> = None;
-        // How often the holder of the token had acquired it, and since when.
+        // The current holder's number of acquires, and the completion of the first.
         let (mut times, mut since) = (0, 0);
         for pair in granted.windows(2) {
             let [(token, first), (other, second)] = [pair[0], pair[1]];
@@ -73,32 +73,32 @@ impl Judge<'_, '_> {
                 returned >= times
             });
             let is_holder = first.process == second.process
-                || self.facts.succeeds(second.process, first.process, first.span.complete);
+                || self.facts.may_continue(second.process, first.process, first.span.complete);
             if is_holder && !given_back {
                 continue;
             }
             times = 0;
             let name = "duplicate-token";
-            found.note(name, self.guarantees.fencing, None, || {
+            findings.note(name, self.guarantees.fencing, None, || {
                 let witness = [first.span.invoke, second.span.invoke];
                 let summary = format!("token {token} of {} was granted twice", self.resource);
                 let why = if first.process == second.process {
                     format!("Process {} had released it in between.", first.process)
                 } else {
                     format!(
-                        "Processes {} and {} cannot be told apart by {} any more.",
+                        "Processes {} and {} have the same token for {}, so neither can be fenced off.",
                         first.process, second.process, self.resource
                     )
                 };
-                Story::of(self.facts.history, name, Some(self.resource), &witness, summary)
+                Proof::new(self.facts.history, name, Some(self.resource), &witness, summary)
                     .say(why)
                     .end()
             });
         }
     }
 
-    /// A grant that came after another one had returned, with a smaller token.
-    fn grant_order(&self, found: &mut Found) {
+    /// Reports acquires that got a smaller token than one that completed before they began.
+    fn grant_order(&self, findings: &mut Findings) {
         let mut returned: Vec<(u32, i64, u32)> = self
             .acquires
             .iter()
@@ -116,19 +116,17 @@ impl Judge<'_, '_> {
                 }
                 next += 1;
             }
-            let Some((token, before)) =
-                greatest.filter(|(most, _)| *most > grant.token && *most == grant.token)
-            else {
+            let Some((token, before)) = greatest.filter(|(most, _)| *most > grant.token) else {
                 continue;
             };
             let after = acquire.span.invoke;
             let name = "token-grant-order";
-            found.note(name, self.guarantees.fencing, None, || {
+            findings.note(name, self.guarantees.fencing, None, || {
                 let summary = format!(
                     "token {} of {} was granted after token {token}",
                     grant.token, self.resource
                 );
-                Story::of(self.facts.history, name, Some(self.resource), &[before, after], summary)
+                Proof::new(self.facts.history, name, Some(self.resource), &[before, after], summary)
                     .real_time(before, after)
                     .step(
                         after,

@@ -1,23 +1,23 @@
-//! Holds: from when to when somebody certainly held a lock or a lease, and what was made of that.
+//! Checks mutual exclusion, using the intervals in which a lock or lease was certainly held.
 
 use deposed_history::fencing::{Grant, Stamp};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::best::Best;
-use super::facts::{Acquire, Ended, Facts, NONE, Noted, Release, Span};
-use super::found::Found;
+use super::explain::{Proof, duration, label, seconds};
+use super::facts::{Acquire, Ended, Facts, NONE, Release, ServiceEntry, Span};
+use super::findings::Findings;
 use super::owners::{ByToken, Owners, by_token, last_owner, owners};
-use super::tell::{Story, length, seconds, short};
+use super::top_two::TopTwo;
 use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
 
-/// A grant or renewal, and how long it was certainly in force.
+/// The interval in which a grant or renewal was certainly in force.
 ///
-/// It begins with its completion: the holder had it by then. It ends where the holder asked to
-/// release it or for another one, or where its lease may have run out or was revoked. One without a lease also ends
-/// where the service refused to renew it, and where the holder lost its connection (its first operation of unknown
-/// outcome), for a service may end a hold then. That the service held it for expired before its time is
-/// no end: it had promised that time.
+/// It starts at the completion. It ends when the holder invokes a release or acquires another
+/// token, or when the lease may have expired or been revoked. Without a lease, it also ends at an
+/// unsuccessful renewal or the holder's first indeterminate operation, because a service may drop
+/// the locks of a disconnected client. Early expiry by the service does not end it: the full term
+/// was promised.
 #[derive(Debug, Clone, Copy)]
 struct Hold {
     /// The process that holds it.
@@ -27,18 +27,18 @@ struct Hold {
     lease_ms: Option<u64>,
     /// Position before which it was certainly in force.
     end: u32,
-    /// Time before which it was.
+    /// Time before which it was certainly in force.
     end_ns: u64,
-    /// Where the release was invoked, if there was one.
+    /// The invocation of the release, if there was one.
     release: Option<u32>,
     is_renewal: bool,
 }
 
-/// Where grants of each token may have ended.
+/// The operations that may have ended each token's grants.
 struct Releases(ByToken<Release>);
 
 impl Releases {
-    fn of<'a>(all: impl Iterator<Item = &'a Release>) -> Self {
+    fn new<'a>(all: impl Iterator<Item = &'a Release>) -> Self {
         let mut releases = by_token(0);
         for release in all {
             releases.entry((release.resource, release.token)).or_default().push(*release);
@@ -46,8 +46,8 @@ impl Releases {
         Self(releases)
     }
 
-    /// Where the first was invoked that may have ended a grant: one after it was known, one of unknown outcome, or
-    /// one that was under way while it was renewed.
+    /// Returns the first invocation that may have ended a grant: one that follows it, is
+    /// indeterminate, or is concurrent with a renewal.
     fn first(&self, resource: u32, token: i64, grant: &Span, is_renewal: bool) -> Option<u32> {
         let releases = self.0.get(&(resource, token))?;
         let after = releases.partition_point(|release| release.span.invoke < grant.complete);
@@ -59,27 +59,27 @@ impl Releases {
     }
 }
 
-/// How many releases of one token may be under way at once, or of unknown outcome, and still be looked at.
+/// The number of earlier releases of one token searched for concurrent or indeterminate ones.
 const RELEASES_MAX: usize = 64;
 
-/// What each process was granted of each resource.
-struct Granted<'f>(FxHashMap<(u32, u32), Vec<Own<'f>>>);
+/// Successful acquires by lock and process.
+struct Granted<'f>(FxHashMap<(u32, u32), Vec<OwnGrant<'f>>>);
 
 /// One of a process's grants.
-struct Own<'f> {
+struct OwnGrant<'f> {
     acquire: &'f Acquire,
     token: i64,
-    /// The number of the next one that is of another token.
+    /// The index of the next grant with a different token.
     next: usize,
 }
 
 impl<'f> Granted<'f> {
-    fn of(facts: &'f Facts<'_>) -> Self {
-        let mut granted: FxHashMap<(u32, u32), Vec<Own<'f>>> = FxHashMap::default();
+    fn new(facts: &'f Facts<'_>) -> Self {
+        let mut granted: FxHashMap<(u32, u32), Vec<OwnGrant<'f>>> = FxHashMap::default();
         for acquire in &facts.acquires {
             if let Some(grant) = acquire.grant {
                 let of_process = granted.entry((acquire.resource, acquire.process)).or_default();
-                of_process.push(Own { acquire, token: grant.token, next: usize::MAX });
+                of_process.push(OwnGrant { acquire, token: grant.token, next: usize::MAX });
             }
         }
         for of_process in granted.values_mut() {
@@ -91,7 +91,8 @@ impl<'f> Granted<'f> {
         Self(granted)
     }
 
-    /// Where a process asked for what got it another token, and was told so after a position.
+    /// Returns the invocation of a process's first acquire of another token to complete after a
+    /// position.
     fn another(&self, resource: u32, process: u32, token: i64, after: u32) -> Option<u32> {
         let granted = self.0.get(&(resource, process))?;
         let next = granted.partition_point(|own| own.acquire.span.complete <= after);
@@ -101,32 +102,35 @@ impl<'f> Granted<'f> {
     }
 }
 
-/// What the service notes of the ends of grants.
+/// The expiries and revocations in the service's log.
 struct Ends(ByToken<Ended>);
 
 impl Ends {
-    fn of(facts: &Facts<'_>) -> Self {
+    fn new(facts: &Facts<'_>) -> Self {
         let mut ends = by_token(facts.ended.len());
         for ended in &facts.ended {
-            ends.entry((ended.noted.resource, ended.noted.token)).or_default().push(*ended);
+            ends.entry((ended.logged_entry.resource, ended.logged_entry.token))
+                .or_default()
+                .push(*ended);
         }
         Self(ends)
     }
 
-    /// From when on a grant that was asked for at some time may have been revoked.
-    fn revoked(&self, resource: u32, token: i64, asked_ns: u64) -> Option<u64> {
+    /// Returns the earliest time at which a grant requested at the given time may have been
+    /// revoked.
+    fn revoked(&self, resource: u32, token: i64, requested_ns: u64) -> Option<u64> {
         let ends = self.0.get(&(resource, token))?.iter();
         let ends = ends.filter(|ended| ended.revoked);
-        let stamps = ends.map(|ended| ended.noted.at);
-        let after = stamps.filter(|at| at.is_none_or(|at| at.latest_ns() >= asked_ns));
+        let stamps = ends.map(|ended| ended.logged_entry.at);
+        let after = stamps.filter(|at| at.is_none_or(|at| at.latest_ns() >= requested_ns));
         after.map(|at| at.map_or(0, |at| at.earliest_ns())).min()
     }
 }
 
-/// Tokens that were granted or renewed for a time, if any were renewed without one.
+/// Returns the tokens that have a lease. They are only needed if some renewal omits its length.
 fn leased_tokens(facts: &Facts<'_>) -> FxHashSet<(u32, i64)> {
-    let is_silent = |grant: Option<Grant>| grant.is_some_and(|grant| grant.lease_ms.is_none());
-    if !facts.renewals.iter().any(|renewal| is_silent(renewal.grant)) {
+    let omits_lease = |grant: Option<Grant>| grant.is_some_and(|grant| grant.lease_ms.is_none());
+    if !facts.renewals.iter().any(|renewal| omits_lease(renewal.grant)) {
         return FxHashSet::default();
     }
     let acquired = facts.acquires.iter().map(|acquire| (acquire.resource, acquire.grant));
@@ -136,24 +140,24 @@ fn leased_tokens(facts: &Facts<'_>) -> FxHashSet<(u32, i64)> {
     leased.map(|(resource, grant)| (resource, grant.token)).collect()
 }
 
-/// Judges all that has to do with who held what when.
-pub(super) fn judge(
+/// Reports overlapping holds and measures lease handover margins.
+pub(super) fn check(
     facts: &Facts<'_>,
     guarantees: &Guarantees,
-    found: &mut Found,
+    findings: &mut Findings,
 ) -> Result<(), Exhausted> {
-    let (granted, ends) = (Granted::of(facts), Ends::of(facts));
-    let releases = Releases::of(facts.releases.iter());
+    let (granted, ends) = (Granted::new(facts), Ends::new(facts));
+    let releases = Releases::new(facts.releases.iter());
     let nobody_renews = facts.renewals.is_empty() && facts.refused.is_empty();
     let owners = if nobody_renews { Owners::default() } else { owners(facts) };
-    // Who had tokens of a resource, and never this one, asks for what others hold.
+    // A failed renewal ends nothing if its process only ever held other tokens.
     let is_stranger = |refused: &&Release| {
         let of_token = owners.get(&(refused.resource, refused.token));
         granted.0.contains_key(&(refused.resource, refused.process))
             && !of_token.into_iter().flatten().any(|&(_, process)| process == refused.process)
     };
-    let refused = Releases::of(facts.refused.iter().filter(|refused| !is_stranger(refused)));
-    // Of a lease that is renewed without a word about how long, nothing more is certain.
+    let refused = Releases::new(facts.refused.iter().filter(|refused| !is_stranger(refused)));
+    // A lease renewal that omits its length guarantees no additional time.
     let leased = leased_tokens(facts);
     let mut holds: Vec<Vec<Hold>> = vec![Vec::new(); facts.resources.len()];
     let acquired = facts
@@ -166,14 +170,15 @@ pub(super) fn judge(
         .filter_map(|r| Some((r.resource, r.process, r.token, r.span, r.grant?, true)));
     for (resource, process, token, span, grant, is_renewal) in acquired.chain(renewed) {
         let release = releases.first(resource, token, &span, is_renewal);
-        // Whoever renews a grant does it for the one that acquired it, if it is not that one by another name.
+        // A renewal acts on behalf of the acquirer, unless the renewer may be that client
+        // reconnected.
         let acquired = last_owner(&owners, (resource, token), span.invoke).filter(|_| is_renewal);
-        let acquired = acquired.filter(|&(had, owner)| !facts.succeeds(process, owner, had));
+        let acquired = acquired.filter(|&(had, owner)| !facts.may_continue(process, owner, had));
         let (had, owner) = acquired.unwrap_or((span.complete, process));
         let lost_owner = facts.disconnected(owner, had);
         let lost = lost_owner.into_iter().chain(facts.disconnected(process, span.complete));
         let lost = lost.min();
-        // A lease lasts whatever becomes of its holder: that is what it is for.
+        // A lease outlasts its holder's connection.
         let lost = lost.filter(|_| grant.lease_ms.is_none());
 
         // Without times, no lease is certainly in force.
@@ -209,60 +214,61 @@ pub(super) fn judge(
     }
     let leased = holds.iter().flatten().find(|hold| hold.lease_ms.is_some());
     if let Some(hold) = leased.filter(|_| !facts.history.is_timed() && guarantees.checks_leases()) {
-        let reason = "events have no times: whether leases were kept is not to be told";
-        found.undecided.push((hold.grant.invoke, reason.into()));
+        let reason = "events have no timestamps, so leases cannot be checked";
+        findings.undecided.push((hold.grant.invoke, reason.into()));
     }
     for (resource, mut holds) in facts.resources.iter().zip(holds) {
         holds.sort_by_cached_key(|hold| hold.grant.complete);
-        found.count("holds", holds.iter().filter(|hold| !hold.is_renewal).count() as u64);
-        let judge = Judge { facts, guarantees, resource };
-        judge.overlaps(&holds, found);
+        findings.count("holds", holds.iter().filter(|hold| !hold.is_renewal).count() as u64);
+        let sweep = Sweep { facts, guarantees, resource };
+        sweep.overlaps(&holds, findings);
         if facts.history.is_timed() {
-            judge.margins(&holds, found);
+            sweep.margins(&holds, findings);
         }
     }
     Ok(())
 }
 
-struct Judge<'a, 'h> {
+struct Sweep<'a, 'h> {
     facts: &'a Facts<'h>,
     guarantees: &'a Guarantees,
     resource: &'h str,
 }
 
-impl<'h> Judge<'_, 'h> {
-    /// A hold that began while another one was certainly in force. `holds` by completion.
-    fn overlaps(&self, holds: &[Hold], found: &mut Found) {
-        // Times as they grow with the completions: an event cannot be earlier than those before.
+impl<'h> Sweep<'_, 'h> {
+    /// Reports holds that began while another was certainly in force. `holds` is in completion
+    /// order.
+    fn overlaps(&self, holds: &[Hold], findings: &mut Findings) {
+        // Completion times, made monotonic.
         let mut clock = Vec::with_capacity(holds.len());
         let mut now = 0;
         for hold in holds {
             now = hold.grant.end_ns.max(now);
             clock.push(now);
         }
-        // Where each hold ends, as a number of the first hold that begins after that.
+        // The index of the first hold that begins after a given hold ends.
         let end_of = |hold: &Hold| {
             let by_time = clock.partition_point(|&at| at < hold.end_ns);
             by_time.min(holds.partition_point(|other| other.grant.complete < hold.end))
         };
-        // Of those that began before, how long they last.
-        let mut longest = Best::new();
+        // The longest-lasting of the holds begun so far.
+        let mut longest = TopTwo::new();
         for (i, hold) in holds.iter().enumerate() {
             let end = end_of(hold);
             if end <= i {
-                // Over before it was known.
+                // The hold may have ended before its reply arrived.
                 continue;
             }
-            if let Some((other_end, other)) = longest.of_others(hold.owner)
+            if let Some((other_end, other)) = longest.best_excluding(hold.owner)
                 && other_end > i
             {
-                self.overlap(other, hold, found);
+                self.overlap(other, hold, findings);
             }
             longest.add(hold.owner, end, hold);
         }
     }
 
-    fn overlap(&self, first: &Hold, second: &Hold, found: &mut Found) {
+    fn overlap(&self, first: &Hold, second: &Hold, findings: &mut Findings) {
         let (from, history) = (second.grant.end_ns, self.facts.history);
         let last = history.op(history.len() as u32 - 1).time();
         let end_ns = |hold: &Hold| {
@@ -272,65 +278,67 @@ impl<'h> Judge<'_, 'h> {
         let overlap = end_ns(first).min(end_ns(second)).saturating_sub(from);
         let leased = first.lease_ms.is_some();
         let name = if leased { "lease-overlap" } else { "mutual-exclusion" };
-        let claimed = if leased { self.guarantees.checks_leases() } else { self.guarantees.mutex };
+        let is_violation =
+            if leased { self.guarantees.checks_leases() } else { self.guarantees.mutex };
         let (a, b) = (first.grant.invoke, second.grant.invoke);
-        found.note(name, claimed, Some(overlap), || {
+        findings.note(name, is_violation, Some(overlap), || {
             let summary = format!(
                 "{} was held under token {} and token {} at once{}",
                 self.resource,
                 first.token,
                 second.token,
                 if overlap > 0 {
-                    format!(", for {} at least", length(overlap))
+                    format!(", for {} at least", duration(overlap))
                 } else {
                     String::new()
                 }
             );
             let mut witness = vec![a, b];
             witness.extend(first.release);
-            let mut story = Story::of(history, name, Some(self.resource), &witness, summary);
+            let mut proof = Proof::new(history, name, Some(self.resource), &witness, summary);
             if let Some(ms) = first.lease_ms {
-                story = story.say(format!(
-                    "The lease of token {} was asked for at {} for {}, so with clocks that are at \
+                proof = proof.say(format!(
+                    "The lease of token {} was requested at {} for {}, so with clocks that are at \
                      most {} ms apart and drift by at most {} it lasted until {} at least.",
                     first.token,
                     seconds(first.grant.begin_ns),
-                    length(ms.saturating_mul(1_000_000)),
+                    duration(ms.saturating_mul(1_000_000)),
                     self.guarantees.clock_error_ms,
                     self.guarantees.clock_drift,
                     seconds(first.end_ns)
                 ));
             } else if first.release.is_none() {
-                story = story.say(format!("Token {} was not released before that.", first.token));
+                proof = proof.say(format!("Token {} was not released before that.", first.token));
             }
-            let ended = self.facts.ended.iter().map(|ended| ended.noted);
-            let mut ended = ended.filter(|noted| noted.token == first.token);
-            let is_of_it =
-                |noted: &Noted| self.facts.resources[noted.resource as usize] == self.resource;
+            let ended = self.facts.ended.iter().map(|ended| ended.logged_entry);
+            let mut ended = ended.filter(|logged_entry| logged_entry.token == first.token);
+            let is_relevant = |logged_entry: &ServiceEntry| {
+                self.facts.resources[logged_entry.resource as usize] == self.resource
+            };
             let is_before = |at: &Stamp| at.latest_ns() <= from;
-            if let Some(at) = ended.find(is_of_it).and_then(|noted| noted.at).filter(is_before) {
-                story = story.say(format!(
-                    "The service took it for over at {} all the same.",
-                    seconds(at.at_ns)
-                ));
+            if let Some(at) =
+                ended.find(is_relevant).and_then(|logged_entry| logged_entry.at).filter(is_before)
+            {
+                proof = proof
+                    .say(format!("The service nevertheless ended it at {}.", seconds(at.at_ns)));
             }
-            story =
-                story.say(format!("Token {} had been granted by {}.", second.token, seconds(from)));
+            proof =
+                proof.say(format!("Token {} had been granted by {}.", second.token, seconds(from)));
             if let Some(release) = first.release.filter(|_| !leased) {
                 let because = format!(
-                    "{} can be granted only after {}, for there is one holder at a time",
-                    short(history, b),
-                    short(history, release)
+                    "{} can be granted only after {}, because there is one holder at a time",
+                    label(history, b),
+                    label(history, release)
                 );
-                story = story.real_time(b, release).step(release, b, EdgeKind::GrantUse, because);
+                proof = proof.real_time(b, release).step(release, b, EdgeKind::GrantUse, because);
             }
-            story.end()
+            proof.end()
         });
     }
 
-    /// How much time there was between the end of a lease, as its holder may reckon it (from when
-    /// it asked), and the moment in which the next holder knew of its own.
-    fn margins(&self, holds: &[Hold], found: &mut Found) {
+    /// Measures the time from the end of a lease, counted from its request, to the next holder's
+    /// grant.
+    fn margins(&self, holds: &[Hold], findings: &mut Findings) {
         let mut last: Option<(i64, u64, u32)> = None;
         for hold in holds {
             let term_ns = hold.lease_ms.map(|ms| ms.saturating_mul(1_000_000));
@@ -341,7 +349,7 @@ impl<'h> Judge<'_, 'h> {
                 && released > hold.grant.complete
             {
                 let margin = i128::from(hold.grant.end_ns) - i128::from(ends_ns);
-                found.measure(
+                findings.measure(
                     "lease_handover_margin",
                     margin.clamp(i64::MIN.into(), i64::MAX.into()) as i64,
                 );

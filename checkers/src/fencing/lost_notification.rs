@@ -1,11 +1,11 @@
-//! Holders whom nobody told that their hold had ended.
+//! Checks for renewals that succeed after their grant has ended.
 
 use rustc_hash::FxHashMap;
 
+use super::explain::{Proof, duration, label};
 use super::facts::{Acquire, Ended, Facts, NONE, Renewal};
-use super::found::Found;
+use super::findings::Findings;
 use super::owners::{Owners, last_owner, owners};
-use super::tell::{Story, length, short};
 use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
 
@@ -15,15 +15,15 @@ fn acquired<'f>(facts: &'f Facts<'_>) -> Vec<Vec<&'f Acquire>> {
     for acquire in facts.acquires.iter().filter(|acquire| acquire.grant.is_some()) {
         acquired[acquire.resource as usize].push(acquire);
     }
-    for of_one in &mut acquired {
-        of_one.sort_unstable_by_key(|acquire: &&Acquire| acquire.span.complete);
+    for group in &mut acquired {
+        group.sort_unstable_by_key(|acquire: &&Acquire| acquire.span.complete);
     }
     acquired
 }
 
-/// Where somebody else was given what a renewal is about, after its owner and before it began: there is one
-/// holder at a time, so that one's grant had ended.
-fn given_away<'f>(
+/// Returns an acquire by another client between the renewed grant and the renewal. It shows that
+/// the grant had ended, since a lock has one holder.
+fn superseding_grant<'f>(
     facts: &Facts<'_>,
     renewal: &Renewal,
     acquired: &[&'f Acquire],
@@ -35,17 +35,17 @@ fn given_away<'f>(
     let (complete, owner) = last_owner(owners, token, renewal.span.invoke)?;
     let is_later = complete < last.span.invoke;
     let is_another = ![owner, renewal.process].contains(&last.process)
-        && !facts.succeeds(last.process, owner, complete)
+        && !facts.may_continue(last.process, owner, complete)
         && last.grant.is_some_and(|grant| grant.token != renewal.token);
     (is_later && is_another).then_some(last)
 }
 
-/// Renewals that began after the service had ended what they renew, by its own notes or by what it gave
-/// others, and were told all is well.
-pub(super) fn judge(
+/// Reports successful renewals invoked after the service logged the end of the grant or granted the
+/// lock to another client.
+pub(super) fn check(
     facts: &Facts<'_>,
     guarantees: &Guarantees,
-    found: &mut Found,
+    findings: &mut Findings,
 ) -> Result<(), Exhausted> {
     if facts.renewals.is_empty() {
         return Ok(());
@@ -53,50 +53,51 @@ pub(super) fn judge(
     let owners = owners(facts);
     let acquired = acquired(facts);
     let mut ended: FxHashMap<(u32, i64), (u64, u32)> = FxHashMap::default();
-    for Ended { noted, .. } in &facts.ended {
-        let Some(at) = noted.at else { continue };
-        let end = ended.entry((noted.resource, noted.token)).or_insert((u64::MAX, NONE));
+    for Ended { logged_entry, .. } in &facts.ended {
+        let Some(at) = logged_entry.at else { continue };
+        let end =
+            ended.entry((logged_entry.resource, logged_entry.token)).or_insert((u64::MAX, NONE));
         let ns = at.latest_ns();
-        *end = (*end).min((ns, noted.position));
+        *end = (*end).min((ns, logged_entry.position));
     }
     for renewal in facts.renewals.iter().filter(|renewal| renewal.span.is_ok()) {
         let key = (renewal.resource, renewal.token);
         let begin_ns = renewal.span.begin_ns;
         let is_late = |late: &u64| *late > 0;
-        let noted = ended.get(&key).and_then(|&(end_ns, position)| {
+        let logged_entry = ended.get(&key).and_then(|&(end_ns, position)| {
             Some((begin_ns.checked_sub(end_ns).filter(is_late)?, position))
         });
         let to_another = || {
             let of_resource = &acquired[renewal.resource as usize];
-            let given = given_away(facts, renewal, of_resource, &owners)?;
+            let given = superseding_grant(facts, renewal, of_resource, &owners)?;
             Some((begin_ns.saturating_sub(given.span.end_ns), given.span.invoke))
         };
-        let Some((late, position)) = noted.or_else(to_another) else { continue };
+        let Some((late, position)) = logged_entry.or_else(to_another) else { continue };
         let (name, renew) = ("lost-notification", renewal.span.invoke);
-        found.note(name, guarantees.checks_leases(), Some(late), || {
+        findings.note(name, guarantees.checks_leases(), Some(late), || {
             let resource = facts.resources[renewal.resource as usize];
-            let what = match noted {
+            let what = match logged_entry {
                 Some(_) => "the service had ended it",
-                None => "somebody else had been given another one",
+                None => "the lock was granted to another client",
             };
             let summary = format!(
                 "token {} of {resource} was renewed {} after {what}",
                 renewal.token,
-                length(late)
+                duration(late)
             );
-            let (a, b) = (short(facts.history, position), short(facts.history, renew));
-            Story::of(facts.history, name, Some(resource), &[position, renew], summary)
+            let (a, b) = (label(facts.history, position), label(facts.history, renew));
+            Proof::new(facts.history, name, Some(resource), &[position, renew], summary)
                 .step(
                     position,
                     renew,
                     EdgeKind::RealTime,
-                    format!("{a} was {} before {b}", length(late)),
+                    format!("{a} was {} before {b}", duration(late)),
                 )
                 .step(
                     renew,
                     position,
                     EdgeKind::GrantUse,
-                    format!("{b} needs what was over with {a}"),
+                    format!("{b} renews a grant that ended with {a}"),
                 )
                 .end()
         });

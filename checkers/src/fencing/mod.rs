@@ -1,59 +1,35 @@
-//! What a deposed leader or holder can still do: tokens, leases, locks and failover.
+//! The checker for locks, leases, fencing tokens and failover.
 //!
-//! A history tells who was granted which token, what writes a resource accepted under which, who
-//! served what as a leader, and what survived ([`deposed_history::fencing`]). [`Fencing`] looks for
-//! sixteen anomalies in it. A guarantee that is *claimed* and broken is a violation; what is legal
-//! under the [`Guarantees`] and yet dangerous is an *exposure*, measured in the analysis's details; what
-//! the history cannot tell is undecided.
+//! A history records grants, writes, reads and, optionally, logs collected from the system (see
+//! [`deposed_history::fencing`]). [`Fencing`] searches it for the anomalies in [`FENCING_NAMES`],
+//! which `harness/docs/anomalies.md` defines. An anomaly that breaks one of the [`Guarantees`] is a
+//! violation; any other is counted in [`Figures::permitted`].
 //!
-//! | anomaly | when |
-//! |---|---|
-//! | `token-regression` | a resource's log accepts a token right after a greater one |
-//! | `stale-token-accepted` | a write is accepted after a greater token was, or is listed behind one that bears it |
-//! | `stale-token-after-newer-grant` | ... after a greater one was granted, though not yet used |
-//! | `duplicate-token` | two acquires return one token, and the lock was not merely reentered |
-//! | `token-grant-order` | an acquire returns a smaller token than one that had returned before it began |
-//! | `unissued-token` | a token is accepted that nobody can have been given by then |
-//! | `mutual-exclusion` | a lock is granted while another holder certainly holds it |
-//! | `lease-overlap` | the same, while another lease is certainly in force |
-//! | `overclaimed-lease` | a client takes its lease for valid when it is certainly over |
-//! | `use-after-release` | a write is accepted that began after its owner had released |
-//! | `lost-acked-write` | an acknowledged write is in no observation with the last word |
-//! | `duplicate-apply` | a write takes effect twice |
-//! | `dual-leader` | two nodes lead in one epoch, or serve in two epochs at once |
-//! | `dual-leader-effect` | a leader serves after one of a later epoch had |
-//! | `stale-read-under-lease` | a read misses a write acknowledged before it began |
-//! | `lost-notification` | a renewal succeeds that began after the service had ended the grant, or given another one |
+//! Real time, token order and log order are each transitive, so a cycle through two of them implies
+//! a cycle of two operations. Sweeps find those pairs in O(n log n); see `PROOFS.md`.
 //!
-//! Each order involved (of calls in real time, of tokens, of a resource's log) is transitive, so
-//! wherever a set of calls contradicts two of them, two calls do: sweeps that find those pairs find
-//! all there is, in O(n log n). Each is told as the cycle it is.
-//!
-//! **Nobody is blamed for what may not have happened.** A hold begins when its acquire returned and
-//! ends when its release was *invoked*, when its lease may have run out on the worst clocks
-//! claimed or was revoked, when its holder asked for another one, and without a lease also when a renewal did not
-//! succeed or its holder lost its connection. Who lost its connection may come back as another process. An acquire of unknown
-//! outcome holds nothing, but may have got any token. A write of unknown outcome counts as what the resource says of
-//! it, by its log or by what it holds, and is never lost. One that is tried again may have taken effect at first. A moment of another clock counts with its error bound. What a [`Fencing`]
-//! reports is checked by a verifier of its own against the raw history.
+//! Uncertainty never counts against the system. An indeterminate acquire holds nothing but may have
+//! obtained any token, an indeterminate write is never lost, a retried write may have taken effect
+//! on any attempt, and timestamps from other clocks count with their error bounds. An independent
+//! verifier confirms every reported witness against the raw history.
 
-mod best;
+mod explain;
 mod facts;
-mod found;
+mod findings;
 mod grants;
 mod holds;
 mod leaders;
 mod lost_notification;
 mod overclaimed;
 mod owners;
-mod tell;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod top_two;
 mod verify;
 mod writes;
 
-pub use found::NAMES as FENCING_NAMES;
+pub use findings::NAMES as FENCING_NAMES;
 use verify::Verifier;
 
 use std::cell::LazyCell;
@@ -69,9 +45,9 @@ use crate::{
     Analysis, Anomaly, Budget, Checker, Distribution, Figures, Guarantees, Occurrences, Undecided,
 };
 use facts::Facts;
-use found::{Found, NAMES};
+use findings::{Findings, NAMES};
 
-/// Judges histories of locks, leases, fenced writes and failover against what is claimed.
+/// Checks histories of locks, leases, fenced writes and failover against [`Guarantees`].
 #[derive(Debug, Clone, Default)]
 pub struct Fencing {
     guarantees: Guarantees,
@@ -86,19 +62,20 @@ impl Checker for Fencing {
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         with_prefix(
             history,
-            "break no claim",
+            "break no guarantee",
             PrefixViolation::Provisional,
             budget,
             |history, budget| {
-                let found = self.find(history, budget);
-                let judged = found.and_then(|found| self.conclude(history, found, budget));
-                judged.unwrap_or_else(|stop| Analysis::exhausted(self.name(), history, stop))
+                let findings = self.find(history, budget);
+                let analysis =
+                    findings.and_then(|findings| self.conclude(history, findings, budget));
+                analysis.unwrap_or_else(|stop| Analysis::exhausted(self.name(), history, stop))
             },
         )
     }
 }
 
-/// Memory taken for each event: its facts, and the sweeps over them.
+/// The estimated memory per event, for the sweeps and again for the verifier.
 const EVENT_BYTES: u64 = 200;
 
 impl Fencing {
@@ -114,62 +91,62 @@ impl Fencing {
         Self { without_final_reads: true, ..self }
     }
 
-    fn find(&self, history: &History, budget: &Budget) -> Result<Found, Exhausted> {
+    fn find(&self, history: &History, budget: &Budget) -> Result<Findings, Exhausted> {
         let _memory = budget.hold(history.len() as u64 * EVENT_BYTES)?;
-        let facts = Facts::of(history, &self.guarantees, budget)?;
-        type Sweep = fn(&Facts<'_>, &Guarantees, &mut Found) -> Result<(), Exhausted>;
+        let facts = Facts::new(history, &self.guarantees, budget)?;
+        type Sweep = fn(&Facts<'_>, &Guarantees, &mut Findings) -> Result<(), Exhausted>;
         let sweeps: Vec<Sweep> = vec![
-            tokens::judge,
-            grants::judge,
-            holds::judge,
-            overclaimed::judge,
-            lost_notification::judge,
-            writes::judge,
-            leaders::judge,
+            tokens::check,
+            grants::check,
+            holds::check,
+            overclaimed::check,
+            lost_notification::check,
+            writes::check,
+            leaders::check,
         ];
         let swept = in_parallel(budget.threads, sweeps, |sweep| {
             budget.check()?;
-            let mut found = Found::default();
-            sweep(&facts, &self.guarantees, &mut found)?;
-            Ok(found)
+            let mut findings = Findings::default();
+            sweep(&facts, &self.guarantees, &mut findings)?;
+            Ok(findings)
         });
-        let mut found = Found::default();
-        for of_one in swept {
-            found.add(of_one?);
+        let mut findings = Findings::default();
+        for group in swept {
+            findings.add(group?);
         }
         if facts.is_empty() {
             let missing = "no lock was acquired and no write was acknowledged";
-            found.undecided.push((0, Undecided::untested(history, missing).reason));
+            findings.undecided.push((0, Undecided::untested(history, missing).reason));
         }
-        if let Some(&first) = found.unconfirmed_writes.iter().min()
+        if let Some(&first) = findings.unconfirmed_writes.iter().min()
             && self.guarantees.durability
             && !self.without_final_reads
         {
             let reason = format!(
                 "{} may be lost (the first is op {}): no final read, snapshot or log confirms \
                  them; read every key after recovery, following a `final-phase` event",
-                counted(found.unconfirmed_writes.len(), "acknowledged write"),
+                counted(findings.unconfirmed_writes.len(), "acknowledged write"),
                 history.op(first).index()
             );
-            found.undecided.push((0, reason));
+            findings.undecided.push((0, reason));
         }
-        for &position in &facts.oddities {
+        for &position in &facts.malformed {
             let op = history.op(position);
             let (index, process, f) = (op.index(), op.process(), op.f());
-            let mut reason = format!("op {index} ({process}'s {f}) is in no known shape");
+            let mut reason = format!("op {index} ({process}'s {f}) has an unexpected shape");
             if let Some(shape) = shape_of(f) {
-                reason += &format!(", which is {shape}");
+                reason += &format!("; expected {shape}");
             }
-            found.undecided.push((position, reason));
+            findings.undecided.push((position, reason));
         }
-        if let Some(&first) = facts.oddities.iter().min() {
-            if facts.oddity_count > facts.oddities.len() as u64 {
-                let reason = format!("{} such ops in all", facts.oddity_count);
-                found.undecided.push((first, reason));
+        if let Some(&first) = facts.malformed.iter().min() {
+            if facts.malformed_count > facts.malformed.len() as u64 {
+                let reason = format!("{} such ops in all", facts.malformed_count);
+                findings.undecided.push((first, reason));
             }
-            found.withhold(history, first);
+            findings.withhold(history, first);
         }
-        Ok(found)
+        Ok(findings)
     }
 
     /// Returns the waived guarantee that permits an anomaly; `None` if it is permitted by default.
@@ -190,7 +167,7 @@ impl Fencing {
     fn conclude(
         &self,
         history: &History,
-        mut found: Found,
+        mut findings: Findings,
         budget: &Budget,
     ) -> Result<Analysis, Exhausted> {
         let _memory = budget.hold(history.len() as u64 * EVENT_BYTES)?;
@@ -200,9 +177,9 @@ impl Fencing {
         let (mut count, mut names) = (0, Vec::new());
         let mut figures = Figures::default();
         for name in NAMES {
-            let Some(kind) = found.violations.remove(name) else { continue };
-            let (proven, refused) = prove(verifier()?, kind.told, budget);
-            found.undecided.extend(refused);
+            let Some(kind) = findings.violations.remove(name) else { continue };
+            let (proven, refused) = prove(verifier()?, kind.examples, budget);
+            findings.undecided.extend(refused);
             if proven.is_empty() {
                 continue;
             }
@@ -214,29 +191,29 @@ impl Fencing {
             names.push(format!("{} {name}", kind.count));
             anomalies.extend(proven);
             for size in kind.sizes {
-                found.measure(name, size);
+                findings.measure(name, size);
             }
         }
-        for (name, kind) in std::mem::take(&mut found.exposures) {
-            let (examples, refused) = prove(verifier()?, kind.told, budget);
-            found.undecided.extend(refused);
+        for (name, kind) in std::mem::take(&mut findings.permitted) {
+            let (examples, refused) = prove(verifier()?, kind.examples, budget);
+            findings.undecided.extend(refused);
             let sizes = Distribution::of(&kind.sizes);
-            let exposures =
+            let permitted =
                 Occurrences { count: kind.count, examples, sizes, waived: self.waiver(name) };
-            figures.permitted.insert(name.into(), exposures);
+            figures.permitted.insert(name.into(), permitted);
         }
-        let measures = found.measures.iter();
+        let measures = findings.measures.iter();
         figures.measures =
             measures.map(|(name, values)| ((*name).into(), Distribution::of(values))).collect();
-        figures.counts = found.counts.iter().map(|(name, n)| ((*name).into(), *n)).collect();
-        let get = |name| found.counts.get(name).copied().unwrap_or(0);
+        figures.counts = findings.counts.iter().map(|(name, n)| ((*name).into(), *n)).collect();
+        let get = |name| findings.counts.get(name).copied().unwrap_or(0);
         figures.acknowledged_writes = get("acknowledged_writes");
         let reported = [&figures.violations, &figures.permitted];
         if reported.iter().any(|by_name| by_name.contains_key("lost-acked-write")) {
-            figures.lost_writes = found.lost_writes;
+            figures.lost_writes = findings.lost_writes;
             figures.lost_writes.sort_unstable();
         }
-        figures.dual_leader_windows = found.windows;
+        figures.dual_leader_windows = findings.windows;
         figures.dual_leader_windows.sort_unstable();
         let mut summary = format!(
             "{} holds, {} accepted and {} acknowledged writes, {} reads",
@@ -245,9 +222,9 @@ impl Fencing {
             get("acknowledged_writes"),
             get("reads")
         );
-        let exposed = figures.permitted.iter().map(|(name, all)| format!("{} {name}", all.count));
-        let exposed: Vec<String> = exposed.collect();
-        for (what, names) in [("", names), ("exposed: ", exposed)] {
+        let permitted = figures.permitted.iter().map(|(name, all)| format!("{} {name}", all.count));
+        let permitted: Vec<String> = permitted.collect();
+        for (what, names) in [("", names), ("permitted: ", permitted)] {
             if !names.is_empty() {
                 summary = format!("{summary}; {what}{}", names.join(", "));
             }
@@ -256,21 +233,21 @@ impl Fencing {
         if get("resources_without_lock") > 0 {
             summary += "; token checks against grants could not be made: no guarding lock is known";
         }
-        let undecided = found.undecided.into_iter();
+        let undecided = findings.undecided.into_iter();
         let undecided = undecided.map(|(from, why)| Undecided::since(history, from, why)).collect();
         let analysis = Analysis::from_findings(self.name(), summary, anomalies, undecided);
         Ok(Analysis { anomaly_count: count, figures, ..analysis })
     }
 }
 
-/// Keeps what the verifier confirms, for as long as there is time; the second says what it does not.
+/// Returns the anomalies that the verifier confirms within the budget, and reasons for the others.
 fn prove(
     verifier: &Verifier<'_>,
-    told: Vec<Anomaly>,
+    examples: Vec<Anomaly>,
     budget: &Budget,
 ) -> (Vec<Anomaly>, Vec<(u32, String)>) {
     let (mut proven, mut refused) = (Vec::new(), Vec::new());
-    for anomaly in told {
+    for anomaly in examples {
         if let Err(exhausted) = budget.check() {
             let name = &anomaly.name;
             refused
@@ -281,7 +258,7 @@ fn prove(
             Ok(()) => proven.push(anomaly),
             Err(why) => {
                 let reason = format!(
-                    "a {} that was found did not stand up to its verification ({why}): {CHECKER_BUG}",
+                    "a {} that was found failed verification ({why}): {CHECKER_BUG}",
                     anomaly.name
                 );
                 refused.push((0, reason));

@@ -1,56 +1,56 @@
-//! Clients that take a lease for valid when it is certainly over.
+//! Checks for clients that consider a lease valid after it has certainly expired.
 
 use deposed_history::fencing::{Grant, Stamp};
 
+use super::explain::{Proof, duration, seconds};
 use super::facts::Facts;
-use super::found::Found;
+use super::findings::Findings;
 use super::owners::{ByToken, by_token};
-use super::tell::{Story, length, seconds};
 use crate::Exhausted;
 use crate::Guarantees;
 
-/// Judges what clients took their leases for.
-pub(super) fn judge(
+/// Reports `overclaimed-lease` anomalies.
+pub(super) fn check(
     facts: &Facts<'_>,
     guarantees: &Guarantees,
-    found: &mut Found,
+    findings: &mut Findings,
 ) -> Result<(), Exhausted> {
-    Claimed { facts, guarantees }.judge(found);
+    Sweep { facts, guarantees }.check(findings);
     Ok(())
 }
 
-/// What clients took their leases for.
-struct Claimed<'a, 'h> {
+struct Sweep<'a, 'h> {
     facts: &'a Facts<'h>,
     guarantees: &'a Guarantees,
 }
 
-/// The ends of all grants and renewals of one token: position of the invocation, and the latest
-/// end of it and all before it.
+/// For each grant or renewal of a token: its invocation, and the running maximum of the expiry
+/// time.
 type Latest = ByToken<(u32, u64)>;
 
-impl Claimed<'_, '_> {
-    fn judge(&self, found: &mut Found) {
+impl Sweep<'_, '_> {
+    fn check(&self, findings: &mut Findings) {
         let facts = self.facts;
-        let told = facts.acquires.iter().filter_map(|a| Some((a.resource, a.span, a.grant?)));
-        let told = told.chain(
+        let beliefs = facts.acquires.iter().filter_map(|a| Some((a.resource, a.span, a.grant?)));
+        let beliefs = beliefs.chain(
             facts
                 .renewals
                 .iter()
                 .filter_map(|r| Some((r.resource, r.span, Grant { token: r.token, ..r.grant? }))),
         );
-        let told: Vec<_> = told.filter(|(.., grant)| grant.valid_until_ns.is_some()).collect();
-        if told.is_empty() && !facts.writes.iter().any(|write| write.believed_valid) {
+        let beliefs: Vec<_> =
+            beliefs.filter(|(.., grant)| grant.valid_until_ns.is_some()).collect();
+        if beliefs.is_empty() && !facts.writes.iter().any(|write| write.believed_valid) {
             return;
         }
         let latest = self.latest();
-        for (resource, span, grant) in told {
+        for (resource, span, grant) in beliefs {
             let until = span.complete;
             let end = end_before(&latest, resource, grant.token, until);
             if let (Some(valid), Some(end)) = (grant.valid_until_ns, end)
                 && valid > end
             {
-                self.overclaimed(resource, span.invoke, grant.token, valid, end, found);
+                self.overclaimed(resource, span.invoke, grant.token, valid, end, findings);
             }
         }
         for write in facts.writes.iter().filter(|write| write.believed_valid) {
@@ -60,7 +60,7 @@ impl Claimed<'_, '_> {
             if let Some(end) = end_before(&latest, resource, token, span.invoke)
                 && span.begin_ns > end
             {
-                self.overclaimed(resource, span.invoke, token, span.begin_ns, end, found);
+                self.overclaimed(resource, span.invoke, token, span.begin_ns, end, findings);
             }
         }
     }
@@ -70,14 +70,14 @@ impl Claimed<'_, '_> {
         let acquired = self.facts.acquires.iter();
         let acquired = acquired.filter_map(|a| Some((a.resource, a.grant?.token, a.span, a.grant)));
         let renewed = self.facts.renewals.iter().map(|r| (r.resource, r.token, r.span, r.grant));
-        let mut noted: ByToken<Stamp> = by_token(self.facts.acquires.len());
+        let mut logged_entry: ByToken<Stamp> = by_token(self.facts.acquires.len());
         for granted in &self.facts.granted {
-            noted.entry((granted.resource, granted.token)).or_default().extend(granted.at);
+            logged_entry.entry((granted.resource, granted.token)).or_default().extend(granted.at);
         }
         for (resource, token, span, grant) in acquired.chain(renewed) {
-            // What the service noted of it is at least as good as when its answer came.
+            // The service's log may bound the time of the grant more tightly than the reply.
             let of_this =
-                noted.get(&(resource, token)).into_iter().flatten().filter(|at| {
+                logged_entry.get(&(resource, token)).into_iter().flatten().filter(|at| {
                     at.latest_ns() >= span.begin_ns && at.earliest_ns() <= span.end_ns
                 });
             let logged_ns = of_this.map(|at| at.latest_ns()).max();
@@ -107,19 +107,19 @@ impl Claimed<'_, '_> {
         token: i64,
         believed_ns: u64,
         end_ns: u64,
-        found: &mut Found,
+        findings: &mut Findings,
     ) {
         let (name, over) = ("overclaimed-lease", believed_ns - end_ns);
-        found.note(name, self.guarantees.checks_leases(), Some(over), || {
+        findings.note(name, self.guarantees.checks_leases(), Some(over), || {
             let resource = self.facts.resources[resource as usize];
             let summary = format!(
-                "a client held its lease of {resource} under token {token} for valid {} too long",
-                length(over)
+                "a client considered its lease of {resource} (token {token}) valid {} after it expired",
+                duration(over)
             );
-            Story::of(self.facts.history, name, Some(resource), &[position], summary)
+            Proof::new(self.facts.history, name, Some(resource), &[position], summary)
                 .say(format!(
                     "With clocks that are at most {} ms apart and drift by at most {}, every grant \
-                     and renewal of token {token} was over by {}.",
+                     and renewal of token {token} had expired by {}.",
                     self.guarantees.clock_error_ms,
                     self.guarantees.clock_drift,
                     seconds(end_ns)
@@ -130,8 +130,7 @@ impl Claimed<'_, '_> {
     }
 }
 
-/// By when all grants and renewals of a token that began before a position are over; none if
-/// there are none.
+/// Returns the latest expiry of a token's grants and renewals invoked before a position.
 fn end_before(latest: &Latest, resource: u32, token: i64, position: u32) -> Option<u64> {
     let ends = latest.get(&(resource, token))?;
     let before = ends.partition_point(|&(invoke, _)| invoke < position);

@@ -1,19 +1,19 @@
-//! Tokens, and who was granted them.
+//! An index of the processes that were granted each token.
 
 use rustc_hash::{FxBuildHasher, FxHashMap};
 use smallvec::SmallVec;
 
 use super::facts::Facts;
 
-/// What there is of each token of each resource: of nearly every one, a single thing.
+/// Entries by lock and token. Most tokens have exactly one.
 pub(super) type ByToken<T> = FxHashMap<(u32, i64), SmallVec<[T; 1]>>;
 
-/// Room for so many tokens: growing into it would touch twice the memory.
+/// Creates a map with capacity for `tokens` tokens.
 pub(super) fn by_token<T>(tokens: usize) -> ByToken<T> {
     ByToken::with_capacity_and_hasher(tokens, FxBuildHasher)
 }
 
-/// Who was granted each token, in order of completion.
+/// The completion and process of each acquire of a token, in completion order.
 pub(super) type Owners = ByToken<(u32, u32)>;
 
 pub(super) fn owners(facts: &Facts<'_>) -> Owners {
@@ -27,7 +27,7 @@ pub(super) fn owners(facts: &Facts<'_>) -> Owners {
     owners
 }
 
-/// Who had last been granted a token when something began, and since when.
+/// Returns the completion and process of the last acquire of a token before a position.
 pub(super) fn last_owner(owners: &Owners, token: (u32, i64), begun: u32) -> Option<(u32, u32)> {
     let granted = owners.get(&token)?;
     let before = granted.partition_point(|&(complete, _)| complete < begun);

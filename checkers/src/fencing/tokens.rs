@@ -1,4 +1,4 @@
-//! Tokens: who was given which, and what resources made of them.
+//! Checks the tokens of accepted writes against each other and against the grants of their lock.
 
 use std::cell::LazyCell;
 
@@ -6,9 +6,9 @@ use deposed_history::Outcome;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use smallvec::SmallVec;
 
-use super::facts::{Acquire, Facts, NONE, Noted, Release, Renewal, SeenIds, Write};
-use super::found::Found;
-use super::tell::{Story, length, short};
+use super::explain::{Proof, duration, label};
+use super::facts::{Acquire, Facts, NONE, Release, Renewal, SeenIds, ServiceEntry, Write};
+use super::findings::Findings;
 use super::writes::last_snapshots;
 use crate::Guarantees;
 use crate::{EdgeKind, Exhausted};
@@ -16,25 +16,25 @@ use crate::{EdgeKind, Exhausted};
 /// A write with a token that took effect.
 #[derive(Debug, Clone, Copy)]
 struct Accept {
-    /// The line of the log, or the call if the resource has no log.
+    /// The log entry, or the invocation if the resource has no log.
     position: u32,
     token: i64,
-    /// Whoever tells of it tells the token.
-    tells_token: bool,
+    /// Whether the event itself records the token.
+    records_token: bool,
     /// The write, if its id is known.
     id: Option<u32>,
-    /// It took effect no earlier and no later.
+    /// The bounds on when the write took effect.
     earliest_ns: Option<u64>,
     latest_ns: u64,
-    /// Position of one that had taken effect before, with a greater token.
+    /// The position of an earlier accepted write with a greater token.
     newer: Option<u32>,
 }
 
-/// Judges all that has to do with the order of tokens.
-pub(super) fn judge(
+/// Runs the token checks on every resource.
+pub(super) fn check(
     facts: &Facts<'_>,
     guarantees: &Guarantees,
-    found: &mut Found,
+    findings: &mut Findings,
 ) -> Result<(), Exhausted> {
     let acquires = facts.by_resource(facts.acquires.iter().map(|acquire| acquire.resource))?;
     let releases = facts.by_resource(facts.releases.iter().map(|release| release.resource))?;
@@ -45,44 +45,44 @@ pub(super) fn judge(
     let reads = facts.by_resource(facts.reads.iter().map(|read| read.resource))?;
     for (number, resource) in facts.resources.iter().enumerate() {
         let lock = facts.guards[number].map_or(number, |lock| lock as usize);
-        let judge = Judge {
+        let sweep = Sweep {
             facts,
             guarantees,
             number,
             resource,
-            acquires: acquires.things(lock, &facts.acquires),
-            releases: releases.things(lock, &facts.releases),
-            renewals: renewals.things(lock, &facts.renewals),
-            granted: granted.things(lock, &facts.granted),
-            writes: writes.things(number, &facts.writes),
+            acquires: acquires.items(lock, &facts.acquires),
+            releases: releases.items(lock, &facts.releases),
+            renewals: renewals.items(lock, &facts.renewals),
+            granted: granted.items(lock, &facts.granted),
+            writes: writes.items(number, &facts.writes),
         };
         let logged = !facts.logs[number].is_empty();
-        let accepts = if logged { judge.log(found) } else { judge.calls() };
-        found.count("accepted_with_token", accepts.len() as u64);
-        judge.stale(&accepts, found);
-        let snapshots = last_snapshots(snapshots.things(number, &facts.snapshots));
+        let accepts = if logged { sweep.log(findings) } else { sweep.calls() };
+        findings.count("accepted_with_token", accepts.len() as u64);
+        sweep.stale(&accepts, findings);
+        let snapshots = last_snapshots(snapshots.items(number, &facts.snapshots));
         if snapshots.is_empty() {
-            let reads = reads.things(number, &facts.reads);
+            let reads = reads.items(number, &facts.reads);
             let seen = reads.iter().map(|read| (read.span.invoke, &read.seen));
-            judge.stale_as_seen(seen, &accepts, found);
+            sweep.stale_in_observations(seen, &accepts, findings);
         } else {
             let seen = snapshots.iter().map(|snapshot| (snapshot.position, &snapshot.seen));
-            judge.stale_as_seen(seen, &accepts, found);
+            sweep.stale_in_observations(seen, &accepts, findings);
         }
         facts.budget.check()?;
         let Some(first) = accepts.first() else { continue };
         if facts.guards[number].is_none() {
-            judge.unguarded(first.position, found);
+            sweep.unguarded(first.position, findings);
             continue;
         }
-        judge.unissued(&accepts, found);
-        judge.after_newer_grant(&accepts, logged, found);
-        judge.after_release(&accepts, logged, found);
+        sweep.unissued(&accepts, findings);
+        sweep.after_newer_grant(&accepts, logged, findings);
+        sweep.after_release(&accepts, logged, findings);
     }
     Ok(())
 }
 
-struct Judge<'a, 'h> {
+struct Sweep<'a, 'h> {
     facts: &'a Facts<'h>,
     guarantees: &'a Guarantees,
     number: usize,
@@ -90,20 +90,20 @@ struct Judge<'a, 'h> {
     acquires: Vec<&'a Acquire>,
     releases: Vec<&'a Release>,
     renewals: Vec<&'a Renewal>,
-    granted: Vec<&'a Noted>,
+    granted: Vec<&'a ServiceEntry>,
     writes: Vec<&'a Write>,
 }
 
-impl<'h> Judge<'_, 'h> {
-    fn story(&self, name: &str, witness: &[u32], summary: String) -> Story<'h> {
-        Story::of(self.facts.history, name, Some(self.resource), witness, summary)
+impl<'h> Sweep<'_, 'h> {
+    fn proof(&self, name: &str, witness: &[u32], summary: String) -> Proof<'h> {
+        Proof::new(self.facts.history, name, Some(self.resource), witness, summary)
     }
 
     /// Reports that tokens could not be compared with grants. A history without any lock is not
     /// undecided for this reason, because its tokens are the epochs of leaders.
-    fn unguarded(&self, position: u32, found: &mut Found) {
+    fn unguarded(&self, position: u32, findings: &mut Findings) {
         let Self { facts, guarantees, resource, .. } = *self;
-        found.count("resources_without_lock", 1);
+        findings.count("resources_without_lock", 1);
         let why = match guarantees.guards.get(resource) {
             Some(lock) => format!("its lock `{lock}` was never granted"),
             None if facts.acquires.is_empty() && facts.granted.is_empty() => return,
@@ -114,83 +114,83 @@ impl<'h> Judge<'_, 'h> {
                 "token checks could not be made for {resource}: {why}; name the lock that guards \
                  it with --guarantee guard.{resource}=LOCK"
             );
-            found.undecided.push((position, reason));
+            findings.undecided.push((position, reason));
         }
     }
 
-    /// What the resource accepted, by its own log. Notes where that goes back.
-    fn log(&self, found: &mut Found) -> Vec<Accept> {
+    /// Returns the accepted writes according to the resource's log, and reports token regressions.
+    fn log(&self, findings: &mut Findings) -> Vec<Accept> {
         let facts = self.facts;
         let mut accepts: Vec<Accept> = Vec::new();
         let mut greatest: Option<(i64, u32)> = None;
-        let mut bare = 0;
-        for attempt in &facts.attempts[facts.logs[self.number].clone()] {
-            // A resource that does not look at tokens may not log them: then the client says it.
-            let said = attempt.token.or_else(|| self.token(attempt.id?));
+        let mut without_token = 0;
+        for entry in &facts.log_entries[facts.logs[self.number].clone()] {
+            // A resource that ignores tokens may not log them; use the one that the client sent.
+            let said = entry.token.or_else(|| self.token(entry.id?));
             let Some(token) = said else {
-                bare += u64::from(attempt.accepted);
+                without_token += u64::from(entry.accepted);
                 continue;
             };
-            if !attempt.accepted {
+            if !entry.accepted {
                 continue;
             }
-            let begun = attempt.id.map(|id| &facts.fates[id as usize]);
-            let begun = begun.filter(|fate| fate.invoke != NONE).map(|fate| fate.begin_ns);
-            let noted = attempt.at.map(|at| at.earliest_ns());
+            let begun = entry.id.map(|id| &facts.write_states[id as usize]);
+            let begun = begun.filter(|state| state.invoke != NONE).map(|state| state.begin_ns);
+            let logged_entry = entry.at.map(|at| at.earliest_ns());
             let newer = greatest.filter(|(most, _)| *most > token).map(|(_, at)| at);
             if let Some(before) = accepts.last().filter(|before| before.token > token) {
-                self.regression(before, attempt.position, token, found);
+                self.regression(before, entry.position, token, findings);
             }
             if newer.is_none() {
-                greatest = Some((token, attempt.position));
+                greatest = Some((token, entry.position));
             }
             accepts.push(Accept {
-                position: attempt.position,
+                position: entry.position,
                 token,
-                tells_token: attempt.token.is_some(),
-                id: attempt.id,
-                earliest_ns: noted.max(begun),
-                latest_ns: attempt.at.map_or(u64::MAX, |at| at.latest_ns()),
+                records_token: entry.token.is_some(),
+                id: entry.id,
+                earliest_ns: logged_entry.max(begun),
+                latest_ns: entry.at.map_or(u64::MAX, |at| at.latest_ns()),
                 newer,
             });
         }
-        found.count("accepted_without_token", bare);
+        findings.count("accepted_without_token", without_token);
         accepts
     }
 
-    fn regression(&self, before: &Accept, after: u32, token: i64, found: &mut Found) {
-        found.note("token-regression", self.guarantees.fencing, None, || {
+    fn regression(&self, before: &Accept, after: u32, token: i64, findings: &mut Findings) {
+        findings.note("token-regression", self.guarantees.fencing, None, || {
             let summary = format!(
                 "{} accepted token {token} right after token {}",
                 self.resource, before.token
             );
-            let story = self.story("token-regression", &[before.position, after], summary);
-            self.backwards(story, before.position, after).end()
+            let proof = self.proof("token-regression", &[before.position, after], summary);
+            self.backwards(proof, before.position, after).end()
         });
     }
 
-    /// The cycle of two writes that were accepted in the wrong order.
-    fn backwards(&self, story: Story<'h>, newer: u32, older: u32) -> Story<'h> {
+    /// Adds the cycle between two writes that were accepted in the wrong order.
+    fn backwards(&self, proof: Proof<'h>, newer: u32, older: u32) -> Proof<'h> {
         let history = self.facts.history;
-        let (a, b) = (short(history, newer), short(history, older));
-        let story = if history.op(newer).process().client().is_some() {
-            story.real_time(newer, older)
+        let (a, b) = (label(history, newer), label(history, older));
+        let proof = if history.op(newer).process().client().is_some() {
+            proof.real_time(newer, older)
         } else {
             let because = format!("{} handled {a} before {b}", self.resource);
-            story.step(newer, older, EdgeKind::ResourceOrder, because)
+            proof.step(newer, older, EdgeKind::ResourceOrder, because)
         };
-        self.smaller_token(story, newer, older)
+        self.smaller_token(proof, newer, older)
     }
 
-    /// A write under the smaller of two tokens comes first.
-    fn smaller_token(&self, story: Story<'h>, newer: u32, older: u32) -> Story<'h> {
-        let [a, b] = [newer, older].map(|at| short(self.facts.history, at));
-        let because = format!("{b} bears the smaller token, so it may not follow {a}");
-        story.step(older, newer, EdgeKind::TokenOrder, because)
+    /// Adds the constraint that the write with the smaller token comes first.
+    fn smaller_token(&self, proof: Proof<'h>, newer: u32, older: u32) -> Proof<'h> {
+        let [a, b] = [newer, older].map(|at| label(self.facts.history, at));
+        let because = format!("{b} has the smaller token, so it may not follow {a}");
+        proof.step(older, newer, EdgeKind::TokenOrder, because)
     }
 
-    /// What a resource without a log accepted, by what clients were told, in order of invocation. A write that
-    /// was tried before may have taken effect then.
+    /// Returns the accepted writes according to clients, in invocation order. A retried write may
+    /// have taken effect on an earlier attempt.
     fn calls(&self) -> Vec<Accept> {
         let accepted = || {
             self.writes
@@ -198,13 +198,14 @@ impl<'h> Judge<'_, 'h> {
                 .filter(|write| write.span.is_ok())
                 .filter_map(|w| Some((*w, w.token?)))
         };
-        // Of one that was tried under several tokens nobody knows under which it took effect.
-        let is_told = |write: &Write| self.facts.fates[write.id as usize].token.is_some();
-        let told = accepted().filter(|(write, _)| is_told(write));
+        // A write retried with different tokens may have taken effect under any of them.
+        let has_one_token =
+            |write: &Write| self.facts.write_states[write.id as usize].token.is_some();
+        let unambiguous = accepted().filter(|(write, _)| has_one_token(write));
         let mut returned: Vec<(u32, i64, u32)> =
-            told.map(|(w, token)| (w.span.complete, token, w.span.invoke)).collect();
+            unambiguous.map(|(w, token)| (w.span.complete, token, w.span.invoke)).collect();
         returned.sort_unstable();
-        // Of each and all that had returned before: the greatest token.
+        // The running maximum token, in completion order.
         let mut greatest: Vec<(i64, u32)> = Vec::with_capacity(returned.len());
         for &(_, token, invoke) in &returned {
             let before = greatest.last();
@@ -213,15 +214,16 @@ impl<'h> Judge<'_, 'h> {
         }
         let first_tries = LazyCell::new(|| self.first_tries());
         let accept = |(write, token): (&Write, i64)| {
-            let is_first = self.facts.fates[write.id as usize].invoke == write.span.invoke;
+            let is_first = self.facts.write_states[write.id as usize].invoke == write.span.invoke;
             let first = (!is_first).then(|| first_tries.get(&write.id).copied()).flatten();
             let (begun, begun_ns) = first.unwrap_or((write.span.invoke, write.span.begin_ns));
             let before = returned.partition_point(|&(complete, ..)| complete < begun);
-            let newer = before.checked_sub(1).map(|last| greatest[last]).filter(|_| is_told(write));
+            let newer =
+                before.checked_sub(1).map(|last| greatest[last]).filter(|_| has_one_token(write));
             Accept {
                 position: write.span.invoke,
                 token,
-                tells_token: true,
+                records_token: true,
                 id: Some(write.id),
                 earliest_ns: Some(begun_ns),
                 latest_ns: write.span.end_ns,
@@ -231,7 +233,7 @@ impl<'h> Judge<'_, 'h> {
         accepted().map(accept).collect()
     }
 
-    /// By write: position and time of the first try that may have taken effect.
+    /// Returns, by write id, the position and time of the first attempt that did not fail.
     fn first_tries(&self) -> FxHashMap<u32, (u32, u64)> {
         let mut first = FxHashMap::default();
         for write in self.writes.iter().filter(|write| write.span.outcome != Outcome::Fail) {
@@ -240,9 +242,8 @@ impl<'h> Judge<'_, 'h> {
         first
     }
 
-    /// Writes that were accepted although the resource had accepted a newer token, and how long after that at
-    /// least.
-    fn stale(&self, accepts: &[Accept], found: &mut Found) {
+    /// Reports writes accepted after a newer token, with a lower bound on the delay.
+    fn stale(&self, accepts: &[Accept], findings: &mut Findings) {
         let latest = LazyCell::new(|| {
             let latest = accepts.iter().map(|accept| (accept.position, accept.latest_ns));
             latest.collect::<FxHashMap<u32, u64>>()
@@ -252,29 +253,29 @@ impl<'h> Judge<'_, 'h> {
             let newer_ns = latest.get(&newer).copied().filter(|&ns| ns < u64::MAX);
             let after_ns =
                 accept.earliest_ns.zip(newer_ns).map(|(at, newer)| at.saturating_sub(newer));
-            found.note("stale-token-accepted", self.guarantees.fencing, after_ns, || {
+            findings.note("stale-token-accepted", self.guarantees.fencing, after_ns, || {
                 let summary = format!(
                     "{} accepted token {} after it had seen a newer one",
                     self.resource, accept.token
                 );
-                let story = self.story("stale-token-accepted", &[newer, accept.position], summary);
-                self.backwards(story, newer, accept.position).end()
+                let proof = self.proof("stale-token-accepted", &[newer, accept.position], summary);
+                self.backwards(proof, newer, accept.position).end()
             });
         }
     }
 
-    /// The token that a write was made under, if it was one.
+    /// Returns the token of a write, if all of its attempts used the same one.
     fn token(&self, id: u32) -> Option<i64> {
-        self.facts.fates[id as usize].token
+        self.facts.write_states[id as usize].token
     }
 
-    /// Writes that stand behind one with a newer token where all are listed in the order in which they took effect,
-    /// whatever clients were told of them.
-    fn stale_as_seen<'s>(
+    /// Reports writes that a read or snapshot lists after a write with a newer token, whatever
+    /// outcome their clients saw.
+    fn stale_in_observations<'s>(
         &self,
         seen: impl Iterator<Item = (u32, &'s SeenIds)>,
         accepts: &[Accept],
-        found: &mut Found,
+        findings: &mut Findings,
     ) {
         let known = accepts.iter().filter(|accept| accept.newer.is_some());
         let mut known: FxHashSet<Option<u32>> = known.map(|accept| accept.id).collect();
@@ -290,51 +291,53 @@ impl<'h> Judge<'_, 'h> {
                 if !known.insert(Some(id)) {
                     continue;
                 }
-                let [newer, older] = [newer, id].map(|id| self.facts.fates[id as usize].invoke);
-                found.note("stale-token-accepted", self.guarantees.fencing, None, || {
+                let [newer, older] =
+                    [newer, id].map(|id| self.facts.write_states[id as usize].invoke);
+                findings.note("stale-token-accepted", self.guarantees.fencing, None, || {
                     let history = self.facts.history;
-                    let (a, b) = (short(history, newer), short(history, older));
+                    let (a, b) = (label(history, newer), label(history, older));
                     let summary = format!(
                         "{} accepted token {token} after it had seen a newer one",
                         self.resource
                     );
                     let witness = [newer, older, position];
-                    let because = format!("{} lists {a} before {b}", short(history, position));
-                    let story = self.story("stale-token-accepted", &witness, summary);
-                    let story = story.step(newer, older, EdgeKind::ResourceOrder, because);
-                    self.smaller_token(story, newer, older).end()
+                    let because = format!("{} lists {a} before {b}", label(history, position));
+                    let proof = self.proof("stale-token-accepted", &witness, summary);
+                    let proof = proof.step(newer, older, EdgeKind::ResourceOrder, because);
+                    self.smaller_token(proof, newer, older).end()
                 });
             }
         }
     }
 
-    /// Tokens that nobody can have been given before they were used. An indeterminate acquire may
-    /// have got one, any.
-    fn unissued(&self, accepts: &[Accept], found: &mut Found) {
-        let mut known: FxHashSet<i64> = self.granted.iter().map(|noted| noted.token).collect();
+    /// Reports tokens that cannot have been granted before they were used. Each indeterminate
+    /// acquire may have obtained any one token.
+    fn unissued(&self, accepts: &[Accept], findings: &mut Findings) {
+        let mut known: FxHashSet<i64> =
+            self.granted.iter().map(|logged_entry| logged_entry.token).collect();
         known.extend(self.facts.led.iter().map(|led| led.epoch));
-        let mut asked: FxHashMap<i64, u64> =
+        let mut request: FxHashMap<i64, u64> =
             FxHashMap::with_capacity_and_hasher(self.acquires.len(), FxBuildHasher);
         let mut lost: Vec<u64> = Vec::new();
         for acquire in &self.acquires {
             let begin_ns = acquire.span.begin_ns;
             match acquire.grant {
                 Some(grant) => {
-                    let first = asked.entry(grant.token).or_insert(begin_ns);
+                    let first = request.entry(grant.token).or_insert(begin_ns);
                     *first = begin_ns.min(*first);
                 }
                 None => lost.push(begin_ns),
             }
         }
-        // Who is told that a token is renewed had it, wherever it is from.
+        // A successfully renewed token was granted, perhaps before the history began.
         let renewed = self.renewals.iter().filter(|renewal| renewal.grant.is_some());
         for renewal in renewed {
-            asked.entry(renewal.token).or_insert(0);
+            request.entry(renewal.token).or_insert(0);
         }
         lost.sort_unstable();
         let mut unissued: FxHashMap<i64, &Accept> = FxHashMap::default();
-        for accept in accepts.iter().filter(|accept| accept.tells_token) {
-            let from = known.get(&accept.token).map(|_| 0).or(asked.get(&accept.token).copied());
+        for accept in accepts.iter().filter(|accept| accept.records_token) {
+            let from = known.get(&accept.token).map(|_| 0).or(request.get(&accept.token).copied());
             if from.is_none_or(|from| from > accept.latest_ns) {
                 let first = unissued.entry(accept.token).or_insert(accept);
                 if accept.latest_ns < first.latest_ns {
@@ -344,44 +347,44 @@ impl<'h> Judge<'_, 'h> {
         }
         let mut unissued: Vec<&Accept> = unissued.into_values().collect();
         unissued.sort_unstable_by_key(|accept| (accept.latest_ns, accept.position));
-        // Each lost acquire got one token at most, and what was asked early enough for one is so
-        // for all later: taking them in order matches as many as can be.
+        // An acquire early enough for one token is early enough for all later ones, so greedy
+        // matching in time order is maximal.
         let mut matched = 0;
         for accept in unissued {
             if lost.get(matched).is_some_and(|&begin| begin <= accept.latest_ns) {
                 matched += 1;
                 continue;
             }
-            found.note("unissued-token", self.guarantees.fencing, None, || {
+            findings.note("unissued-token", self.guarantees.fencing, None, || {
                 let token = accept.token;
                 let summary =
-                    format!("{} accepted token {token}, which nobody was given", self.resource);
-                self.story("unissued-token", &[accept.position], summary)
+                    format!("{} accepted token {token}, which was never granted", self.resource);
+                self.proof("unissued-token", &[accept.position], summary)
                     .say(format!("No acquire that began before then returned token {token}."))
                     .say(format!(
                         "{} acquires of unknown outcome may have got a token each; other writes \
-                         bear {matched} tokens that only they can have got.",
+                         already account for {matched} of those.",
                         lost.partition_point(|&begin| begin <= accept.latest_ns)
                     ))
                     .end()
             });
         }
-        found.count("tokens_of_lost_acquires", matched as u64);
+        findings.count("tokens_of_lost_acquires", matched as u64);
     }
 
-    /// Writes that were accepted after a newer token had been granted, though not yet used.
-    fn after_newer_grant(&self, accepts: &[Accept], logged: bool, found: &mut Found) {
+    /// Reports writes accepted after a newer token was granted, but before the resource saw it.
+    fn after_newer_grant(&self, accepts: &[Accept], logged: bool, findings: &mut Findings) {
         if !self.facts.history.is_timed() {
             return;
         }
-        let noted =
+        let logged_entry =
             self.granted.iter().filter_map(|n| Some((n.token, n.at?.latest_ns(), n.position)));
         let acquired = self.acquires.iter();
         let acquired =
             acquired.filter_map(|a| Some((a.grant?.token, a.span.end_ns, a.span.invoke)));
-        let mut grants: Vec<(i64, u64, u32)> = acquired.chain(noted).collect();
+        let mut grants: Vec<(i64, u64, u32)> = acquired.chain(logged_entry).collect();
         grants.sort_unstable();
-        // For each: the first to be granted of it and all greater ones.
+        // For each token, the earliest grant of it or any greater token.
         let mut first = grants.iter().map(|&(_, at, who)| (at, who)).collect::<Vec<_>>();
         for i in (1..first.len()).rev() {
             first[i - 1] = first[i - 1].min(first[i]);
@@ -400,36 +403,36 @@ impl<'h> Judge<'_, 'h> {
                 continue;
             }
             let name = "stale-token-after-newer-grant";
-            found.note(name, self.guarantees.validated_tokens, Some(late), || {
+            findings.note(name, self.guarantees.validated_tokens, Some(late), || {
                 let position = accept.position;
                 let summary = format!(
                     "{} accepted token {} {} after a newer one had been granted",
                     self.resource,
                     accept.token,
-                    length(late)
+                    duration(late)
                 );
                 let history = self.facts.history;
-                let (a, b) = (short(history, grant), short(history, position));
-                self.story(name, &[grant, position], summary)
+                let (a, b) = (label(history, grant), label(history, position));
+                self.proof(name, &[grant, position], summary)
                     .step(
                         grant,
                         position,
                         EdgeKind::RealTime,
-                        format!("{a} was over {} before {b}", length(late)),
+                        format!("{a} completed {} before {b}", duration(late)),
                     )
                     .step(
                         position,
                         grant,
                         EdgeKind::TokenOrder,
-                        format!("{b} bears a smaller token than {a} granted"),
+                        format!("{b} has a smaller token than {a} granted"),
                     )
                     .end()
             });
         }
     }
 
-    /// Writes that were accepted and began after their owner had released.
-    fn after_release(&self, accepts: &[Accept], logged: bool, found: &mut Found) {
+    /// Reports accepted writes that were invoked after their process had released the token.
+    fn after_release(&self, accepts: &[Accept], logged: bool, findings: &mut Findings) {
         // Completions of acquires and releases, with the invocation of a release.
         type Ends = SmallVec<[(u32, Option<u32>); 2]>;
         let mut holds: FxHashMap<(u32, i64), Ends> =
@@ -469,9 +472,9 @@ impl<'h> Judge<'_, 'h> {
             if !logged && accept.position != write.span.invoke {
                 continue;
             }
-            let claimed = self.guarantees.fencing && accept.newer.is_some();
+            let is_violation = self.guarantees.fencing && accept.newer.is_some();
             let (name, used) = ("use-after-release", write.span.invoke);
-            found.note(name, claimed, None, || {
+            findings.note(name, is_violation, None, || {
                 let summary = format!(
                     "{} accepted a write under token {token} after its owner had released it",
                     self.resource
@@ -480,11 +483,11 @@ impl<'h> Judge<'_, 'h> {
                 witness.extend(accept.newer);
                 let history = self.facts.history;
                 let because = format!(
-                    "{} needs the token that {} gave back",
-                    short(history, used),
-                    short(history, release)
+                    "{} needs the token that {} released",
+                    label(history, used),
+                    label(history, release)
                 );
-                self.story(name, &witness, summary)
+                self.proof(name, &witness, summary)
                     .real_time(release, used)
                     .step(used, release, EdgeKind::GrantUse, because)
                     .end()

@@ -13,11 +13,11 @@ use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::reservation::ReservedVec;
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
 
-/// Judges `add` (an amount, which may be negative, or a list of amounts added as one) and `read`.
+/// Checks `add` (a possibly negative amount, or a list of amounts added atomically) and `read`.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CounterBounds;
 
-/// What the sweep meets, in the order of the history.
+/// An event of the sweep over the history.
 #[derive(Debug, Clone, Copy)]
 enum Step {
     AddBegins { amount: i128 },
@@ -36,7 +36,7 @@ struct Read {
     upper: i128,
 }
 
-/// What its calls may do.
+/// The functions that this checker understands.
 const FUNCTIONS: &[&str] = &["add", "read"];
 
 impl Checker for CounterBounds {
@@ -51,25 +51,25 @@ impl Checker for CounterBounds {
             PrefixViolation::Final,
             budget,
             |history, budget| {
-                let judged = self.judge(history, budget);
-                Checked::by_functions(self.name(), FUNCTIONS, history, judged)
+                let result = self.analyze(history, budget);
+                Checked::by_functions(self.name(), FUNCTIONS, history, result)
             },
         )
     }
 }
 
 impl CounterBounds {
-    fn judge(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
-        let Collected { mut steps, mut reads, mut odd_reads, odd_add, inexact } =
+    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
+        let Collected { mut steps, mut reads, mut malformed_reads, malformed_add, inexact } =
             collect(history, budget)?;
         steps.sort_by(|(one, _), (other, _)| one.cmp(other))?;
         sweep(&steps, &mut reads, budget)?;
-        // What was added by then is not known.
-        let is_known = |complete: u32| odd_add.is_none_or(|odd| complete < odd);
+        // The sum is unknown after a malformed add.
+        let is_known = |complete: u32| malformed_add.is_none_or(|malformed| complete < malformed);
         reads.retain(|read| is_known(read.complete));
-        odd_reads.retain(|&(_, complete)| is_known(complete));
-        let mut count = odd_reads.len() as u64;
-        let listed = odd_reads.iter().take(LISTED_MAX);
+        malformed_reads.retain(|&(_, complete)| is_known(complete));
+        let mut count = malformed_reads.len() as u64;
+        let listed = malformed_reads.iter().take(LISTED_MAX);
         let mut anomalies: Vec<Anomaly> =
             listed.map(|&(invoke, complete)| not_a_number(history, invoke, complete)).collect();
         budget.check()?;
@@ -80,9 +80,10 @@ impl CounterBounds {
             }
         }
         let mut undecided = Vec::new();
-        if let Some(invoke) = odd_add {
+        if let Some(invoke) = malformed_add {
             let op = history.op(invoke);
-            let reason = format!("op {}: no amounts can be added of {}", op.index(), op.value());
+            let reason =
+                format!("op {}: expected an integer amount, found {}", op.index(), op.value());
             undecided.push(Undecided::since(history, invoke, reason));
         } else if anomalies.is_empty() {
             undecided.extend(untested(history, &["read"]));
@@ -102,25 +103,24 @@ impl CounterBounds {
     }
 }
 
-/// What a history says of a counter.
+/// The counter operations of a history.
 struct Collected {
     /// Adds and reads by position.
     steps: ReservedVec<(u32, Step)>,
     reads: ReservedVec<Read>,
-    /// Invocations and completions of reads whose value is no number.
-    odd_reads: ReservedVec<(u32, u32)>,
-    /// The first add whose amount is none.
-    odd_add: Option<u32>,
-    /// The first read of a number that is not whole, or too big to be exact.
+    /// The invocation and completion of each read that did not return a number.
+    malformed_reads: ReservedVec<(u32, u32)>,
+    /// The first add with a malformed amount.
+    malformed_add: Option<u32>,
+    /// The first read of a fractional or oversized number.
     inexact: Option<u32>,
 }
 
 fn collect(history: &History, budget: &Budget) -> Result<Collected, Exhausted> {
     let (adds, is_read) = (is_f(history, "add"), is_f(history, "read"));
-    // Two for each call.
     let mut steps = ReservedVec::with_capacity(2 * history.calls().len(), budget)?;
-    let (mut reads, mut odd_reads) = (ReservedVec::new(budget), ReservedVec::new(budget));
-    let (mut odd_add, mut inexact) = (None, None);
+    let (mut reads, mut malformed_reads) = (ReservedVec::new(budget), ReservedVec::new(budget));
+    let (mut malformed_add, mut inexact) = (None, None);
     for call in budget.pace(history.calls()) {
         let call = call?;
         if adds(call.invoke) {
@@ -128,7 +128,7 @@ fn collect(history: &History, budget: &Budget) -> Result<Collected, Exhausted> {
                 continue;
             }
             let Some(amount) = amount(history.op(call.invoke).value()) else {
-                odd_add.get_or_insert(call.invoke);
+                malformed_add.get_or_insert(call.invoke);
                 continue;
             };
             steps.push((call.invoke, Step::AddBegins { amount }))?;
@@ -147,7 +147,7 @@ fn collect(history: &History, budget: &Budget) -> Result<Collected, Exhausted> {
                     continue;
                 }
                 _ => {
-                    odd_reads.push((call.invoke, complete))?;
+                    malformed_reads.push((call.invoke, complete))?;
                     continue;
                 }
             };
@@ -157,7 +157,7 @@ fn collect(history: &History, budget: &Budget) -> Result<Collected, Exhausted> {
             reads.push(Read { invoke: call.invoke, complete, value, lower: 0, upper: 0 })?;
         }
     }
-    Ok(Collected { steps, reads, odd_reads, odd_add, inexact })
+    Ok(Collected { steps, reads, malformed_reads, malformed_add, inexact })
 }
 
 /// An amount, or the sum of several that were added as one.
@@ -171,9 +171,8 @@ pub(super) fn amount(value: ValueRef<'_>) -> Option<i128> {
     }
 }
 
-/// One pass with four running sums. A read's lower bound is fixed when it begins, from what is
-/// certain, and lowered by every negative amount that may still be seen until it ends; its upper
-/// bound likewise. `may` sums only grow, so both are differences of sums at its two ends.
+/// Computes the bounds of all reads in one pass. The lower bound is the increments completed before
+/// the read began, plus the decrements invoked before it completed. The upper bound is symmetric.
 fn sweep(steps: &[(u32, Step)], reads: &mut [Read], budget: &Budget) -> Result<(), Exhausted> {
     let (mut certain_plus, mut certain_minus) = (0i128, 0i128);
     let (mut begun_plus, mut begun_minus) = (0i128, 0i128);
@@ -188,8 +187,6 @@ fn sweep(steps: &[(u32, Step)], reads: &mut [Read], budget: &Budget) -> Result<(
                 reads[read].upper = certain_minus;
             }
             Step::ReadEnds { read } => {
-                // Every negative amount begun by now may be seen; those certain at the beginning
-                // must be, and are among them. Likewise for positive ones.
                 reads[read].lower += begun_minus;
                 reads[read].upper += begun_plus;
             }
@@ -209,7 +206,7 @@ fn out_of_bounds(history: &History, read: &Read) -> Anomaly {
             introduction(history, 1, invoke, &format!("read {value}")),
             format!(
                 "The adds that completed before T1 began, and any choice of those that were \
-                 under way or indeterminate, make {lower} at the least and {upper} at the most: \
+                 concurrent or indeterminate, make {lower} at the least and {upper} at the most: \
                  a contradiction."
             ),
         ],
@@ -223,10 +220,10 @@ fn not_a_number(history: &History, invoke: u32, complete: u32) -> Anomaly {
     Anomaly {
         name: "counter-not-a-number".into(),
         key: None,
-        summary: format!("process {process} read {seen}, which is no whole number"),
+        summary: format!("process {process} read {seen}, which is not an integer"),
         sentences: vec![
             introduction(history, 1, invoke, &format!("read {seen}")),
-            "No sum of amounts is that: a contradiction.".into(),
+            "A sum of integers is an integer: a contradiction.".into(),
         ],
         witness: vec![invoke],
         edges: Vec::new(),

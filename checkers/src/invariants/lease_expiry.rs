@@ -1,13 +1,9 @@
-//! What was put under a lease goes with the lease: not before its end, and not long after.
+//! The lease expiry checker: a leased key disappears neither before its lease ends nor long after.
 //!
-//! A lease that nobody renews begins somewhere between the invocation and the completion of the call
-//! that was given it, and so ends between the same two moments, a lease later. Whoever sees the key gone
-//! before the first has lost it too early; whoever sees it there for long after the second has a lease
-//! that does not end.
-//!
-//! Stores let leases begin anew when somebody else leads. So a lease is given its whole length again
-//! after every fault by which that may have come about: after all that were applied, but `clock`. One that
-//! was not seen to be healed may go on for ever. A lease whose begin is not known is not judged.
+//! A lease starts between the invocation and completion of its put, which bounds its end. Stores
+//! restart leases when the leader changes, so every applied fault except `clock` extends a lease to
+//! its full length after the heal, or indefinitely if the heal is unproven. Leases whose start is
+//! unknown are not checked.
 
 use deposed_history::{Call, Effect, Episode, History, Outcome, Value, ValueRef, episodes};
 
@@ -18,34 +14,34 @@ use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::reservation::Reservation;
 use crate::{Analysis, Anomaly, Budget, Checker, Distribution, Exhausted, Figures, Undecided};
 
-/// The fault that makes nobody else lead.
+/// The fault that cannot cause a leader change.
 const HARMLESS: &str = "clock";
 
-/// How much shorter a lease may be by the run's clock than by another: clocks are not that exact.
+/// The fraction by which a lease may end early because of clock drift.
 const SHORTER: f64 = 0.01;
 
-/// Judges `put-leased` of `[key, {lease_ms}]`, whose completed value has the length that was granted,
-/// and `read` of `[key, value]`, where `nil` is gone. Each key is put once and never renewed.
+/// Checks `put-leased [key, {lease_ms}]`, which returns the granted length, and `read [key,
+/// value]`, where `nil` means absent. Each key is put once and never renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseExpiry {
-    /// How long after its end a key may still be there.
+    /// The time for which a key may outlive its lease, in nanoseconds.
     pub late_max_ns: u64,
 }
 
 const FUNCTIONS: &[&str] = &["put-leased", "read"];
 
-/// A key and the lease it is under. Times are of the run, in nanoseconds.
+/// The lease of a key. Times are nanoseconds since the start of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Lease {
     /// Position of the invocation of its put.
     put: u32,
     length_ns: u64,
-    /// It does not end before.
+    /// The earliest possible expiry.
     earliest_ns: u64,
-    /// It ends before, as far as it is not extended.
+    /// The latest possible expiry, unless a fault extends it.
     latest_ns: u64,
-    /// When its key was known to be there.
-    there_ns: u64,
+    /// The time at which the put was acknowledged.
+    acknowledged_ns: u64,
 }
 
 /// A definite read of a key.
@@ -54,7 +50,7 @@ struct Read {
     invoke: u32,
     begin_ns: u64,
     end_ns: u64,
-    there: bool,
+    present: bool,
 }
 
 impl Lease {
@@ -69,31 +65,31 @@ impl Lease {
             length_ns,
             earliest_ns: asked.saturating_add(shortest_ns),
             latest_ns: given.saturating_add(length_ns),
-            there_ns: given,
+            acknowledged_ns: given,
         })
     }
 
-    /// When it ends at the latest, with what faults may have added. `None` if that never comes.
+    /// Returns the latest expiry including extensions by faults, or `None` if it is unbounded.
     fn due_ns(&self, late_max_ns: u64, faults: &[&Episode]) -> Option<u64> {
         let mut due = self.latest_ns;
         for fault in faults {
             if fault.begin.time > due.saturating_add(late_max_ns) {
                 continue;
             }
-            // One that was healed before the lease was given makes no difference here.
+            // A fault healed before the grant does not change the maximum.
             due = due.max(healed_ns(fault)?.saturating_add(self.length_ns));
         }
         Some(due)
     }
 }
 
-/// From when on a fault was certainly not in force any more.
+/// Returns the time at which a fault was proven healed.
 fn healed_ns(fault: &Episode) -> Option<u64> {
     let healed = fault.healed.map(|healed| healed.time);
     healed.filter(|_| fault.is_healed())
 }
 
-/// Faults after which somebody else may lead, in the order they began.
+/// Returns the faults that may have changed the leader, in order of injection.
 fn faults(episodes: &[Episode]) -> Vec<&Episode> {
     let may_depose = |fault: &&Episode| {
         let applied = fault.effect() != Effect::Skipped;
@@ -102,7 +98,7 @@ fn faults(episodes: &[Episode]) -> Vec<&Episode> {
     episodes.iter().filter(may_depose).collect()
 }
 
-/// What is known of one key.
+/// The operations on one key.
 #[derive(Debug, Default)]
 struct Key {
     puts: u32,
@@ -116,21 +112,21 @@ impl Checker for LeaseExpiry {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let fine = "end their leases in time";
-        with_prefix(history, fine, PrefixViolation::Provisional, budget, |history, budget| {
-            let judged = self.judge(history, budget);
-            Checked::by_functions(self.name(), FUNCTIONS, history, judged)
+        let property = "end their leases in time";
+        with_prefix(history, property, PrefixViolation::Provisional, budget, |history, budget| {
+            let result = self.analyze(history, budget);
+            Checked::by_functions(self.name(), FUNCTIONS, history, result)
         })
     }
 }
 
-/// Bytes a read takes, as the vector of those of a key grows.
+/// The memory per read, allowing for vector growth.
 const BYTES_PER_READ: u64 = 2 * size_of::<Read>() as u64;
 
 impl LeaseExpiry {
-    fn judge(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
+    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
         if !history.is_timed() {
-            let why = "events have no times: when leases ended is not to be told";
+            let why = "events have no timestamps, so lease expiry cannot be checked";
             let open = vec![Undecided::untested(history, why)];
             return Ok(Analysis::from_findings(self.name(), "no times", Vec::new(), open));
         }
@@ -141,7 +137,7 @@ impl LeaseExpiry {
         let (mut leases, mut ended, mut outlived) = (0u64, 0u64, Vec::new());
         for key in budget.pace(keys.iter()) {
             let (name, key) = key?;
-            // Whoever put it again, or may have, gave it another lease.
+            // A second put, even an indeterminate one, may have replaced the lease.
             let once = key.puts == 1;
             let Some(lease) = key.lease.filter(|_| once) else { continue };
             leases += 1;
@@ -149,8 +145,8 @@ impl LeaseExpiry {
             let due = lease.due_ns(self.late_max_ns, &faults);
             let after = |read: &&Read| due.is_some_and(|due| read.begin_ns > due);
             ended += u64::from(key.reads.iter().any(|read| after(&read)));
-            let mut there = key.reads.iter().filter(after).filter(|read| read.there);
-            let last = there.next_back();
+            let mut present = key.reads.iter().filter(after).filter(|read| read.present);
+            let last = present.next_back();
             if let (Some(last), Some(due)) = (last, due) {
                 let late_ns = last.begin_ns.saturating_sub(due);
                 outlived.push(i64::try_from(late_ns).unwrap_or(i64::MAX));
@@ -171,10 +167,10 @@ impl LeaseExpiry {
         }
         let mut undecided = Vec::new();
         if ended == 0 && anomalies.is_empty() {
-            let none = "no key was looked at after the end of its lease";
+            let none = "no key was read after the end of its lease";
             undecided.push(Undecided::untested(history, none));
         }
-        let summary = format!("{leases} leases, {ended} of them looked at after their end");
+        let summary = format!("{leases} leases, {ended} of them read after their end");
         let counts = [("leases", leases), ("looked_at_after_their_end", ended)];
         let figures = Figures {
             counts: counts.map(|(name, count)| (name.to_owned(), count)).into(),
@@ -193,13 +189,13 @@ impl LeaseExpiry {
     }
 }
 
-/// Whether a read saw a key gone before its lease could be over.
+/// Returns whether a read found a key absent before its lease could have expired.
 fn lost(lease: &Lease, read: &Read) -> bool {
-    let known = read.begin_ns >= lease.there_ns;
-    !read.there && known && read.end_ns < lease.earliest_ns
+    let known = read.begin_ns >= lease.acknowledged_ns;
+    !read.present && known && read.end_ns < lease.earliest_ns
 }
 
-/// Every key with its lease and what was read of it, in the order of their first calls.
+/// Collects the lease and reads of every key.
 fn collect<'h>(
     history: &'h History,
     budget: &Budget,
@@ -227,7 +223,7 @@ fn collect<'h>(
                 invoke: call.invoke,
                 begin_ns: history.op(call.invoke).time(),
                 end_ns: history.op(complete).time(),
-                there: value.to_value() != Value::Nil,
+                present: value.to_value() != Value::Nil,
             });
         }
     }
@@ -235,9 +231,8 @@ fn collect<'h>(
 }
 
 impl LeaseExpiry {
-    /// Looks at the calls of a witness once more, without anything that was made of them: a lease of this
-    /// key and no other, and a read of it that saw what it is said to have seen, late enough for the lease
-    /// to be over in spite of all faults, or early enough for it not to be.
+    /// Verifies a witness independently against the raw history: the key's only put, and a read
+    /// that found the key too late or missed it too early.
     pub(super) fn confirmed(
         &self,
         history: &History,
@@ -255,8 +250,8 @@ impl LeaseExpiry {
         let alone = puts.filter(|call| call.outcome() != Outcome::Fail).count() == 1;
         let named = (f(put), f(read)) == ("put-leased", "read");
         let both = put.outcome() == Outcome::Ok && read.outcome() == Outcome::Ok;
-        let (Some(given), Some(told)) = (put.complete(), read.complete()) else { return false };
-        let ends = history.op(given).pair().zip(history.op(told).pair());
+        let (Some(given), Some(read_end)) = (put.complete(), read.complete()) else { return false };
+        let ends = history.op(given).pair().zip(history.op(read_end).pair());
         let Some(((_, lease), (_, seen))) = ends.filter(|_| alone && named && both) else {
             return false;
         };
@@ -271,7 +266,7 @@ impl LeaseExpiry {
                 seen.to_value() != Value::Nil && asked_ns > over_ns
             }
             "lease-cut-short" => {
-                let held_ns = time(told).saturating_sub(time(put.invoke));
+                let held_ns = time(read_end).saturating_sub(time(put.invoke));
                 let early = held_ns < lease_ns - (lease_ns as f64 * SHORTER) as u64;
                 seen.to_value() == Value::Nil && early && asked_ns >= given_ns
             }
@@ -280,7 +275,8 @@ impl LeaseExpiry {
     }
 }
 
-/// Until when a key may be there that was under a lease from a moment on: until no fault makes it any more.
+/// Returns the latest time at which a key may exist, extending its lease by faults to a fixed
+/// point.
 fn may_last_until(from_ns: u64, lease_ns: u64, late_ns: u64, episodes: &[Episode]) -> u64 {
     let mut until_ns = from_ns.saturating_add(lease_ns).saturating_add(late_ns);
     loop {
@@ -303,13 +299,13 @@ fn seconds(ns: u64) -> String {
     format!("{:.1} s", ns as f64 / 1e9)
 }
 
-/// What both kinds of anomalies begin with.
+/// Returns the opening sentences of both anomalies.
 fn given(history: &History, key: ValueRef<'_>, lease: &Lease) -> [String; 2] {
     let did = format!("put key {key} under a lease of {}", seconds(lease.length_ns));
     let began = format!(
-        "T1 asked at {} and was told at {}, so the lease began in between. Nobody renewed it.",
+        "T1 was invoked at {} and completed at {}, so the lease began in between. Nobody renewed it.",
         seconds(history.op(lease.put).time()),
-        seconds(lease.there_ns),
+        seconds(lease.acknowledged_ns),
     );
     [introduction(history, 1, lease.put, &did), began]
 }
@@ -326,16 +322,15 @@ fn outlives(
     let mut sentences = given(history, key, lease).to_vec();
     if due_ns > lease.latest_ns {
         sentences.push(format!(
-            "Faults by which another node may have come to lead were over early enough for a lease that \
-             began anew after the last of them to end by {}.",
+            "Even if faults changed the leader and restarted the lease, it expired by {}.",
             seconds(due_ns)
         ));
     } else {
-        sentences.push(format!("So it was over by {}.", seconds(due_ns)));
+        sentences.push(format!("So it expired by {}.", seconds(due_ns)));
     }
     sentences.push(introduction(history, 2, read.invoke, &format!("found key {key} there")));
     sentences.push(format!(
-        "T2 asked at {}, which is {late} later, and the key was still there: the lease did not end.",
+        "T2 was invoked at {}, which is {late} later, and the key was still there: the lease did not end.",
         seconds(read.begin_ns)
     ));
     Anomaly {
@@ -367,11 +362,11 @@ fn cut_short(history: &History, key: ValueRef<'_>, lease: &Lease, read: &Read) -
         sentences: vec![
             put,
             began,
-            format!("So it was not over before {}.", seconds(lease.earliest_ns)),
+            format!("So it could not expire before {}.", seconds(lease.earliest_ns)),
             introduction(history, 2, read.invoke, &format!("found key {key} gone")),
             format!(
-                "T2 asked after the key was known to be there, was told by {} that it is gone, and nobody \
-                 had removed it: the lease ended too early.",
+                "T2 was invoked after T1 completed and returned by {}, and nothing deleted the key: \
+                 the lease ended too early.",
                 seconds(read.end_ns)
             ),
         ],

@@ -1,10 +1,6 @@
-//! What was acknowledged must still be there: checkers that count rather than search.
-//!
-//! - [`SetFull`]: every acknowledged element of a set is seen by every later read.
-//! - [`TotalQueue`]: every acknowledged element comes out, and nothing that was not put in.
-//! - [`CounterBounds`]: every read of a counter lies between what must and what may have been added.
-//! - [`UniqueIds`]: no id is handed out twice.
-//! - [`LeaseExpiry`]: what is under a lease goes with it, not earlier, not much later.
+//! Checkers for invariants that can be decided by counting, without searching for an order. For
+//! example, sets and queues keep their acknowledged elements, counters stay within bounds, ids are
+//! unique, and leases expire on time.
 
 mod bank;
 mod by_value;
@@ -33,7 +29,7 @@ use crate::{Analysis, Occurrences, Undecided, Verdict};
 /// At most this many anomalies of one kind are listed; all are counted.
 const LISTED_MAX: usize = 16;
 
-/// What is said where no call of any of these functions succeeded.
+/// Reports missing evidence if no operation of these functions succeeded.
 fn untested(history: &History, functions: &[&str]) -> Option<Undecided> {
     let are: Vec<_> = functions.iter().map(|name| is_f(history, name)).collect();
     let mut ok = history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
@@ -42,7 +38,7 @@ fn untested(history: &History, functions: &[&str]) -> Option<Undecided> {
         .then(|| Undecided::untested(history, &format!("no {} succeeded", functions.join(" or "))))
 }
 
-/// Tells calls of one function from others, by the positions of their invocations.
+/// Returns a predicate for whether the event at a position has the function `name`.
 fn is_f(history: &History, name: &str) -> impl Fn(u32) -> bool {
     let f = history.symbol(name);
     move |position| Some(history.op(position).f_symbol()) == f

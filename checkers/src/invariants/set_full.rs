@@ -1,18 +1,18 @@
-//! Every acknowledged element of a set is seen by every later read.
+//! The grow-only set checker, after Jepsen's `set-full`.
 //!
-//! `add e` adds one element, `read` completes with the list of all. An element is *known* from the
-//! moment its add is acknowledged or a read that can have seen it completes, whichever is first. Then it is
+//! `add e` adds an element and `read` returns all of them. An element is *known* once its add is
+//! acknowledged or a read returns it. It is then:
 //!
-//! - *lost*, if a read invoked after that misses it, and none that saw it was still to return then;
-//! - *stale*, if some read invoked after that misses it, but a later one sees it, or one at the same time;
-//! - *stable*, if no such read misses it;
-//! - *never read*, if no read saw it or was invoked after it was known (nothing can be said).
+//! - *lost* if a later read misses it, and no concurrent or subsequent read has it;
+//! - *stale* if a later read misses it, but a concurrent or subsequent read has it;
+//! - *stable* if no later read misses it;
+//! - *never read* if no read has it or was invoked after it became known.
 //!
-//! Where the last read misses an element, and only one that began earlier and was slow shows it, nobody can tell stale from
-//! lost: it is counted as stale, and the history is not decided.
+//! The history is undecided if a known element is never read, if it has a final phase without a
+//! successful read, or if the last read misses an element that only a concurrent read has.
 //!
-//! Besides, an element may be *duplicated* within one read, or *unexpected*: seen by a read that was over
-//! before any add of it was invoked.
+//! An element is *duplicated* if one read has it twice, and *unexpected* if a read returns it
+//! before any add of it is invoked.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ use crate::{
     Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Figures, Guarantees, Undecided,
 };
 
-/// Judges a set by all of its reads.
+/// Checks a grow-only set against all of its reads.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SetFull {
     /// Whether a stale element is a violation, as it is for a linearizable set.
@@ -37,14 +37,14 @@ pub struct SetFull {
     pub permits_loss: bool,
 }
 
-/// What became of one element.
+/// The history of one element.
 #[derive(Debug, Clone, Default)]
 struct Element {
-    /// Its first add, if one may have happened.
+    /// The invocation of its first add that did not fail.
     add: Option<u32>,
     /// Position of the event that made it known.
     known: Option<u32>,
-    /// The reads that saw it, as places in the list of reads, ascending.
+    /// The indices of the reads that saw it, ascending.
     seen: Vec<u32>,
     /// A read that saw it more than once.
     duplicated_in: Option<u32>,
@@ -59,17 +59,17 @@ struct Read {
 
 /// The verdict on one element.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Status {
     NeverRead,
     Stable,
-    /// Missed by the read at this place, seen by one that may have come later.
+    /// Missed by the read with this index, but seen by a concurrent or later one.
     Stale(u32),
-    /// Missed by the read at this place and by all that may have come later.
+    /// Missed by the read with this index and by every concurrent or later one.
     Lost(u32),
 }
 
 impl Element {
-    /// A read that saw it, and was over before it was added.
+    /// Returns a read that saw the element and completed before it was added.
     fn unexpected_in(&self, reads: &[Read]) -> Option<u32> {
         let add = self.add.unwrap_or(u32::MAX);
         let mut began = self.seen.iter().copied().take_while(|&at| reads[at as usize].invoke < add);
@@ -77,7 +77,7 @@ impl Element {
     }
 }
 
-/// What its calls may do.
+/// The functions that this checker understands.
 const FUNCTIONS: &[&str] = &["add", "read"];
 
 impl Checker for SetFull {
@@ -86,16 +86,16 @@ impl Checker for SetFull {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let (fine, whole) = ("show only what was added", history.len());
-        with_prefix(history, fine, PrefixViolation::Final, budget, |history, budget| {
-            // What is missing may be seen later.
-            let judged = self.judge(history, history.len() == whole, budget);
-            Checked::by_functions(self.name(), FUNCTIONS, history, judged)
+        let (property, whole) = ("show only what was added", history.len());
+        with_prefix(history, property, PrefixViolation::Final, budget, |history, budget| {
+            // An element missing from a prefix may be seen later.
+            let result = self.analyze(history, history.len() == whole, budget);
+            Checked::by_functions(self.name(), FUNCTIONS, history, result)
         })
     }
 }
 
-/// Bytes that an element takes for each read that saw it, as the list of those grows.
+/// The memory per element and read that saw it, allowing for vector growth.
 const BYTES_PER_SEEN: u64 = 2 * size_of::<u32>() as u64;
 
 impl SetFull {
@@ -104,11 +104,16 @@ impl SetFull {
         Self { linearizable: guarantees.linearizable_reads, permits_loss: !guarantees.durability }
     }
 
-    /// `ends`: there are no more reads.
-    fn judge(&self, history: &History, ends: bool, budget: &Budget) -> Result<Analysis, Exhausted> {
+    /// Checks a history, which is a prefix unless `is_whole`.
+    fn analyze(
+        &self,
+        history: &History,
+        is_whole: bool,
+        budget: &Budget,
+    ) -> Result<Analysis, Exhausted> {
         let _reads = budget.hold((2 * size_of::<Read>() * history.calls().len()) as u64)?;
         let mut memory = Reservation::new(budget);
-        let Reads { reads, odd } = reads(history, budget)?;
+        let Reads { reads, malformed } = reads(history, budget)?;
         let elements = elements(history, &reads, budget, &mut memory)?;
         let mut counts: BTreeMap<&str, u64> =
             ["stable", "stale", "lost", "never_read", "duplicated", "unexpected"]
@@ -143,25 +148,27 @@ impl SetFull {
                 count("duplicated");
                 report(false, &|| duplicated(history, &reads, value, read));
             }
-            let fate = match fate(element, &reads) {
-                // A read of which nothing is known may have seen it again.
-                Fate::Lost(read)
-                    if !ends || odd.is_some_and(|(_, last)| last > reads[read as usize].invoke) =>
+            let status = match status(element, &reads) {
+                // A later or malformed read may have seen it again.
+                Status::Lost(read)
+                    if !is_whole
+                        || malformed
+                            .is_some_and(|(_, last)| last > reads[read as usize].invoke) =>
                 {
-                    Fate::Stale(read)
+                    Status::Stale(read)
                 }
-                fate => fate,
+                status => status,
             };
             if element.known.is_some() {
                 figures.acknowledged_writes += 1;
-                unconfirmed += usize::from(fate == Fate::NeverRead || last_read < final_phase);
+                unconfirmed += usize::from(status == Status::NeverRead || last_read < final_phase);
             }
-            match fate {
-                Fate::NeverRead => count("never_read"),
-                Fate::Stable => count("stable"),
-                Fate::Stale(read) => {
+            match status {
+                Status::NeverRead => count("never_read"),
+                Status::Stable => count("stable"),
+                Status::Stale(read) => {
                     count("stale");
-                    if ends && read as usize + 1 == reads.len() {
+                    if is_whole && read as usize + 1 == reads.len() {
                         doubtful.get_or_insert((value, reads[read as usize].invoke));
                     }
                     let late = history.op(reads[read as usize].invoke).time();
@@ -173,7 +180,7 @@ impl SetFull {
                         });
                     }
                 }
-                Fate::Lost(read) => {
+                Status::Lost(read) => {
                     count("lost");
                     figures.lost_writes.extend(element.add);
                     report(true, &|| missed(history, &reads, value, element, read, "lost-element"));
@@ -182,21 +189,21 @@ impl SetFull {
         }
         let decided = counts["stable"] + counts["stale"] + counts["lost"];
         let mut undecided = Vec::new();
-        if let Some((invoke, _)) = odd {
+        if let Some((invoke, _)) = malformed {
             let op = history.op(invoke);
-            let reason = format!("the read of op {} tells no list of elements", op.index());
+            let reason = format!("the read of op {} did not return a list", op.index());
             undecided.push(Undecided::since(history, invoke, reason));
         } else if let Some((value, invoke)) = doubtful.filter(|_| anomalies.is_empty()) {
             let index = history.op(invoke).index();
             let reason = format!(
                 "{value} may be lost: the last read (op {index}) misses it, and only reads that began \
-                 earlier show it; end a test with a read when all others are over"
+                 earlier show it; end the test with a read after all others have completed"
             );
             undecided.push(Undecided::since(history, invoke, reason));
         } else if decided == 0 && anomalies.is_empty() {
             let none = "no element was both acknowledged and read afterwards";
             undecided.push(Undecided::untested(history, none));
-        } else if ends && unconfirmed > 0 && !self.permits_loss {
+        } else if is_whole && unconfirmed > 0 && !self.permits_loss {
             let elements = counted(unconfirmed, "acknowledged element");
             let reason = format!("{elements} may be lost: no final read succeeded");
             undecided.push(Undecided::whole(history, reason));
@@ -231,15 +238,15 @@ impl SetFull {
 
 /// Completed reads.
 struct Reads {
-    /// Those that tell a list, in the order of their invocations.
+    /// The reads that returned a list, in invocation order.
     reads: Vec<Read>,
-    /// Of those that tell none: the first invocation, and the last completion.
-    odd: Option<(u32, u32)>,
+    /// The first invocation and last completion among the reads that did not.
+    malformed: Option<(u32, u32)>,
 }
 
 fn reads(history: &History, budget: &Budget) -> Result<Reads, Exhausted> {
     let is_read = is_f(history, "read");
-    let (mut reads, mut odd) = (Vec::new(), None);
+    let (mut reads, mut malformed) = (Vec::new(), None);
     for call in budget.pace(history.calls()) {
         let call = call?;
         let ok = call.outcome() == Outcome::Ok && is_read(call.invoke);
@@ -248,11 +255,11 @@ fn reads(history: &History, budget: &Budget) -> Result<Reads, Exhausted> {
         if value.is_nil() || value.as_list().is_some() {
             reads.push(Read { invoke: call.invoke, complete });
         } else {
-            let (first, last) = odd.unwrap_or((call.invoke, complete));
-            odd = Some((first, last.max(complete)));
+            let (first, last) = malformed.unwrap_or((call.invoke, complete));
+            malformed = Some((first, last.max(complete)));
         }
     }
-    Ok(Reads { reads, odd })
+    Ok(Reads { reads, malformed })
 }
 
 /// Every element that was added or seen, in the order of its first appearance.
@@ -301,8 +308,8 @@ fn elements<'h>(
 
 /// Decides one element. The last read that missed it is found by walking back over the reads that
 /// saw it, so all elements together cost no more than the reads are long.
-fn fate(element: &Element, reads: &[Read]) -> Fate {
-    let Some(known) = element.known else { return Fate::NeverRead };
+fn status(element: &Element, reads: &[Read]) -> Status {
+    let Some(known) = element.known else { return Status::NeverRead };
     let first_after = reads.partition_point(|read| read.invoke <= known) as u32;
     let end = reads.len() as u32;
     let mut last_missed = end;
@@ -316,15 +323,15 @@ fn fate(element: &Element, reads: &[Read]) -> Fate {
     // `last_missed` is now the first of the unbroken run of reads at the end that saw it.
     if last_missed <= first_after {
         return if first_after == end && element.seen.is_empty() {
-            Fate::NeverRead
+            Status::NeverRead
         } else {
-            Fate::Stable
+            Status::Stable
         };
     }
     let missed = last_missed - 1;
     let mut seen = element.seen.iter().map(|&at| reads[at as usize].complete);
     let seen_again = seen.any(|complete| complete > reads[missed as usize].invoke);
-    if seen_again { Fate::Stale(missed) } else { Fate::Lost(missed) }
+    if seen_again { Status::Stale(missed) } else { Status::Lost(missed) }
 }
 
 fn missed(
@@ -338,14 +345,15 @@ fn missed(
     let miss = reads[read as usize].invoke;
     let mut add = element.add.unwrap_or(miss);
     let known = element.known.unwrap_or(add);
-    let seer = element.seen.iter().map(|&seen| reads[seen as usize]).find(|r| r.complete == known);
-    if seer.is_none() {
-        // Of several adds the one that had returned.
+    let observer =
+        element.seen.iter().map(|&seen| reads[seen as usize]).find(|r| r.complete == known);
+    if observer.is_none() {
+        // Of several adds, use the one that was acknowledged first.
         let returned = history.calls().iter().find(|call| call.complete() == Some(known));
         add = returned.map_or(add, |call| call.invoke);
     }
-    let seer = seer.map(|seer| seer.invoke);
-    let mut witness: Vec<u32> = [add, miss].into_iter().chain(seer).collect();
+    let observer = observer.map(|observer| observer.invoke);
+    let mut witness: Vec<u32> = [add, miss].into_iter().chain(observer).collect();
     witness.sort_unstable();
     let mut sentences: Vec<String> = (1..)
         .zip(&witness)
@@ -372,20 +380,20 @@ fn missed(
         edges.push(Edge { from, to, kind, because });
     };
     let (adder, reader) = (called(add), called(miss));
-    if let Some(seer) = seer {
-        let because = format!("{} saw the {value} that {adder} added", called(seer));
-        step(add, seer, EdgeKind::WriteRead, because);
+    if let Some(observer) = observer {
+        let because = format!("{} saw the {value} that {adder} added", called(observer));
+        step(add, observer, EdgeKind::WriteRead, because);
     }
-    let before = seer.unwrap_or(add);
+    let before = observer.unwrap_or(add);
     let because = format!("{} had returned before {reader} was invoked", called(before));
     step(before, miss, EdgeKind::RealTime, because);
     let because = format!("{reader} read the set without the {value} that {adder} added");
     step(miss, add, EdgeKind::ReadWrite, because);
     let mut later = element.seen.iter().map(|&at| reads[at as usize].complete);
     let end = if name == "lost-element" {
-        format!("No read that was over later saw {value}: it was lost.")
+        format!("No read that completed later saw {value}: it was lost.")
     } else if later.any(|complete| complete > miss) {
-        format!("A read that was over later saw {value}: this one was stale.")
+        format!("A read that completed later saw {value}: this one was stale.")
     } else {
         format!("It is not known whether a later read saw {value}.")
     };
@@ -428,7 +436,7 @@ fn unexpected(history: &History, read: Read, value: ValueRef<'_>) -> Anomaly {
         sentences: vec![
             introduction(history, 1, read.invoke, &format!("read a set with {value}")),
             format!(
-                "When T1 was over, no add of {value} had been invoked, or all had failed: a contradiction."
+                "When T1 completed, no add of {value} had been invoked, or all had failed: a contradiction."
             ),
         ],
         witness: vec![read.invoke],

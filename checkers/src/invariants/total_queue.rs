@@ -1,6 +1,5 @@
-//! Every acknowledged element comes out of the queue, and nothing comes out that was not put in.
-//!
-//! Order is not judged here: the linearizable `fifo-queue` model does that.
+//! The unordered queue checker, after Jepsen's `total-queue`: every acknowledged element is
+//! dequeued, and only enqueued elements are. The linearizable `fifo-queue` model also checks order.
 
 use std::collections::BTreeMap;
 
@@ -14,48 +13,44 @@ use crate::{
     Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Figures, Guarantees, Undecided,
 };
 
-/// Judges `enqueue v`, `dequeue` (completes with `v`) and `drain` (completes with a list).
+/// Checks `enqueue v`, `dequeue` (returns `v`) and `drain` (returns a list).
 ///
-/// A dequeue or drain that crashed may have taken elements that nobody saw: one for a dequeue, any
-/// number for a drain. So many losses prove nothing. A crashed drain that tells what it had taken
-/// so far (a list as the value of its `info`) took at least that.
-///
-/// What is still inside when a test ends is not lost. So an element is missed only where the queue was found empty
-/// after it had been put in: by a drain, or by a dequeue that got nothing (`nil`, or a failure whose error or value is
-/// `empty` or `exhausted`).
+/// An element is lost only if the queue was found empty after it was enqueued: by a drain, or by a
+/// dequeue that returned `nil` or failed with `empty` or `exhausted`. An indeterminate dequeue
+/// explains one missing element and an indeterminate drain any number; a list in the drain's `info`
+/// event counts as dequeued.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TotalQueue {
     /// Whether durability is waived, so that lost elements are reported but permitted.
     pub permits_loss: bool,
 }
 
-/// What became of one element.
+/// The history of one element.
 #[derive(Debug, Clone, Copy, Default)]
-struct Fate {
+struct Status {
     /// Enqueues that may have happened.
     attempts: u64,
     /// Enqueues that happened.
     acknowledged: u64,
-    /// Those of them after which the queue was found empty.
+    /// Acknowledged enqueues after which the queue was found empty.
     due: u64,
-    /// Times it came out.
+    /// The number of times it was dequeued.
     dequeued: u64,
-    /// The first enqueue of it, and the first that is due.
+    /// The invocations of its first enqueue and first due enqueue.
     enqueue: Option<u32>,
     due_enqueue: Option<u32>,
-    /// Where the call it came out of first was over, and where that was invoked.
+    /// The completion and invocation of the first operation that returned it.
     out: Option<(u32, u32)>,
 }
 
-impl Fate {
-    /// Takes note that it came out of a call.
-    fn comes_out(&mut self, call: Call) {
+impl Status {
+    fn record_dequeue(&mut self, call: Call) {
         self.dequeued += 1;
         let over = call.complete().unwrap_or(call.invoke);
         self.out = self.out.into_iter().chain([(over, call.invoke)]).min();
     }
 
-    /// Times it came out before it can have been put in.
+    /// Returns how many times it was certainly dequeued before being enqueued.
     fn unexpected(&self) -> u64 {
         match (self.enqueue, self.out) {
             (None, _) => self.dequeued,
@@ -65,7 +60,7 @@ impl Fate {
     }
 }
 
-/// What its calls may do.
+/// The functions that this checker understands.
 const FUNCTIONS: &[&str] = &["enqueue", "dequeue", "drain"];
 
 impl Checker for TotalQueue {
@@ -74,12 +69,12 @@ impl Checker for TotalQueue {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let fine = "take out nothing that was not put in";
+        let property = "dequeue only enqueued elements";
         let whole = history.len();
-        with_prefix(history, fine, PrefixViolation::Final, budget, |history, budget| {
-            // What is still inside may come out later.
-            let judged = self.judge(history, history.len() == whole, budget);
-            Checked::by_functions(self.name(), FUNCTIONS, history, judged)
+        with_prefix(history, property, PrefixViolation::Final, budget, |history, budget| {
+            // An element missing from a prefix may be dequeued later.
+            let result = self.analyze(history, history.len() == whole, budget);
+            Checked::by_functions(self.name(), FUNCTIONS, history, result)
         })
     }
 }
@@ -90,27 +85,32 @@ impl TotalQueue {
         Self { permits_loss: !guarantees.durability }
     }
 
-    /// `ends`: nothing comes out any more.
-    fn judge(&self, history: &History, ends: bool, budget: &Budget) -> Result<Analysis, Exhausted> {
-        let (fates, unseen) = collect(history, budget)?;
+    /// Checks a history, which is a prefix unless `is_whole`.
+    fn analyze(
+        &self,
+        history: &History,
+        is_whole: bool,
+        budget: &Budget,
+    ) -> Result<Analysis, Exhausted> {
+        let (statuses, unseen) = collect(history, budget)?;
         let (mut lost, mut unexpected, mut duplicated, mut recovered) = (0, 0, 0, 0);
         let (mut acknowledged, mut inside) = (0, 0);
         let (mut lost_witness, mut unexpected_witness) = (Vec::new(), Vec::new());
-        for (value, fate) in fates.iter() {
-            acknowledged += fate.acknowledged;
-            if ends {
-                let missed = fate.due.saturating_sub(fate.dequeued);
-                inside += fate.acknowledged.saturating_sub(fate.dequeued) - missed;
+        for (value, status) in statuses.iter() {
+            acknowledged += status.acknowledged;
+            if is_whole {
+                let missed = status.due.saturating_sub(status.dequeued);
+                inside += status.acknowledged.saturating_sub(status.dequeued) - missed;
                 lost += missed;
-                lost_witness.extend((missed > 0).then_some((value, *fate)));
+                lost_witness.extend((missed > 0).then_some((value, *status)));
             }
-            if fate.unexpected() > 0 {
-                unexpected += fate.unexpected();
-                unexpected_witness.push((value, *fate));
+            if status.unexpected() > 0 {
+                unexpected += status.unexpected();
+                unexpected_witness.push((value, *status));
             } else {
-                duplicated += fate.dequeued.saturating_sub(fate.attempts);
-                let seen = fate.dequeued.min(fate.attempts);
-                recovered += seen.saturating_sub(fate.acknowledged);
+                duplicated += status.dequeued.saturating_sub(status.attempts);
+                let seen = status.dequeued.min(status.attempts);
+                recovered += seen.saturating_sub(status.acknowledged);
             }
         }
         let mut anomalies: Vec<Anomaly> = unexpected_witness
@@ -125,7 +125,7 @@ impl TotalQueue {
             anomalies.extend(listed.map(|(v, f)| lost_one(history, *v, f, certainly_lost, lost)));
         } else if lost > 0 {
             let reason = format!(
-                "{} never came out, but {} and {} crashed or told nothing, and may have taken them",
+                "{} never came out, but {} and {} had unknown results and may have taken them",
                 counted(lost as usize, "acknowledged element"),
                 counted(unseen.dequeues as usize, "dequeue"),
                 counted(unseen.drains as usize, "drain")
@@ -140,13 +140,15 @@ impl TotalQueue {
         if inside > 0 && anomalies.is_empty() {
             let elements = counted(inside as usize, "acknowledged element");
             undecided.push(Undecided::whole(history, format!(
-                "{elements} never came out, but nobody found the queue empty after that: end a test with a drain"
+                "{elements} never came out, but the queue was never found empty afterwards: end the test with a drain"
             )));
         }
         if let Some(nothing) = unseen.nothing {
             let op = history.op(nothing);
-            let reason =
-                format!("op {} enqueues nothing: nobody can tell whether it came out", op.index());
+            let reason = format!(
+                "op {} enqueues nil, which a dequeue cannot distinguish from an empty queue",
+                op.index()
+            );
             undecided.push(Undecided::since(history, nothing, reason));
         } else if anomalies.is_empty() && acknowledged == 0 {
             undecided.extend(untested(history, &["enqueue"]));
@@ -155,7 +157,8 @@ impl TotalQueue {
         let summary = format!(
             "{acknowledged} acknowledged, {lost} lost, {unexpected} unexpected, {duplicated} duplicated"
         );
-        let lost_writes = lost_witness.iter().filter_map(|(_, fate)| fate.due_enqueue).collect();
+        let lost_writes =
+            lost_witness.iter().filter_map(|(_, status)| status.due_enqueue).collect();
         let details = BTreeMap::from([
             ("acknowledged", acknowledged),
             ("lost", lost),
@@ -183,24 +186,24 @@ impl TotalQueue {
     }
 }
 
-/// What nobody can have seen.
+/// Operations whose effect on the queue is unknown.
 #[derive(Debug, Clone, Copy, Default)]
 struct Unseen {
     dequeues: u64,
     drains: u64,
-    /// Where the first was invoked that put nothing in, which is what an empty queue gives.
+    /// The first enqueue of `nil`, which cannot be distinguished from an empty queue.
     nothing: Option<u32>,
 }
 
 impl Unseen {
-    /// Of `lost` elements, how many no crashed call can have taken.
+    /// Returns how many of the missing elements indeterminate operations cannot explain.
     const fn at_least_lost(self, lost: u64) -> u64 {
         if self.drains > 0 { 0 } else { lost.saturating_sub(self.dequeues) }
     }
 }
 
 /// Whether a dequeue says that the queue was empty. Most that fail do so for other reasons.
-pub(super) fn got_nothing(history: &History, dequeue: &Call) -> bool {
+pub(super) fn found_empty_queue(history: &History, dequeue: &Call) -> bool {
     let Some(answer) = dequeue.complete().map(|complete| history.op(complete)) else {
         return false;
     };
@@ -213,12 +216,12 @@ pub(super) fn got_nothing(history: &History, dequeue: &Call) -> bool {
     }
 }
 
-/// Where the last call was invoked that found the queue empty, or may have emptied it.
+/// Returns the last invocation that found the queue empty or may have emptied it.
 fn last_emptied(history: &History) -> Option<u32> {
     let (dequeues, drains) = (is_f(history, "dequeue"), is_f(history, "drain"));
     let mut calls = history.calls().iter().rev().filter(|call| {
         let drained = drains(call.invoke) && call.outcome() != Outcome::Fail;
-        drained || dequeues(call.invoke) && got_nothing(history, call)
+        drained || dequeues(call.invoke) && found_empty_queue(history, call)
     });
     calls.next().map(|call| call.invoke)
 }
@@ -226,10 +229,10 @@ fn last_emptied(history: &History) -> Option<u32> {
 fn collect<'h>(
     history: &'h History,
     budget: &Budget,
-) -> Result<(ByValue<'h, Fate>, Unseen), Exhausted> {
+) -> Result<(ByValue<'h, Status>, Unseen), Exhausted> {
     let enqueues = is_f(history, "enqueue");
     let (dequeues, drains) = (is_f(history, "dequeue"), is_f(history, "drain"));
-    let mut fates: ByValue<'_, Fate> = ByValue::new(history, budget);
+    let mut statuses: ByValue<'_, Status> = ByValue::new(history, budget);
     let mut unseen = Unseen::default();
     let last_emptied = last_emptied(history);
     for call in budget.pace(history.calls()) {
@@ -244,28 +247,30 @@ fn collect<'h>(
                 unseen.nothing.get_or_insert(call.invoke);
                 continue;
             }
-            let fate = fates.of(value)?;
-            fate.attempts += 1;
+            let status = statuses.of(value)?;
+            status.attempts += 1;
             if call.outcome() == Outcome::Ok {
-                fate.acknowledged += 1;
+                status.acknowledged += 1;
                 let is_due = call.complete() < last_emptied;
                 if is_due {
-                    fate.due += 1;
-                    fate.due_enqueue.get_or_insert(call.invoke);
+                    status.due += 1;
+                    status.due_enqueue.get_or_insert(call.invoke);
                 }
             }
-            fate.enqueue.get_or_insert(call.invoke);
+            status.enqueue.get_or_insert(call.invoke);
         } else if dequeues(call.invoke) {
             match (call.outcome(), completed) {
-                (Outcome::Ok, Some(value)) if !value.is_nil() => fates.of(value)?.comes_out(*call),
+                (Outcome::Ok, Some(value)) if !value.is_nil() => {
+                    statuses.of(value)?.record_dequeue(*call)
+                }
                 (Outcome::Info, _) => unseen.dequeues += 1,
                 _ => {}
             }
         } else if drains(call.invoke) {
             let list = completed.and_then(|value| history.word_list(value));
-            let told = list.is_some() || completed.is_some_and(Word::is_nil);
-            let is_untold = call.outcome() == Outcome::Ok && !told;
-            if call.outcome() == Outcome::Info || is_untold {
+            let has_result = list.is_some() || completed.is_some_and(Word::is_nil);
+            let is_unreported = call.outcome() == Outcome::Ok && !has_result;
+            if call.outcome() == Outcome::Info || is_unreported {
                 unseen.drains += 1;
             }
             if call.outcome() == Outcome::Fail {
@@ -273,31 +278,31 @@ fn collect<'h>(
             }
             let values = list.into_iter().flat_map(|list| list.iter());
             for value in values.filter(|value| !value.is_nil()) {
-                fates.of(value)?.comes_out(*call);
+                statuses.of(value)?.record_dequeue(*call);
             }
         }
     }
-    Ok((fates, unseen))
+    Ok((statuses, unseen))
 }
 
 fn lost_one(
     history: &History,
     value: ValueRef<'_>,
-    fate: &Fate,
+    status: &Status,
     certainly: u64,
     lost: u64,
 ) -> Anomaly {
     let because = "T1 had returned before T2 was invoked";
-    let (from, to) = fate.due_enqueue.zip(last_emptied(history)).unwrap_or_default();
+    let (from, to) = status.due_enqueue.zip(last_emptied(history)).unwrap_or_default();
     let mut sentences = vec![
         introduction(history, 1, from, &format!("enqueued {value}")),
         introduction(history, 2, to, "left the queue empty"),
         format!("Then T1 comes before T2, because {because}."),
-        match fate.dequeued {
+        match status.dequeued {
             0 => format!("But no dequeue or drain ever returned {value}: a contradiction."),
             came => format!(
-                "But {value} was put in {} before T2, each acknowledged, and came out {}: a contradiction.",
-                counted(fate.due as usize, "time"),
+                "But {value} was enqueued {} before T2, each acknowledged, and dequeued {}: a contradiction.",
+                counted(status.due as usize, "time"),
                 counted(came as usize, "time")
             ),
         },
@@ -311,9 +316,9 @@ fn lost_one(
     Anomaly {
         name: "lost-element".into(),
         key: None,
-        summary: match fate.dequeued {
+        summary: match status.dequeued {
             0 => format!("the acknowledged element {value} never came out"),
-            _ => format!("the element {value} came out less often than it had been put in"),
+            _ => format!("the element {value} was dequeued less often than it was enqueued"),
         },
         sentences,
         witness: vec![from, to],
@@ -321,15 +326,15 @@ fn lost_one(
     }
 }
 
-fn unexpected_one(history: &History, value: ValueRef<'_>, fate: &Fate) -> Anomaly {
-    let out = fate.out.map(|(_, invoke)| invoke);
+fn unexpected_one(history: &History, value: ValueRef<'_>, status: &Status) -> Anomaly {
+    let out = status.out.map(|(_, invoke)| invoke);
     let got = |at| introduction(history, 1, at, &format!("got {value}"));
     let why =
-        "When T1 was over, no enqueue of it had been invoked, or all had failed: a contradiction.";
+        "When T1 completed, no enqueue of it had been invoked, or all had failed: a contradiction.";
     Anomaly {
         name: "unexpected-element".into(),
         key: None,
-        summary: format!("the element {value} came out before it can have been put in"),
+        summary: format!("the element {value} was dequeued before it can have been enqueued"),
         sentences: out.map(got).into_iter().chain([why.into()]).collect(),
         witness: out.into_iter().collect(),
         edges: Vec::new(),

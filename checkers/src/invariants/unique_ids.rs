@@ -1,4 +1,4 @@
-//! No id is handed out twice.
+//! The unique id checker.
 
 use deposed_history::{History, Outcome, ValueRef};
 
@@ -8,7 +8,7 @@ use crate::analysis::introduction;
 use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
 
-/// Judges `generate` calls, whose completed value is the id.
+/// Checks that no two `generate` operations return the same id.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct UniqueIds;
 
@@ -24,7 +24,7 @@ impl Checker for UniqueIds {
             PrefixViolation::Final,
             budget,
             |history, budget| {
-                self.judge(history, budget)
+                self.analyze(history, budget)
                     .unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
             },
         )
@@ -32,14 +32,14 @@ impl Checker for UniqueIds {
 }
 
 impl UniqueIds {
-    fn judge(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
+    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
         let generates = is_f(history, "generate");
         let mut first: ByValue<'_, Option<u32>> = ByValue::new(history, budget);
         let mut anomalies = Vec::new();
         let mut duplicated = 0u64;
         let mut acknowledged = 0u64;
-        // The first that succeeded and does not say with which id, and how many there are.
-        let mut untold: Option<(u32, u64)> = None;
+        // The first successful operation that returned no id, and the number of them.
+        let mut unreported: Option<(u32, u64)> = None;
         for call in budget.pace(history.calls()) {
             let call = call?;
             if !generates(call.invoke) {
@@ -49,7 +49,7 @@ impl UniqueIds {
             let Some(complete) = call.complete().filter(|_| ended) else { continue };
             let id = history.op(complete).word();
             if id.is_nil() {
-                untold.get_or_insert((call.invoke, 0)).1 += 1;
+                unreported.get_or_insert((call.invoke, 0)).1 += 1;
                 continue;
             }
             acknowledged += 1;
@@ -65,9 +65,9 @@ impl UniqueIds {
             }
         }
         let mut undecided: Vec<Undecided> = untested(history, &["generate"]).into_iter().collect();
-        undecided.extend(untold.map(|(first, count)| {
+        undecided.extend(unreported.map(|(first, count)| {
             let reason = format!(
-                "{count} calls succeeded without saying which id they got, from op {} on",
+                "{count} operations succeeded without returning an id; the first is op {}",
                 history.op(first).index()
             );
             Undecided::since(history, first, reason)

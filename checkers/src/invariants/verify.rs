@@ -1,34 +1,32 @@
-//! Checks anomalies of the counting checkers against the raw history, on its own: but for how an
-//! amount is read, and what says that a queue is empty, nothing here comes from what found them. It is plain, for it runs on a handful of anomalies.
+//! Independent verifiers for set, queue, counter and id anomalies. They share only value decoding
+//! with the checkers, and favor simplicity because they run on a handful of anomalies.
 
 use deposed_history::{Call, History, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::counter_bounds::amount;
-use super::total_queue::got_nothing;
+use super::total_queue::found_empty_queue;
 use crate::Anomaly;
 
-/// The calls of a function that may have happened.
+/// Returns the operations of a function that did not fail.
 fn calls<'h>(history: &'h History, f: &'h str) -> impl Iterator<Item = &'h Call> {
     let is =
         move |call: &&Call| call.outcome() != Outcome::Fail && history.op(call.invoke).f() == f;
     history.calls().iter().filter(is)
 }
 
-/// What a call asked for.
-fn asked<'h>(history: &'h History, call: &Call) -> ValueRef<'h> {
+fn argument<'h>(history: &'h History, call: &Call) -> ValueRef<'h> {
     history.op(call.invoke).value()
 }
 
-/// What a call completed with, as far as it did.
-fn told<'h>(history: &'h History, call: &Call) -> Option<ValueRef<'h>> {
+fn result<'h>(history: &'h History, call: &Call) -> Option<ValueRef<'h>> {
     call.complete().map(|complete| history.op(complete).value())
 }
 
-/// The call among some that was invoked at a position, and what it completed with, if it succeeded.
+/// Returns the operation invoked at a position and its result, if it is a successful `f`.
 fn answered<'h>(history: &'h History, f: &'h str, at: u32) -> Option<(Call, ValueRef<'h>)> {
     let call = history.call_at(at).filter(|_| history.op(at).f() == f)?;
-    Some((call, told(history, &call)?)).filter(|_| call.outcome() == Outcome::Ok)
+    Some((call, result(history, &call)?)).filter(|_| call.outcome() == Outcome::Ok)
 }
 
 fn elements(list: ValueRef<'_>) -> impl Iterator<Item = ValueRef<'_>> {
@@ -43,14 +41,14 @@ fn has(list: ValueRef<'_>, element: ValueRef<'_>) -> bool {
     elements(list).any(|other| other == element)
 }
 
-/// Two calls were given one id.
+/// Verifies that two operations returned the same id.
 pub(super) fn duplicate_id(history: &History, anomaly: &Anomaly) -> bool {
     let [one, other] = anomaly.witness[..] else { return false };
     let ids = [one, other].map(|at| answered(history, "generate", at).map(|(_, id)| id));
     one != other && ids[0].is_some_and(|id| !id.is_nil()) && ids[0] == ids[1]
 }
 
-/// A read is no number, or no choice of the adds that it may have seen sums to it.
+/// Verifies that a read is not a number, or is out of bounds.
 pub(super) fn counter(history: &History, anomaly: &Anomaly) -> bool {
     let [read] = anomaly.witness[..] else { return false };
     let Some((read, seen)) = answered(history, "read", read) else { return false };
@@ -58,7 +56,7 @@ pub(super) fn counter(history: &History, anomaly: &Anomaly) -> bool {
     let number = match (anomaly.name.as_str(), number) {
         ("counter-not-a-number", number) => {
             let begun = calls(history, "add").filter(|add| Some(add.invoke) < read.complete());
-            let sum = begun.map(|add| amount(asked(history, add))).sum::<Option<i128>>();
+            let sum = begun.map(|add| amount(argument(history, add))).sum::<Option<i128>>();
             return number.is_none() && sum.is_some();
         }
         ("counter-out-of-bounds", Some(number)) => number,
@@ -66,7 +64,7 @@ pub(super) fn counter(history: &History, anomaly: &Anomaly) -> bool {
     };
     let (mut lower, mut upper) = (0, 0);
     for add in calls(history, "add").filter(|add| Some(add.invoke) < read.complete()) {
-        let Some(amount) = amount(asked(history, add)) else { return false };
+        let Some(amount) = amount(argument(history, add)) else { return false };
         let ended = add.complete().filter(|_| add.outcome() == Outcome::Ok);
         let is_certain = ended.is_some_and(|ended| ended < read.invoke);
         lower += if is_certain { amount } else { amount.min(0) };
@@ -75,36 +73,36 @@ pub(super) fn counter(history: &History, anomaly: &Anomaly) -> bool {
     number < lower || number > upper
 }
 
-/// A read has what it cannot have, or misses what was known before it was invoked.
+/// Verifies that a read has a duplicate or unexpected element, or misses a known one.
 pub(super) fn set(history: &History, anomaly: &Anomaly) -> bool {
     let witness = |call: &&Call| anomaly.witness.contains(&call.invoke);
     let reads = || {
         let ok = calls(history, "read").filter(|read| read.outcome() == Outcome::Ok);
-        ok.filter_map(|read| Some((read, told(history, read)?)))
+        ok.filter_map(|read| Some((read, result(history, read)?)))
     };
-    let mut told_of = reads().filter(|(read, _)| witness(read));
+    let mut witness_reads = reads().filter(|(read, _)| witness(read));
     match anomaly.name.as_str() {
-        "duplicate-elements" => told_of.any(|(_, seen)| {
+        "duplicate-elements" => witness_reads.any(|(_, seen)| {
             let mut met = FxHashSet::default();
             !elements(seen).all(|element| met.insert(element))
         }),
-        "unexpected-element" => told_of.any(|(read, seen)| {
+        "unexpected-element" => witness_reads.any(|(read, seen)| {
             let begun = calls(history, "add").filter(|add| Some(add.invoke) < read.complete());
-            let added: FxHashSet<_> = begun.map(|add| asked(history, add)).collect();
+            let added: FxHashSet<_> = begun.map(|add| argument(history, add)).collect();
             elements(seen).any(|element| !added.contains(&element))
         }),
         name @ ("lost-element" | "stale-element") => {
             let Some(add) = calls(history, "add").find(witness) else { return false };
-            let element = asked(history, add);
-            let miss = told_of.find(|&(_, seen)| is_list(seen) && !has(seen, element));
+            let element = argument(history, add);
+            let miss = witness_reads.find(|&(_, seen)| is_list(seen) && !has(seen, element));
             let Some((miss, _)) = miss else { return false };
             let acknowledged = calls(history, "add")
-                .filter(|add| add.outcome() == Outcome::Ok && asked(history, add) == element);
-            let mut adds = calls(history, "add").filter(|add| asked(history, add) == element);
+                .filter(|add| add.outcome() == Outcome::Ok && argument(history, add) == element);
+            let mut adds = calls(history, "add").filter(|add| argument(history, add) == element);
             let begun = adds.next().map(|add| add.invoke);
-            let seers = reads().filter(|&(_, seen)| has(seen, element)).map(|(read, _)| read);
-            let seers = seers.filter(|read| read.complete() > begun);
-            let mut known = acknowledged.chain(seers).filter_map(|call| call.complete());
+            let observers = reads().filter(|&(_, seen)| has(seen, element)).map(|(read, _)| read);
+            let observers = observers.filter(|read| read.complete() > begun);
+            let mut known = acknowledged.chain(observers).filter_map(|call| call.complete());
             let mut later = reads().filter(|(read, _)| read.complete() > Some(miss.invoke));
             let may_be_seen_again = later.any(|(_, seen)| !is_list(seen) || has(seen, element));
             known.any(|known| known < miss.invoke) && (name != "lost-element" || !may_be_seen_again)
@@ -113,47 +111,48 @@ pub(super) fn set(history: &History, anomaly: &Anomaly) -> bool {
     }
 }
 
-/// Something came out that was not put in, or stays in that nobody can have taken.
+/// Verifies that an element was dequeued without being enqueued, or was lost.
 pub(super) fn queue(history: &History, anomaly: &Anomaly) -> bool {
     let dequeued = calls(history, "dequeue").filter(|call| call.outcome() == Outcome::Ok);
-    let dequeued = dequeued.filter_map(|call| Some((call.invoke, told(history, call)?)));
+    let dequeued = dequeued.filter_map(|call| Some((call.invoke, result(history, call)?)));
     let dequeued = dequeued.filter(|(_, element)| !element.is_nil());
     let drained =
-        calls(history, "drain").filter_map(|call| Some((call.invoke, told(history, call)?)));
+        calls(history, "drain").filter_map(|call| Some((call.invoke, result(history, call)?)));
     let drained = drained.flat_map(|(at, list)| elements(list).map(move |element| (at, element)));
     let mut out = dequeued.chain(drained);
     match (anomaly.name.as_str(), &anomaly.witness[..]) {
         ("unexpected-element", &[at]) => {
             let over = history.call_at(at).and_then(Call::complete);
             let begun = calls(history, "enqueue").filter(|call| Some(call.invoke) < over);
-            let put = begun.map(|call| asked(history, call));
+            let put = begun.map(|call| argument(history, call));
             let put: FxHashSet<_> = put.collect();
             out.any(|(of, element)| of == at && !put.contains(&element))
         }
         ("lost-element", &[at, empty]) => {
             let mut inside: FxHashMap<ValueRef<'_>, u64> = FxHashMap::default();
             let found_empty = |call: &&Call| {
-                history.op(call.invoke).f() == "dequeue" && got_nothing(history, call)
+                history.op(call.invoke).f() == "dequeue" && found_empty_queue(history, call)
             };
             let emptied = history.calls().iter().filter(found_empty).chain(calls(history, "drain"));
             let emptied = emptied.map(|call| call.invoke).find(|&invoke| invoke == empty);
             let due = |call: &&Call| call.outcome() == Outcome::Ok && call.complete() < emptied;
             for call in calls(history, "enqueue").filter(due) {
-                *inside.entry(asked(history, call)).or_default() += 1;
+                *inside.entry(argument(history, call)).or_default() += 1;
             }
             for (_, element) in out {
                 inside.entry(element).and_modify(|left| *left = left.saturating_sub(1));
             }
             let of_it = calls(history, "enqueue").filter(due).find(|call| call.invoke == at);
-            let left = of_it.and_then(|call| inside.get(&asked(history, call)));
-            let is_untold = |drain: &Call| {
-                drain.outcome() == Outcome::Info || !told(history, drain).is_some_and(is_list)
+            let left = of_it.and_then(|call| inside.get(&argument(history, call)));
+            let is_unreported = |drain: &Call| {
+                drain.outcome() == Outcome::Info || !result(history, drain).is_some_and(is_list)
             };
-            let untold = calls(history, "dequeue").filter(|call| call.outcome() == Outcome::Info);
+            let unreported =
+                calls(history, "dequeue").filter(|call| call.outcome() == Outcome::Info);
             let lost: u64 = inside.values().sum();
             left.is_some_and(|&left| left > 0)
-                && !calls(history, "drain").any(is_untold)
-                && lost > untold.count() as u64
+                && !calls(history, "drain").any(is_unreported)
+                && lost > unreported.count() as u64
         }
         _ => false,
     }

@@ -1,20 +1,20 @@
-//! How much of the load was answered.
+//! Availability: the fraction of operations that succeeded.
 
 use deposed_history::{History, Outcome};
 
 use crate::prefix::{PrefixViolation, with_prefix};
 use crate::{Analysis, Budget, Checker, Exhausted, Undecided};
 
-/// Measures the share of calls that succeeded, overall and in each window of time. A share below the
-/// goal leaves the verdict `unknown`: a store that refuses is not wrong, but it was not tested as
-/// hard as was asked.
+/// Measures the fraction of operations that succeeded, overall and per time window. Missing the
+/// goal gives `unknown`: an unavailable store is not incorrect, but it was tested less than
+/// requested.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Availability {
-    /// The share of calls that must succeed, 0 to 1; 0 only measures.
+    /// The fraction of operations that must succeed, from 0 (measure only) to 1.
     pub goal: f64,
 }
 
-/// Windows the run is cut into.
+/// The number of time windows in a run.
 const WINDOWS: u64 = 20;
 
 impl Checker for Availability {
@@ -23,16 +23,16 @@ impl Checker for Availability {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let fine = "are as many as were asked for";
-        with_prefix(history, fine, PrefixViolation::Provisional, budget, |history, budget| {
-            self.judge(history, budget)
+        let property = "meet the availability goal";
+        with_prefix(history, property, PrefixViolation::Provisional, budget, |history, budget| {
+            self.analyze(history, budget)
                 .unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
         })
     }
 }
 
 impl Availability {
-    fn judge(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
+    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
         let mut end = 0;
         for op in budget.pace(history.ops()) {
             end = end.max(op?.time());
@@ -50,7 +50,12 @@ impl Availability {
         let nothing = "no operation succeeded";
         if all == 0 {
             let undecided = vec![Undecided::untested(history, nothing)];
-            return Ok(Analysis::from_findings(self.name(), "no calls", Vec::new(), undecided));
+            return Ok(Analysis::from_findings(
+                self.name(),
+                "no operations",
+                Vec::new(),
+                undecided,
+            ));
         }
         let share = ok as f64 / all as f64;
         let counts = |w: &&(u64, u64)| w.1 > 0;
@@ -62,14 +67,14 @@ impl Availability {
             undecided.push(Undecided::untested(history, nothing));
         } else if missed {
             let reason = format!(
-                "{:.1} % of the calls succeeded, less than the {:.1} % asked for",
+                "{:.1} % of the operations succeeded, less than the {:.1} % required",
                 share * 100.0,
                 self.goal * 100.0
             );
             undecided.push(Undecided::whole(history, reason));
         }
         let summary = format!(
-            "{:.1} % of {all} calls succeeded, {:.1} % in the worst twentieth of the run",
+            "{:.1} % of {all} operations succeeded, {:.1} % in the worst twentieth of the run",
             share * 100.0,
             worst * 100.0
         );

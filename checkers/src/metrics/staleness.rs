@@ -1,11 +1,10 @@
-//! How old were the reads of a register: the smallest bound within which every read would have had
-//! to be allowed to lag for the history to be linearizable, and how far single reads lagged.
+//! Read staleness of registers: the lag of individual reads, and the smallest lag that makes the
+//! history linearizable.
 //!
-//! A read that may lag by a bound may have taken effect that much before it was invoked. The bound is
-//! the Δ of "Δ-atomicity" (Golab, Li and Shah, *Analyzing consistency properties for fun and
-//! profit*, PODC 2011); where values are written more than once it is known to a thousandth. Registers are
-//! independent of each other, so that of a history is that of the register that needs most. How it is
-//! found is told in [`Lagging`].
+//! A read allowed to lag by Δ may take effect up to Δ before its invocation. This is Δ-atomicity
+//! (Golab, Li and Shah, *Analyzing consistency properties for fun and profit*, PODC 2011). If
+//! values are written more than once, Δ is found to within 0.1%. The Δ of a history is the maximum
+//! over its registers.
 
 use deposed_history::History;
 
@@ -17,7 +16,7 @@ use crate::prefix::{PrefixViolation, with_prefix};
 use crate::reservation::Reservation;
 use crate::{Analysis, Budget, Checker, Distribution, Exhausted, Figures, Undecided};
 
-/// Measures how far reads lag. It only measures: `linearizable` says whether they may.
+/// Measures how far reads lag. It reports no violations; the linearizability checker does that.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Staleness {
     /// Whether values are `[key, value]` pairs, one register for each key.
@@ -30,40 +29,40 @@ impl Checker for Staleness {
     }
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
-        let judge = |history: &History| {
+        let analyze = |history: &History| {
             with_prefix(
                 history,
                 "can be measured",
                 PrefixViolation::Provisional,
                 budget,
-                |history, budget| self.judge(history, budget),
+                |history, budget| self.analyze(history, budget),
             )
         };
         // Without times nothing can be measured, whatever the values are.
         if !history.is_timed() {
-            return judge(history);
+            return analyze(history);
         }
         let keyed = self.keyed || history.header().keyed;
-        let judged = without_versions(history, keyed, budget, judge);
-        judged.unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
+        let result = without_versions(history, keyed, budget, analyze);
+        result.unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
     }
 }
 
 impl Staleness {
-    fn judge(&self, history: &History, budget: &Budget) -> Analysis {
+    fn analyze(&self, history: &History, budget: &Budget) -> Analysis {
         if let Some(vacuous) = vacuous(history) {
             return Analysis::from_findings(self.name(), "no reads", Vec::new(), vec![vacuous]);
         }
         if !history.is_timed() {
             let open = Undecided::whole(
                 history,
-                "events have no times: how far reads lag is not to be told",
+                "events have no timestamps, so read lag cannot be measured",
             );
             return Analysis::from_findings(self.name(), "no times", Vec::new(), vec![open]);
         }
         let keyed = self.keyed || history.header().keyed;
         let mut memory = Reservation::new(budget);
-        let mut found = Found::default();
+        let mut found = Totals::default();
         let mut keyless = None;
         match split(history, keyed, budget, &mut memory) {
             Ok(Objects { objects, keyless: calls }) => {
@@ -85,17 +84,17 @@ impl Staleness {
     }
 }
 
-/// What was found of one register.
+/// The measurements of one register.
 struct Measured {
     reads: u64,
-    /// How long each read that lagged began after its value was certainly gone, in nanoseconds.
+    /// For each stale read, the nanoseconds from its value being overwritten to its invocation.
     lags: Vec<u64>,
     least: Result<Least, Unknown>,
 }
 
-/// Why it is not known how far reads have to be allowed to lag.
+/// The reason why a register's bound is unknown.
 enum Unknown {
-    /// Some call is none on a register.
+    /// An operation is not a register operation.
     Malformed(String),
     /// The budget or the effort was not enough.
     GivenUp(Between),
@@ -144,9 +143,9 @@ fn measure(
     }
 }
 
-/// What was found of all registers.
+/// The combined measurements of all registers.
 #[derive(Default)]
-struct Found {
+struct Totals {
     registers: usize,
     reads: u64,
     /// As in [`Measured`].
@@ -157,7 +156,7 @@ struct Found {
     undecided: Vec<Undecided>,
 }
 
-impl Found {
+impl Totals {
     fn add(&mut self, history: &History, object: &Object, measured: Measured) {
         self.registers += 1;
         self.reads += measured.reads;
@@ -190,13 +189,13 @@ impl Found {
         });
     }
 
-    /// `keyless` are calls that belong to no register.
+    /// Builds the analysis. `keyless` reports operations that belong to no register.
     fn finish(mut self, checker: &str, keyless: Option<Undecided>) -> Analysis {
         let Self { registers, reads, bound, unexplained, .. } = self;
         let (lagging, open) = (self.lags.len(), self.undecided.len() - unexplained as usize);
         let mut summary = match (lagging, open) {
             (0, 0) if bound == 0 => format!("none of {reads} reads lagged"),
-            // Of a value that was written twice it cannot be said which write was seen.
+            // A read of a repeated value cannot be attributed to one write.
             (0, 0) => format!(
                 "some of {reads} reads lagged; linearizable if reads may lag by {}",
                 ms(bound)
@@ -218,7 +217,7 @@ impl Found {
             summary = "not linearizable however far reads lag".into();
         } else if unexplained > 0 {
             summary.push_str(&format!(
-                ", but for {unexplained} of {registers} registers, which are not linearizable however far reads lag"
+                ", except for {unexplained} of {registers} registers, which are not linearizable however far reads lag"
             ));
         }
         let counts = [
@@ -343,8 +342,8 @@ mod tests {
         assert_eq!(analysis.verdict, Verdict::Unknown);
     }
 
-    /// Reads of 1 long after it was gone; and calls that no search is done with, of which the zones know
-    /// nothing, as their values are not unique.
+    /// Returns a history with a plainly stale register, and one whose repeated values need a large
+    /// search.
     fn hard() -> History {
         let keyed = |key: &str, value: &Value| Value::pair(key, value.clone());
         let mut events: Vec<Event> = [
@@ -375,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn one_register_that_is_not_decided_keeps_no_other_from_being_so() {
+    fn an_undecided_register_does_not_block_others() {
         let budget =
             Budget::new(|| std::time::Duration::ZERO, std::time::Duration::MAX, 8 << 20, 1);
         let analysis = Staleness { keyed: true }.check(&hard(), &budget);
@@ -387,13 +386,13 @@ mod tests {
         let undecided = &analysis.undecided[0];
         assert_eq!(undecided.key.as_deref(), Some("\"hard\""));
         assert_eq!(undecided.reason, "the memory budget of 8 MiB ran out");
-        let known = "the 3 calls that succeeded before op 0, taken alone, can be measured";
+        let known = "the 3 operations that succeeded before op 0, taken alone, can be measured";
         assert_eq!(undecided.known.as_deref(), Some(known));
         assert_eq!(undecided.window, (6, 87));
     }
 
     #[test]
-    fn calls_without_a_key_are_not_passed_over() {
+    fn operations_without_a_key_are_reported() {
         let calls = [call(0, "write", 1.into(), 0, 10), call(1, "read", 1.into(), 20, 30)];
         let checker = Staleness { keyed: true };
         let analysis = checker.check(&history(&calls.concat()), &Budget::unlimited());
@@ -403,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_call_on_a_register_is_named() {
+    fn a_non_register_operation_is_reported() {
         let analysis = measure(&call(1, "append", 7.into(), 0, 10));
         let why = &analysis.undecided[0].reason;
         assert!(why.starts_with("op 0: ") && why.contains("append"), "{why}");

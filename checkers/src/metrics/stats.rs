@@ -1,7 +1,7 @@
-//! Counts of what happened, and whether anything was put to the test at all.
+//! Counts of operations and faults.
 //!
-//! A run in which some operation never succeeded, or in which a fault never bit, proves nothing of
-//! that operation or under that fault: its verdict is `unknown`, with reasons that begin `vacuous`.
+//! A run proves nothing about an operation that never succeeded or a fault that never took effect.
+//! Its verdict is then `unknown`, with reasons that begin with `vacuous`.
 
 use std::collections::BTreeMap;
 
@@ -13,20 +13,20 @@ use crate::{Analysis, Budget, Checker, Exhausted, Undecided};
 #[cfg(test)]
 mod tests;
 
-/// Counts calls by function and outcome and injections by fault and effect.
+/// Counts operations by function and outcome, and injections by fault and effect.
 #[derive(Debug, Clone, Default)]
 pub struct Stats {
-    /// How often each of these faults must have been proven for the run to have tested enough.
+    /// The minimum number of proven injections, by fault.
     pub required: BTreeMap<String, u64>,
 }
 
-/// How the calls of one function ended.
+/// The outcomes of one function's operations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 struct Counts {
     invoked: u64,
     ok: u64,
     fail: u64,
-    /// Indeterminate, with those that have no completion.
+    /// Indeterminate operations, including those that never completed.
     info: u64,
 }
 
@@ -62,17 +62,17 @@ impl Checker for Stats {
             let reason = match (applied, seen.skipped) {
                 (0, 0) => format!("the fault {fault} was never injected"),
                 (0, skipped) => format!(
-                    "the fault {fault} was never injected: there was nothing to hit ({skipped} skipped)"
+                    "the fault {fault} was never injected: it had no target ({skipped} skipped)"
                 ),
                 (applied, _) => {
-                    format!("the fault {fault} was never seen to bite ({applied} injected)")
+                    format!("the fault {fault} was never seen to take effect ({applied} injected)")
                 }
             };
             undecided.push(vacuous(reason));
         }
         for (fault, &required) in &self.required {
             let proven = faults.get(fault).map_or(0, |seen| seen.proven);
-            // One that never bit was told already.
+            // A planned fault that never took effect was reported above.
             if (1..required).contains(&proven) || !faults.contains_key(fault) {
                 undecided.push(vacuous(format!(
                     "the fault {fault} was proven {proven} times, and {required} were required"
@@ -82,9 +82,9 @@ impl Checker for Stats {
         let sum = |field: fn(&Counts) -> u64| by_f.values().map(field).sum::<u64>();
         let (invoked, ok) = (sum(|c| c.invoked), sum(|c| c.ok));
         let (fail, info) = (sum(|c| c.fail), sum(|c| c.info));
-        let summary = format!("{invoked} calls: {ok} ok, {fail} failed, {info} indeterminate");
+        let summary = format!("{invoked} operations: {ok} ok, {fail} failed, {info} indeterminate");
         for open in &mut undecided {
-            open.known = Some(format!("{ok} of {invoked} calls succeeded"));
+            open.known = Some(format!("{ok} of {invoked} operations succeeded"));
         }
         let details = serde_json::json!({
             "all": Counts { invoked, ok, fail, info },
@@ -95,14 +95,14 @@ impl Checker for Stats {
     }
 }
 
-/// Counts calls by function, or tells how many it came to.
+/// Counts operations by function, or reports how far it got within the budget.
 fn count<'h>(
     history: &'h History,
     budget: &Budget,
 ) -> Result<BTreeMap<&'h str, Counts>, Undecided> {
     let stopped = |why: Exhausted, at: usize| Undecided {
         window: (history.calls()[at].invoke, history.len() as u32 - 1),
-        known: Some(format!("{at} calls were counted before")),
+        known: Some(format!("{at} operations were counted before")),
         ..Undecided::whole(history, why.to_string())
     };
     let mut by_symbol: BTreeMap<_, Counts> = BTreeMap::new();

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 
-/// Which clock of the machine.
+/// A Linux clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Clock {
-    /// The time of day, which jumps when it is set. Deadlines are agreed on as times of day.
+    /// The time of day, which jumps when it is set. Leases use absolute deadlines.
     Wall,
     /// Time since boot, without the time the machine was suspended.
     Monotonic,
@@ -16,7 +16,7 @@ pub enum Clock {
 }
 
 impl Clock {
-    /// Its reading: since 1970 or since boot.
+    /// Returns the time since the Unix epoch or since boot.
     pub fn now(self) -> Duration {
         let id = match self {
             Self::Wall => ClockId::CLOCK_REALTIME,
@@ -27,7 +27,7 @@ impl Clock {
     }
 }
 
-/// Nanoseconds since 1970, for logs that are laid beside others.
+/// Returns nanoseconds since the Unix epoch, for log timestamps.
 pub(crate) fn wall_ns() -> u64 {
     u64::try_from(Clock::Wall.now().as_nanos()).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! Everything that can be chosen: one switch for each mechanism, one word for each mistake.
+//! Command-line options: the store's topology, protections and deliberate mistakes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,107 +10,107 @@ use clap::{Parser, ValueEnum};
 
 use crate::Clock;
 
-/// Who decides that another node leads.
+/// The mechanism that replaces a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Failover {
-    /// The observer, when it has not heard of the leader for a term. The leader never doubts.
+    /// The observer replaces a leader that is silent for a lease term. The leader never times out.
     Timeout,
-    /// The observer, when the leader's lease has run out. The leader stops a margin before.
+    /// The observer replaces a leader whose lease has expired. The leader stops a margin earlier.
     Lease,
-    /// A majority of the nodes, by Raft's rules. The observer has nothing to do.
+    /// A majority of nodes elects the leader, as in Raft.
     Quorum,
 }
 
-/// What keeps a deposed leader from the volume.
+/// The mechanism that keeps a deposed leader from writing to the volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Fencing {
-    /// Nothing.
+    /// No fencing.
     None,
     /// The volume refuses a token lower than the highest it has seen.
     Token,
-    /// The observer has the volume shut the old leader out before it promotes another.
+    /// The observer revokes the old leader's access before promoting another node.
     Revoke,
-    /// The observer has the old leader's power cut before it promotes another.
+    /// The observer powers the old leader off before promoting another node.
     PowerOff,
 }
 
-/// Whether a call repeated at the external service is performed again.
+/// The external service's handling of retried requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum External {
-    /// It is.
+    /// Every request is performed.
     Plain,
     /// A request id is performed once.
     Idempotent,
 }
 
-/// Who answers reads.
+/// The nodes that serve reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Reads {
-    /// The leader, once it is sure that it leads.
+    /// The leader, after confirming its leadership.
     Leader,
-    /// Any node that holds the leader's promise that nothing is committed without it.
+    /// Any node with a read lease, during which the leader commits nothing without it.
     FollowerLease,
-    /// Any node, from what it has.
+    /// Any node, from its local state.
     Any,
 }
 
-/// What a leader does when it learns that its token is stale.
+/// A leader's reaction to learning that its token is stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum OnStale {
-    /// It stops, drops what it has not delivered, fails what is in flight, and disconnects.
+    /// Step down, drop undelivered writes, abort requests in flight and disconnect clients.
     Disconnect,
-    /// It takes no notice until the new leader speaks to it, and even then keeps its connections
-    /// and what it has not delivered.
+    /// Carry on until the new leader makes contact, and even then keep connections and undelivered
+    /// writes.
     Silent,
 }
 
-/// What an acknowledgement of a write means.
+/// The point at which a write is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Acks {
-    /// The leader has it, and will ship it to the others or to the volume.
+    /// Once the leader has it, before replication or delivery to the volume.
     Local,
-    /// A majority of the nodes has it, or the volume has accepted it.
+    /// Once a majority has it, or the volume has accepted it.
     Durable,
 }
 
-/// A mistake built in on purpose.
+/// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Mistake {
-    /// Tokens are counted in memory: after a crash they begin again.
+    /// Tokens are counted in memory, and restart after a crash.
     TokensRestart,
-    /// A new grant has the token of the one before.
+    /// A new grant reuses the previous token.
     SharedToken,
     /// The volume compares with the last token it was shown, not with the highest.
     LastToken,
-    /// A write looks at the lease before it does its work, and not after.
+    /// A write checks the lease before its work, but not after.
     CheckBeforePause,
     /// A lease is counted from the reply that renewed it, not from the request.
     RenewFromReply,
 }
 
-/// What a process of the store does; one process may have several roles.
+/// A role of a store process. One process may have several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Role {
     /// Replicates the log and serves clients.
     Node,
     /// Promotes leaders.
     Observer,
-    /// Is the shared volume.
+    /// Serves the shared volume.
     Volume,
-    /// Is the external service.
+    /// Serves the external service.
     External,
-    /// Nothing of the store: keeps one running below it, and starts it again when it has ended.
+    /// Runs the store as a child process, and restarts it after it is killed.
     Supervisor,
-    /// Nothing of the store: kills it when the observer says so.
+    /// Acts as the node's power switch: kills the store at the observer's request.
     Power,
 }
 
-/// A name and where to reach it: `n1=10.0.0.1:7400`.
+/// A node's name and address: `n1=10.0.0.1:7400`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     /// The node's name.
     pub name: String,
-    /// Where it listens.
+    /// The node's listen address.
     pub addr: SocketAddr,
 }
 
@@ -125,81 +125,81 @@ impl FromStr for Peer {
     }
 }
 
-/// How one process of the store behaves.
+/// The configuration of one store process.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "standbyd", about = "A replicated store with switchable protections")]
 pub struct Config {
     /// This node's name
     #[arg(long)]
     pub name: String,
-    /// Where to listen
+    /// Address to listen on
     #[arg(long)]
     pub listen: SocketAddr,
-    /// The directory of its data
+    /// Data directory
     #[arg(long)]
     pub data: PathBuf,
-    /// What it is, separated by commas
+    /// Roles of this process, separated by commas
     #[arg(long, value_delimiter = ',', required = true)]
     pub role: Vec<Role>,
     /// Every store node, NAME=ADDRESS:PORT, separated by commas
     #[arg(long, value_delimiter = ',', required = true)]
     pub nodes: Vec<Peer>,
-    /// The observer
+    /// Address of the observer
     #[arg(long)]
     pub observer: SocketAddr,
-    /// The volume
+    /// Address of the volume
     #[arg(long)]
     pub volume: SocketAddr,
-    /// The external service
+    /// Address of the external service
     #[arg(long)]
     pub external_at: SocketAddr,
     /// The port of every node's power switch
     #[arg(long, default_value_t = 7401)]
     pub power_port: u16,
 
-    /// Who decides that another node leads
+    /// Mechanism that replaces a leader
     #[arg(long, default_value = "quorum")]
     pub failover: Failover,
-    /// What keeps a deposed leader from the volume
+    /// Mechanism that keeps a deposed leader from writing to the volume
     #[arg(long, default_value = "token")]
     pub fencing: Fencing,
-    /// What the external service does with a repeated call
+    /// Handling of retried requests by the external service
     #[arg(long, default_value = "idempotent")]
     pub external: External,
-    /// Who answers reads
+    /// Nodes that serve reads
     #[arg(long, default_value = "leader")]
     pub reads: Reads,
-    /// What a leader does when it learns that its token is stale
+    /// Reaction of a leader to learning that its token is stale
     #[arg(long, default_value = "disconnect")]
     pub on_stale: OnStale,
-    /// What an acknowledgement of a write means
+    /// Point at which a write is acknowledged
     #[arg(long, default_value = "durable")]
     pub acks: Acks,
-    /// Length of a lease, and how long a leader may be silent, in milliseconds
+    /// Lease term and leader timeout, in milliseconds
     #[arg(long, default_value_t = 2000)]
     pub term_ms: u64,
-    /// How much of a lease its holder does not use, in milliseconds
+    /// Safety margin that a holder leaves at the end of its lease, in milliseconds
     #[arg(long, default_value_t = 500)]
     pub margin_ms: u64,
-    /// What leases are measured by
+    /// Clock that measures leases
     #[arg(long, default_value = "boottime")]
     pub clock: Clock,
-    /// What a write to the volume costs before the leader's last look at its lease, in milliseconds
+    /// Delay of a volume write before the last lease check, in milliseconds
     #[arg(long, default_value_t = 2)]
     pub work_ms: u64,
-    /// How long a write to the volume, or a call of the service, is queued after the last look, in ms
+    /// Delay of a volume write or external call after the last lease check, in milliseconds
     #[arg(long, default_value_t = 0)]
     pub queue_ms: u64,
-    /// How long a node stays without power, in milliseconds
+    /// Duration of a power outage, in milliseconds
     #[arg(long, default_value_t = 3000)]
     pub outage_ms: u64,
-    /// Mistakes built in on purpose, separated by commas
+    /// Deliberate bugs to enable, separated by commas
     #[arg(long, value_delimiter = ',')]
     pub mistake: Vec<Mistake>,
 }
 
 impl Config {
-    /// Whether a mistake is built in.
+    /// Returns whether a mistake is enabled.
     pub fn has(&self, mistake: Mistake) -> bool {
         self.mistake.contains(&mistake)
     }
@@ -214,29 +214,28 @@ impl Config {
         Duration::from_millis(self.term_ms)
     }
 
-    /// How much of a lease its holder does not use.
+    /// Returns the safety margin at the end of a lease.
     pub const fn margin(&self) -> Duration {
         Duration::from_millis(self.margin_ms)
     }
 
-    /// How often those who lead speak to those who follow.
+    /// Returns the interval between a leader's heartbeats.
     pub fn heartbeat(&self) -> Duration {
         self.term() / 10
     }
 
-    /// How long the answer to a renewal is kept back. A leader that counts its lease from the request
-    /// loses nothing by that; one that counts it from the reply gains so much too much.
+    /// Returns the deliberate delay of renewal replies, which exposes [`Mistake::RenewFromReply`].
     pub fn renewal_delay(&self) -> Duration {
         self.term() / 5
     }
 
-    /// How long a leader waits before it renews again. Together with two delays it is well below a
-    /// term, so that one renewal is answered before the last has run out.
+    /// Returns the pause between renewals. One pause plus two reply delays is well under a term, so
+    /// the lease does not lapse.
     pub fn renewal_pause(&self) -> Duration {
         self.term() / 5
     }
 
-    /// How many nodes are more than half.
+    /// Returns the size of a majority.
     pub fn majority(&self) -> usize {
         self.nodes.len() / 2 + 1
     }
@@ -246,7 +245,7 @@ impl Config {
         self.nodes.iter().filter(|peer| peer.name != self.name)
     }
 
-    /// Where to reach each node.
+    /// Returns the address of each node.
     pub(crate) fn addrs(&self) -> BTreeMap<String, SocketAddr> {
         self.nodes.iter().map(|peer| (peer.name.clone(), peer.addr)).collect()
     }

@@ -1,4 +1,4 @@
-//! A process of the store: it listens, and hands each request to the part it is for.
+//! The server process, which accepts connections and routes each request to a component.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -18,7 +18,7 @@ use crate::volume::Volume;
 use crate::wire::{line, read_line};
 use crate::{Config, Reply, Request, Role, power};
 
-/// Runs what the command line says, until it is killed.
+/// Runs `standbyd` with the given command line until it is killed.
 #[expect(clippy::print_stderr, reason = "the log of a service is its standard error")]
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let config = match Config::try_parse_from(args) {
@@ -55,7 +55,7 @@ pub async fn run(config: Config) -> io::Result<()> {
         let daemon = Arc::new(parts);
         return tokio::select! {
             served = daemon.clone().listen(listener) => served,
-            unwanted = power::unwanted(&daemon.config) => unwanted,
+            wait_for_teardown = power::wait_for_teardown(&daemon.config) => wait_for_teardown,
         };
     }
     let daemon = Daemon {
@@ -74,7 +74,7 @@ pub async fn run(config: Config) -> io::Result<()> {
     Arc::new(daemon).listen(listener).await
 }
 
-/// The parts in this process.
+/// The components hosted by this process.
 struct Daemon {
     config: Config,
     node: Option<Arc<Node>>,
@@ -89,23 +89,23 @@ impl Daemon {
             let (stream, _) = listener.accept().await?;
             let daemon = self.clone();
             tokio::spawn(async move {
-                // A broken connection concerns only who is at the other end.
+                // A broken connection affects only its peer.
                 let _ = daemon.open_channel(stream).await;
             });
         }
     }
 
-    /// Answers one connection, request by request, until it ends or has to.
+    /// Serves one connection until it closes, its node is deposed or its caller is revoked.
     async fn open_channel(&self, stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let mut stream = BufReader::new(stream);
         let mut caller = String::new();
-        // Made when the first request comes that only clients make.
+        // Created by the first client request.
         let mut session = None;
         let mut deposed = self.node.as_ref().map(|node| node.deposed());
         let mut revoked = self.volume.as_ref().map(Volume::revoked);
         loop {
-            // In this order: whoever is shut out is not even listened to.
+            // Revocation is polled first, so that a revoked caller's request is never read.
             let request = tokio::select! {
                 biased;
                 () = is_revoked(&mut revoked, &caller) => return stream.get_mut().set_zero_linger(),
@@ -125,7 +125,7 @@ impl Daemon {
             }
             let is_client = session.is_some();
             let reply = tokio::select! {
-                reply = self.answer(&caller, &mut session, request) => reply?,
+                reply = self.handle(&caller, &mut session, request) => reply?,
                 () = is_deposed(&mut deposed, is_client) => {
                     let reply = Reply::info("the leader was deposed meanwhile");
                     return stream.get_mut().write_all(&line(&reply)).await;
@@ -136,37 +136,39 @@ impl Daemon {
         }
     }
 
-    async fn answer(
+    async fn handle(
         &self,
         caller: &str,
         session: &mut Option<Session>,
         request: Request,
     ) -> io::Result<Reply> {
-        let absent = || Ok(Reply::fail(format!("{} is not that part", self.config.name)));
+        let absent = || {
+            Ok(Reply::fail(format!("{} has no role that handles this request", self.config.name)))
+        };
         if self.config.is(Role::Power) {
-            return power::answer(&self.config, request).await;
+            return power::handle(&self.config, request).await;
         }
         match request {
             Request::Renewal { .. } => match &self.observer {
-                Some(observer) => Ok(observer.answer(request).await),
+                Some(observer) => Ok(observer.handle(request).await),
                 None => absent(),
             },
             Request::VolumeWrite { .. }
             | Request::VolumeRead { .. }
             | Request::Revoke { .. }
             | Request::Admit { .. } => match &self.volume {
-                Some(volume) => volume.answer(caller, request),
+                Some(volume) => volume.handle(caller, request),
                 None => absent(),
             },
             Request::Perform { .. } => match &self.external {
-                Some(external) => external.answer(request),
+                Some(external) => external.handle(request),
                 None => absent(),
             },
             request => match (&self.node, session) {
                 (Some(node), Some(session)) if is_for_clients(&request) => {
                     Ok(node.serve(session, request).await)
                 }
-                (Some(node), _) => Ok(node.answer(request).await),
+                (Some(node), _) => Ok(node.handle(request).await),
                 (None, _) if matches!(request, Request::Status) => Ok(Reply::Status {
                     node: self.config.name.clone(),
                     leads: false,
@@ -181,7 +183,7 @@ impl Daemon {
     }
 }
 
-/// Whether a request is one of those that end with the leader that got them.
+/// Returns whether a request comes from a client, whose connection ends when the leader is deposed.
 fn is_for_clients(request: &Request) -> bool {
     matches!(
         request,
@@ -199,7 +201,7 @@ fn is_for_clients(request: &Request) -> bool {
     )
 }
 
-/// Returns when the node is deposed and tells its clients, of whom the caller is one.
+/// Resolves when the node is deposed, if this is a client connection.
 async fn is_deposed(deposed: &mut Option<watch::Receiver<u64>>, is_client: bool) {
     match deposed {
         // An error means that the node is gone, and the process with it.
@@ -208,7 +210,7 @@ async fn is_deposed(deposed: &mut Option<watch::Receiver<u64>>, is_client: bool)
     }
 }
 
-/// Returns when the volume shuts the caller out.
+/// Resolves when the volume revokes the caller's access.
 async fn is_revoked(revoked: &mut Option<watch::Receiver<BTreeSet<String>>>, caller: &str) {
     match revoked {
         Some(revoked) => drop(revoked.wait_for(|revoked| revoked.contains(caller)).await),

@@ -1,6 +1,4 @@
-//! The external service: performs what it is asked to, whoever asks. It knows nothing of leaders.
-//!
-//! `external.jsonl` is the record of what it did.
+//! The external service, which performs requests from any node and logs them to `external.jsonl`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,21 +11,21 @@ use crate::clock::wall_ns;
 use crate::journal::Journal;
 use crate::{Config, External, Reply, Request};
 
-/// One thing it was asked to do.
+/// One logged request.
 #[derive(Debug, Serialize, Deserialize)]
-struct Performance {
-    /// From 1, in the order of the service.
+struct CallRecord {
+    /// The sequence number, from 1.
     seq: u64,
     wall_ns: u64,
-    /// The token of the leader that passed it on. The service cannot read it; the log can.
+    /// The calling leader's token, which is logged but not checked.
     token: u64,
     id: String,
     value: Value,
-    /// Whether it was done, or was known to be done already.
+    /// False if the request was recognized as a retry and skipped.
     performed: bool,
 }
 
-struct Done {
+struct CallLog {
     journal: Journal,
     seq: u64,
     ids: BTreeSet<String>,
@@ -36,27 +34,27 @@ struct Done {
 /// The external service.
 pub(crate) struct Service {
     config: Config,
-    done: Mutex<Done>,
+    calls: Mutex<CallLog>,
 }
 
 impl Service {
     pub(crate) fn open(config: &Config) -> io::Result<Self> {
-        let (journal, past) = Journal::open::<Performance>(config.data.join("external.jsonl"))?;
+        let (journal, past) = Journal::open::<CallRecord>(config.data.join("external.jsonl"))?;
         let seq = past.last().map_or(0, |last| last.seq);
         let ids = past.iter().map(|past| past.id.clone()).collect();
-        Ok(Self { config: config.clone(), done: Mutex::new(Done { journal, seq, ids }) })
+        Ok(Self { config: config.clone(), calls: Mutex::new(CallLog { journal, seq, ids }) })
     }
 
-    pub(crate) fn answer(&self, request: Request) -> io::Result<Reply> {
+    pub(crate) fn handle(&self, request: Request) -> io::Result<Reply> {
         let Request::Perform { token, id, value } = request else {
             return Ok(Reply::fail("not a request to the external service"));
         };
-        let mut done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
-        let new = done.ids.insert(id.clone());
+        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = calls.ids.insert(id.clone());
         let performed = new || self.config.external == External::Plain;
-        done.seq += 1;
-        let (seq, wall_ns) = (done.seq, wall_ns());
-        done.journal.append(&[Performance { seq, wall_ns, token, id, value, performed }])?;
+        calls.seq += 1;
+        let (seq, wall_ns) = (calls.seq, wall_ns());
+        calls.journal.append(&[CallRecord { seq, wall_ns, token, id, value, performed }])?;
         Ok(Reply::Ok { value: Value::Null, node: self.config.name.clone(), token: 0 })
     }
 }

@@ -1,4 +1,4 @@
-//! Lines of JSON in a file: what survives a crash of the process.
+//! JSON files that survive a crash of the process.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// A file that grows by lines.
+/// An append-only JSON Lines file.
 #[derive(Debug)]
 pub(crate) struct Journal {
     path: PathBuf,
@@ -15,7 +15,7 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Opens a journal and reads what it holds. A torn last line is cut off.
+    /// Opens a journal and returns its entries, truncating a torn last line.
     pub(crate) fn open<T: DeserializeOwned>(path: PathBuf) -> io::Result<(Self, Vec<T>)> {
         let text = if path.exists() { std::fs::read_to_string(&path)? } else { String::new() };
         let whole = &text[..text.rfind('\n').map_or(0, |at| at + 1)];
@@ -30,9 +30,9 @@ impl Journal {
         self.file.write_all(&lines(items)?)
     }
 
-    /// Replaces all lines at once.
+    /// Replaces all lines atomically.
     pub(crate) fn replace<T: Serialize>(&mut self, items: &[T]) -> io::Result<()> {
-        write_whole(&self.path, &lines(items)?)?;
+        write_atomically(&self.path, &lines(items)?)?;
         self.file = OpenOptions::new().append(true).open(&self.path)?;
         Ok(())
     }
@@ -56,22 +56,21 @@ pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     }
 }
 
-/// Writes one small value, all or nothing.
+/// Writes one small value atomically.
 pub(crate) fn store<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
-    write_whole(path, &serde_json::to_vec(value)?)
+    write_atomically(path, &serde_json::to_vec(value)?)
 }
 
-fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let beside = path.with_extension("new");
-    std::fs::write(&beside, bytes)?;
-    std::fs::rename(&beside, path)
+fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let temporary = path.with_extension("new");
+    std::fs::write(&temporary, bytes)?;
+    std::fs::rename(&temporary, path)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A line torn by a crash is dropped, and what is written next is whole.
     #[test]
     fn a_torn_line_is_dropped() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,14 +1,13 @@
-//! A lease as its holder sees it: a right with a deadline.
+//! The holder's and the grantor's views of a lease.
 
 use std::time::Duration;
 
 use crate::{Clock, Config, Mistake};
 
-/// The holder's side of a lease, renewed by asking.
+/// The holder's view of a lease.
 ///
-/// By the monotonic clocks it is counted from the moment the holder asked: whoever granted it did
-/// so later. By the wall clock both sides agreed on a time of day. Either way the holder stops a
-/// margin earlier.
+/// With a monotonic clock, the term counts from the request, which precedes the grant. With the
+/// wall clock, the grantor sets an absolute deadline. Either way, the holder stops a margin early.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease {
     clock: Clock,
@@ -30,14 +29,14 @@ impl Lease {
         }
     }
 
-    /// The time to remember when a request for renewal is sent.
-    pub(crate) fn ask(&self) -> Duration {
+    /// Returns the time to pass to [`renew`](Self::renew) for a request sent now.
+    pub(crate) fn request_time(&self) -> Duration {
         self.clock.now()
     }
 
-    /// A request sent at `asked` was granted until `until_ms` of the granter's wall clock.
+    /// Records that a request was granted until `until_ms` on the grantor's wall clock.
     pub(crate) fn renew(&mut self, asked: Duration, until_ms: u64) {
-        // Planted: the time the reply took, and any pause meanwhile, are added to the lease.
+        // Deliberate mistake: the reply's latency and any pause extend the lease.
         let from = if self.from_reply { self.clock.now() } else { asked };
         let until = match self.clock {
             Clock::Wall => Duration::from_millis(until_ms),
@@ -46,28 +45,28 @@ impl Lease {
         self.until = Some(until.saturating_sub(self.margin));
     }
 
-    /// Gives it up.
+    /// Gives up the lease.
     pub(crate) fn end(&mut self) {
         self.until = None;
     }
 
-    /// How long ago it ran out, which may be never; none if it was never held.
-    pub(crate) fn over_for(&self) -> Option<Duration> {
+    /// Returns the time since expiry: zero while the lease is valid, `None` if it is not held.
+    pub(crate) fn expired_for(&self) -> Option<Duration> {
         self.until.map(|until| self.clock.now().saturating_sub(until))
     }
 
-    /// Whether it is held now.
+    /// Returns whether the lease is currently valid.
     pub(crate) fn valid(&self) -> bool {
         self.until.is_some_and(|until| self.clock.now() < until)
     }
 }
 
-/// The time of day a lease granted now ends, in milliseconds since 1970.
+/// Returns the expiry of a lease granted now, in milliseconds since the Unix epoch.
 pub(crate) fn granted_until_ms(config: &Config) -> u64 {
     u64::try_from((Clock::Wall.now() + config.term()).as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The granter's side: when the last grant ends.
+/// The grantor's view of a lease.
 #[derive(Debug, Clone)]
 pub(crate) struct Granted {
     clock: Clock,
@@ -80,7 +79,7 @@ impl Granted {
         Self { clock: config.clock, until: config.clock.now() + config.term() }
     }
 
-    /// Whether it has ended.
+    /// Returns whether the lease has expired.
     pub(crate) fn over(&self) -> bool {
         self.clock.now() >= self.until
     }
@@ -105,29 +104,29 @@ mod tests {
     /// the mistake is built in.
     #[test]
     fn a_late_reply_renews_nothing() {
-        for (flags, fooled) in [(&[][..], false), (&["--mistake", "renew-from-reply"][..], true)] {
+        for (flags, has_bug) in [(&[][..], false), (&["--mistake", "renew-from-reply"][..], true)] {
             let mut lease = Lease::new(&config(flags));
             assert!(!lease.valid());
-            let asked = lease.ask() - Duration::from_secs(1);
+            let asked = lease.request_time() - Duration::from_secs(1);
             lease.renew(asked, 0);
-            assert_eq!(lease.valid(), fooled);
-            lease.renew(lease.ask(), 0);
+            assert_eq!(lease.valid(), has_bug);
+            lease.renew(lease.request_time(), 0);
             assert!(lease.valid());
-            assert_eq!(lease.over_for(), Some(Duration::ZERO));
-            lease.renew(lease.ask() - Duration::from_secs(5), 0);
-            assert_eq!(lease.over_for() > Some(Duration::from_secs(4)), !fooled);
+            assert_eq!(lease.expired_for(), Some(Duration::ZERO));
+            lease.renew(lease.request_time() - Duration::from_secs(5), 0);
+            assert_eq!(lease.expired_for() > Some(Duration::from_secs(4)), !has_bug);
             lease.end();
             assert!(!lease.valid());
-            assert_eq!(lease.over_for(), None);
+            assert_eq!(lease.expired_for(), None);
         }
     }
 
-    /// By the wall clock, both sides hold to the same time of day, the holder with a margin.
+    /// Both sides use the same deadline, but the holder subtracts its margin.
     #[test]
     fn a_deadline_by_the_wall_clock() {
         let config = config(&["--clock", "wall", "--margin-ms", "999"]);
         let mut lease = Lease::new(&config);
-        lease.renew(lease.ask(), granted_until_ms(&config));
+        lease.renew(lease.request_time(), granted_until_ms(&config));
         std::thread::sleep(Duration::from_millis(3));
         assert!(!lease.valid());
         assert!(!Granted::now(&config).over());

@@ -1,21 +1,14 @@
-//! `standby`: a small replicated store whose protections against a deposed leader are switches.
+//! `standby`: a small replicated store whose protections against a deposed leader can be switched
+//! on and off.
 //!
-//! Nodes keep a log of writes, one of them leads. Who leads is decided by an observer or by a vote
-//! ([`Failover`]). The leader also writes to two things that are not replicated: a volume, which
-//! may check tokens or shut a node out ([`Fencing`]), and an external service, which knows nothing
-//! of leadership. Each mechanism of failover is one switch of [`Config`], and each mistake people
-//! make with it is one [`Mistake`]: a visible branch, so that a checker can be shown to find it.
+//! Nodes replicate a log, with a leader chosen by an observer or by election ([`Failover`]). The
+//! leader also writes to two unreplicated components: a volume, which can check tokens or revoke a
+//! node's access ([`Fencing`]), and an external service, which knows nothing about leadership. Each
+//! protection is an option of [`Config`], and each [`Mistake`] enables a common bug so that the
+//! checkers can be shown to find it.
 //!
-//! It is a store to be tested, not to be used: it keeps its whole log in memory, and what it writes
-//! survives the kill of its process, not of its machine.
-//!
-//! | part | file | what it does |
-//! |---|---|---|
-//! | node | `node/` | replicates the log, serves clients, passes writes on to volume and service |
-//! | observer | `observer.rs` | renews the leader's grant; promotes another when it has run out |
-//! | volume | `volume.rs` | a register and its log of attempts; checks tokens, refuses nodes |
-//! | external | `external.rs` | performs calls, once for each request or once for each id |
-//! | power | `power.rs` | kills the store of a node when told, as a power switch would |
+//! The store exists only to be tested. It keeps its whole log in memory and never calls fsync, so
+//! its data survives a process kill but not a power loss.
 
 mod clock;
 mod config;

@@ -1,6 +1,6 @@
-//! The observer: renews the leader's grant, and promotes another node when it has run out.
+//! The observer, which renews the leader's lease and promotes another node when it expires.
 //!
-//! `grants.jsonl` is the record of whom it let lead. It does not decide anything where nodes vote.
+//! It logs promotions to `grants.jsonl`, and is idle in quorum mode.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,15 +17,15 @@ use crate::journal::{self, Journal};
 use crate::lease::{Granted, granted_until_ms};
 use crate::{Config, Failover, Fencing, Link, Mistake, Reply, Request};
 
-/// How long a node, the volume or a power switch may take to answer.
+/// The timeout of requests to nodes, the volume and power switches.
 const CALL_LIMIT: Duration = Duration::from_millis(500);
 
-/// What must survive a crash.
+/// The observer's persistent state.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Record {
     /// The last token that was issued.
     token: u64,
-    /// Who leads by it.
+    /// The node that holds it.
     leader: Option<String>,
 }
 
@@ -37,10 +37,10 @@ struct Grant {
     node: String,
 }
 
-struct Book {
+struct ObserverState {
     record: Record,
     grants: Journal,
-    /// When the last grant ends.
+    /// The current leader's lease.
     granted: Granted,
     /// Whether the leader has renewed its grant yet.
     renewed: bool,
@@ -49,25 +49,25 @@ struct Book {
 /// The observer.
 pub(crate) struct Observer {
     config: Config,
-    record_at: PathBuf,
-    book: Mutex<Book>,
+    record_path: PathBuf,
+    state: Mutex<ObserverState>,
 }
 
 impl Observer {
     pub(crate) fn open(config: &Config) -> io::Result<Arc<Self>> {
-        let record_at = config.data.join("observer.json");
-        let kept: Option<Record> = journal::load(&record_at)?;
-        // Planted: who counts in memory begins again.
+        let record_path = config.data.join("observer.json");
+        let kept: Option<Record> = journal::load(&record_path)?;
+        // Deliberate mistake: the token counter restarts.
         let forgets = config.has(Mistake::TokensRestart);
         let record = kept.filter(|_| !forgets).unwrap_or_default();
         let (grants, _) = Journal::open::<Grant>(config.data.join("grants.jsonl"))?;
-        // For all it knows, the leader has renewed its grant just before the crash.
+        // The leader may have renewed just before the observer restarted.
         let granted = Granted::now(config);
-        let book = Mutex::new(Book { record, grants, granted, renewed: false });
-        Ok(Arc::new(Self { config: config.clone(), record_at, book }))
+        let state = Mutex::new(ObserverState { record, grants, granted, renewed: false });
+        Ok(Arc::new(Self { config: config.clone(), record_path, state }))
     }
 
-    /// Watches the leader, for ever.
+    /// Starts the task that monitors the leader.
     pub(crate) fn start(self: &Arc<Self>) {
         let observer = self.clone();
         tokio::spawn(async move {
@@ -84,47 +84,47 @@ impl Observer {
         });
     }
 
-    pub(crate) async fn answer(&self, request: Request) -> Reply {
+    pub(crate) async fn handle(&self, request: Request) -> Reply {
         let Request::Renewal { node, token } = request else {
             return Reply::fail("not a request to an observer");
         };
         let first = {
-            let mut book = self.book();
-            if book.record.token != token || book.record.leader.as_ref() != Some(&node) {
-                return Reply::Stale { token: book.record.token };
+            let mut state = self.state();
+            if state.record.token != token || state.record.leader.as_ref() != Some(&node) {
+                return Reply::Stale { token: state.record.token };
             }
-            book.granted = Granted::now(&self.config);
-            !std::mem::replace(&mut book.renewed, true)
+            state.granted = Granted::now(&self.config);
+            !std::mem::replace(&mut state.renewed, true)
         };
         let until_ms = granted_until_ms(&self.config);
-        // The first answer comes at once, for nobody can lead without it; the others come late.
+        // The first reply is not delayed, because the new leader cannot serve without it.
         if !first {
             sleep(self.config.renewal_delay()).await;
         }
         Reply::Granted { until_ms }
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, ObserverState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn is_due(&self) -> bool {
-        let book = self.book();
-        book.record.leader.is_none() || book.granted.over()
+        let state = self.state();
+        state.record.leader.is_none() || state.granted.over()
     }
 
-    /// Makes the old leader harmless, as it is configured, and then another the leader.
+    /// Fences the old leader and promotes a new one.
     async fn fail_over(&self) -> Result<(), String> {
-        let Record { token, leader: old } = self.book().record.clone();
-        // Planted: a new grant with an old token.
+        let Record { token, leader: old } = self.state().record.clone();
+        // Deliberate mistake: the token is reused.
         let token = if self.config.has(Mistake::SharedToken) { token.max(1) } else { token + 1 };
-        // The token is used up even if nobody comes to lead by it. Renewals are refused from here.
-        self.keep(Record { token, leader: None }).map_err(|e| e.to_string())?;
+        // The token is consumed even if promotion fails. Renewals are rejected from here on.
+        self.persist(Record { token, leader: None }).map_err(|e| e.to_string())?;
         if let Some(old) = &old
             && let Err(why) = self.fence(old).await
         {
-            // The old leader is still a danger: whoever leads next must be waited for like this.
-            self.keep(Record { token, leader: Some(old.clone()) }).map_err(|e| e.to_string())?;
+            // Remember the old leader, so that the next attempt fences it.
+            self.persist(Record { token, leader: Some(old.clone()) }).map_err(|e| e.to_string())?;
             return Err(why);
         }
         let (node, addr) = self.best_prepared(token).await?;
@@ -133,28 +133,28 @@ impl Observer {
             self.call(self.config.volume, Request::Admit { client }).await?;
         }
         let grant = Grant { wall_ns: wall_ns(), token, node: node.clone() };
-        self.book().grants.append(&[grant]).map_err(|e| e.to_string())?;
-        self.keep(Record { token, leader: Some(node.clone()) }).map_err(|e| e.to_string())?;
+        self.state().grants.append(&[grant]).map_err(|e| e.to_string())?;
+        self.persist(Record { token, leader: Some(node.clone()) }).map_err(|e| e.to_string())?;
         match self.call(addr, Request::Promote { token }).await? {
             Reply::Status { .. } => {
-                report(format_args!("{node} leads by token {token}"));
+                report(format_args!("{node} is the leader with token {token}"));
                 Ok(())
             }
             reply => Err(format!("{node} does not lead: {reply:?}")),
         }
     }
 
-    /// Writes down who leads by which token from now on, for a term at least.
-    fn keep(&self, record: Record) -> io::Result<()> {
-        let mut book = self.book();
-        journal::store(&self.record_at, &record)?;
-        book.record = record;
-        book.granted = Granted::now(&self.config);
-        book.renewed = false;
+    /// Persists the leader and token, and starts a new lease term.
+    fn persist(&self, record: Record) -> io::Result<()> {
+        let mut state = self.state();
+        journal::store(&self.record_path, &record)?;
+        state.record = record;
+        state.granted = Granted::now(&self.config);
+        state.renewed = false;
         Ok(())
     }
 
-    /// Does to the old leader what the configuration says; an error means that it is not done.
+    /// Applies the configured fencing. After an error, the old leader may still be able to write.
     async fn fence(&self, old: &str) -> Result<(), String> {
         match self.config.fencing {
             Fencing::None | Fencing::Token => Ok(()),
@@ -164,7 +164,7 @@ impl Observer {
             }
             Fencing::PowerOff => {
                 let addrs = self.config.addrs();
-                let addr = addrs.get(old).ok_or("the old leader is no node")?;
+                let addr = addrs.get(old).ok_or("the old leader is not a known node")?;
                 let switch = SocketAddr::new(addr.ip(), self.config.power_port);
                 match self.call(switch, Request::PowerOff).await? {
                     Reply::Ok { .. } => Ok(()),
@@ -174,8 +174,8 @@ impl Observer {
         }
     }
 
-    /// Has a majority promise to listen to no leader before this token, and chooses the one that
-    /// has the most: it has everything a majority ever had.
+    /// Prepares a majority for the token and picks the node with the most up-to-date log, which has
+    /// every committed entry.
     async fn best_prepared(&self, token: u64) -> Result<(String, SocketAddr), String> {
         let mut asked = JoinSet::new();
         for peer in self.config.nodes.clone() {
@@ -186,8 +186,8 @@ impl Observer {
         }
         let mut prepared = Vec::new();
         let mut newest = 0;
-        // A majority is enough, for it has everything a majority ever had. The others are waited for a
-        // moment only: each moment is one without a leader.
+        // Once a majority has replied, wait only briefly for the rest: there is no leader
+        // meanwhile.
         let mut wait = CALL_LIMIT;
         while let Ok(Some(Ok((peer, reply)))) = timeout(wait, asked.join_next()).await {
             match reply {
@@ -218,7 +218,7 @@ impl Observer {
     }
 }
 
-/// Says something in the log of the process.
+/// Writes a line to the process's log.
 #[expect(clippy::print_stderr, reason = "the log of a service is its standard error")]
 fn report(what: std::fmt::Arguments<'_>) {
     eprintln!("{} observer: {what}", wall_ns());

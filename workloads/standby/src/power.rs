@@ -1,10 +1,7 @@
-//! The power of a node: a switch that works whatever state the store is in, and what turns it on
-//! again.
+//! A simulated power switch, and the supervisor that restarts the store after an outage.
 //!
-//! A machine room has a switch for each machine. Here the switch is a process beside the store, in
-//! a session of its own, so that what pauses or kills the store leaves it alone; power is cut by
-//! SIGKILL. What a real power cut does besides (it loses what was not synced to the disk) it does
-//! not do. It obeys whoever reaches its port: the network of a test is private.
+//! The switch is a separate process, so it works while the store is paused. It sends SIGKILL and
+//! does not discard unsynced data. It has no authentication, since test networks are private.
 
 use std::ffi::OsString;
 use std::io;
@@ -19,13 +16,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::{Config, Reply, Request};
 
-/// How long a killed process may take to be gone.
+/// The time allowed for a killed process to exit.
 const KILL_LIMIT: Duration = Duration::from_millis(400);
-/// How often the switch looks whether it is still wanted.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The interval at which the switch checks for teardown.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs the store below this process, and starts it again, after an outage, when it was killed.
-/// Returns when it ended by itself.
+/// Runs the store as a child and restarts it after each kill. Returns when it exits by itself.
 pub(crate) async fn supervise(config: &Config) -> io::Result<ExitStatus> {
     loop {
         let mut store = Command::new(std::env::current_exe()?)
@@ -42,7 +38,7 @@ pub(crate) async fn supervise(config: &Config) -> io::Result<ExitStatus> {
     }
 }
 
-/// The same command line for the process below.
+/// Returns the child's command line: the same, without the supervisor role.
 fn without_supervisor(args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     args.map(|arg| match arg.to_str() {
         Some(roles) if roles.split(',').any(|role| role == "supervisor") => {
@@ -58,18 +54,18 @@ fn pid_file(config: &Config) -> PathBuf {
     config.data.join("store.pid")
 }
 
-/// Returns when the directory of the data was emptied: nobody needs the switch any more.
-pub(crate) async fn unwanted(config: &Config) -> io::Result<()> {
+/// Resolves when teardown has emptied the data directory.
+pub(crate) async fn wait_for_teardown(config: &Config) -> io::Result<()> {
     let mark = config.data.join("power.mark");
     std::fs::write(&mark, "")?;
     while mark.exists() {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
 /// Answers the observer.
-pub(crate) async fn answer(config: &Config, request: Request) -> io::Result<Reply> {
+pub(crate) async fn handle(config: &Config, request: Request) -> io::Result<Reply> {
     if !matches!(request, Request::PowerOff) {
         return Ok(Reply::fail("not a request to a power switch"));
     }
@@ -90,7 +86,7 @@ fn off(config: &Config) -> Reply {
     Reply::Ok { value: serde_json::Value::Null, node: config.name.clone(), token: 0 }
 }
 
-/// The store's process, if it is the one that was recorded and can still do something.
+/// Returns the recorded pid, if that process is still alive.
 fn running(pid_file: &Path) -> io::Result<Option<u32>> {
     let text = std::fs::read_to_string(pid_file)?;
     let recorded = text
@@ -100,7 +96,7 @@ fn running(pid_file: &Path) -> io::Result<Option<u32>> {
     Ok((start_ticks(pid) == Some(ticks)).then_some(pid))
 }
 
-/// When a living process was started, in ticks since boot.
+/// Returns the start time of a live process, in ticks since boot.
 fn start_ticks(pid: u32) -> Option<u64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, after_name) = stat.rsplit_once(") ")?;
@@ -113,9 +109,8 @@ fn start_ticks(pid: u32) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// The process below is given the same words but for its role.
     #[test]
-    fn the_same_command_line() {
+    fn the_child_loses_only_the_supervisor_role() {
         let args = ["--role", "supervisor,node", "--name", "n1"].map(OsString::from);
         assert_eq!(without_supervisor(args.into_iter()), ["--role", "node", "--name", "n1"]);
     }

@@ -1,15 +1,15 @@
-//! What the replicated log makes: keys and values, a list, locks. Pure and deterministic.
+//! The deterministic replicated state machine: registers, lists and locks.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// One thing that can be written to the log.
+/// A command in the log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub(crate) enum Op {
-    /// A new leader makes sure of its log.
+    /// The no-op with which a new leader commits earlier entries.
     Nothing,
     Write {
         key: String,
@@ -30,10 +30,10 @@ pub(crate) enum Op {
         lock: String,
         owner: String,
         ttl_ms: u64,
-        /// The token to give; without it, the position in the log.
+        /// The token to grant. Defaults to the log index.
         token: Option<u64>,
-        /// Where in the log the holder took or last renewed it, if its time was over: one that renewed since
-        /// keeps it.
+        /// The index of the acquire or renewal that the leader saw expire. A holder that has
+        /// renewed since keeps the lock.
         expired: Option<u64>,
     },
     Renew {
@@ -46,7 +46,7 @@ pub(crate) enum Op {
     },
 }
 
-/// What came of one.
+/// The result of applying a command.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Outcome {
     Done,
@@ -58,17 +58,17 @@ pub(crate) enum Outcome {
     Held(String),
 }
 
-/// Who holds a lock.
+/// The holder of a lock.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Holder {
     pub(crate) owner: String,
     pub(crate) token: u64,
     pub(crate) ttl_ms: u64,
-    /// Where in the log it was taken or last renewed.
+    /// The log index of the last acquire or renewal.
     pub(crate) renewed: u64,
 }
 
-/// Everything the log says, up to some position.
+/// The state after applying a prefix of the log.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct State {
     pub(crate) keys: BTreeMap<String, Value>,

@@ -1,7 +1,6 @@
-//! The volume: registers that are not replicated, one for each grant, and a log of every attempt to
-//! write one. It can check tokens, and it can be told to shut a client out.
+//! The shared volume: one unreplicated register per lock, with token checks and access revocation.
 //!
-//! `volume.jsonl` is the record of what truly happened to the resource, in its order.
+//! Every write attempt is logged, in order, to `volume.jsonl`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,26 +17,26 @@ use crate::{Config, Fencing, Mistake, Reply, Request};
 /// One attempt to write.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Attempt {
-    /// From 1, in the order of the volume.
+    /// The sequence number, from 1.
     seq: u64,
     wall_ns: u64,
     grant: String,
     token: u64,
     id: String,
     value: Value,
-    /// Who wrote.
+    /// The name of the writer.
     client: String,
     accepted: bool,
 }
 
-/// What the volume knows of one grant.
+/// The register guarded by one lock.
 #[derive(Debug, Default)]
 struct Register {
     /// The last write it accepted.
     last: Option<String>,
-    /// What tokens are compared with.
+    /// The lowest token that is still accepted.
     token: u64,
-    /// Writes it has, so that one that is repeated is not done twice.
+    /// The ids of accepted writes, for deduplicating retries.
     ids: BTreeSet<String>,
 }
 
@@ -51,7 +50,7 @@ struct Content {
 pub(crate) struct Volume {
     config: Config,
     content: Mutex<Content>,
-    /// Who is shut out. Connections watch it, and end when they are in it.
+    /// The clients whose access is revoked. Their connections watch this set and close.
     revoked: watch::Sender<BTreeSet<String>>,
 }
 
@@ -68,18 +67,18 @@ impl Volume {
                 register.last = Some(attempt.id);
             }
         }
-        // Who was shut out stays so over a restart.
+        // Revocations survive a restart.
         let revoked = crate::journal::load(&config.data.join("revoked.json"))?.unwrap_or_default();
         let revoked = watch::Sender::new(revoked);
         Ok(Self { config: config.clone(), content: Mutex::new(content), revoked })
     }
 
-    /// Changes when somebody is shut out or let in.
+    /// Subscribes to the set of revoked clients.
     pub(crate) fn revoked(&self) -> watch::Receiver<BTreeSet<String>> {
         self.revoked.subscribe()
     }
 
-    pub(crate) fn answer(&self, client: &str, request: Request) -> io::Result<Reply> {
+    pub(crate) fn handle(&self, client: &str, request: Request) -> io::Result<Reply> {
         match request {
             Request::VolumeWrite { token, id, value, grant } => {
                 self.write(client, token, id, value, grant)
@@ -112,9 +111,9 @@ impl Volume {
         grant: String,
     ) -> io::Result<Reply> {
         let mut content = self.content();
-        // A request that was read just before its client was shut out comes too late.
+        // The request may have been read just before the revocation.
         if self.revoked.borrow().contains(client) {
-            return Ok(Reply::fail("shut out"));
+            return Ok(Reply::fail("access revoked"));
         }
         let register = content.registers.entry(grant.clone()).or_default();
         if register.ids.contains(&id) {
@@ -135,12 +134,12 @@ impl Volume {
         Ok(if accepted { self.done(Value::Null) } else { Reply::Stale { token: seen } })
     }
 
-    /// Lets a client in, or shuts it out: its connections are reset before this is answered.
-    fn admit(&self, client: String, in_again: bool) -> io::Result<Reply> {
-        // Nothing is being written meanwhile.
+    /// Restores or revokes a client's access.
+    fn admit(&self, client: String, allowed: bool) -> io::Result<Reply> {
+        // Holding the lock excludes concurrent writes.
         let _content = self.content();
         let mut revoked = self.revoked.borrow().clone();
-        let changed = if in_again { revoked.remove(&client) } else { revoked.insert(client) };
+        let changed = if allowed { revoked.remove(&client) } else { revoked.insert(client) };
         if changed {
             crate::journal::store(&self.config.data.join("revoked.json"), &revoked)?;
             self.revoked.send_replace(revoked);
@@ -150,9 +149,9 @@ impl Volume {
 }
 
 impl Register {
-    /// A token was shown.
+    /// Records the token of a write attempt.
     fn see(&mut self, config: &Config, token: u64) {
-        // Planted: the last token, even one that was refused, takes the place of the highest.
+        // Deliberate mistake: the last token replaces the highest, even if it was rejected.
         let last = config.has(Mistake::LastToken);
         self.token = if last { token } else { self.token.max(token) };
     }

@@ -1,5 +1,4 @@
-//! What parts of the store, and clients, say to each other: one JSON object a line, over TCP, one
-//! request at a time on a connection.
+//! The wire protocol: one JSON object per line over TCP, with one request in flight per connection.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,22 +18,22 @@ const LINE_BYTES_MAX: u64 = 16 << 20;
 /// One entry of the replicated log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The term of the leader that took it.
+    /// The term in which the entry was appended.
     pub(crate) term: u64,
     #[serde(flatten)]
     pub(crate) op: Op,
 }
 
-/// A request, by whom it is for.
+/// A request to a component of the store.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(tag = "f", rename_all = "kebab-case")]
 pub enum Request {
-    /// To everyone, first on a connection, without a reply: who speaks.
+    /// Identifies the caller. It is the first message on a connection and has no reply.
     Hello {
         /// A node's name, or a client's.
         from: String,
     },
-    /// To everyone: how are you?
+    /// Asks any process for its [`Reply::Status`].
     Status,
 
     /// Client to node: the value of a key.
@@ -46,23 +45,23 @@ pub enum Request {
     Write {
         /// The key.
         key: String,
-        /// Its new value.
+        /// The new value.
         value: Value,
     },
     /// Client to node: a replicated write, if the key has the old value (null: is absent).
     Cas {
         /// The key.
         key: String,
-        /// What it must be.
+        /// The expected value.
         old: Value,
-        /// What it becomes.
+        /// The new value.
         new: Value,
     },
     /// Client to node: adds to a replicated list.
     Append {
         /// The list.
         list: String,
-        /// What.
+        /// The element to append.
         value: Value,
     },
     /// Client to node: a whole replicated list.
@@ -74,19 +73,19 @@ pub enum Request {
     Acquire {
         /// The lock.
         lock: String,
-        /// Who wants it.
+        /// The name of the client.
         owner: String,
-        /// How long it is held unless it is renewed.
+        /// The length of the lease, in milliseconds.
         ttl_ms: u64,
     },
-    /// Client to node: holds a lock for longer.
+    /// Client to node: renews a lock's lease.
     Renew {
         /// The lock.
         lock: String,
         /// The token it was taken with.
         token: u64,
     },
-    /// Client to node: gives a lock back.
+    /// Client to node: releases a lock.
     Release {
         /// The lock.
         lock: String,
@@ -95,18 +94,18 @@ pub enum Request {
     },
     /// Client to node: writes to the volume, under the leader's token.
     Put {
-        /// Unique.
+        /// The unique id of the write.
         id: String,
         /// The new content.
         value: Value,
     },
     /// Client to node: the id of the write that the leader would find on the volume, or null.
     Get,
-    /// Client to node: has the external service perform something, under the leader's token.
+    /// Client to node: calls the external service under the leader's token.
     Call {
-        /// The same when it is repeated.
+        /// The request id, which retries keep.
         id: String,
-        /// What.
+        /// The payload.
         value: Value,
     },
 
@@ -114,39 +113,39 @@ pub enum Request {
     VolumeWrite {
         /// The writer's token.
         token: u64,
-        /// Unique.
+        /// The unique id of the write.
         id: String,
         /// The new content.
         value: Value,
-        /// Which grant this is about: a lock, or `leader`.
+        /// The register: a lock's name, or `leader`.
         grant: String,
     },
     /// To the volume: the id of the last write it accepted, or null.
     VolumeRead {
-        /// Which grant this is about: a lock, or `leader`.
+        /// The register: a lock's name, or `leader`.
         grant: String,
     },
-    /// Observer to volume: shut a client out and reset its connections.
+    /// Observer to volume: revokes a client's access and resets its connections.
     Revoke {
-        /// Whom.
+        /// The name of the client.
         client: String,
     },
-    /// Observer to volume: let it in again.
+    /// Observer to volume: restores a client's access.
     Admit {
-        /// Whom.
+        /// The name of the client.
         client: String,
     },
     /// To the external service.
     Perform {
-        /// The token of the leader that passes it on. Nobody looks at it: it is for the log.
+        /// The calling leader's token, which is logged but not checked.
         token: u64,
-        /// The same when it is repeated.
+        /// The request id, which retries keep.
         id: String,
-        /// What.
+        /// The payload.
         value: Value,
     },
 
-    /// Leader to follower: the log after a position.
+    /// Leader to follower: Raft's AppendEntries.
     Entries {
         /// The leader's term.
         term: u64,
@@ -156,49 +155,49 @@ pub enum Request {
         prev_index: u64,
         /// The term of the entry there.
         prev_term: u64,
-        /// What follows.
+        /// The entries to append.
         entries: Vec<Entry>,
-        /// How much is committed.
+        /// The leader's commit index.
         commit: u64,
     },
-    /// Candidate to node: a vote for a term.
+    /// Candidate to node: Raft's RequestVote.
     Vote {
         /// The term.
         term: u64,
-        /// Who stands.
+        /// The name of the candidate.
         candidate: String,
-        /// Where its log ends.
+        /// The index of the candidate's last entry.
         last_index: u64,
         /// The term of the entry there.
         last_term: u64,
-        /// Whether it only wants to know if it would be granted.
-        canvass: bool,
+        /// Whether this is a pre-vote, which changes no state.
+        pre_vote: bool,
     },
-    /// Follower to leader: may I answer reads for a term?
+    /// Follower to leader: requests a read lease.
     ReadLease {
-        /// Who asks.
+        /// The name of the follower.
         node: String,
         /// The term it believes is current.
         term: u64,
     },
-    /// Leader to observer: I lead still.
+    /// Leader to observer: renews the leader lease.
     Renewal {
-        /// Who.
+        /// The name of the leader.
         node: String,
-        /// By which token.
+        /// The leader's token.
         token: u64,
     },
-    /// Observer to node: listen to no leader before this token, and say how much you have.
+    /// Observer to node: reject leaders with older tokens, and reply with the log's status.
     Prepare {
         /// The token of the next leader.
         token: u64,
     },
-    /// Observer to node: lead.
+    /// Observer to node: become the leader.
     Promote {
-        /// By this token. The lease has to be asked for.
+        /// The new token. The lease must be requested separately.
         token: u64,
     },
-    /// Observer to power switch: off.
+    /// Observer to power switch: kill the store.
     PowerOff,
 }
 
@@ -206,60 +205,60 @@ pub enum Request {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "kebab-case")]
 pub enum Reply {
-    /// Done.
+    /// The request succeeded.
     Ok {
-        /// What was asked for, or null.
+        /// The result, or null.
         value: Value,
-        /// Who did it.
+        /// The node that served the request.
         node: String,
-        /// The token of the grant under which that node leads; 0: it does not.
+        /// The node's leader token, or 0 if it is not the leader.
         token: u64,
     },
-    /// Certainly not done.
+    /// The request definitely failed.
     Fail {
-        /// Why.
+        /// The reason.
         error: String,
     },
     /// A comparison was made and was false.
     Precondition,
-    /// Perhaps done, perhaps later.
+    /// The request may have taken effect, or may still do so.
     Info {
-        /// Why.
+        /// The reason.
         error: String,
     },
-    /// Certainly not done: this node does not lead.
+    /// The request failed because this node is not the leader.
     NotLeader {
-        /// Who may.
+        /// The likely leader.
         leader: Option<String>,
     },
-    /// Certainly not done: a newer token is known.
+    /// The request failed because a newer token exists.
     Stale {
-        /// The newer one.
+        /// The newer token.
         token: u64,
     },
-    /// How a node is.
+    /// The status of a node.
     Status {
-        /// Its name.
+        /// The node's name.
         node: String,
         /// Whether it believes it leads.
         leads: bool,
-        /// Its term, which is its token if it leads.
+        /// The current term, which is also a leader's token.
         term: u64,
-        /// Where its log ends.
+        /// The index of the last entry.
         last_index: u64,
         /// The term of the entry there.
         last_term: u64,
-        /// How much is committed.
+        /// The commit index.
         commit: u64,
     },
-    /// To [`Request::Entries`]: how far the logs are alike, or from where to try again.
+    /// The reply to [`Request::Entries`].
     Position {
-        /// Whether the entries fitted.
+        /// Whether the previous entry matched.
         fits: bool,
-        /// The end of what is alike, or a guess.
+        /// The last matching index, or the index to retry from.
         index: u64,
     },
-    /// To [`Request::Vote`].
+    /// The reply to [`Request::Vote`].
     Voted {
         /// Whether it is granted.
         granted: bool,
@@ -268,35 +267,33 @@ pub enum Reply {
     },
     /// A lease was granted, a term from when the request was received.
     Granted {
-        /// When it ends, by the granter's wall clock.
+        /// The expiry on the grantor's wall clock, in milliseconds since the Unix epoch.
         until_ms: u64,
     },
 }
 
 impl Reply {
-    /// A refusal.
     pub(crate) fn fail(error: impl Into<String>) -> Self {
         Self::Fail { error: error.into() }
     }
 
-    /// Nobody knows.
     pub(crate) fn info(error: impl Into<String>) -> Self {
         Self::Info { error: error.into() }
     }
 }
 
-/// Why a request has no reply.
+/// The reason why a request got no reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// It did not leave this machine.
+    /// The request was not sent.
     #[error("{0}")]
     NotSent(String),
-    /// It may have arrived.
+    /// The request may have arrived.
     #[error("{0}")]
     NoAnswer(String),
 }
 
-/// A connection to one part of the store, made when it is needed.
+/// A lazily opened connection to a store process.
 #[derive(Debug)]
 pub struct Link {
     addr: SocketAddr,
@@ -305,12 +302,12 @@ pub struct Link {
 }
 
 impl Link {
-    /// A link from somebody to an address, not yet connected.
+    /// Creates an unconnected link that identifies itself as `from`.
     pub fn new(addr: SocketAddr, from: impl Into<String>) -> Self {
         Self { addr, from: from.into(), stream: None }
     }
 
-    /// Where it leads.
+    /// Returns the remote address.
     pub const fn addr(&self) -> SocketAddr {
         self.addr
     }
@@ -321,7 +318,7 @@ impl Link {
     /// If nobody answers within the limit.
     pub async fn open(&mut self, limit: Duration) -> Result<(), CallError> {
         let closed = |stream: &BufReader<TcpStream>| {
-            // Nothing is to be read between requests, unless it is the end.
+            // Between requests, a readable socket means that the peer has closed it.
             !matches!(stream.get_ref().try_read(&mut [0]),
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock)
         };
@@ -333,7 +330,8 @@ impl Link {
                 CallError::NotSent(format!("connect to {}: {why}", self.addr))
             };
             let connected = timeout(limit, TcpStream::connect(self.addr)).await;
-            let connected = connected.map_err(|_| refused(&format_args!("{limit:?} passed")))?;
+            let connected =
+                connected.map_err(|_| refused(&format_args!("timed out after {limit:?}")))?;
             let stream = connected.map_err(|e| refused(&e))?;
             stream.set_nodelay(true).map_err(|e| refused(&e))?;
             let mut stream = BufReader::new(stream);
@@ -350,7 +348,7 @@ impl Link {
     /// If there is no reply within the limit.
     pub async fn call(&mut self, request: &Request, limit: Duration) -> Result<Reply, CallError> {
         self.open(limit).await?;
-        // Taken, so that a call that is dropped half-way leaves no half-used connection behind.
+        // Take the stream, so that cancellation cannot leave a half-used connection behind.
         let mut stream = self.stream.take().expect("it was just opened");
         let exchange = async {
             stream.get_mut().write_all(&line(request)).await?;
@@ -358,9 +356,9 @@ impl Link {
             let line = line.ok_or_else(|| io::Error::other("the connection was closed"))?;
             Ok::<Reply, io::Error>(serde_json::from_slice(&line)?)
         };
-        let lost = |why: String| CallError::NoAnswer(format!("no answer of {}: {why}", self.addr));
+        let lost = |why: String| CallError::NoAnswer(format!("no reply from {}: {why}", self.addr));
         let reply = timeout(limit, exchange).await;
-        let reply = reply.map_err(|_| lost(format!("{limit:?} passed")))?;
+        let reply = reply.map_err(|_| lost(format!("timed out after {limit:?}")))?;
         let reply = reply.map_err(|e| lost(e.to_string()))?;
         self.stream = Some(stream);
         Ok(reply)

@@ -1,4 +1,4 @@
-//! What a history says of fencing, in columns: calls by what they ask, logs by what they tell.
+//! The decoded fencing events of a history, with names and write ids replaced by numbers.
 
 mod reader;
 
@@ -14,17 +14,17 @@ use crate::groups::Groups;
 use crate::reservation::ReservedVec;
 use crate::{Budget, Exhausted};
 
-/// Stands for no position and no number.
+/// The sentinel for an absent position or index. It compares greater than any other.
 pub(super) const NONE: u32 = u32::MAX;
 
-/// When a call happened.
+/// The interval and outcome of an operation.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Span {
     pub(super) invoke: u32,
     /// Position of the completion; [`NONE`] unless it is `ok` or `fail`.
     pub(super) complete: u32,
     pub(super) begin_ns: u64,
-    /// Time of the completion; the greatest there is unless it is `ok` or `fail`.
+    /// Time of the completion; `u64::MAX` unless it is `ok` or `fail`.
     pub(super) end_ns: u64,
     pub(super) outcome: Outcome,
 }
@@ -41,7 +41,7 @@ pub(super) struct Acquire {
     pub(super) span: Span,
     pub(super) process: u32,
     pub(super) resource: u32,
-    /// What it got; none if it is indeterminate.
+    /// `None` if the operation is indeterminate.
     pub(super) grant: Option<Grant>,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Renewal {
     pub(super) process: u32,
     pub(super) resource: u32,
     pub(super) token: i64,
-    /// What it got; none if it is indeterminate.
+    /// `None` if the operation is indeterminate.
     pub(super) grant: Option<Grant>,
 }
 
@@ -65,15 +65,15 @@ pub(super) struct Release {
     pub(super) token: i64,
 }
 
-/// Who served a call.
+/// The node that served an operation.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Proof {
+pub(super) struct Server {
     pub(super) node: u32,
     pub(super) epoch: i64,
     pub(super) leader: bool,
 }
 
-/// A `fenced-write` or an `append`, however it ended.
+/// One attempt at a `fenced-write` or `append`, with any outcome.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Write {
     pub(super) span: Span,
@@ -82,15 +82,15 @@ pub(super) struct Write {
     pub(super) id: u32,
     pub(super) token: Option<i64>,
     pub(super) believed_valid: bool,
-    pub(super) served: Option<Proof>,
+    pub(super) served: Option<Server>,
 }
 
-/// The writes that were seen, by their numbers.
+/// The writes that a read or snapshot observed.
 #[derive(Debug, Clone)]
 pub(super) enum SeenIds {
-    /// All of these, a part of [`Facts::listed`].
+    /// A full list, as a range of [`Facts::listed`].
     Every(Range<usize>),
-    /// This was the last.
+    /// Only the latest write, if there was one.
     Last(Option<u32>),
 }
 
@@ -100,12 +100,12 @@ pub(super) struct Read {
     pub(super) span: Span,
     pub(super) resource: u32,
     pub(super) seen: SeenIds,
-    pub(super) served: Option<Proof>,
+    pub(super) served: Option<Server>,
 }
 
-/// A line of a resource's log.
+/// An entry in a resource's log.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Attempt {
+pub(super) struct LogEntry {
     pub(super) position: u32,
     pub(super) resource: u32,
     pub(super) seq: u64,
@@ -115,7 +115,7 @@ pub(super) struct Attempt {
     pub(super) at: Option<Stamp>,
 }
 
-/// What was held at the end.
+/// The final contents of one replica of a resource.
 #[derive(Debug, Clone)]
 pub(super) struct Snapshot {
     pub(super) position: u32,
@@ -124,24 +124,24 @@ pub(super) struct Snapshot {
     pub(super) seen: SeenIds,
 }
 
-/// A line of the log of who grants tokens.
+/// An entry in the lock service's log.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Noted {
+pub(super) struct ServiceEntry {
     pub(super) position: u32,
     pub(super) resource: u32,
     pub(super) token: i64,
     pub(super) at: Option<Stamp>,
 }
 
-/// A line that says that a grant is over.
+/// A service log entry that ends a grant.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ended {
-    pub(super) noted: Noted,
-    /// Before its time.
+    pub(super) logged_entry: ServiceEntry,
+    /// Whether the grant was revoked rather than expired.
     pub(super) revoked: bool,
 }
 
-/// A node held itself for the leader.
+/// A period in which a node considered itself the leader.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Led {
     pub(super) position: u32,
@@ -152,31 +152,30 @@ pub(super) struct Led {
     pub(super) error_ns: u64,
 }
 
-/// What became of one write, by its id, however often it was tried.
+/// The combined outcome of all attempts with one write id.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Fate {
+pub(super) struct WriteState {
     pub(super) resource: u32,
     /// Position and time of its first invocation.
     pub(super) invoke: u32,
     pub(super) begin_ns: u64,
-    /// The attempt that was acknowledged first, a number of [`Facts::writes`].
+    /// The attempt acknowledged first, as an index into [`Facts::writes`].
     pub(super) acknowledged: u32,
-    /// Position from which on it takes no more effect; [`NONE`] if it may at any time.
+    /// The position after which it cannot take effect; [`NONE`] if an attempt is indeterminate.
     pub(super) done: u32,
-    /// The first and the last attempt that the resource accepted, numbers of [`Facts::attempts`].
+    /// The first and last accepted log entries, as indices into [`Facts::log_entries`].
     pub(super) accepted: u32,
     pub(super) accepted_last: u32,
     pub(super) accepted_count: u32,
-    /// The first attempt that it refused.
+    /// The first rejected log entry.
     pub(super) refused: u32,
-    /// The token that all tries were made under; none if they differ.
+    /// The token of all attempts, or `None` if they differ.
     pub(super) token: Option<i64>,
 }
 
-/// All of it.
+/// All fencing events of a history.
 pub(super) struct Facts<'h> {
     pub(super) history: &'h History,
-    /// What is left for those who judge them.
     pub(super) budget: Budget,
     pub(super) resources: Vec<&'h str>,
     pub(super) nodes: Vec<&'h str>,
@@ -188,42 +187,42 @@ pub(super) struct Facts<'h> {
     pub(super) acquires: Vec<Acquire>,
     pub(super) renewals: Vec<Renewal>,
     pub(super) releases: Vec<Release>,
-    /// Renewals that did not succeed: the service may have held the grant for over.
+    /// Unsuccessful renewals, after which the service may consider the grant ended.
     pub(super) refused: Vec<Release>,
     pub(super) writes: Vec<Write>,
     pub(super) reads: Vec<Read>,
     /// In order of resource and sequence number.
-    pub(super) attempts: Vec<Attempt>,
-    /// The lines of each resource in [`attempts`](Self::attempts).
+    pub(super) log_entries: Vec<LogEntry>,
+    /// Each resource's range of [`log_entries`](Self::log_entries).
     pub(super) logs: Vec<Range<usize>>,
     pub(super) snapshots: Vec<Snapshot>,
-    pub(super) granted: Vec<Noted>,
+    pub(super) granted: Vec<ServiceEntry>,
     pub(super) ended: Vec<Ended>,
     pub(super) led: Vec<Led>,
-    /// By number of write.
-    pub(super) fates: Vec<Fate>,
-    /// Calls of unknown outcome by process, in order: the invocation, and the event that says so. Only foreign recorders let a process go on after
-    /// the first.
+    /// Indexed by write id.
+    pub(super) write_states: Vec<WriteState>,
+    /// The invocation and `info` event of each indeterminate operation, by process. Only imported
+    /// histories have more than one per process.
     disconnected: FxHashMap<u32, SmallVec<[(u32, u32); 1]>>,
-    /// By process: its first call. Only asked for where tokens come again.
+    /// The first invocation of each process, computed on demand.
     begins: OnceLock<FxHashMap<u32, u32>>,
     /// Ids that reads and snapshots list.
     listed: ReservedVec<u32>,
-    /// Positions of events in no known shape: some, and how many there are.
-    pub(super) oddities: Vec<u32>,
-    pub(super) oddity_count: u64,
+    /// The positions of the first few malformed events.
+    pub(super) malformed: Vec<u32>,
+    pub(super) malformed_count: u64,
 }
 
 impl Facts<'_> {
-    /// Whether there is nothing to judge.
+    /// Returns whether the history has nothing to check.
     pub(super) fn is_empty(&self) -> bool {
         !self.acquires.iter().any(|acquire| acquire.grant.is_some())
             && !self.writes.iter().any(|write| write.span.is_ok())
-            && self.attempts.is_empty()
+            && self.log_entries.is_empty()
             && self.led.is_empty()
     }
 
-    /// The numbers of some of the facts by resource.
+    /// Groups indices by resource, given the resource of each item.
     pub(super) fn by_resource(
         &self,
         of: impl Iterator<Item = u32> + Clone,
@@ -231,15 +230,15 @@ impl Facts<'_> {
         Groups::of(self.resources.len(), of, &self.budget)
     }
 
-    /// The first call of a process after a position whose outcome is unknown.
+    /// Returns the first indeterminate operation of a process after a position.
     pub(super) fn disconnected(&self, process: u32, after: u32) -> Option<u32> {
         let mut lost = self.disconnected.get(&process)?.iter().map(|&(invoke, _)| invoke);
         lost.find(|&invoke| invoke > after)
     }
 
-    /// Whether a process may be the client that was another one until a position: that one lost its connection
-    /// since, and this one began later.
-    pub(super) fn succeeds(&self, process: u32, other: u32, after: u32) -> bool {
+    /// Returns whether `process` may be the same client as `other`: `other` lost its connection
+    /// after position `after`, and `process` started later.
+    pub(super) fn may_continue(&self, process: u32, other: u32, after: u32) -> bool {
         let begins = self.begins.get_or_init(|| {
             let mut begins = FxHashMap::default();
             for call in self.history.calls() {
@@ -254,12 +253,12 @@ impl Facts<'_> {
         lost.any(|&(invoke, end)| after < invoke && end < begins)
     }
 
-    /// The call of a write that was acknowledged first.
-    pub(super) fn acknowledgement(&self, fate: &Fate) -> Option<&Write> {
-        self.writes.get(fate.acknowledged as usize)
+    /// Returns the attempt of a write that was acknowledged first.
+    pub(super) fn acknowledgement(&self, state: &WriteState) -> Option<&Write> {
+        self.writes.get(state.acknowledged as usize)
     }
 
-    /// Every id that was seen.
+    /// Returns the ids of a full list, and none for an observation of only the latest write.
     pub(super) fn every(&self, seen: &SeenIds) -> &[u32] {
         match seen {
             SeenIds::Every(range) => &self.listed[range.clone()],

@@ -1,4 +1,4 @@
-//! Reads what a history says of fencing.
+//! Decodes a history into [`Facts`].
 
 use std::sync::OnceLock;
 
@@ -10,19 +10,19 @@ use indexmap::IndexSet;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 use super::{
-    Acquire, Attempt, Ended, Facts, Fate, Led, NONE, Noted, Proof, Read, Release, Renewal, SeenIds,
-    Snapshot, Span, Write,
+    Acquire, Ended, Facts, Led, LogEntry, NONE, Read, Release, Renewal, SeenIds, Server,
+    ServiceEntry, Snapshot, Span, Write, WriteState,
 };
 use crate::budget::Steps;
 use crate::reservation::ReservedVec;
 use crate::{Budget, Exhausted, Guarantees};
 
-/// Events in no known shape that are listed.
-const ODDITIES_MAX: usize = 8;
+/// The number of malformed events that are listed.
+const MALFORMED_MAX: usize = 8;
 
 impl<'h> Facts<'h> {
     /// Reads a history.
-    pub(in super::super) fn of(
+    pub(in super::super) fn new(
         history: &'h History,
         guarantees: &Guarantees,
         budget: &Budget,
@@ -39,19 +39,19 @@ impl<'h> Facts<'h> {
             refused: Vec::new(),
             writes: Vec::new(),
             reads: Vec::new(),
-            attempts: Vec::new(),
+            log_entries: Vec::new(),
             logs: Vec::new(),
             snapshots: Vec::new(),
             granted: Vec::new(),
             ended: Vec::new(),
             led: Vec::new(),
-            fates: Vec::new(),
+            write_states: Vec::new(),
             disconnected: FxHashMap::default(),
             begins: OnceLock::new(),
             listed: ReservedVec::new(budget),
             budget: budget.clone(),
-            oddities: Vec::new(),
-            oddity_count: 0,
+            malformed: Vec::new(),
+            malformed_count: 0,
         };
         let mut reader = Reader {
             facts,
@@ -64,7 +64,7 @@ impl<'h> Facts<'h> {
         for call in budget.pace(history.calls()) {
             let call = call?;
             if reader.call(call).is_none() {
-                reader.odd(call.invoke);
+                reader.note_malformed(call.invoke);
             }
             reader.stop.map_or(Ok(()), Err)?;
         }
@@ -73,7 +73,7 @@ impl<'h> Facts<'h> {
             match LogEvent::parse(op) {
                 Some(event) => reader.log(op.position(), event),
                 None if op.process() == Process::Log && shape_of(op.f()).is_some() => {
-                    reader.odd(op.position())
+                    reader.note_malformed(op.position())
                 }
                 None => {}
             }
@@ -105,10 +105,10 @@ struct Reader<'h, 'b> {
 }
 
 impl<'h> Reader<'h, '_> {
-    fn odd(&mut self, position: u32) {
-        self.facts.oddity_count += 1;
-        if self.facts.oddities.len() < ODDITIES_MAX {
-            self.facts.oddities.push(position);
+    fn note_malformed(&mut self, position: u32) {
+        self.facts.malformed_count += 1;
+        if self.facts.malformed.len() < MALFORMED_MAX {
+            self.facts.malformed.push(position);
         }
     }
 
@@ -124,7 +124,7 @@ impl<'h> Reader<'h, '_> {
         }
     }
 
-    /// `None` if it is in no known shape.
+    /// Decodes one operation. Returns `None` if it is malformed.
     fn call(&mut self, call: &Call) -> Option<()> {
         let process = self.facts.history.op(call.invoke).process().client()?;
         if call.outcome() == Outcome::Info {
@@ -165,12 +165,12 @@ impl<'h> Reader<'h, '_> {
             }
             "read" if span.is_ok() => {
                 let Observation { seen, served } = Observation::parse(reply?)?;
-                let (seen, served) = (self.seen(resource, seen), served.map(|by| self.proof(by)));
+                let (seen, served) = (self.seen(resource, seen), served.map(|by| self.server(by)));
                 self.facts.reads.push(Read { span, resource, seen, served });
             }
             "fenced-write" | "append" => {
                 let FencedWrite { token, id, believed_valid, .. } = FencedWrite::parse(request)?;
-                let served = reply.and_then(Served::parse).map(|by| self.proof(by));
+                let served = reply.and_then(Served::parse).map(|by| self.server(by));
                 let id = self.id(resource, id);
                 self.write(Write { span, process, resource, id, token, believed_valid, served });
             }
@@ -181,18 +181,18 @@ impl<'h> Reader<'h, '_> {
 
     fn write(&mut self, write: Write) {
         let number = self.facts.writes.len() as u32;
-        let fate = &mut self.facts.fates[write.id as usize];
+        let state = &mut self.facts.write_states[write.id as usize];
         let Span { invoke, complete, begin_ns, .. } = write.span;
-        if fate.invoke == NONE {
-            (fate.invoke, fate.begin_ns, fate.done) = (invoke, begin_ns, complete);
-            fate.token = write.token;
+        if state.invoke == NONE {
+            (state.invoke, state.begin_ns, state.done) = (invoke, begin_ns, complete);
+            state.token = write.token;
         }
-        fate.token = fate.token.filter(|_| fate.token == write.token);
-        // NONE is the greatest, and stays.
-        fate.done = fate.done.max(complete);
-        let first = self.facts.writes.get(fate.acknowledged as usize);
+        state.token = state.token.filter(|_| state.token == write.token);
+        // `NONE` is the maximum, so one indeterminate attempt keeps the write open.
+        state.done = state.done.max(complete);
+        let first = self.facts.writes.get(state.acknowledged as usize);
         if write.span.is_ok() && first.is_none_or(|first| complete < first.span.complete) {
-            fate.acknowledged = number;
+            state.acknowledged = number;
         }
         self.facts.writes.push(write);
     }
@@ -205,8 +205,8 @@ impl<'h> Reader<'h, '_> {
             LogEvent::Write { resource, seq, token, id, accepted, at, .. } => {
                 let resource = self.resources.number(resource);
                 let id = id.map(|id| self.id(resource, id));
-                let attempt = Attempt { position, resource, seq, token, id, accepted, at };
-                self.facts.attempts.push(attempt);
+                let entry = LogEntry { position, resource, seq, token, id, accepted, at };
+                self.facts.log_entries.push(entry);
             }
             LogEvent::Snapshot { resource, epoch, seen, .. } => {
                 let resource = self.resources.number(resource);
@@ -215,12 +215,12 @@ impl<'h> Reader<'h, '_> {
             }
             LogEvent::Granted { resource, token, at } => {
                 let resource = self.resources.number(resource);
-                self.facts.granted.push(Noted { position, resource, token, at });
+                self.facts.granted.push(ServiceEntry { position, resource, token, at });
             }
             LogEvent::Ended { resource, token, revoked, at } => {
                 let resource = self.resources.number(resource);
-                let noted = Noted { position, resource, token, at };
-                self.facts.ended.push(Ended { noted, revoked });
+                let logged_entry = ServiceEntry { position, resource, token, at };
+                self.facts.ended.push(Ended { logged_entry, revoked });
             }
             LogEvent::Led { node, epoch, from_ns, to_ns, error_ns } => {
                 let node = self.nodes.number(node);
@@ -229,14 +229,14 @@ impl<'h> Reader<'h, '_> {
         }
     }
 
-    fn proof(&mut self, Served { node, epoch, leader, .. }: Served<'h>) -> Proof {
-        Proof { node: self.nodes.number(node), epoch, leader }
+    fn server(&mut self, Served { node, epoch, leader, .. }: Served<'h>) -> Server {
+        Server { node: self.nodes.number(node), epoch, leader }
     }
 
     /// Returns the number of a write, registering it if it is new. Ids are per resource.
     fn id(&mut self, resource: u32, id: &'h str) -> u32 {
         *self.ids.entry((resource, id)).or_insert_with(|| {
-            self.facts.fates.push(Fate {
+            self.facts.write_states.push(WriteState {
                 resource,
                 invoke: NONE,
                 begin_ns: 0,
@@ -248,7 +248,7 @@ impl<'h> Reader<'h, '_> {
                 refused: NONE,
                 token: None,
             });
-            self.facts.fates.len() as u32 - 1
+            self.facts.write_states.len() as u32 - 1
         })
     }
 
@@ -283,26 +283,25 @@ impl<'h> Reader<'h, '_> {
         };
         facts.guards = resources.0.iter().map(guard).collect();
         (facts.resources, facts.nodes) = (Vec::from_iter(resources.0), Vec::from_iter(nodes.0));
-        let by_resource = facts.by_resource(facts.attempts.iter().map(|a| a.resource))?;
+        let by_resource = facts.by_resource(facts.log_entries.iter().map(|a| a.resource))?;
         let order = by_resource.numbers.iter();
-        facts.attempts = order.map(|&number| facts.attempts[number as usize]).collect();
+        facts.log_entries = order.map(|&number| facts.log_entries[number as usize]).collect();
         for bounds in by_resource.starts.windows(2) {
-            // As they were collected they mostly stand in order, which costs a sort nothing.
-            facts.attempts[bounds[0] as usize..bounds[1] as usize]
-                .sort_by_key(|attempt| (attempt.seq, attempt.position));
+            facts.log_entries[bounds[0] as usize..bounds[1] as usize]
+                .sort_by_key(|entry| (entry.seq, entry.position));
         }
         let bounds = by_resource.starts.windows(2);
         facts.logs = bounds.map(|bounds| bounds[0] as usize..bounds[1] as usize).collect();
-        for (number, attempt) in facts.attempts.iter().enumerate() {
-            let Some(id) = attempt.id else { continue };
-            let fate = &mut facts.fates[id as usize];
+        for (number, entry) in facts.log_entries.iter().enumerate() {
+            let Some(id) = entry.id else { continue };
+            let state = &mut facts.write_states[id as usize];
             let number = number as u32;
-            if attempt.accepted {
-                fate.accepted = fate.accepted.min(number);
-                fate.accepted_last = number;
-                fate.accepted_count += 1;
+            if entry.accepted {
+                state.accepted = state.accepted.min(number);
+                state.accepted_last = number;
+                state.accepted_count += 1;
             } else {
-                fate.refused = fate.refused.min(number);
+                state.refused = state.refused.min(number);
             }
         }
         Ok(facts)

@@ -1,18 +1,17 @@
-//! One good and one bad case at least for each anomaly.
+//! Valid and invalid examples of every fencing anomaly.
 
 use crate::{Analysis, Guarantees, Verdict};
 use deposed_history::OpType;
 use deposed_history::fencing::{Grant, LogEvent, Seen, Served};
 
-use super::script::{MS, R, Script, at, exposures, leader, lease, lock, names};
+use super::script::{MS, R, Script, at, leader, lease, lock, names, permitted};
 
 const OK: OpType = OpType::Ok;
 const INFO: OpType = OpType::Info;
 
 fn check(script: Script) -> Analysis {
     let analysis = script.check(Guarantees::default());
-    let faults =
-        analysis.undecided.iter().filter(|why| why.reason.contains("fault of the checker"));
+    let faults = analysis.undecided.iter().filter(|why| why.reason.contains("bug in the checker"));
     assert_eq!(faults.count(), 0, "{:#?}", analysis.undecided);
     analysis
 }
@@ -102,7 +101,7 @@ fn without_a_log_acknowledgements_show_that_a_stale_write_was_accepted() {
 }
 
 #[test]
-fn an_old_token_after_a_newer_grant_is_an_exposure_unless_resources_ask() {
+fn a_superseded_token_is_permitted_unless_tokens_are_validated() {
     let script = || {
         start()
             .acquire(1, (0, 2), lease(33, 5))
@@ -147,23 +146,23 @@ fn tokens_may_not_go_back_in_real_time() {
     };
     let analysis = bad(script((5, 6)), &["token-grant-order"]);
     assert_eq!(analysis.anomalies[0].edges.len(), 2);
-    // Asked for before the first had returned.
+    // The second acquire was invoked before the first completed.
     good(script((1, 6)));
 }
 
 #[test]
-fn a_token_that_nobody_was_given_is_forged_unless_a_lost_acquire_may_have_got_it() {
+fn a_token_needs_a_grant_or_an_indeterminate_acquire() {
     let forged = || {
         start().acquire(1, (0, 2), lock(33)).write(1, (3, 4), 40, "a", OK).line(4, 1, 40, "a", true)
     };
     bad(forged(), &["unissued-token"]);
-    good(forged().lost_acquire(2, (1, 3)));
-    // The lost acquire began too late.
-    bad(forged().lost_acquire(2, (5, 6)), &["unissued-token"]);
-    // One lost acquire got one token, not two.
-    bad(forged().lost_acquire(2, (1, 3)).line(5, 2, 41, "b", true), &["unissued-token"]);
+    good(forged().indeterminate_acquire(2, (1, 3)));
+    // The indeterminate acquire began too late.
+    bad(forged().indeterminate_acquire(2, (5, 6)), &["unissued-token"]);
+    // One indeterminate acquire explains only one token.
+    bad(forged().indeterminate_acquire(2, (1, 3)).line(5, 2, 41, "b", true), &["unissued-token"]);
     good(forged().log(&LogEvent::Granted { resource: R, token: 40, at: None }));
-    // Used before it was asked for.
+    // The token was used before it was requested.
     bad(start().acquire(1, (5, 7), lock(40)).line(4, 1, 40, "a", true), &["unissued-token"]);
 }
 
@@ -178,19 +177,19 @@ fn a_lock_has_one_holder_at_a_time() {
     };
     let analysis = bad(script((8, 9), OK), &["mutual-exclusion"]);
     assert_eq!(analysis.figures.measures["mutual-exclusion"].max_ns as u64, 3 * MS);
-    // The release was under way, whether it succeeds or nobody knows.
+    // The release was concurrent with the second acquire.
     good(script((4, 9), OK));
     good(script((4, 9), INFO));
     bad(script((6, 9), INFO), &["mutual-exclusion"]);
     // A release that failed released nothing.
     bad(script((4, 9), OpType::Fail), &["mutual-exclusion"]);
-    // Whoever lost its connection may have lost its lock.
+    // A disconnected client may have lost its lock.
     good(start().acquire(1, (0, 2), lock(33)).write(1, (3, 4), 33, "a", INFO).acquire(
         2,
         (5, 6),
         lock(34),
     ));
-    good(start().lost_acquire(1, (0, 2)).acquire(2, (3, 5), lock(34)));
+    good(start().indeterminate_acquire(1, (0, 2)).acquire(2, (3, 5), lock(34)));
 }
 
 #[test]
@@ -206,7 +205,7 @@ fn a_lease_is_not_granted_again_while_it_certainly_lasts() {
     let analysis = bad(script(), &["lease-overlap"]);
     assert_eq!(analysis.figures.measures["lease-overlap"].max_ns as u64, MS);
     assert_eq!(analysis.figures.measures["lease_handover_margin"].min_ns, -(MS as i64));
-    // Within the error of clocks.
+    // The overlap is within the clock bounds.
     let lease_claim = |clock_error_ms, drift| Guarantees {
         clock_error_ms,
         clock_drift: drift,
@@ -215,9 +214,9 @@ fn a_lease_is_not_granted_again_while_it_certainly_lasts() {
     assert_eq!(script().check(lease_claim(1, 0.0)).verdict, Verdict::Valid);
     assert_eq!(script().check(lease_claim(0, 0.1)).verdict, Verdict::Valid);
     assert_eq!(script().check(lease_claim(0, 0.05)).verdict, Verdict::Invalid);
-    // Nobody promised.
+    // The guarantee is waived.
     let analysis = script().check(Guarantees { lease: Some(false), ..Guarantees::default() });
-    assert_eq!((analysis.verdict, exposures(&analysis)), (Verdict::Valid, vec!["lease-overlap"]));
+    assert_eq!((analysis.verdict, permitted(&analysis)), (Verdict::Valid, vec!["lease-overlap"]));
     good(script().release(1, (3, 4), 33, INFO));
 }
 
@@ -246,11 +245,11 @@ fn a_renewed_lease_lasts_longer_and_none_is_renewed_once_lost() {
 }
 
 #[test]
-fn a_client_may_not_take_its_lease_for_longer_than_it_can_be() {
+fn a_client_may_not_trust_an_expired_lease() {
     let until = |ms: u64| Grant { valid_until_ns: Some(ms * MS), ..lease(33, 10) };
     good(start().acquire(1, (0, 2), until(12)));
     bad(start().acquire(1, (0, 2), until(13)), &["overclaimed-lease"]);
-    // The service says when it granted: the client reckoned from the reply.
+    // The service's log shows that the client counted from the reply.
     let granted = LogEvent::Granted { resource: R, token: 33, at: at(1) };
     bad(start().acquire(1, (0, 2), until(12)).log(&granted), &["overclaimed-lease"]);
 
@@ -268,7 +267,7 @@ fn token(token: i64) -> deposed_history::Value {
 }
 
 #[test]
-fn a_write_after_its_release_is_an_exposure_and_worse_once_the_token_is_stale() {
+fn use_after_release_is_permitted_until_the_token_is_stale() {
     let released = || {
         start()
             .acquire(1, (0, 2), lock(33))
@@ -276,7 +275,7 @@ fn a_write_after_its_release_is_an_exposure_and_worse_once_the_token_is_stale() 
             .write(1, (5, 6), 33, "a", OK)
             .line(6, 2, 33, "a", true)
     };
-    assert_eq!(exposures(&good(released())), ["use-after-release"]);
+    assert_eq!(permitted(&good(released())), ["use-after-release"]);
     bad(
         released().acquire(2, (4, 5), lock(34)).line(5, 1, 34, "b", true),
         &["stale-token-accepted", "token-regression", "use-after-release"],
@@ -284,7 +283,7 @@ fn a_write_after_its_release_is_an_exposure_and_worse_once_the_token_is_stale() 
 }
 
 #[test]
-fn what_was_acknowledged_has_to_survive() {
+fn acknowledged_writes_must_survive() {
     let written = || {
         start()
             .acquire(1, (0, 2), lock(33))
@@ -296,22 +295,22 @@ fn what_was_acknowledged_has_to_survive() {
     bad(kept().snapshot(2, Seen::Every(vec!["a"])), &["lost-acked-write"]);
     bad(kept().snapshot(2, Seen::Last(Some("a"))), &["lost-acked-write"]);
     good(kept().snapshot(2, Seen::Last(Some("b"))));
-    // Copies lag: one that has it is enough, but one of an old epoch does not count.
+    // Replicas lag, so one of the latest epoch that has the write is enough.
     good(kept().snapshot(2, Seen::Every(vec!["a"])).snapshot(2, Seen::Every(vec!["a", "b"])));
     bad(
         kept().snapshot(2, Seen::Every(vec!["a"])).snapshot(1, Seen::Every(vec!["a", "b"])),
         &["lost-acked-write"],
     );
-    // Of two copies one lists all it has, the other tells the last only: neither has it.
+    // One replica lists all writes and the other only its latest.
     let lists = || kept().snapshot(2, Seen::Every(vec!["a"]));
     bad(lists().snapshot(2, Seen::Last(Some("a"))), &["lost-acked-write"]);
     good(lists().snapshot(2, Seen::Last(Some("b"))));
-    // Its log is the last word if there is no other.
+    // Without a snapshot, the log decides.
     let analysis = bad(written().line(8, 2, 33, "b", false), &["lost-acked-write"]);
     assert_eq!(analysis.figures.counts["acknowledged_then_refused"], 1);
     bad(written(), &["lost-acked-write"]);
     good(kept());
-    // Nobody promised that a write of unknown outcome survives.
+    // An indeterminate write need not survive.
     good(
         start()
             .write(1, (3, 5), 33, "a", OK)
@@ -331,22 +330,22 @@ fn reads_of_a_later_epoch_show_what_is_lost() {
     bad(read(2, &["b"]), &["lost-acked-write"]);
     good(read(2, &["a", "b"]));
     bad(read(1, &["b"]), &["dual-leader", "stale-read"]);
-    // Where reads may be old, only a leader's tell; and nobody promised that anything is kept.
-    let found = |by: Served<'static>| {
+    // If reads may be stale, only a leader's read shows a loss.
+    let findings = |by: Served<'static>| {
         let history = start()
             .append(1, (0, 2), "a", leader("n1", 1))
             .append(1, (3, 4), "b", leader("n2", 2))
             .read(2, (5, 6), Seen::Every(vec!["b"]), Some(by));
         let analysis = history.check(Guarantees::NONE);
         assert_eq!(analysis.verdict, Verdict::Valid);
-        exposures(&analysis).into_iter().filter(|name| *name == "lost-acked-write").count()
+        permitted(&analysis).into_iter().filter(|name| *name == "lost-acked-write").count()
     };
-    assert_eq!(found(leader("n2", 2)), 1);
-    assert_eq!(found(Served { leader: false, ..leader("n3", 2) }), 0);
+    assert_eq!(findings(leader("n2", 2)), 1);
+    assert_eq!(findings(Served { leader: false, ..leader("n3", 2) }), 0);
 }
 
 #[test]
-fn acknowledged_writes_that_nothing_tells_of_are_undecided() {
+fn unconfirmed_writes_are_undecided() {
     let analysis = check(start().write(1, (0, 1), 33, "a", OK));
     assert_eq!(analysis.verdict, Verdict::Unknown);
     assert!(analysis.undecided[0].reason.contains("may be lost"), "{:?}", analysis.undecided);
@@ -391,7 +390,7 @@ fn two_leaders_at_once_are_measured_by_what_they_served() {
 }
 
 #[test]
-fn nodes_that_hold_themselves_for_leaders_at_once() {
+fn logged_leader_terms_may_not_overlap() {
     let led = |node, epoch, from: u64, to: u64, error: u64| LogEvent::Led {
         node,
         epoch,
@@ -403,7 +402,7 @@ fn nodes_that_hold_themselves_for_leaders_at_once() {
     good(start().log(&led("n1", 5, 0, 40, 5)).log(&led("n2", 6, 30, 80, 5)));
     good(start().log(&led("n1", 5, 0, 40, 0)).log(&led("n1", 6, 30, 80, 0)));
     bad(start().log(&led("n1", 5, 0, 10, 0)).log(&led("n2", 5, 30, 80, 0)), &["dual-leader"]);
-    // What is left between them is measured, as little as it may be.
+    // The handover margin is a lower bound.
     let handover = start().log(&led("n2", 6, 30, 80, 1)).log(&led("n1", 5, 0, 20, 1));
     let left = good(handover).figures.measures["lease_handover_margin"].min_ns;
     assert_eq!(left as u64, 8 * MS);
@@ -429,7 +428,7 @@ fn a_read_that_misses_an_acknowledged_write_is_stale() {
     let analysis = read(Seen::Last(Some("a")))
         .check(Guarantees { linearizable_reads: false, ..Guarantees::default() });
     assert_eq!(analysis.verdict, Verdict::Valid);
-    assert_eq!(exposures(&analysis), ["stale-read"]);
+    assert_eq!(permitted(&analysis), ["stale-read"]);
 }
 
 #[test]
@@ -445,8 +444,8 @@ fn a_revoked_lease_cannot_be_renewed() {
 }
 
 #[test]
-fn an_event_in_no_known_shape_is_undecided() {
-    let odd = start().acquire(1, (0, 1), lock(33)).call(
+fn a_malformed_event_is_undecided() {
+    let note_malformed = start().acquire(1, (0, 1), lock(33)).call(
         2,
         (2, 3),
         "renew",
@@ -454,11 +453,11 @@ fn an_event_in_no_known_shape_is_undecided() {
         deposed_history::Value::Nil,
         deposed_history::Value::Nil,
     );
-    let analysis = check(odd);
+    let analysis = check(note_malformed);
     assert_eq!(analysis.verdict, Verdict::Unknown);
-    assert!(analysis.undecided[0].reason.contains("no known shape"));
+    assert!(analysis.undecided[0].reason.contains("unexpected shape"));
     assert_eq!(analysis.undecided[0].window.0, 2);
-    let known = "the 1 calls that succeeded before op 2, taken alone, break no claim";
+    let known = "the 1 operations that succeeded before op 2, taken alone, break no guarantee";
     assert_eq!(analysis.undecided[0].known.as_deref(), Some(known));
 }
 
@@ -507,9 +506,9 @@ fn the_guarding_lock_is_inferred_or_named() {
     let one = || start().on("lock").acquire(1, (0, 1), lease(1, 2));
     bad(write(one(), 7), &["unissued-token"]);
     let released = good(write(one().release(1, (2, 3), 1, OK), 1));
-    assert_eq!(exposures(&released), ["use-after-release"]);
+    assert_eq!(permitted(&released), ["use-after-release"]);
     let superseded = good(write(one().acquire(2, (4, 5), lease(2, 2)), 1));
-    assert_eq!(exposures(&superseded), ["stale-token-after-newer-grant"]);
+    assert_eq!(permitted(&superseded), ["stale-token-after-newer-grant"]);
 
     let two = || write(one().on("other").acquire(2, (2, 3), lock(7)), 7);
     assert!(check(two()).undecided[0].reason.starts_with("token checks could not be made for r"));

@@ -1,11 +1,10 @@
-//! The fencing checker: small cases with known answers, its definitions evaluated by brute force on
-//! random histories, its verifier against all witnesses there can be, and a simulated system with
-//! planted mistakes.
+//! Tests of the fencing checker: known cases, a brute-force oracle, false witnesses for the
+//! verifier, and a simulated system with deliberate mistakes.
 
 use deposed_history::History;
 
-mod brute_force;
 mod cases;
+mod oracle;
 mod random;
 mod script;
 mod simulated;
@@ -13,7 +12,7 @@ mod systems;
 mod tampered;
 mod witnesses;
 
-/// A history as it is written down.
+/// Formats a history as JSON Lines.
 fn text(history: &History) -> String {
     let mut bytes = Vec::new();
     deposed_history::jsonl::write(&mut bytes, history).unwrap();

@@ -1,4 +1,4 @@
-//! Random small histories in which everything goes wrong that can.
+//! A generator of small random histories that are rich in anomalies.
 
 use deposed_history::fencing::{
     FencedWrite, Grant, LogEvent, Observation, STALE_TOKEN, Seen, Served, Stamp, Token,
@@ -13,17 +13,17 @@ const NODES: [&str; 2] = ["n1", "n2"];
 const PROCESSES: usize = 3;
 const IDS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// How often each call and each line of a log comes up.
+/// The relative frequencies of operations and log events.
 struct Bias {
-    /// Of acquires, renewals, releases, fenced writes, appends and reads.
+    /// Weights of acquires, renewals, releases, fenced writes, appends and reads.
     calls: [u64; 6],
-    /// How many tokens there are.
+    /// The number of distinct tokens.
     tokens: u64,
-    /// Of accepted and refused writes, snapshots, grants, ends of grants, and terms of leaders.
+    /// Weights of resource writes, snapshots, grants, ends of grants and leader terms.
     lines: [u64; 5],
 }
 
-/// Of everything something, or much of what belongs together.
+/// One general mix, and four that concentrate on related events.
 const BIASES: [Bias; 5] = [
     Bias { calls: [4, 1, 1, 2, 2, 2], tokens: 4, lines: [4, 1, 1, 1, 1] },
     Bias { calls: [3, 4, 2, 1, 0, 0], tokens: 2, lines: [1, 0, 4, 4, 0] },
@@ -32,7 +32,7 @@ const BIASES: [Bias; 5] = [
     Bias { calls: [2, 1, 1, 4, 0, 3], tokens: 2, lines: [5, 2, 1, 0, 0] },
 ];
 
-struct Dice {
+struct Generator {
     random: Random,
     bias: &'static Bias,
     /// The token each process was last given, which it may ask for and use again.
@@ -41,13 +41,13 @@ struct Dice {
     written: Option<(i64, &'static str)>,
 }
 
-impl Dice {
+impl Generator {
     fn below(&mut self, n: u64) -> u64 {
         self.random.below(n)
     }
 
-    /// A number, each as often as its weight says.
-    fn weighed(&mut self, weights: &[u64]) -> usize {
+    /// Picks an index with probability proportional to its weight.
+    fn weighted(&mut self, weights: &[u64]) -> usize {
         let mut roll = self.below(weights.iter().sum());
         let is_it = |&weight: &u64| {
             let is_it = roll < weight;
@@ -107,12 +107,12 @@ impl Dice {
         (!self.chance(4)).then_some(Stamp { at_ns, error_ns })
     }
 
-    /// What a call asks, and what it answers if it succeeds.
+    /// Returns the function, request and successful reply of a random operation.
     fn call(&mut self, who: usize, now: u64) -> (&'static str, Value, Value) {
         let again = self.chance(3);
         let fresh = self.token();
         let token = self.given[who].filter(|_| again).unwrap_or(fresh);
-        match self.weighed(&self.bias.calls) {
+        match self.weighted(&self.bias.calls) {
             0 => {
                 self.given[who] = Some(token);
                 ("acquire", Value::Nil, self.grant(token, now).to_value())
@@ -135,10 +135,11 @@ impl Dice {
             }
             4 => {
                 let id = self.pick(&IDS);
-                let asked = Value::Map(vec![("id".into(), id.into()), ("value".into(), 1.into())]);
+                let request =
+                    Value::Map(vec![("id".into(), id.into()), ("value".into(), 1.into())]);
                 let answer =
-                    if self.chance(6) { asked.clone() } else { self.served(Some(id)).to_value() };
-                ("append", asked, answer)
+                    if self.chance(6) { request.clone() } else { self.served(Some(id)).to_value() };
+                ("append", request, answer)
             }
             _ => {
                 let served = (!self.chance(4)).then(|| self.served(None));
@@ -150,7 +151,7 @@ impl Dice {
 
     fn log(&mut self, seq: u64, end: u64) -> LogEvent<'static> {
         let (resource, token, at) = (self.resource(), self.token(), self.stamp(end));
-        match self.weighed(&self.bias.lines) {
+        match self.weighted(&self.bias.lines) {
             0 => LogEvent::Write {
                 resource,
                 seq,
@@ -183,31 +184,31 @@ impl Dice {
     }
 }
 
-/// A history of a few calls of three processes at a time, and of a few log events.
+/// Generates a few operations of three concurrent processes, and a few log events.
 pub(crate) fn history(seed: u64) -> History {
     let bias = &BIASES[seed as usize % BIASES.len()];
-    let mut dice =
-        Dice { random: Random::new(seed), bias, given: [None; PROCESSES], written: None };
-    let (calls, logs) = (2 + dice.below(9), dice.below(9));
+    let mut generator =
+        Generator { random: Random::new(seed), bias, given: [None; PROCESSES], written: None };
+    let (calls, logs) = (2 + generator.below(9), generator.below(9));
     let mut ids: Vec<u32> = (0..PROCESSES as u32).collect();
     type Open = (&'static str, &'static str, Value, Value);
     let mut open: Vec<Option<Open>> = vec![None; PROCESSES];
     let (mut ops, mut begun, mut now) = (Vec::<Op>::new(), 0, 0);
     while begun < calls || open.iter().any(Option::is_some) {
-        let who = dice.below(PROCESSES as u64) as usize;
-        now += dice.below(3);
+        let who = generator.below(PROCESSES as u64) as usize;
+        now += generator.below(3);
         let (kind, f, value, error) = match open[who].take() {
             None if begun == calls => continue,
             None => {
                 begun += 1;
-                let resource = dice.resource();
-                let (f, asked, answer) = dice.call(who, now);
-                open[who] = Some((f, resource, asked.clone(), answer));
-                (OpType::Invoke, f, Value::pair(resource, asked), Value::Nil)
+                let resource = generator.resource();
+                let (f, request, answer) = generator.call(who, now);
+                open[who] = Some((f, resource, request.clone(), answer));
+                (OpType::Invoke, f, Value::pair(resource, request), Value::Nil)
             }
-            Some((f, resource, asked, answer)) => match dice.below(10) {
-                0 => (OpType::Fail, f, Value::pair(resource, asked), Value::str(STALE_TOKEN)),
-                1 => (OpType::Info, f, Value::pair(resource, asked), Value::str("timeout")),
+            Some((f, resource, request, answer)) => match generator.below(10) {
+                0 => (OpType::Fail, f, Value::pair(resource, request), Value::str(STALE_TOKEN)),
+                1 => (OpType::Info, f, Value::pair(resource, request), Value::str("timeout")),
                 _ => (OpType::Ok, f, Value::pair(resource, answer), Value::Nil),
             },
         };
@@ -217,13 +218,13 @@ pub(crate) fn history(seed: u64) -> History {
             ids[who] += PROCESSES as u32;
         }
     }
-    if dice.chance(2) {
-        let at = dice.below(ops.len() as u64) as usize;
+    if generator.chance(2) {
+        let at = generator.below(ops.len() as u64) as usize;
         ops.insert(at, Op { time: ops[at].time, ..LogEvent::FinalPhase.to_op() });
     }
     for seq in 0..logs {
-        // Not in order of their places.
-        let event = dice.log((seq * 5) % 9, now);
+        // Sequence numbers are deliberately out of order.
+        let event = generator.log((seq * 5) % 9, now);
         ops.push(Op { time: now * MS, ..event.to_op() });
     }
     for (index, op) in (0..).zip(&mut ops) {

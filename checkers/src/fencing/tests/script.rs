@@ -1,4 +1,4 @@
-//! Writes small histories down in a readable way. Times are milliseconds.
+//! A builder for small test histories. Times are in milliseconds.
 
 use crate::{Analysis, Budget, Checker, Fencing, Guarantees};
 use deposed_history::fencing::{
@@ -10,7 +10,6 @@ pub(crate) const R: &str = "r";
 
 pub(crate) const MS: u64 = 1_000_000;
 
-/// A history that is being written.
 #[derive(Default)]
 pub(crate) struct Script {
     events: Vec<Op>,
@@ -18,7 +17,7 @@ pub(crate) struct Script {
     resource: Option<&'static str>,
 }
 
-/// A moment that is known exactly.
+/// Returns a timestamp without error.
 pub(crate) fn at(ms: u64) -> Option<Stamp> {
     Some(Stamp { at_ns: ms * MS, error_ns: 0 })
 }
@@ -36,17 +35,17 @@ pub(crate) fn leader(node: &'static str, epoch: i64) -> Served<'static> {
 }
 
 impl Script {
-    /// A call of a process, from and to, that ends in some way.
+    /// Adds an operation with the given invocation and completion times.
     pub(crate) fn call(
         mut self,
         process: u32,
         times: (u64, u64),
         f: &str,
         kind: OpType,
-        asked: Value,
-        answered: Value,
+        request: Value,
+        reply: Value,
     ) -> Self {
-        for (time, kind, value) in [(times.0, OpType::Invoke, asked), (times.1, kind, answered)] {
+        for (time, kind, value) in [(times.0, OpType::Invoke, request), (times.1, kind, reply)] {
             let error = if kind == OpType::Fail { Value::str(STALE_TOKEN) } else { Value::Nil };
             let op = Op::new(
                 kind,
@@ -74,13 +73,13 @@ impl Script {
     }
 
     /// An acquire of unknown outcome.
-    pub(crate) fn lost_acquire(self, process: u32, times: (u64, u64)) -> Self {
+    pub(crate) fn indeterminate_acquire(self, process: u32, times: (u64, u64)) -> Self {
         self.call(process, times, "acquire", OpType::Info, Value::Nil, Value::Nil)
     }
 
     pub(crate) fn renew(self, process: u32, times: (u64, u64), grant: Grant) -> Self {
-        let asked = Token(grant.token).to_value();
-        self.call(process, times, "renew", OpType::Ok, asked, grant.to_value())
+        let request = Token(grant.token).to_value();
+        self.call(process, times, "renew", OpType::Ok, request, grant.to_value())
     }
 
     pub(crate) fn release(self, process: u32, times: (u64, u64), token: i64, kind: OpType) -> Self {
@@ -101,7 +100,7 @@ impl Script {
         self.call(process, times, "fenced-write", kind, write.to_value(), write.to_value())
     }
 
-    /// A write whose client had just looked at its lease.
+    /// Adds a write whose client considers its lease valid.
     pub(crate) fn trusting_write(self, process: u32, times: (u64, u64), token: i64) -> Self {
         let write =
             FencedWrite { token: Some(token), id: "w", value: Value::Int(1), believed_valid: true };
@@ -115,9 +114,9 @@ impl Script {
         id: &str,
         served: Served<'static>,
     ) -> Self {
-        let asked = Value::Map(vec![("id".into(), id.into()), ("value".into(), 1.into())]);
+        let request = Value::Map(vec![("id".into(), id.into()), ("value".into(), 1.into())]);
         let served = Served { id: Some(id), ..served };
-        self.call(process, times, "append", OpType::Ok, asked, served.to_value())
+        self.call(process, times, "append", OpType::Ok, request, served.to_value())
     }
 
     pub(crate) fn read(
@@ -169,7 +168,7 @@ impl Script {
     }
 }
 
-/// The names of the violations, each once, in order of the alphabet.
+/// Returns the distinct names of the violations, sorted.
 pub(crate) fn names(analysis: &Analysis) -> Vec<&str> {
     let mut names: Vec<&str> = analysis.anomalies.iter().map(|a| a.name.as_str()).collect();
     names.sort_unstable();
@@ -177,7 +176,7 @@ pub(crate) fn names(analysis: &Analysis) -> Vec<&str> {
     names
 }
 
-/// The names of the exposures.
-pub(crate) fn exposures(analysis: &Analysis) -> Vec<&str> {
+/// Returns the names of the permitted anomalies.
+pub(crate) fn permitted(analysis: &Analysis) -> Vec<&str> {
     analysis.figures.permitted.keys().map(String::as_str).collect()
 }

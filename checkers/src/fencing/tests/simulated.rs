@@ -1,5 +1,5 @@
-//! A simulated lock service with the resources it guards and a replicated log, used by clients that
-//! pause and lose connections. It is right, or has one planted mistake.
+//! A simulated lock service, guarded resources and replicated log, with clients that pause and
+//! disconnect. The system is correct or has one deliberate mistake.
 
 use deposed_history::fencing::{
     FencedWrite, Grant, LogEvent, Observation, STALE_TOKEN, Seen, Served, Stamp, Token,
@@ -8,7 +8,7 @@ use deposed_history::{Header, History, HistoryBuilder, Op, OpType, Process, Valu
 
 use crate::random::Random;
 
-/// What is wrong with the system.
+/// The bug in the simulated system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mistake {
     Nothing,
@@ -16,28 +16,28 @@ pub(crate) enum Mistake {
     TokensRestart,
     /// Two grants with one token.
     SameTokenTwice,
-    /// The resource compares with the last token it saw rather than with the highest, and clients
-    /// do not look at their leases.
+    /// The resource compares with the last token instead of the highest, and clients ignore their
+    /// leases.
     ComparesWithLast,
-    /// The resource does not look at tokens, nor do clients at their leases.
+    /// The resource ignores tokens, and clients ignore their leases.
     ComparesNothing,
-    /// The service grants what another one still holds.
+    /// The service grants a lock that is still held.
     GrantsTooEarly,
-    /// Clients reckon their leases from the reply rather than from the request.
-    ReckonsFromReply,
-    /// Clients look at their lease, pause, and write.
+    /// Clients count their leases from the reply instead of the request.
+    CountsFromReply,
+    /// Clients check their lease, pause, and then write.
     ChecksThenPauses,
     /// Clients write with a token they made up.
     ForgesTokens,
-    /// The resource forgets some of what it accepted.
-    Forgets,
+    /// The resource loses some accepted writes.
+    LosesWrites,
     /// A deposed leader goes on serving.
     DeposedServes,
     /// Some reads are served from an old state.
     StaleReads,
     /// The resource applies some writes twice.
     AppliesTwice,
-    /// The service renews what it took for expired, and clients do not look at their leases.
+    /// The service renews expired leases, and clients ignore their leases.
     RenewsExpired,
     /// Clients write once more after a release.
     WritesAfterRelease,
@@ -57,7 +57,7 @@ const ERROR_NS: u64 = 20_000;
 struct Lock {
     holder: Option<(i64, u64)>,
     token: i64,
-    /// What the resource compares with.
+    /// The token that the resource compares with.
     seen: i64,
     seq: u64,
     applied: Vec<String>,
@@ -105,7 +105,7 @@ struct System {
     events: usize,
 }
 
-/// A history of about so many events.
+/// Simulates a history of about `events` events.
 pub(crate) fn history(events: usize, mistake: Mistake, seed: u64) -> History {
     let client = |process| Client { process, ..Client::default() };
     let mut system = System {
@@ -135,7 +135,7 @@ impl System {
         self.random.below(n) == 0
     }
 
-    /// With a mistake: now and then.
+    /// Returns true occasionally, if the system has this mistake.
     fn errs(&mut self, mistake: Mistake, one_in: u64) -> bool {
         self.mistake == mistake && self.one_in(one_in)
     }
@@ -220,12 +220,12 @@ impl System {
             token += 1_000_000;
         }
         let call = Call { f, lock, token, id, begin: now, done: None };
-        let asked = self.asked(&call);
-        self.record(who, OpType::Invoke, &call, asked);
+        let request = self.request(&call);
+        self.record(who, OpType::Invoke, &call, request);
         self.clients[who].call = Some(call);
     }
 
-    fn asked(&self, call: &Call) -> Value {
+    fn request(&self, call: &Call) -> Value {
         match call.f {
             "renew" | "release" => Token(call.token).to_value(),
             "fenced-write" => FencedWrite {
@@ -255,11 +255,11 @@ impl System {
         self.events += 1;
     }
 
-    /// Nobody knows what became of a call; its client goes on as another one, and the service
-    /// takes back what it held without a lease.
+    /// Makes an operation indeterminate. Its client continues as a new process, and loses any lock
+    /// without a lease.
     fn lose(&mut self, who: usize, call: &Call) {
-        let asked = self.asked(call);
-        self.record(who, OpType::Info, call, asked);
+        let request = self.request(call);
+        self.record(who, OpType::Info, call, request);
         let client = &mut self.clients[who];
         client.process += CLIENTS as u32;
         let held = client.hold.take().map(|hold| (hold.lock, hold.token));
@@ -277,13 +277,13 @@ impl System {
 
     fn end(&mut self, who: usize, call: Call) {
         let answer = call.done.clone().flatten();
-        let (now, from_reply) = (self.now, self.mistake == Mistake::ReckonsFromReply);
+        let (now, from_reply) = (self.now, self.mistake == Mistake::CountsFromReply);
         let from = if from_reply { now } else { call.begin };
         let valid_until = from + LEASE_NS;
         let is_grant = matches!(call.f, "acquire" | "renew");
         let leased = Self::is_leased(call.lock);
         let (kind, value) = match answer {
-            None => (OpType::Fail, self.asked(&call)),
+            None => (OpType::Fail, self.request(&call)),
             Some(Value::Int(token)) if is_grant => {
                 let lease_ms = leased.then_some(LEASE_MS);
                 let valid_until_ns = leased.then_some(valid_until);
@@ -319,7 +319,7 @@ impl System {
             "fenced-write" => self.write(call),
             "append" => {
                 let served = self.served();
-                // What a deposed leader takes in goes nowhere.
+                // Writes to a deposed leader are discarded.
                 if served.epoch == self.epoch {
                     self.entries.push(call.id.clone());
                 }
@@ -398,11 +398,11 @@ impl System {
             return None;
         }
         lock.applied.push(call.id.clone());
-        Some(self.asked(call))
+        Some(self.request(call))
     }
 
     fn finish(mut self) -> History {
-        let forgets = self.mistake == Mistake::Forgets;
+        let forgets = self.mistake == Mistake::LosesWrites;
         let snapshot = |resource, ids: &[String]| {
             let kept = ids.iter().enumerate().filter(|(i, _)| !forgets || i % 50 != 49);
             let seen = Seen::Every(kept.map(|(_, id)| id.as_str()).collect());

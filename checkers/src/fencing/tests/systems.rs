@@ -1,4 +1,4 @@
-//! Whole systems: right ones are not blamed, and every planted mistake is named.
+//! Tests on simulated systems: a correct one is valid, and each mistake is reported by name.
 
 use std::time::Duration;
 
@@ -11,37 +11,34 @@ const EVENTS: usize = 10_000;
 
 fn check(mistake: Mistake, seed: u64) -> Analysis {
     let analysis = Fencing::default().check(&history(EVENTS, mistake, seed), &Budget::unlimited());
-    let mut faults =
-        analysis.undecided.iter().filter(|u| u.reason.contains("fault of the checker"));
+    let mut faults = analysis.undecided.iter().filter(|u| u.reason.contains("bug in the checker"));
     assert_eq!(faults.next(), None, "{mistake:?}");
     analysis
 }
 
-/// A system that keeps its promises passes, with all claims on and perfect clocks claimed.
 #[test]
-fn a_system_that_is_right_is_never_blamed() {
+fn a_correct_system_is_valid() {
     for seed in 0..20 {
         let analysis = check(Mistake::Nothing, seed);
         assert_eq!(analysis.verdict, Verdict::Valid, "seed {seed}: {:#?}", analysis);
     }
 }
 
-/// What is found does not depend on how many threads look for it.
 #[test]
-fn threads_change_nothing() {
+fn results_do_not_depend_on_thread_count() {
     for mistake in [Mistake::Nothing, Mistake::DeposedServes, Mistake::ComparesNothing] {
         let history = history(EVENTS, mistake, 1);
-        let judge = |threads| {
+        let check = |threads| {
             let budget = Budget::new(|| Duration::ZERO, Duration::MAX, u64::MAX, threads);
             Fencing::default().check(&history, &budget)
         };
-        assert_eq!(judge(1), judge(4), "{mistake:?}");
+        assert_eq!(check(1), check(4), "{mistake:?}");
     }
 }
 
-/// Each mistake is found in three runs at most, under its right name.
+/// Each mistake is found within three runs.
 #[test]
-fn every_planted_mistake_is_named() {
+fn every_mistake_is_reported_by_name() {
     let mistakes = [
         (Mistake::TokensRestart, "token-grant-order"),
         (Mistake::SameTokenTwice, "duplicate-token"),
@@ -49,10 +46,10 @@ fn every_planted_mistake_is_named() {
         (Mistake::ComparesNothing, "token-regression"),
         (Mistake::GrantsTooEarly, "lease-overlap"),
         (Mistake::GrantsTooEarly, "mutual-exclusion"),
-        (Mistake::ReckonsFromReply, "overclaimed-lease"),
+        (Mistake::CountsFromReply, "overclaimed-lease"),
         (Mistake::ChecksThenPauses, "overclaimed-lease"),
         (Mistake::ForgesTokens, "unissued-token"),
-        (Mistake::Forgets, "lost-acked-write"),
+        (Mistake::LosesWrites, "lost-acked-write"),
         (Mistake::DeposedServes, "dual-leader-effect"),
         (Mistake::DeposedServes, "dual-leader"),
         (Mistake::DeposedServes, "lost-acked-write"),
@@ -61,8 +58,8 @@ fn every_planted_mistake_is_named() {
         (Mistake::RenewsExpired, "lost-notification"),
     ];
     for (mistake, name) in mistakes {
-        let found = (0..3).any(|seed| names(&check(mistake, seed)).contains(&name));
-        assert!(found, "{mistake:?} shows as {name}");
+        let findings = (0..3).any(|seed| names(&check(mistake, seed)).contains(&name));
+        assert!(findings, "{mistake:?} shows as {name}");
     }
     let used = check(Mistake::WritesAfterRelease, 0);
     assert!(used.figures.permitted["use-after-release"].count > 0);

@@ -1,4 +1,4 @@
-//! The verifier against anomalies that are not so.
+//! Tests that the verifier rejects tampered witnesses.
 
 use crate::fencing::verify::Verifier;
 use crate::random::Random;
@@ -9,36 +9,36 @@ use super::simulated::{Mistake, history};
 
 const EVENTS: usize = 3_000;
 
-/// Anomalies of every kind that is always a violation, each with the history it is of.
-fn found() -> Vec<(History, Vec<Anomaly>)> {
+/// Returns histories with their anomalies, covering every kind that is always a violation.
+fn findings() -> Vec<(History, Vec<Anomaly>)> {
     let mistakes = [
         Mistake::TokensRestart,
         Mistake::SameTokenTwice,
         Mistake::ComparesNothing,
         Mistake::GrantsTooEarly,
-        Mistake::ReckonsFromReply,
+        Mistake::CountsFromReply,
         Mistake::ForgesTokens,
-        Mistake::Forgets,
+        Mistake::LosesWrites,
         Mistake::DeposedServes,
         Mistake::StaleReads,
         Mistake::AppliesTwice,
         Mistake::RenewsExpired,
     ];
-    let judged = mistakes.into_iter().map(|mistake| {
+    let analysis = mistakes.into_iter().map(|mistake| {
         let history = history(EVENTS, mistake, 7);
-        let mut found = Fencing::default().check(&history, &Budget::unlimited()).anomalies;
-        found.retain(|anomaly| anomaly.name != "use-after-release");
-        (history, found)
+        let mut findings = Fencing::default().check(&history, &Budget::unlimited()).anomalies;
+        findings.retain(|anomaly| anomaly.name != "use-after-release");
+        (history, findings)
     });
-    judged.collect()
+    analysis.collect()
 }
 
-/// What was found stands; without one of its steps, or with one turned round, it does not.
+/// A witness is rejected once an edge is removed or reversed.
 #[test]
-fn a_broken_argument_is_refused() {
+fn a_broken_proof_is_rejected() {
     let guarantees = Guarantees::default();
     let mut broken = 0;
-    for (history, anomalies) in found() {
+    for (history, anomalies) in findings() {
         let verifier = Verifier::new(&history, &guarantees, &Budget::unlimited()).unwrap();
         for anomaly in anomalies {
             assert_eq!(verifier.verify(&anomaly), Ok(()), "{anomaly:#?}");
@@ -62,18 +62,17 @@ fn a_broken_argument_is_refused() {
     assert!(broken > 100, "{broken}");
 }
 
-/// Nothing is ever proven of a system that is right, whatever events an anomaly points at.
 #[test]
-fn nothing_is_proven_of_a_right_system() {
+fn no_witness_holds_in_a_correct_history() {
     let guarantees = Guarantees::default();
     let right = history(EVENTS, Mistake::Nothing, 7);
     let verifier = Verifier::new(&right, &guarantees, &Budget::unlimited()).unwrap();
     let mut random = Random::new(11);
-    for (_, anomalies) in found() {
+    for (_, anomalies) in findings() {
         for anomaly in anomalies {
             assert!(verifier.verify(&anomaly).is_err(), "{anomaly:#?}");
             for _ in 0..40 {
-                // Steps that met go on meeting.
+                // Shifting all positions equally keeps the edges connected.
                 let shift = random.below(right.len() as u64);
                 let moved = |at: u32| ((u64::from(at) + shift) % right.len() as u64) as u32;
                 let mut tampered = anomaly.clone();

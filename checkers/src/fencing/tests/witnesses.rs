@@ -1,9 +1,9 @@
-//! The verifier against every witness there can be: what is not there is never confirmed, and each of its
-//! demands is needed for that.
+//! Tests the verifier on all small witnesses: it must not confirm an anomaly that the oracle rules
+//! out.
 
 use deposed_history::fencing::LogEvent;
 
-use super::brute_force::{brute_force, guarantees};
+use super::oracle::{guarantees, oracle};
 use super::random;
 use crate::fencing::verify::Verifier;
 use crate::{Anomaly, Budget, Edge, EdgeKind, FENCING_NAMES, Guarantees};
@@ -11,7 +11,7 @@ use crate::{Anomaly, Budget, Edge, EdgeKind, FENCING_NAMES, Guarantees};
 /// Histories in which every witness is tried.
 const HISTORIES: u64 = 700;
 
-/// What an anomaly of a name may point at: the kinds of its two steps, if it has some.
+/// Returns the pairs of edge kinds to try for an anomaly.
 fn steps(name: &str) -> &'static [[EdgeKind; 2]] {
     use EdgeKind::{GrantUse, ReadWrite, RealTime, ResourceOrder, TokenOrder};
     match name {
@@ -28,7 +28,7 @@ fn steps(name: &str) -> &'static [[EdgeKind; 2]] {
     }
 }
 
-/// Whether an anomaly may have two witnesses and no steps.
+/// Returns whether an anomaly's witness can be two events without edges.
 fn is_pair(name: &str) -> bool {
     matches!(
         name,
@@ -51,7 +51,7 @@ fn anomaly(name: &str, witness: &[u32], edges: Vec<Edge>) -> Anomaly {
     }
 }
 
-/// All that a name may be given to: one event or two, with and without steps.
+/// Returns every witness of one or two events, with and without edges.
 fn witnesses(events: &[u32], name: &str) -> Vec<Anomaly> {
     let mut all: Vec<Anomaly> = events.iter().map(|&a| anomaly(name, &[a], Vec::new())).collect();
     for (a, b) in events.iter().flat_map(|&a| events.iter().map(move |&b| (a, b))) {
@@ -63,13 +63,13 @@ fn witnesses(events: &[u32], name: &str) -> Vec<Anomaly> {
     all
 }
 
-/// What is confirmed in a random history, although its definition says that it is not there.
+/// Returns an anomaly that the verifier confirms although the oracle rules it out.
 fn wrong(seed: u64) -> Option<(Guarantees, Anomaly)> {
     let (history, guarantees) = (random::history(seed), guarantees(seed));
-    let counts = brute_force(&history, &guarantees)?;
+    let counts = oracle(&history, &guarantees)?;
     let there = |name: &str| counts.keys().any(|(of, _)| *of == name);
     let mut absent = FENCING_NAMES.into_iter().filter(|&name| {
-        // An old token after a newer grant is one after a newer token was accepted, too.
+        // The oracle counts a write under only the more severe of these two names.
         let too = name == "stale-token-after-newer-grant" && there("stale-token-accepted");
         !there(name) && !too
     });
@@ -84,9 +84,8 @@ fn wrong(seed: u64) -> Option<(Guarantees, Anomaly)> {
     wrong.map(|anomaly| (guarantees, anomaly))
 }
 
-/// A wrong witness is refused, whatever it is.
 #[test]
-fn what_is_not_there_is_never_confirmed() {
+fn absent_anomalies_are_never_confirmed() {
     for seed in 0..HISTORIES {
         assert_eq!(wrong(seed), None, "seed {seed}\n{}", super::text(&random::history(seed)));
     }

@@ -1,9 +1,9 @@
-//! An event of a raw history, read anew for each question: what a witness is checked against.
+//! The verifier's view of one event, decoded from the raw history on every access.
 
 use deposed_history::fencing::{FencedWrite, Grant, LogEvent, Observation, Seen, Served, Token};
 use deposed_history::{Call, History, Outcome, Process, ValueRef};
 
-/// An event, or a call with its completion.
+/// A log event, or an operation with its completion.
 #[derive(Debug, Clone)]
 pub(super) struct Event<'h> {
     history: &'h History,
@@ -15,13 +15,13 @@ pub(super) struct Event<'h> {
 }
 
 impl<'h> Event<'h> {
-    pub(super) fn asked(&self) -> Option<ValueRef<'h>> {
-        self.history.op(self.position).pair().map(|(_, asked)| asked)
+    pub(super) fn request(&self) -> Option<ValueRef<'h>> {
+        self.history.op(self.position).pair().map(|(_, request)| request)
     }
 
-    pub(super) fn answered(&self) -> Option<ValueRef<'h>> {
+    pub(super) fn reply(&self) -> Option<ValueRef<'h>> {
         let call = self.call.filter(|call| call.outcome() == Outcome::Ok)?;
-        self.history.op(call.complete()?).pair().map(|(_, answered)| answered)
+        self.history.op(call.complete()?).pair().map(|(_, reply)| reply)
     }
 
     pub(super) fn is_write(&self) -> bool {
@@ -36,7 +36,7 @@ impl<'h> Event<'h> {
         self.call.map(|call| call.outcome())
     }
 
-    /// It succeeded, was accepted, or was noted.
+    /// Returns whether the operation succeeded or the logged event took effect.
     pub(super) fn happened(&self) -> bool {
         match &self.log {
             Some(LogEvent::Write { accepted, .. }) => *accepted,
@@ -50,7 +50,7 @@ impl<'h> Event<'h> {
     }
 
     pub(super) fn grant(&self) -> Option<Grant> {
-        matches!(self.f, "acquire" | "renew").then(|| self.answered().and_then(Grant::parse))?
+        matches!(self.f, "acquire" | "renew").then(|| self.reply().and_then(Grant::parse))?
     }
 
     pub(super) fn token(&self) -> Option<i64> {
@@ -60,20 +60,20 @@ impl<'h> Event<'h> {
                 Some(*token)
             }
             (_, "acquire") => self.grant().map(|grant| grant.token),
-            (_, "renew" | "release") => Token::parse(self.asked()?).map(|token| token.0),
-            (_, "fenced-write") => FencedWrite::parse(self.asked()?)?.token,
+            (_, "renew" | "release") => Token::parse(self.request()?).map(|token| token.0),
+            (_, "fenced-write") => FencedWrite::parse(self.request()?)?.token,
             _ => None,
         }
     }
 
     pub(super) fn served(&self) -> Option<Served<'h>> {
-        self.answered().and_then(Served::parse).filter(|served| served.leader)
+        self.reply().and_then(Served::parse).filter(|served| served.leader)
     }
 
     pub(super) fn id(&self) -> Option<&'h str> {
         match (&self.log, self.f) {
             (Some(LogEvent::Write { id, .. }), _) => *id,
-            (_, "fenced-write" | "append") => FencedWrite::parse(self.asked()?).map(|w| w.id),
+            (_, "fenced-write" | "append") => FencedWrite::parse(self.request()?).map(|w| w.id),
             _ => None,
         }
     }
@@ -81,7 +81,7 @@ impl<'h> Event<'h> {
     pub(super) fn seen(&self) -> Option<Seen<'h>> {
         match (&self.log, self.f) {
             (Some(LogEvent::Snapshot { seen, .. }), _) => Some(seen.clone()),
-            (_, "read") => Observation::parse(self.answered()?).map(|read| read.seen),
+            (_, "read") => Observation::parse(self.reply()?).map(|read| read.seen),
             _ => None,
         }
     }
@@ -103,7 +103,7 @@ impl<'h> Event<'h> {
     }
 }
 
-/// The event at a position: its first look, without anything that is found out later.
+/// Returns the invocation or log event at a position, exactly as recorded.
 pub(super) fn event(history: &History, position: u32) -> Option<Event<'_>> {
     if position as usize >= history.len() {
         return None;

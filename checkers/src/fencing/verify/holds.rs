@@ -1,4 +1,4 @@
-//! Who held what when, by the raw history.
+//! Verification of lock and lease anomalies.
 
 use deposed_history::fencing::{FencedWrite, LogEvent};
 use deposed_history::{Outcome, Process};
@@ -8,22 +8,23 @@ use super::index::Verifier;
 use super::rejection::{Rejection, require};
 
 impl Verifier<'_> {
-    /// Whether an acquire got what a later renewal is about, after the one that is renewed.
-    pub(super) fn is_given_away(&self, acquire: &Event<'_>, renewal: &Event<'_>) -> bool {
+    /// Returns whether `acquire` gave the lock to another client after the grant that `renewal`
+    /// renews.
+    pub(super) fn is_superseded(&self, acquire: &Event<'_>, renewal: &Event<'_>) -> bool {
         let mut own = self.of_token(renewal).into_iter().filter(|event| {
             event.f == "acquire" && event.happened() && event.complete() < Some(renewal.position)
         });
         let (owner, had) = self.holder(renewal);
         acquire.f == "acquire"
-            && !self.succeeds(acquire.process(), owner, had.unwrap_or(0))
+            && !self.may_continue(acquire.process(), owner, had.unwrap_or(0))
             && acquire.token().is_some_and(|token| Some(token) != renewal.token())
             && ![owner, renewal.process()].contains(&acquire.process())
             && own.clone().next().is_some()
             && own.all(|event| event.complete() < Some(acquire.position))
     }
 
-    /// Whether a process may be the client that was another one until a position, and lost its connection since.
-    pub(super) fn succeeds(&self, process: Process, other: Process, after: u32) -> bool {
+    /// Returns whether `process` may be `other`, reconnected after position `after`.
+    pub(super) fn may_continue(&self, process: Process, other: Process, after: u32) -> bool {
         let mut calls = self.history.calls().iter().map(|call| call.invoke);
         let begins = calls.find(|&invoke| self.history.op(invoke).process() == process);
         self.disconnected.iter().filter(|&&(lost, at)| lost == other && at > after).any(
@@ -34,8 +35,8 @@ impl Verifier<'_> {
         )
     }
 
-    /// Who holds what was granted, and since when: for a renewal, the last that had acquired the token by then, if
-    /// it is not that one by another name.
+    /// Returns the holder of a grant and the completion of its acquire. A renewal acts on behalf of
+    /// the token's last acquirer, unless the renewer may be that client reconnected.
     pub(super) fn holder(&self, grant: &Event<'_>) -> (Process, Option<u32>) {
         let acquired = self.of_token(grant).into_iter().filter(|event| {
             event.f == "acquire"
@@ -45,17 +46,18 @@ impl Verifier<'_> {
         let last = acquired.filter(|_| grant.f == "renew").max_by_key(|event| event.complete());
         let last = last.map(|event| (event.process(), event.complete()));
         let is_another = |&(owner, had): &(Process, Option<u32>)| {
-            !self.succeeds(grant.process(), owner, had.unwrap_or(0))
+            !self.may_continue(grant.process(), owner, had.unwrap_or(0))
         };
         last.filter(is_another).unwrap_or((grant.process(), grant.complete()))
     }
 
-    /// Whether nothing can have ended a grant until a position, but for its time.
+    /// Verifies that nothing but expiry can have ended a grant before position `to`.
     pub(super) fn is_held(&self, grant: &Event<'_>, to: u32) -> Result<(), Rejection> {
         let from = grant.complete().ok_or(Rejection::WrongEvents)?;
         let (owner, had) = self.holder(grant);
         let is_leased = grant.grant().is_some_and(|grant| grant.lease_ms.is_some());
-        // What began later may have ended it, what was under way when it was renewed, and what may happen any time.
+        // A grant may be ended by a later or indeterminate operation, or one concurrent with a
+        // renewal.
         let is_renewal = grant.f == "renew";
         let ends = |event: &Event<'_>| {
             let under_way = is_renewal && event.complete() > Some(grant.position);
@@ -116,13 +118,13 @@ impl Verifier<'_> {
                 _ => false,
             })
         };
-        // Of a lease that is renewed without a word about how long, nothing more is certain.
-        let is_silent = |event: &Event<'_>| {
+        // A lease renewal that omits its length guarantees no additional time.
+        let omits_lease = |event: &Event<'_>| {
             event.f == "renew" && self.of_token(event).iter().any(|other| leased(other).is_some())
         };
         let in_force = |event: &Event<'_>| match leased(event) {
             _ if is_revoked(event) => false,
-            None if is_silent(event) => false,
+            None if omits_lease(event) => false,
             Some(ms) => self.guarantees.earliest_expiry_ns(event.begin_ns(), ms) > second.end_ns(),
             None => true,
         };
@@ -130,7 +132,7 @@ impl Verifier<'_> {
     }
 
     pub(super) fn overclaimed(&self, event: &Event<'_>) -> Result<(), Rejection> {
-        let write = || event.asked().and_then(FencedWrite::parse);
+        let write = || event.request().and_then(FencedWrite::parse);
         let (until, believed) = match (event.grant(), event.f) {
             (Some(grant), _) => (event.complete(), grant.valid_until_ns),
             (None, "fenced-write") => {
@@ -151,13 +153,14 @@ impl Verifier<'_> {
         require(grants.peek().is_some(), Rejection::NoLease)?;
         let is_over = |grant: &Event<'_>| {
             let (from, to) = (grant.begin_ns(), grant.end_ns());
-            let noted = of_token.iter().filter_map(|noted| match noted.log {
+            let logged_entry = of_token.iter().filter_map(|logged_entry| match logged_entry.log {
                 Some(LogEvent::Granted { at, .. }) => at,
                 _ => None,
             });
-            let noted = noted.filter(|at| at.latest_ns() >= from && at.earliest_ns() <= to);
+            let logged_entry =
+                logged_entry.filter(|at| at.latest_ns() >= from && at.earliest_ns() <= to);
             let granted =
-                noted.map(|at| at.latest_ns()).max().map_or(to, |granted| granted.min(to));
+                logged_entry.map(|at| at.latest_ns()).max().map_or(to, |granted| granted.min(to));
             let lease_ms = grant.grant().and_then(|grant| grant.lease_ms);
             lease_ms.is_some_and(|ms| self.guarantees.latest_expiry_ns(granted, ms) < believed)
         };

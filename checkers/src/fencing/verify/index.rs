@@ -165,7 +165,7 @@ impl<'h> Verifier<'h> {
     }
 
     /// Returns whether every accepted entry in a resource's log has an id.
-    pub(super) fn tells_ids(&self, resource: Option<&str>) -> bool {
+    pub(super) fn logs_ids(&self, resource: Option<&str>) -> bool {
         self.resource(resource).is_some_and(|resource| !resource.has_anonymous_write)
     }
 }

@@ -1,5 +1,5 @@
-//! Checks an anomaly against the raw history, on its own: nothing here comes from the sweeps that
-//! found it. It is plain, for it runs on a handful of anomalies.
+//! The independent verifier of fencing anomalies. It uses nothing computed by the sweeps, and
+//! favors simplicity because it runs on a handful of anomalies.
 
 mod event;
 mod holds;
@@ -19,10 +19,7 @@ use rejection::{Rejection, require};
 use crate::{Anomaly, Edge, EdgeKind};
 
 impl Verifier<'_> {
-    /// Checks one of them.
-    ///
-    /// # Errors
-    /// If it does not follow from the history: says what is wrong.
+    /// Verifies that an anomaly follows from the history, or says why it does not.
     pub(super) fn verify(&self, anomaly: &Anomaly) -> Result<(), Rejection> {
         let witness =
             anomaly.witness.iter().map(|&at| self.event(at)).collect::<Option<Vec<Event<'_>>>>();
@@ -33,6 +30,7 @@ impl Verifier<'_> {
         for edge in &anomaly.edges {
             self.edge(edge)?;
         }
+        require(anomaly.edges.is_empty() || anomaly.has_cycle(), Rejection::WrongEdges)?;
         let name = anomaly.name.as_str();
         match (name, &anomaly.edges[..], rest) {
             ("mutual-exclusion", [there, back], _) => {
@@ -63,14 +61,14 @@ impl Verifier<'_> {
     }
 }
 
-/// Whether it is a write with a token that took effect, as the resource or else its client tells.
+/// Returns whether an event is an accepted write with a token.
 fn is_accepted(event: &Event<'_>) -> bool {
     matches!(event.f, "fenced-write" | "resource-write")
         && event.token().is_some()
         && event.happened()
 }
 
-/// Until which moment an accepted write took effect at the latest.
+/// Returns the latest time at which a write or grant can have taken effect.
 fn latest_ns(event: &Event<'_>) -> u64 {
     match event.log {
         Some(LogEvent::Write { at, .. } | LogEvent::Granted { at, .. }) => {
@@ -81,7 +79,7 @@ fn latest_ns(event: &Event<'_>) -> u64 {
 }
 
 impl<'h> Verifier<'h> {
-    /// Whether a step holds by itself.
+    /// Verifies one edge in isolation.
     fn edge(&self, edge: &Edge) -> Result<(), Rejection> {
         let (from, to) = (self.event(edge.from), self.event(edge.to));
         let (Some(from), Some(to)) = (from, to) else {
@@ -103,7 +101,7 @@ impl<'h> Verifier<'h> {
                 (None, None) => self.is_listed(&from, &to),
                 _ => false,
             },
-            // Of tokens or of epochs: that depends on the anomaly.
+            // Verified with the anomaly, which determines whether tokens or epochs are compared.
             EdgeKind::TokenOrder => true,
             EdgeKind::GrantUse => {
                 let excludes = from.f == "release" && matches!(to.f, "acquire" | "renew")
@@ -118,14 +116,14 @@ impl<'h> Verifier<'h> {
         require(holds, Rejection::FalseEdge)
     }
 
-    /// The two ends of two steps that make a cycle.
+    /// Returns the two events of a two-edge cycle.
     fn cycle(&self, there: &Edge, back: &Edge) -> Result<(Event<'h>, Event<'h>), Rejection> {
         require((there.from, there.to) == (back.to, back.from), Rejection::WrongEdges)?;
         let ends = self.event(there.from).zip(self.event(there.to));
         ends.ok_or(Rejection::NoWitness)
     }
 
-    /// An anomaly in which one event came before another one, and so must not.
+    /// Verifies an anomaly in which `before` preceded `after` but had to follow it.
     fn contradiction(
         &self,
         name: &str,
@@ -136,7 +134,7 @@ impl<'h> Verifier<'h> {
     ) -> Result<(), Rejection> {
         use EdgeKind::{GrantUse, ReadWrite, RealTime, ResourceOrder, TokenOrder};
         let logged = self.is_logged(after.resource);
-        // By where they are listed, whatever clients were told.
+        // The order comes from a read or snapshot, whatever outcome clients saw.
         let listed = name == "stale-token-accepted"
             && there.kind == ResourceOrder
             && before.call.is_some()
@@ -155,7 +153,7 @@ impl<'h> Verifier<'h> {
         let is_acquire = |event: &Event<'_>| event.f == "acquire" && event.grant().is_some();
         let is_line = |event: &Event<'_>| event.log.is_some() && is_accepted(event);
         let is_noted = |event: &Event<'_>| matches!(event.log, Some(LogEvent::Granted { .. }));
-        let is_of_it = match name {
+        let is_relevant = match name {
             "token-regression" => is_line(before) && is_line(after),
             "stale-token-accepted" if listed => self.has_token(before) && self.has_token(after),
             "stale-token-accepted" => is_accepted(before) && is_accepted(after),
@@ -173,14 +171,14 @@ impl<'h> Verifier<'h> {
             }
             "lost-notification" => {
                 let is_ended = matches!(before.log, Some(LogEvent::Ended { .. }));
-                after.f == "renew" && (is_ended || self.is_given_away(before, after))
+                after.f == "renew" && (is_ended || self.is_superseded(before, after))
             }
             "use-after-release" => {
                 before.f == "release" && before.happened() && after.f == "fenced-write"
             }
             _ => return Err(Rejection::UnknownShape),
         };
-        require(is_of_it, Rejection::WrongEvents)?;
+        require(is_relevant, Rejection::WrongEvents)?;
         match name {
             "dual-leader" | "dual-leader-effect" => {
                 let (Some(newer), Some(older)) = (before.served(), after.served()) else {
@@ -220,7 +218,7 @@ impl<'h> Verifier<'h> {
         }
     }
 
-    /// Whether all tries of a write were made under its token.
+    /// Returns whether all attempts of a write used its token.
     fn has_token(&self, write: &Event<'_>) -> bool {
         let tries = self.of_id(write.resource, write.id().unwrap_or_default());
         let mut tries = tries.iter().filter(|event| event.call.is_some());
@@ -235,7 +233,8 @@ impl<'h> Verifier<'h> {
             Some(_) => return false,
             None => None,
         };
-        // A line of a log is collected long after what it tells of.
+        // Logs are collected after the run, so the position of an entry says nothing about its
+        // time.
         let earliest_ns = match &to.log {
             Some(LogEvent::Write { at, id, .. }) => {
                 let of_id = id.iter().flat_map(|id| self.of_id(to.resource, id));
@@ -245,7 +244,7 @@ impl<'h> Verifier<'h> {
             _ => Some(to.begin_ns()),
         };
         match (noted_ns, &to.log) {
-            (Some(noted), _) => earliest_ns.is_some_and(|earliest| noted < earliest),
+            (Some(logged_entry), _) => earliest_ns.is_some_and(|earliest| logged_entry < earliest),
             (None, Some(LogEvent::Write { .. })) => {
                 earliest_ns.is_some_and(|earliest| from.end_ns() < earliest)
             }
@@ -253,7 +252,7 @@ impl<'h> Verifier<'h> {
         }
     }
 
-    /// A write that began after its owner had released, and was accepted.
+    /// Verifies that a write was invoked after its process released the token, and was accepted.
     fn used(&self, release: &Event<'_>, write: &Event<'_>, logged: bool) -> Result<(), Rejection> {
         require(release.process() == write.process(), Rejection::ReleasedByAnother)?;
         let again = self.of_token(release).into_iter().any(|event| {
@@ -269,7 +268,7 @@ impl<'h> Verifier<'h> {
             .iter()
             .filter(|event| event.log.is_some() == logged)
             .filter(|event| is_accepted(event) && event.token() == write.token());
-        // Without a log, its own answer tells, if no earlier try had been accepted.
+        // Without a log, this attempt must be the first that was acknowledged.
         let first = accepted.next();
         let is_it = first.is_some_and(|first| logged || first.position == write.position);
         require(is_it, Rejection::NotAccepted)
@@ -315,7 +314,7 @@ impl<'h> Verifier<'h> {
             })
         };
         let is_holder = first.process() == second.process()
-            || self.succeeds(second.process(), first.process(), first.complete().unwrap_or(0));
+            || self.may_continue(second.process(), first.process(), first.complete().unwrap_or(0));
         let reentered = is_holder && !released();
         require(is_another && !reentered, Rejection::Reentered)
     }
@@ -326,7 +325,7 @@ impl<'h> Verifier<'h> {
         require(counts(accept), Rejection::NotAccepted)?;
         let lock = self.lock_of(accept).ok_or(Rejection::UnknownLock)?;
         let events = self.whole(Some(lock));
-        // By token: the earliest moment in which somebody may have been given it.
+        // The earliest time at which each token may have been granted.
         let mut issued: BTreeMap<i64, u64> = self.led.iter().map(|&epoch| (epoch, 0)).collect();
         for event in &events {
             let from = match (&event.log, event.f) {
@@ -338,7 +337,7 @@ impl<'h> Verifier<'h> {
                 issued.entry(token).and_modify(|first| *first = from.min(*first)).or_insert(from);
             }
         }
-        // What is renewed and nobody acquired was given before anybody recorded it.
+        // A token that is renewed but never acquired was granted before the history began.
         let renewed = events.iter().filter(|event| event.f == "renew" && event.happened());
         for token in renewed.filter_map(Event::token) {
             issued.entry(token).or_insert(0);

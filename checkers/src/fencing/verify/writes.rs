@@ -1,4 +1,4 @@
-//! What became of writes, by the raw history.
+//! Verification of lost and duplicated writes.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,9 @@ use super::event::Event;
 use super::index::Verifier;
 use super::rejection::{Rejection, require};
 
-/// The epoch of whoever served a call.
+/// Returns the epoch in which an operation was served.
 fn epoch_of(event: &Event<'_>) -> Option<i64> {
-    event.answered().and_then(Served::parse).map(|served| served.epoch)
+    event.reply().and_then(Served::parse).map(|served| served.epoch)
 }
 
 /// The epoch of a snapshot, if it is one.
@@ -22,7 +22,7 @@ fn snapshot_of(event: &Event<'_>) -> Option<Option<i64>> {
 }
 
 impl Verifier<'_> {
-    /// Whether something with the last word, or a read if there is none, lists one write before another one.
+    /// Returns whether a latest snapshot (or a read, if there is none) lists `from` before `to`.
     pub(super) fn is_listed(&self, from: &Event<'_>, to: &Event<'_>) -> bool {
         let (Some(first), Some(second)) = (from.id(), to.id()) else { return false };
         let observed = self.observed(from.resource);
@@ -36,7 +36,7 @@ impl Verifier<'_> {
         })
     }
 
-    /// Whether one write certainly took effect after another one had for the last time.
+    /// Returns whether write `id` certainly took effect after the last time that `than` did.
     pub(super) fn is_newer(&self, resource: Option<&str>, id: &str, than: &str) -> bool {
         let accepted = |id: &'_ str| {
             let lines: Vec<(u64, u32)> = self
@@ -58,12 +58,12 @@ impl Verifier<'_> {
         }
         let calls = |id| self.of_id(resource, id).into_iter().filter(|event| event.call.is_some());
         let begun = calls(id).map(|event| event.position).min();
-        // One whose end is not certain may take effect at any time.
+        // An indeterminate attempt may take effect at any time.
         let done = calls(than).map(|event| event.complete().unwrap_or(u32::MAX)).max();
         matches!((begun, done), (Some(begun), Some(done)) if begun > done)
     }
 
-    /// Whether the write among some witnesses is lost.
+    /// Verifies that the write in a witness is lost.
     pub(super) fn lost_of(&self, witness: &[Event<'_>]) -> Result<(), Rejection> {
         let mut writes = witness.iter().filter(|event| event.call.is_some());
         let write = writes.find_map(|event| Some((event.resource, event.id()?)));
@@ -71,10 +71,11 @@ impl Verifier<'_> {
         self.lost(resource, id)
     }
 
-    /// Whether an acknowledged write is in nothing that has the last word.
+    /// Verifies that a write was acknowledged and is lost.
     pub(super) fn lost(&self, resource: Option<&str>, id: &str) -> Result<(), Rejection> {
-        let of_it = self.of_id(resource, id);
-        let acknowledged = of_it.iter().filter(|event| event.call.is_some() && event.happened());
+        let events_of_write = self.of_id(resource, id);
+        let acknowledged =
+            events_of_write.iter().filter(|event| event.call.is_some() && event.happened());
         let Some(write) = acknowledged.min_by_key(|event| event.complete()) else {
             return Err(Rejection::NotAcknowledged);
         };
@@ -95,8 +96,8 @@ impl Verifier<'_> {
             return Ok(());
         }
         if self.is_logged(resource) {
-            require(self.tells_ids(resource), Rejection::NoEvidence)?;
-            let mut lines = of_it.iter().filter(|event| event.f == "resource-write");
+            require(self.logs_ids(resource), Rejection::NoEvidence)?;
+            let mut lines = events_of_write.iter().filter(|event| event.f == "resource-write");
             return require(!lines.any(Event::happened), Rejection::Survives);
         }
         let (Some(of_write), Some(complete)) = (epoch_of(write), write.complete()) else {
@@ -107,13 +108,13 @@ impl Verifier<'_> {
                 && event.position > complete
                 && epoch_of(event).is_some_and(|read| read > of_write)
         });
-        let tells = |read: &Event<'_>| {
-            let served = read.answered().and_then(Served::parse);
+        let is_authoritative = |read: &Event<'_>| {
+            let served = read.reply().and_then(Served::parse);
             let authoritative = served.is_some_and(|served| served.leader);
             (authoritative || self.guarantees.linearizable_reads)
                 && matches!(read.seen(), Some(Seen::Every(_)))
         };
-        require(later.clone().any(tells), Rejection::NoEvidence)?;
+        require(later.clone().any(is_authoritative), Rejection::NoEvidence)?;
         let has = |read: &Event<'_>| match read.seen() {
             Some(Seen::Every(ids)) => ids.contains(&id),
             Some(Seen::Last(last)) => last == Some(id),

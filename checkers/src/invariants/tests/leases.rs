@@ -1,4 +1,4 @@
-//! Leases: small cases with known answers, and the definition evaluated by brute force on random histories.
+//! Tests of the lease expiry checker on known cases, and against an oracle on random histories.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::{Analysis, Anomaly, Budget, Checker, LeaseExpiry, Verdict};
 const MS: u64 = 1_000_000;
 const LATE_MAX: LeaseExpiry = LeaseExpiry { late_max_ns: 500 * MS };
 
-/// A call: from, to, function, key, what was answered.
+/// Returns the two events of an operation. Times are in milliseconds.
 fn call(from: u64, to: u64, f: &str, key: &str, kind: OpType, answer: Value) -> [Op; 2] {
     let op = |ms: u64, kind, payload| Op {
         time: ms * MS,
@@ -28,13 +28,13 @@ fn put(from: u64, to: u64, key: &str, lease_ms: i64) -> [Op; 2] {
     call(from, to, "put-leased", key, OpType::Ok, granted)
 }
 
-fn read(from: u64, to: u64, key: &str, there: bool) -> [Op; 2] {
-    let seen = if there { Value::Int(1) } else { Value::Nil };
+fn read(from: u64, to: u64, key: &str, present: bool) -> [Op; 2] {
+    let seen = if present { Value::Int(1) } else { Value::Nil };
     call(from, to, "read", key, OpType::Ok, seen)
 }
 
-/// A fault, what was seen of it, and when and how it was seen to be healed, if it was.
-fn injection(name: &str, from: u64, evidence: Effect, healed: Option<(u64, Effect)>) -> Vec<Op> {
+/// Returns the events of a fault, with the evidence for its injection and heal.
+fn injection(name: &str, from: u64, effect: Effect, healed: Option<(u64, Effect)>) -> Vec<Op> {
     let event = |ms: u64, action, seen: Option<Effect>| {
         let seen =
             seen.map(|effect| Evidence { effect, summary: String::new(), figures: Value::Nil });
@@ -49,7 +49,7 @@ fn injection(name: &str, from: u64, evidence: Effect, healed: Option<(u64, Effec
         };
         Op { time: ms * MS, ..event.to_op() }
     };
-    let begin = [None, Some(evidence)].map(|seen| event(from, FaultAction::Inject, seen));
+    let begin = [None, Some(effect)].map(|seen| event(from, FaultAction::Inject, seen));
     let end = healed
         .map(|(to, effect)| [None, Some(effect)].map(|seen| event(to, FaultAction::Heal, seen)));
     begin.into_iter().chain(end.into_iter().flatten()).collect()
@@ -59,7 +59,7 @@ fn fault(name: &str, from: u64, to: u64) -> Vec<Op> {
     injection(name, from, Effect::Proven, Some((to, Effect::Proven)))
 }
 
-/// Calls one after the other: each by a process of its own, as they may overlap.
+/// Builds a history with one process per operation, so that operations may overlap.
 fn history(calls: Vec<Vec<Op>>) -> History {
     let mut ops: Vec<Op> = Vec::new();
     for (process, call) in calls.into_iter().enumerate() {
@@ -73,39 +73,38 @@ fn history(calls: Vec<Vec<Op>>) -> History {
     History::from_ops(header, &ops)
 }
 
-fn judge(calls: Vec<Vec<Op>>) -> Analysis {
+fn analyze(calls: Vec<Vec<Op>>) -> Analysis {
     LATE_MAX.check(&history(calls), &Budget::unlimited())
 }
 
-/// A key that is there for too long, and one that is gone too early, each with its argument.
+/// Both late and early expiry are reported and explained.
 #[test]
 fn leases_end_in_time() {
     let lease = || put(0, 100, "a", 1000).to_vec();
-    let one = |from, to, there| judge(vec![lease(), read(from, to, "a", there).to_vec()]);
+    let one = |from, to, present| analyze(vec![lease(), read(from, to, "a", present).to_vec()]);
     // It ends between 1000 and 1100, and may be late by 500.
     assert_eq!(one(1590, 1650, true).verdict, Verdict::Valid);
     assert_eq!(one(1110, 1650, false).verdict, Verdict::Valid);
     assert_eq!(one(900, 995, false).verdict, Verdict::Unknown, "nobody looked afterwards");
     let late = one(1610, 1650, true);
     assert_eq!(names(&late), ["lease-outlived"]);
-    let told = &late.anomalies[0];
-    assert!(told.summary.contains("found it 0.5 s after the end"), "{}", told.summary);
-    assert_eq!(told.witness.len(), 2);
-    assert!(told.sentences[2].contains("over by 1.1 s"), "{:?}", told.sentences);
+    let reported = &late.anomalies[0];
+    assert!(reported.summary.contains("found it 0.5 s after the end"), "{}", reported.summary);
+    assert_eq!(reported.witness.len(), 2);
+    assert!(reported.sentences[2].contains("expired by 1.1 s"), "{:?}", reported.sentences);
     let early = one(500, 980, false);
     assert_eq!(names(&early), ["lease-cut-short"]);
     assert!(early.anomalies[0].summary.contains("before the end of the lease of 1.0 s"));
-    // Whoever asked before it was known to be there may have come too early.
+    // A read invoked before the put was acknowledged may precede it.
     assert_eq!(one(50, 110, false).verdict, Verdict::Unknown);
 }
 
-/// What may have made another node lead gives a lease its whole length again, once it is over; a wrong
-/// clock does not, nor does what came later.
+/// A fault that may change the leader restarts a lease. Clock faults and later faults do not.
 #[test]
 fn faults_may_extend_leases() {
     let with = |fault: Vec<Op>, at| {
         let read = read(at, at + 10, "a", true).to_vec();
-        names(&judge(vec![put(0, 100, "a", 1000).to_vec(), fault, read])).len()
+        names(&analyze(vec![put(0, 100, "a", 1000).to_vec(), fault, read])).len()
     };
     assert_eq!(with(fault("partition", 200, 3000), 4400), 0);
     assert_eq!(with(fault("partition", 200, 3000), 4600), 1);
@@ -118,19 +117,19 @@ fn faults_may_extend_leases() {
     assert_eq!(with(injection("kill", 200, Effect::Skipped, None), 1700), 1, "nothing was done");
 }
 
-/// Whoever may have put a key twice, or not have been given a lease, is not judged.
+/// A key that may have been put twice, or not at all, is skipped.
 #[test]
-fn leases_that_are_not_known_are_not_judged() {
+fn uncertain_leases_are_skipped() {
     let late = || read(5000, 5010, "a", true).to_vec();
     let again = call(300, 400, "put-leased", "a", OpType::Info, Value::Nil).to_vec();
-    let twice = judge(vec![put(0, 100, "a", 1000).to_vec(), again, late()]);
+    let twice = analyze(vec![put(0, 100, "a", 1000).to_vec(), again, late()]);
     assert_eq!(twice.verdict, Verdict::Unknown);
     let unknown = call(0, 100, "put-leased", "a", OpType::Info, Value::Nil).to_vec();
-    assert_eq!(judge(vec![unknown, late()]).verdict, Verdict::Unknown);
+    assert_eq!(analyze(vec![unknown, late()]).verdict, Verdict::Unknown);
     let failed = call(300, 400, "put-leased", "a", OpType::Fail, Value::Nil).to_vec();
-    let once = judge(vec![put(0, 100, "a", 1000).to_vec(), failed, late()]);
+    let once = analyze(vec![put(0, 100, "a", 1000).to_vec(), failed, late()]);
     assert_eq!(names(&once), ["lease-outlived"]);
-    assert!(judge(vec![]).undecided[0].reason.starts_with("vacuous"));
+    assert!(analyze(vec![]).undecided[0].reason.starts_with("vacuous"));
 }
 
 /// A put or a read of a key, in milliseconds.
@@ -140,9 +139,9 @@ struct Call {
     from: u64,
     to: u64,
     kind: OpType,
-    /// For a put, what was asked for and what was given; for a read, whether the key was there.
+    /// The requested and granted lease of a put; whether a read found the key.
     lease: Option<(u64, u64)>,
-    there: bool,
+    present: bool,
 }
 
 /// A fault, in milliseconds: when it began, and when it was certainly over.
@@ -153,8 +152,8 @@ struct Fault {
     to: Option<u64>,
 }
 
-/// What is wrong by the definition, by key, and how many keys were looked at after their lease: every moment
-/// at which a lease may have begun is tried, and every way in which faults may have let it begin anew.
+/// The oracle: tries every possible start and restart of each lease. Returns the anomalies by key,
+/// and the number of keys read after expiry.
 fn definition(calls: &[Call], faults: &[Fault]) -> (BTreeSet<(String, &'static str)>, u64) {
     let late_max = LATE_MAX.late_max_ns / MS;
     let (mut wrong, mut looked_at) = (BTreeSet::new(), 0);
@@ -164,7 +163,7 @@ fn definition(calls: &[Call], faults: &[Fault]) -> (BTreeSet<(String, &'static s
             of_key().filter(|call| call.lease.is_some() && call.kind != OpType::Fail).collect();
         let [put] = puts[..] else { continue };
         let Some((_, length)) = put.lease.filter(|_| put.kind == OpType::Ok) else { continue };
-        // When it may have been over, for ever if it may never be.
+        // The possible expiry times, which may be unbounded.
         let mut ends: BTreeSet<Option<u64>> =
             (put.from..=put.to).map(|at| Some(at + length)).collect();
         loop {
@@ -187,13 +186,13 @@ fn definition(calls: &[Call], faults: &[Fault]) -> (BTreeSet<(String, &'static s
         for read in of_key().filter(|call| call.lease.is_none() && call.kind == OpType::Ok) {
             looked_at += u64::from(ends().all(|end| end.is_some_and(|end| read.from > end)));
         }
-        let explains = |read: &&Call, end: Option<u64>| match read.there {
+        let explains = |read: &&Call, end: Option<u64>| match read.present {
             true => end.is_none_or(|end| read.from <= end + late_max),
             false => read.from < put.to || end.is_some_and(|end| read.to >= end - length / 100),
         };
         for read in of_key().filter(|call| call.lease.is_none() && call.kind == OpType::Ok) {
             if !ends().any(|end| explains(&read, end)) {
-                let name = if read.there { "lease-outlived" } else { "lease-cut-short" };
+                let name = if read.present { "lease-outlived" } else { "lease-cut-short" };
                 wrong.insert((format!("{key:?}"), name));
             }
         }
@@ -203,8 +202,8 @@ fn definition(calls: &[Call], faults: &[Fault]) -> (BTreeSet<(String, &'static s
 
 const KEYS: [&str; 2] = ["a", "b"];
 
-/// A witness that is confirmed although nothing of that name is wrong with its key: all there can be are tried.
-fn confirmed_lie(history: &History, wrong: &BTreeSet<(String, &'static str)>) -> Option<Anomaly> {
+/// Searches all possible witnesses for one that the verifier wrongly accepts.
+fn false_witness(history: &History, wrong: &BTreeSet<(String, &'static str)>) -> Option<Anomaly> {
     let episodes = episodes(history);
     let calls = || history.calls().iter().map(|call| call.invoke);
     let pairs = calls().flat_map(|a| calls().map(move |b| [a, b]));
@@ -226,8 +225,7 @@ fn confirmed_lie(history: &History, wrong: &BTreeSet<(String, &'static str)>) ->
     lies.next()
 }
 
-/// What the checker and the definition do not agree on in a random history, if anything; else how many
-/// anomalies there are.
+/// Compares the checker with the oracle on a random history, and returns the number of anomalies.
 fn differs(random: &mut Random) -> Result<usize, String> {
     let (mut calls, mut faults, mut ops) = (Vec::new(), Vec::new(), Vec::new());
     for key in KEYS {
@@ -238,20 +236,20 @@ fn differs(random: &mut Random) -> Result<usize, String> {
             let (from, asked) = (from + number * 200, (1 + random.below(3)) * 100);
             let to = from + 10 + random.below(5) * 10;
             let given = if random.below(3) == 0 { (1 + random.below(3)) * 100 } else { asked };
-            calls.push(Call { key, from, to, kind, lease: Some((asked, given)), there: false });
+            calls.push(Call { key, from, to, kind, lease: Some((asked, given)), present: false });
         }
         for _ in 0..random.below(5) {
             let begin = from + random.below(30) * 5 + random.below(2) * random.below(150) * 10;
-            let (end, there) = (begin + 1 + random.below(30), random.below(2) == 0);
+            let (end, present) = (begin + 1 + random.below(30), random.below(2) == 0);
             let kind = [OpType::Ok, OpType::Ok, OpType::Ok, OpType::Info][random.below(4) as usize];
-            calls.push(Call { key, from: begin, to: end, kind, lease: None, there });
+            calls.push(Call { key, from: begin, to: end, kind, lease: None, present });
         }
     }
     for number in 0..random.below(3) {
-        // Never two at one moment: that is what tells them apart.
+        // Faults are identified by their start times, so these must differ.
         let from = random.below(150) * 10 + 1 + number;
         let to = from + random.below(60) * 10;
-        let bite =
+        let effect =
             [Effect::Proven, Effect::Indeterminate, Effect::Skipped][random.below(3) as usize];
         let healing = match random.below(6) {
             0 => None,
@@ -259,16 +257,16 @@ fn differs(random: &mut Random) -> Result<usize, String> {
             _ => Some((to, Effect::Proven)),
         };
         let name = if random.below(4) == 0 { "clock" } else { "kill" };
-        let harmless = name == "clock" || bite == Effect::Skipped;
+        let harmless = name == "clock" || effect == Effect::Skipped;
         let to = healing.filter(|healing| healing.1 == Effect::Proven).map(|(to, _)| to);
         faults.push(Fault { harmless, from, to });
-        ops.push(injection(name, from, bite, healing));
+        ops.push(injection(name, from, effect, healing));
     }
-    for Call { key, from, to, kind, lease, there } in calls.iter().copied() {
+    for Call { key, from, to, kind, lease, present } in calls.iter().copied() {
         let of = |ms: u64| Value::Map(vec![("lease_ms".into(), Value::Int(ms as i64))]);
         let (f, asked, answer) = match lease {
             Some((asked, given)) => ("put-leased", of(asked), of(given)),
-            None if there => ("read", Value::Nil, Value::Int(1)),
+            None if present => ("read", Value::Nil, Value::Int(1)),
             None => ("read", Value::Nil, Value::Nil),
         };
         let [begin, end] = call(from, to, f, key, kind, answer);
@@ -288,7 +286,7 @@ fn differs(random: &mut Random) -> Result<usize, String> {
         (true, true) => Verdict::Unknown,
         (true, false) => Verdict::Valid,
     };
-    if let Some(lie) = confirmed_lie(&history, &wrong) {
+    if let Some(lie) = false_witness(&history, &wrong) {
         return Err(format!("{lie:?} is confirmed: {calls:?} {faults:?}"));
     }
     if found == wrong && analysis.verdict == verdict {
@@ -301,13 +299,13 @@ fn differs(random: &mut Random) -> Result<usize, String> {
 #[test]
 fn leases_agree_with_their_definition() {
     let mut random = Random::new(0x5eed_1234_5678_9abc);
-    let (mut violated, mut fine) = (0, 0);
+    let (mut violated, mut valid) = (0, 0);
     for round in 0..fuzz() {
         match differs(&mut random) {
-            Ok(0) => fine += 1,
+            Ok(0) => valid += 1,
             Ok(_) => violated += 1,
             Err(differs) => panic!("round {round}: {differs}"),
         }
     }
-    assert!(violated > 300 && fine > 300, "{violated} {fine}");
+    assert!(violated > 300 && valid > 300, "{violated} {valid}");
 }

@@ -1,4 +1,4 @@
-//! Small cases with known answers.
+//! Tests of the invariant checkers on small histories with known verdicts.
 
 use deposed_history::fencing::LogEvent;
 use deposed_history::{Header, History, Op, OpType, Process, Value, read_str};
@@ -12,8 +12,8 @@ use crate::{
     UniqueIds, Verdict,
 };
 
-mod definitions;
 mod leases;
+mod oracle;
 
 /// `(process, kind, f, value)`: time is ten times the position.
 type Event = (u32, OpType, &'static str, Value);
@@ -40,7 +40,7 @@ fn ints(items: &[i64]) -> Value {
     Value::List(items.iter().map(|&n| Value::Int(n)).collect())
 }
 
-/// A call that nothing overlaps.
+/// Returns the two events of an operation.
 fn call(process: u32, f: &'static str, kind: OpType, argument: Value, result: Value) -> [Event; 2] {
     [(process, INVOKE, f, argument), (process, kind, f, result)]
 }
@@ -107,7 +107,7 @@ fn the_witness_of_a_loss_has_the_call_that_found_the_queue_empty() {
 }
 
 #[test]
-fn an_element_missed_once_and_seen_again_is_stale_and_only_a_linearizable_set_minds() {
+fn a_stale_element_violates_only_linearizability() {
     let events = [
         call(0, "add", OK, 1.into(), 1.into()),
         call(1, "read", OK, Value::Nil, ints(&[])),
@@ -157,7 +157,7 @@ fn a_queue_that_loses_an_element_is_caught_unless_a_crash_may_have_taken_it() {
         call(1, "dequeue", OK, Value::Nil, 1.into()),
     ]
     .concat();
-    // It may still be inside.
+    // The element may still be in the queue.
     let analysis = check(&TotalQueue::default(), &lost);
     assert_eq!(analysis.verdict, Verdict::Unknown);
     let reason = &analysis.undecided[0].reason;
@@ -169,8 +169,8 @@ fn a_queue_that_loses_an_element_is_caught_unless_a_crash_may_have_taken_it() {
         [lost.clone(), call(2, "dequeue", INFO, Value::Nil, Value::Nil).to_vec()].concat();
     assert_eq!(check(&TotalQueue::default(), &crashed).verdict, Verdict::Unknown);
 
-    let told = [lost.clone(), call(2, "drain", INFO, Value::Nil, ints(&[2])).to_vec()].concat();
-    assert_eq!(check(&TotalQueue::default(), &told).verdict, Verdict::Valid);
+    let reported = [lost.clone(), call(2, "drain", INFO, Value::Nil, ints(&[2])).to_vec()].concat();
+    assert_eq!(check(&TotalQueue::default(), &reported).verdict, Verdict::Valid);
 
     // Two are missing, and one crashed dequeue cannot have taken both.
     let two = [
@@ -186,7 +186,7 @@ fn a_queue_that_loses_an_element_is_caught_unless_a_crash_may_have_taken_it() {
 
 /// A dequeue that did not reach the queue says nothing of what is in it.
 #[test]
-fn only_who_says_so_found_a_queue_empty() {
+fn only_an_explicit_error_means_an_empty_queue() {
     for (error, verdict) in [
         (":exhausted", Verdict::Invalid),
         ("\"empty\"", Verdict::Invalid),
@@ -216,7 +216,7 @@ fn an_element_that_was_never_put_in_is_unexpected() {
 }
 
 #[test]
-fn ids_are_unique_or_named() {
+fn duplicate_ids_are_reported() {
     let events = [
         call(0, "generate", OK, Value::Nil, "a".into()),
         call(1, "generate", OK, Value::Nil, "b".into()),
@@ -229,7 +229,7 @@ fn ids_are_unique_or_named() {
 }
 
 #[test]
-fn a_counter_takes_failed_joint_and_negative_adds_for_what_they_are() {
+fn counter_bounds_handle_failed_batched_and_negative_adds() {
     let base = [
         call(0, "add", OK, ints(&[2, 3]), ints(&[2, 3])),
         call(0, "add", FAIL, 100.into(), 100.into()),
@@ -258,8 +258,7 @@ fn availability_below_the_goal_leaves_the_verdict_open() {
     assert_eq!(check(&Availability { goal: 0.6 }, &events).verdict, Verdict::Unknown);
 }
 
-/// What calls of the wrong shape may have done is held against nobody, and what came before them is judged.
-/// What a checker does not know may have done anything, but not to what had ended before.
+/// An unknown function may explain anything after its invocation, but nothing before.
 #[test]
 fn unknown_functions_leave_open_what_they_may_explain() {
     let call = |f, argument: Value, result: Value| call(0, f, OK, argument, result);
@@ -277,9 +276,8 @@ fn unknown_functions_leave_open_what_they_may_explain() {
     assert_eq!(verdict(&TotalQueue::default(), &purged), Verdict::Unknown);
 }
 
-/// What was wrong before an operation that is not known is told, and nothing else.
 #[test]
-fn what_an_unknown_operation_may_explain_is_not_held_against_anybody() {
+fn only_violations_before_an_unknown_operation_are_reported() {
     let events = [
         call(0, "read", OK, Value::Nil, 7.into()),
         call(0, "increment", OK, 5.into(), 5.into()),
@@ -291,9 +289,9 @@ fn what_an_unknown_operation_may_explain_is_not_held_against_anybody() {
     assert_eq!(later.verdict, Verdict::Unknown, "{later:#?}");
 }
 
-/// A read that was under way when something was added that is no amount may have seen it.
+/// A read concurrent with a malformed add may have observed it.
 #[test]
-fn a_read_beside_an_odd_amount_says_nothing() {
+fn a_read_concurrent_with_a_malformed_add_is_undecided() {
     let events = [
         (0, INVOKE, "read", Value::Nil),
         (1, INVOKE, "add", "x".into()),
@@ -302,10 +300,9 @@ fn a_read_beside_an_odd_amount_says_nothing() {
     ];
     let analysis = check(&CounterBounds, &events);
     let reasons: Vec<&str> = analysis.undecided.iter().map(|open| &*open.reason).collect();
-    assert_eq!(reasons, ["op 1: no amounts can be added of \"x\""]);
+    assert_eq!(reasons, ["op 1: expected an integer amount, found \"x\""]);
 }
 
-/// What came out before it was put in was not lost before it was put in.
 #[test]
 fn an_element_seen_too_early_is_not_lost_as_well() {
     let events = [
@@ -317,44 +314,48 @@ fn an_element_seen_too_early_is_not_lost_as_well() {
 }
 
 #[test]
-fn calls_of_the_wrong_shape_leave_open_what_they_may_explain() {
+fn malformed_operations_leave_later_anomalies_undecided() {
     let call = |f, argument: Value, result: Value| call(0, f, OK, argument, result);
     let read = |value: Value| call("read", Value::Nil, value);
-    let judge = |checker: &dyn Checker, calls: &[[Event; 2]]| {
+    let analyze = |checker: &dyn Checker, calls: &[[Event; 2]]| {
         let analysis = check(checker, &calls.concat());
         let reasons: Vec<String> = analysis.undecided.iter().map(|o| o.reason.clone()).collect();
         (analysis.verdict, reasons.join("; "))
     };
-    let (one, odd) = (call("add", 1.into(), 1.into()), call("add", "x".into(), "x".into()));
+    let (one, malformed) = (call("add", 1.into(), 1.into()), call("add", "x".into(), "x".into()));
     let open = |reason: &str| (Verdict::Unknown, reason.to_owned());
     let (bounds, set) = (&CounterBounds, &SetFull::default());
-    let (seven, odd_read) = (read(7.into()), read("x".into()));
-    let added = open("op 2: no amounts can be added of \"x\"");
-    assert_eq!(judge(bounds, &[one.clone(), odd.clone(), seven.clone()]), added);
-    assert_eq!(judge(bounds, &[seven, odd.clone()]).0, Verdict::Invalid);
-    assert_eq!(judge(bounds, std::slice::from_ref(&one)).0, Verdict::Unknown);
+    let (seven, malformed_read) = (read(7.into()), read("x".into()));
+    let added = open("op 2: expected an integer amount, found \"x\"");
+    assert_eq!(analyze(bounds, &[one.clone(), malformed.clone(), seven.clone()]), added);
+    assert_eq!(analyze(bounds, &[seven, malformed.clone()]).0, Verdict::Invalid);
+    assert_eq!(analyze(bounds, std::slice::from_ref(&one)).0, Verdict::Unknown);
     let frobnicated = call("frobnicate", 1.into(), 1.into());
-    assert_eq!(judge(bounds, &[frobnicated]), open("no read succeeded"));
-    let untold = open("the read of op 4 tells no list of elements");
-    assert_eq!(judge(set, &[one.clone(), read(ints(&[])), odd_read.clone()]), untold);
-    // Of what came before, it is told whether it is fine.
+    assert_eq!(analyze(bounds, &[frobnicated]), open("no read succeeded"));
+    let unreported = open("the read of op 4 did not return a list");
+    assert_eq!(analyze(set, &[one.clone(), read(ints(&[])), malformed_read.clone()]), unreported);
+    // The prefix before the malformed operation is still checked.
     let known = |checker: &dyn Checker, calls: &[[Event; 2]]| {
         let undecided = check(checker, &calls.concat()).undecided.remove(0);
         (undecided.window, undecided.known)
     };
-    let fine = |what| Some(format!("the 2 calls that succeeded before op 4, taken alone, {what}"));
+    let property =
+        |what| Some(format!("the 2 operations that succeeded before op 4, taken alone, {what}"));
     let (sum, seen) = (read(1.into()), read(ints(&[1])));
-    let (within, kept) = (fine("are within the bounds"), fine("show only what was added"));
-    assert_eq!(known(bounds, &[one.clone(), sum.clone(), odd.clone(), sum]), ((4, 7), within));
-    assert_eq!(known(set, &[one.clone(), seen, odd_read.clone()]), ((4, 5), kept.clone()));
-    // What is missing may be seen later.
-    let missed = [one.clone(), read(ints(&[])), odd_read.clone()];
+    let (within, kept) = (property("are within the bounds"), property("show only what was added"));
+    assert_eq!(
+        known(bounds, &[one.clone(), sum.clone(), malformed.clone(), sum]),
+        ((4, 7), within)
+    );
+    assert_eq!(known(set, &[one.clone(), seen, malformed_read.clone()]), ((4, 5), kept.clone()));
+    // An element missing from a prefix may be seen later.
+    let missed = [one.clone(), read(ints(&[])), malformed_read.clone()];
     assert_eq!(known(set, &missed), ((4, 5), kept));
-    assert_eq!(judge(set, &[one, odd_read, read(ints(&[]))]).0, Verdict::Invalid);
+    assert_eq!(analyze(set, &[one, malformed_read, read(ints(&[]))]).0, Verdict::Invalid);
     let put = |n: i64| call("enqueue", n.into(), n.into());
     let (take, drain) =
         (call("dequeue", Value::Nil, 1.into()), call("drain", Value::Nil, 5.into()));
-    assert_eq!(judge(&TotalQueue::default(), &[put(1), drain.clone()]).0, Verdict::Unknown);
+    assert_eq!(analyze(&TotalQueue::default(), &[put(1), drain.clone()]).0, Verdict::Unknown);
     let kept = "the other 1 acknowledged elements came out, and nothing that was not put in";
     assert_eq!(
         known(&TotalQueue::default(), &[put(1), put(2), take, drain]),
@@ -362,14 +363,13 @@ fn calls_of_the_wrong_shape_leave_open_what_they_may_explain() {
     );
 }
 
-/// Only where nothing succeeded at all is a history vacuous; where what succeeded tells nothing, that is
-/// said.
+/// A history is vacuous only if nothing succeeded; otherwise the reason names the missing evidence.
 #[test]
 fn a_history_in_which_anything_succeeded_is_not_vacuous() {
     let nil = || Value::Nil;
     let lease = || Value::List(vec!["k".into(), Value::Nil]);
     let unread = "no element was both acknowledged and read afterwards";
-    let unended = "no key was looked at after the end of its lease";
+    let unended = "no key was read after the end of its lease";
     let set: &dyn Checker = &SetFull::default();
     let cases = [
         (set, "add", 1.into(), 1.into(), Some(unread)),
@@ -380,31 +380,30 @@ fn a_history_in_which_anything_succeeded_is_not_vacuous() {
         (&UniqueIds, "generate", nil(), 1.into(), None),
         (&LeaseExpiry { late_max_ns: 0 }, "put-leased", lease(), lease(), Some(unended)),
     ];
-    for (checker, f, asked, told, missing) in cases {
-        let judge = |kind| check(checker, &call(0, f, kind, asked.clone(), told.clone()));
-        let failed = judge(FAIL);
+    for (checker, f, asked, reported, missing) in cases {
+        let analyze = |kind| check(checker, &call(0, f, kind, asked.clone(), reported.clone()));
+        let failed = analyze(FAIL);
         assert_eq!(failed.verdict, Verdict::Unknown, "{failed:?}");
         assert!(failed.undecided[0].reason.starts_with("vacuous: no "), "{failed:?}");
-        let succeeded = judge(OK);
+        let succeeded = analyze(OK);
         let reason = succeeded.undecided.first().map(|open| open.reason.as_str());
         assert_eq!(reason, missing, "{succeeded:?}");
     }
 }
 
-/// Where the time runs out before what was found is verified, nothing is claimed; what was verified by
-/// then stays.
+/// Anomalies are reported only if they were verified before the budget ran out.
 #[test]
-fn what_there_is_no_time_to_verify_is_not_claimed() {
+fn unverified_anomalies_are_not_reported() {
     let ids: Vec<_> = (0..4).map(|_| call(0, "generate", OK, Value::Nil, 7.into())).collect();
     let history = history(&ids.concat());
-    // Each look at the clock takes a second.
-    let judge = |seconds| {
-        let looks = AtomicU64::new(0);
+    // Each reading of the clock advances it by a second, starting at two.
+    let analyze = |seconds| {
+        let looks = AtomicU64::new(2);
         let clock = move || Duration::from_secs(looks.fetch_add(1, Ordering::Relaxed));
         let budget = Budget::new(clock, Duration::from_secs(seconds), u64::MAX, 1);
         UniqueIds.check(&history, &budget)
     };
-    let (none, some, all) = (judge(2), judge(3), judge(9));
+    let (none, some, all) = (analyze(2), analyze(3), analyze(9));
     let reason = "the time budget of 2s ran out before any of the anomalies that were found was \
                   verified";
     assert_eq!((none.verdict, none.undecided[0].reason.as_str()), (Verdict::Unknown, reason));
@@ -427,7 +426,7 @@ fn maps_have_no_order() {
     assert_eq!(check(&UniqueIds, &ids.concat()).verdict, Verdict::Invalid);
 }
 
-/// How many random histories.
+/// Returns the number of random histories to check.
 fn fuzz() -> u64 {
     rounds(4_000)
 }

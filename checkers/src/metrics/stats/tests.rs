@@ -1,4 +1,4 @@
-//! Counts against small cases with known answers, and against their definitions on random runs.
+//! Tests of `Stats` on known cases, and against an oracle on random runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,58 +39,56 @@ fn fault_of(name: &str, id: u64, action: FaultAction, seen: Option<Effect>) -> O
     .to_op()
 }
 
-fn judge(ops: Vec<Vec<Op>>) -> Analysis {
+fn analyze(ops: Vec<Vec<Op>>) -> Analysis {
     let ops: Vec<Op> = ops.into_iter().flatten().collect();
     Stats::default().check(&History::from_ops(Header::default(), &ops), &Budget::unlimited())
 }
 
-/// Calls are counted by function and outcome, a call without completion as indeterminate.
+/// An operation without a completion counts as indeterminate.
 #[test]
 fn counts_by_function_and_outcome() {
-    let analysis = judge(vec![
+    let analysis = analyze(vec![
         call(0, "read", Some(OpType::Ok)),
         call(1, "read", Some(OpType::Fail)),
         call(2, "read", None),
         call(3, "write", Some(OpType::Ok)),
     ]);
     assert_eq!(analysis.verdict, Verdict::Valid);
-    assert_eq!(analysis.summary, "4 calls: 2 ok, 1 failed, 1 indeterminate");
+    assert_eq!(analysis.summary, "4 operations: 2 ok, 1 failed, 1 indeterminate");
     assert_eq!(analysis.details["by_f"]["read"]["info"], 1);
 }
 
-/// Where the time runs out, it is told how far the count had come.
 #[test]
-fn what_was_counted_is_told() {
+fn a_partial_count_is_reported() {
     let ops: Vec<Op> = (0..10_000).flat_map(|_| call(0, "read", Some(OpType::Ok))).collect();
     let late = Budget::new(|| Duration::from_secs(2), Duration::from_secs(1), u64::MAX, 1);
     let analysis = Stats::default().check(&History::from_ops(Header::default(), &ops), &late);
     let [open] = &analysis.undecided[..] else { panic!("{analysis:?}") };
-    let known = format!("{} calls were counted before", open.window.0 / 2);
+    let known = format!("{} operations were counted before", open.window.0 / 2);
     assert_eq!(
         (&*open.reason, open.known.as_ref()),
         ("the time budget of 1s ran out", Some(&known))
     );
 }
 
-/// A fault that bit less often than was required is not enough, whether it bit or not.
 #[test]
-fn faults_must_bite_as_often_as_required() {
+fn faults_must_take_effect_as_often_as_required() {
     let ops: Vec<Op> = [
         call(0, "read", Some(OpType::Ok)),
         vec![fault(FaultAction::Inject, None), fault(FaultAction::Inject, Some(Effect::Proven))],
     ]
     .concat();
     let history = History::from_ops(Header::default(), &ops);
-    let judge = |required: &[(&str, u64)]| {
+    let analyze = |required: &[(&str, u64)]| {
         let required = required.iter().map(|(fault, n)| ((*fault).to_owned(), *n)).collect();
         Stats { required }.check(&history, &Budget::unlimited())
     };
-    assert_eq!(judge(&[("kill", 1)]).verdict, Verdict::Valid);
+    assert_eq!(analyze(&[("kill", 1)]).verdict, Verdict::Valid);
     for (required, reason) in [
         ([("kill", 2)], "the fault kill was proven 1 times, and 2 were required"),
         ([("pause", 1)], "the fault pause was proven 0 times, and 1 were required"),
     ] {
-        let analysis = judge(&required);
+        let analysis = analyze(&required);
         assert_eq!(analysis.verdict, Verdict::Unknown);
         assert_eq!(analysis.undecided[0].reason, format!("vacuous: {reason}"));
     }
@@ -100,18 +98,17 @@ fn faults_must_bite_as_often_as_required() {
 #[test]
 fn an_operation_that_never_succeeded_is_vacuous() {
     let analysis =
-        judge(vec![call(0, "read", Some(OpType::Ok)), call(1, "cas", Some(OpType::Fail))]);
+        analyze(vec![call(0, "read", Some(OpType::Ok)), call(1, "cas", Some(OpType::Fail))]);
     assert_eq!(analysis.verdict, Verdict::Unknown);
     assert_eq!(
         analysis.undecided[0].reason,
         "vacuous: no cas ever succeeded (1 invoked, 1 failed, 0 indeterminate)"
     );
-    assert!(judge(vec![]).undecided[0].reason.starts_with("vacuous"));
+    assert!(analyze(vec![]).undecided[0].reason.starts_with("vacuous"));
 }
 
-/// A fault that was planned and never bit makes the run vacuous; one that bit once does not.
 #[test]
-fn a_fault_that_never_bit_is_vacuous() {
+fn a_fault_without_effect_is_vacuous() {
     let ok = call(0, "read", Some(OpType::Ok));
     let inject = |effect| {
         vec![
@@ -120,25 +117,25 @@ fn a_fault_that_never_bit_is_vacuous() {
             fault(FaultAction::Inject, Some(effect)),
         ]
     };
-    let planned = judge(vec![ok.clone(), vec![fault(FaultAction::Plan, None)]]);
+    let planned = analyze(vec![ok.clone(), vec![fault(FaultAction::Plan, None)]]);
     assert_eq!(planned.undecided[0].reason, "vacuous: the fault kill was never injected");
-    let skipped = judge(vec![ok.clone(), inject(Effect::Skipped)]);
+    let skipped = analyze(vec![ok.clone(), inject(Effect::Skipped)]);
     assert_eq!(
         skipped.undecided[0].reason,
-        "vacuous: the fault kill was never injected: there was nothing to hit (1 skipped)"
+        "vacuous: the fault kill was never injected: it had no target (1 skipped)"
     );
-    let unseen = judge(vec![ok.clone(), inject(Effect::Indeterminate)]);
+    let unseen = analyze(vec![ok.clone(), inject(Effect::Indeterminate)]);
     assert_eq!(
         unseen.undecided[0].reason,
-        "vacuous: the fault kill was never seen to bite (1 injected)"
+        "vacuous: the fault kill was never seen to take effect (1 injected)"
     );
-    assert_eq!(judge(vec![ok, inject(Effect::Proven)]).verdict, Verdict::Valid);
+    assert_eq!(analyze(vec![ok, inject(Effect::Proven)]).verdict, Verdict::Valid);
 }
 
-/// What was done and seen in a run.
+/// The operations and faults of a random run.
 #[derive(Debug, Default)]
 struct Run {
-    /// Functions, and how their calls ended.
+    /// The function and outcome of each operation.
     calls: Vec<(&'static str, Option<OpType>)>,
     planned: BTreeSet<&'static str>,
     injected: Vec<(&'static str, Option<Effect>)>,
@@ -175,7 +172,7 @@ fn random_run(random: &mut Random) -> Run {
     run
 }
 
-/// What a run leaves open, one line each, word for word.
+/// The oracle: returns the reasons why a run is vacuous.
 fn open(run: &Run) -> BTreeSet<String> {
     let mut open = BTreeSet::new();
     if run.calls.is_empty() {
@@ -201,19 +198,19 @@ fn open(run: &Run) -> BTreeSet<String> {
         let doubtful = seen(&[Some(Effect::Indeterminate), None]);
         let proven = seen(&[Some(Effect::Proven)]) as u64;
         let required = run.required.get(fault).copied();
-        let told = match (run.planned.contains(fault), proven, doubtful, skipped) {
+        let reported = match (run.planned.contains(fault), proven, doubtful, skipped) {
             (true, 0, 0, 0) => Some(format!("the fault {fault} was never injected")),
             (true, 0, 0, _) => Some(format!(
-                "the fault {fault} was never injected: there was nothing to hit ({skipped} skipped)"
+                "the fault {fault} was never injected: it had no target ({skipped} skipped)"
             )),
-            (true, 0, ..) => {
-                Some(format!("the fault {fault} was never seen to bite ({doubtful} injected)"))
-            }
+            (true, 0, ..) => Some(format!(
+                "the fault {fault} was never seen to take effect ({doubtful} injected)"
+            )),
             (_, proven, ..) => required.filter(|&required| proven < required).map(|required| {
                 format!("the fault {fault} was proven {proven} times, and {required} were required")
             }),
         };
-        open.extend(told);
+        open.extend(reported);
     }
     open.into_iter().map(|why| format!("vacuous: {why}")).collect()
 }
@@ -234,7 +231,7 @@ fn differs(random: &mut Random) -> Option<String> {
     let history = History::from_ops(Header::default(), &ops);
     let stats = Stats { required: run.required.clone() };
     let analysis = stats.check(&history, &Budget::unlimited());
-    let told: Vec<String> = analysis.undecided.iter().map(|why| why.reason.clone()).collect();
+    let reported: Vec<String> = analysis.undecided.iter().map(|why| why.reason.clone()).collect();
     let expected = open(&run);
     let counts = |of: &[&str]| {
         let ends = run.calls.iter().filter(|call| of.contains(&call.0)).map(|call| call.1);
@@ -247,11 +244,11 @@ fn differs(random: &mut Random) -> Option<String> {
         by_f.filter(|(_, counts)| counts["invoked"] != 0).collect();
     let verdict = if expected.is_empty() { Verdict::Valid } else { Verdict::Unknown };
     let agrees = analysis.verdict == verdict
-        && told.len() == expected.len()
-        && told.iter().all(|why| expected.contains(why))
+        && reported.len() == expected.len()
+        && reported.iter().all(|why| expected.contains(why))
         && analysis.details["all"] == counts(&FUNCTIONS)
         && analysis.details["by_f"] == json!(by_f);
-    (!agrees).then(|| format!("{told:?}, and not {expected:?}: {run:?}"))
+    (!agrees).then(|| format!("{reported:?}, and not {expected:?}: {run:?}"))
 }
 
 #[test]

@@ -1,8 +1,7 @@
-//! What a node knows, and how that changes. Nothing here waits; all of it happens under one lock.
+//! A node's synchronous state machine, protected by one lock.
 //!
-//! Log positions count from 1. The rules of the log are Raft's (Ongaro and Ousterhout 2014, figure
-//! 2), whoever issues the terms: where an observer decides, a term is its token, and `prepare` takes
-//! the place of the vote.
+//! Log indices start at 1. Replication follows Raft (Ongaro and Ousterhout 2014, figure 2). With an
+//! observer, its token is the term and `prepare` replaces the vote.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -19,43 +18,43 @@ use crate::state::{Op, Outcome, State};
 use crate::wire::Entry;
 use crate::{Acks, Clock, Config, Failover, Mistake, OnStale, Reads, Reply};
 
-/// At most so many entries go into one message.
+/// The maximum number of entries per message.
 const ENTRIES_MAX: usize = 500;
 
-/// What a node must never forget besides its log.
+/// Raft's persistent state, apart from the log.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-struct Promises {
+struct HardState {
     term: u64,
     voted_for: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum RaftRole {
     Follower,
     Candidate,
     Leader,
 }
 
-/// What the leader knows of a follower.
+/// The replication progress of a follower.
 #[derive(Debug, Clone)]
 struct Progress {
     /// The position to send next.
     next: u64,
-    /// Up to here the logs are alike.
+    /// The highest index known to be replicated.
     matched: u64,
-    /// When the latest message that it confirmed was sent.
+    /// The send time of the latest message that the follower confirmed.
     confirmed: Option<Instant>,
 }
 
-/// A line of `led.jsonl`: a time in which it took itself for the leader, by the wall clock.
+/// A line of `led.jsonl`: a wall-clock period in which the node considered itself the leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Led {
     node: String,
     token: u64,
     from_wall_ns: u64,
-    /// When it noticed that it leads no more.
+    /// The time at which it stepped down.
     wall_ns: u64,
-    /// How long its lease had been over by then.
+    /// The time since its lease had expired, at that point.
     over_ns: u64,
 }
 
@@ -70,48 +69,48 @@ pub(super) struct Undelivered {
 pub(super) struct Core {
     config: Config,
     journal: Journal,
-    promises_at: PathBuf,
-    promises: Promises,
-    part: Part,
+    hard_state_path: PathBuf,
+    hard_state: HardState,
+    role: RaftRole,
     log: Vec<Entry>,
     commit: u64,
     pub(super) state: State,
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub(super) leader: Option<String>,
-    /// When the leader was last heard of. A node that starts has just heard of it, for all it knows.
-    heard: Instant,
-    /// The token it leads by, and since when by the wall clock.
+    /// The last contact with the leader. A starting node must assume that this was just now.
+    last_contact: Instant,
+    /// While leading: the token, and the wall-clock time of the takeover.
     leading: Option<(u64, u64)>,
     led: Journal,
-    /// The right to lead, if it is a lease.
+    /// The leader lease.
     pub(super) lease: Lease,
-    /// The right to answer reads as a follower.
+    /// The lease to serve reads as a follower.
     pub(super) read_lease: Lease,
     pub(super) undelivered: VecDeque<Undelivered>,
 
-    // What follows means something to the leader only, and is new with each term.
-    /// The position of the first entry of its own.
+    // Leader state, reset at every takeover.
+    /// The index of this leader's first entry.
     led_from: u64,
     followers: BTreeMap<String, Progress>,
-    /// The latest moment that somebody wants followers to confirm.
+    /// Pending reads need followers to confirm a message sent at or after this time.
     confirm_from: Option<Instant>,
-    /// Who was promised that nothing is committed without it.
+    /// The followers with read leases, without which nothing may commit.
     readers: BTreeMap<String, Granted>,
-    /// When the promises of the leader before have ended.
+    /// The expiry of any read leases granted by the previous leader.
     settled: Option<Granted>,
-    /// Positions somebody waits for, and what came of them.
+    /// The indices whose outcomes clients are waiting for.
     waiting: BTreeSet<u64>,
     outcomes: BTreeMap<u64, Outcome>,
-    /// By lock: where it was last renewed, and when the time of that is over.
+    /// For each lock, the index of its last renewal and its expiry.
     lock_ends: BTreeMap<String, (u64, Duration)>,
-    /// Locks granted, counted as one does who keeps no record of it.
+    /// The in-memory token counter of [`Mistake::TokensRestart`].
     locks_granted: u64,
 }
 
 impl Core {
     pub(super) fn open(config: &Config) -> io::Result<Self> {
-        let promises_at = config.data.join("promises.json");
-        let promises = journal::load(&promises_at)?.unwrap_or_default();
+        let hard_state_path = config.data.join("promises.json");
+        let hard_state = journal::load(&hard_state_path)?.unwrap_or_default();
         let (journal, log) = Journal::open(config.data.join("log.jsonl"))?;
         let (led, _) = Journal::open::<Led>(config.data.join("led.jsonl"))?;
         Ok(Self {
@@ -119,14 +118,14 @@ impl Core {
             journal,
             leading: None,
             led,
-            promises_at,
-            promises,
-            part: Part::Follower,
+            hard_state_path,
+            hard_state,
+            role: RaftRole::Follower,
             log,
             commit: 0,
             state: State::default(),
             leader: None,
-            heard: Instant::now(),
+            last_contact: Instant::now(),
             lease: Lease::new(config),
             read_lease: Lease::new(config),
             undelivered: VecDeque::new(),
@@ -143,10 +142,10 @@ impl Core {
     }
 
     pub(super) const fn term(&self) -> u64 {
-        self.promises.term
+        self.hard_state.term
     }
 
-    fn last_index(&self) -> u64 {
+    pub(super) fn last_index(&self) -> u64 {
         self.log.len() as u64
     }
 
@@ -155,7 +154,7 @@ impl Core {
         at.checked_sub(1).and_then(|at| self.log.get(at)).map_or(0, |entry| entry.term)
     }
 
-    /// Where its log ends, as logs are compared.
+    /// Returns the term and index of the last entry, by which logs are compared.
     pub(super) fn end(&self) -> (u64, u64) {
         (self.term_at(self.last_index()), self.last_index())
     }
@@ -172,43 +171,44 @@ impl Core {
         }
     }
 
-    /// Whether it takes itself for the leader, lease or no lease.
-    pub(super) fn leads_by_itself(&self) -> bool {
-        self.part == Part::Leader
+    /// Returns whether the node is in the leader role, even if its lease has expired.
+    pub(super) fn is_leader(&self) -> bool {
+        self.role == RaftRole::Leader
     }
 
-    /// The token it leads by, if it may act on that now as far as it can know by itself.
+    /// Returns the node's token if it is the leader and any required lease is valid.
     pub(super) fn leads(&self) -> Option<u64> {
         let may = self.config.failover != Failover::Lease || self.lease.valid();
-        (self.leads_by_itself() && may).then_some(self.term())
+        (self.is_leader() && may).then_some(self.term())
     }
 
-    /// Where the observer or a voter knows of a newer leader.
+    /// Steps down if `term` is newer than the node's own.
     pub(super) fn step_down_for(&mut self, term: u64) {
-        if self.leads_by_itself() && term > self.term() {
+        if self.is_leader() && term > self.term() {
             self.demote(None);
         }
     }
 
     fn demote(&mut self, leader: Option<String>) {
-        self.note_end();
-        self.part = Part::Follower;
+        self.log_leadership();
+        self.role = RaftRole::Follower;
         self.leader = leader;
         self.lease.end();
         self.outcomes.clear();
         self.waiting.clear();
-        // A silent leader hopes to deliver one day what it has acknowledged.
+        // A silent leader keeps its acknowledged writes, to deliver if it leads again.
         if self.config.on_stale == OnStale::Disconnect {
             self.undelivered.clear();
         }
     }
 
-    /// Writes down that it led. What ran out by a clock that can be set ended nobody knows when.
-    fn note_end(&mut self) {
+    /// Logs the leadership that just ended. Wall-clock leases are skipped, because their true
+    /// expiry is unknown.
+    fn log_leadership(&mut self) {
         let Some((token, from_wall_ns)) = self.leading.take() else { return };
         let over = match (self.config.failover, self.config.clock) {
             (Failover::Lease, Clock::Wall) => None,
-            (Failover::Lease, _) => self.lease.over_for(),
+            (Failover::Lease, _) => self.lease.expired_for(),
             _ => Some(Duration::ZERO),
         };
         let Some(over) = over else { return };
@@ -218,16 +218,16 @@ impl Core {
         self.persist(|core| core.led.append(&[led]));
     }
 
-    fn promise(&mut self, term: u64, voted_for: Option<String>) {
-        let promises = Promises { term, voted_for };
-        self.persist(|core| journal::store(&core.promises_at, &promises));
-        if term != self.promises.term {
+    fn persist_term(&mut self, term: u64, voted_for: Option<String>) {
+        let hard_state = HardState { term, voted_for };
+        self.persist(|core| journal::store(&core.hard_state_path, &hard_state));
+        if term != self.hard_state.term {
             self.read_lease.end();
         }
-        self.promises = promises;
+        self.hard_state = hard_state;
     }
 
-    /// A node that cannot keep its promises must not go on.
+    /// Writes to disk, and panics on failure because continuing would be unsafe.
     fn persist(&mut self, write: impl FnOnce(&mut Self) -> io::Result<()>) {
         if let Err(error) = write(self) {
             panic!("write to {}: {error}", self.config.data.display());
@@ -236,7 +236,7 @@ impl Core {
 
     // The log of a follower.
 
-    /// Takes what a leader sends.
+    /// Handles Raft's AppendEntries.
     pub(super) fn follow(
         &mut self,
         term: u64,
@@ -250,12 +250,12 @@ impl Core {
             return Reply::Stale { token: self.term() };
         }
         if term > self.term() {
-            self.promise(term, None);
+            self.persist_term(term, None);
         }
-        if self.part != Part::Follower || self.leader.as_ref() != Some(&leader) {
+        if self.role != RaftRole::Follower || self.leader.as_ref() != Some(&leader) {
             self.demote(Some(leader));
         }
-        self.heard = Instant::now();
+        self.last_contact = Instant::now();
         if prev_index > self.last_index() || self.term_at(prev_index) != prev_term {
             let index = self.last_index().min(prev_index.saturating_sub(1));
             return Reply::Position { fits: false, index };
@@ -264,21 +264,21 @@ impl Core {
         let known = (prev_index + 1..).zip(&entries);
         let known = known.take_while(|(at, entry)| self.term_at(*at) == entry.term).count();
         if known < entries.len() {
-            self.cut(prev_index + known as u64);
+            self.truncate(prev_index + known as u64);
             self.extend(&entries[known..]);
         }
         self.commit_up_to(commit.min(matched));
         Reply::Position { fits: true, index: matched }
     }
 
-    /// Forgets what comes after a position.
-    fn cut(&mut self, index: u64) {
+    /// Truncates the log after an index.
+    fn truncate(&mut self, index: u64) {
         if index == self.last_index() {
             return;
         }
         self.log.truncate(usize::try_from(index).expect("a position in memory"));
         self.persist(|core| core.journal.replace(&core.log));
-        // Only a store that acknowledges before others have it ever takes back what it committed.
+        // Committed entries are rolled back only with `--acks local`.
         if self.commit > index {
             self.state = State::default();
             let commit = std::mem::take(&mut self.commit).min(index);
@@ -297,7 +297,7 @@ impl Core {
             let entry = &self.log[usize::try_from(self.commit - 1).expect("in memory")];
             let outcome = self.state.apply(self.commit, &entry.op);
             if let (Op::Acquire { lock, .. } | Op::Renew { lock, .. }, true) =
-                (&entry.op, self.part == Part::Leader)
+                (&entry.op, self.role == RaftRole::Leader)
             {
                 let lock = lock.clone();
                 self.lock_end(&lock);
@@ -308,94 +308,94 @@ impl Core {
         }
     }
 
-    /// Everything it has is committed: nothing is under way that others may have seen.
+    /// Returns whether the log is committed up to an index.
     pub(super) fn all_committed(&self, up_to: u64) -> bool {
         self.commit >= up_to
     }
 
-    pub(super) fn last(&self) -> u64 {
-        self.last_index()
-    }
-
     // Becoming the leader.
 
-    /// Whether the leader was heard of lately, so that no other is needed.
-    fn leader_is_well(&self) -> bool {
-        if self.leads_by_itself() { self.sure() } else { self.heard.elapsed() < self.config.term() }
+    /// Returns whether the current leader is known to be alive.
+    fn leader_is_alive(&self) -> bool {
+        if self.is_leader() {
+            self.has_exclusive_leadership()
+        } else {
+            self.last_contact.elapsed() < self.config.term()
+        }
     }
 
-    /// Votes, or says whether it would.
+    /// Handles a vote or pre-vote request.
     pub(super) fn vote(
         &mut self,
         term: u64,
         candidate: &str,
         end: (u64, u64),
-        canvass: bool,
+        pre_vote: bool,
     ) -> Reply {
         let free = term > self.term()
             || (term == self.term()
-                && self.promises.voted_for.as_ref().is_none_or(|name| name == candidate));
-        let granted = free && end >= self.end() && !self.leader_is_well();
-        if granted && !canvass {
-            if self.leads_by_itself() {
+                && self.hard_state.voted_for.as_ref().is_none_or(|name| name == candidate));
+        let granted = free && end >= self.end() && !self.leader_is_alive();
+        if granted && !pre_vote {
+            if self.is_leader() {
                 self.demote(None);
             }
-            self.promise(term, Some(candidate.to_owned()));
-            self.heard = Instant::now();
+            self.persist_term(term, Some(candidate.to_owned()));
+            self.last_contact = Instant::now();
         }
         Reply::Voted { granted, term: self.term() }
     }
 
-    /// Whether it is time to stand for election: the next term, unless it leads or hears a leader.
-    pub(super) fn next_term(&self, patience: Duration) -> Option<u64> {
-        (!self.leads_by_itself() && self.heard.elapsed() > patience).then(|| self.term() + 1)
+    /// Returns the term to campaign for, if the election timeout has passed.
+    pub(super) fn next_term(&self, timeout: Duration) -> Option<u64> {
+        (!self.is_leader() && self.last_contact.elapsed() > timeout).then(|| self.term() + 1)
     }
 
-    /// Stands for election.
-    pub(super) fn stand(&mut self, term: u64) -> bool {
-        if self.term() + 1 != term || self.leads_by_itself() {
+    /// Becomes a candidate for a term, unless the state has changed since the pre-vote.
+    pub(super) fn campaign(&mut self, term: u64) -> bool {
+        if self.term() + 1 != term || self.is_leader() {
             return false;
         }
-        self.promise(term, Some(self.config.name.clone()));
-        self.part = Part::Candidate;
+        self.persist_term(term, Some(self.config.name.clone()));
+        self.role = RaftRole::Candidate;
         self.leader = None;
-        self.heard = Instant::now();
+        self.last_contact = Instant::now();
         true
     }
 
-    /// Leads, if it still stands in that term.
+    /// Becomes the leader, if still a candidate for this term.
     pub(super) fn elected(&mut self, term: u64) {
-        if self.part == Part::Candidate && self.term() == term {
+        if self.role == RaftRole::Candidate && self.term() == term {
             self.take_over();
         }
     }
 
-    /// Listens to no leader before this token, from now on.
+    /// Promises to reject leaders with tokens below this one.
     pub(super) fn prepare(&mut self, token: u64) -> Reply {
-        // Planted: if tokens begin again after a crash, nobody may remember older ones.
+        // Deliberate mistake: restarted tokens are accepted.
         if token < self.term() && !self.config.has(Mistake::TokensRestart) {
             return Reply::Stale { token: self.term() };
         }
         if token != self.term() {
-            self.promise(token, None);
+            self.persist_term(token, None);
             self.demote(None);
         }
         self.status()
     }
 
-    /// Leads by a token of the observer.
+    /// Becomes the leader under a token from the observer.
     pub(super) fn promote(&mut self, token: u64) -> Reply {
         if token != self.term() {
             return Reply::Stale { token: self.term() };
         }
-        if !self.leads_by_itself() {
+        if !self.is_leader() {
             self.take_over();
         }
         self.status()
     }
 
     fn take_over(&mut self) {
-        self.part = Part::Leader;
+        self.role = RaftRole::Leader;
         self.leading = Some((self.term(), wall_ns()));
         self.leader = Some(self.config.name.clone());
         self.lease.end();
@@ -420,34 +420,34 @@ impl Core {
         self.last_index()
     }
 
-    /// Takes a write, whose outcome will be asked for.
+    /// Appends a write whose outcome a client will wait for, and returns its index.
     pub(super) fn submit(&mut self, op: Op) -> u64 {
         self.waiting.insert(self.last_index() + 1);
         self.append(op)
     }
 
-    /// What came of the write at a position: `None` as long as nobody knows.
+    /// Returns the outcome of a write: `None` while it is pending, an error if leadership was lost.
     pub(super) fn outcome(&mut self, term: u64, index: u64) -> Option<Result<Outcome, ()>> {
-        if !self.leads_by_itself() || self.term() != term {
+        if !self.is_leader() || self.term() != term {
             return Some(Err(()));
         }
         self.outcomes.remove(&index).map(Ok)
     }
 
-    /// Nobody waits for it any more.
+    /// Stops tracking the outcome of a write.
     pub(super) fn forget(&mut self, index: u64) {
         self.waiting.remove(&index);
         self.outcomes.remove(&index);
     }
 
-    /// Whether it knows of everything that was committed before it led.
+    /// Returns whether the leader has committed an entry of its own term, and so all earlier ones.
     pub(super) fn is_settled(&self) -> bool {
         self.commit >= self.led_from
     }
 
-    /// What to send to a follower.
+    /// Returns the commit index and the next message for a follower.
     pub(super) fn entries_for(&self, follower: &str) -> Option<(u64, crate::Request)> {
-        let progress = self.followers.get(follower).filter(|_| self.leads_by_itself())?;
+        let progress = self.followers.get(follower).filter(|_| self.is_leader())?;
         let prev_index = progress.next - 1;
         let from = usize::try_from(prev_index).expect("a position in memory");
         let to = self.log.len().min(from + ENTRIES_MAX);
@@ -462,18 +462,24 @@ impl Core {
         Some((self.commit, entries))
     }
 
-    /// Whether there is something to tell a follower that was told of commits up to `told`.
-    pub(super) fn has_news_for(&self, follower: &str, told: u64) -> bool {
+    /// Returns whether a follower needs a message, given the last commit index sent to it.
+    pub(super) fn has_news_for(&self, follower: &str, sent_commit: u64) -> bool {
         let behind = |progress: &Progress| {
             progress.next <= self.last_index() || progress.confirmed < self.confirm_from
         };
-        self.leads_by_itself()
-            && (told < self.commit || self.followers.get(follower).is_some_and(behind))
+        self.is_leader()
+            && (sent_commit < self.commit || self.followers.get(follower).is_some_and(behind))
     }
 
-    /// A follower answered a message of this term that was sent then.
-    pub(super) fn followed(&mut self, follower: &str, term: u64, sent: Instant, reply: &Reply) {
-        if !self.leads_by_itself() || self.term() != term {
+    /// Handles a follower's reply to a message of `term` that was sent at `sent`.
+    pub(super) fn handle_follower_reply(
+        &mut self,
+        follower: &str,
+        term: u64,
+        sent: Instant,
+        reply: &Reply,
+    ) {
+        if !self.is_leader() || self.term() != term {
             return;
         }
         let Some(progress) = self.followers.get_mut(follower) else { return };
@@ -487,9 +493,9 @@ impl Core {
         }
     }
 
-    /// Commits what may be.
+    /// Advances the commit index as far as replication and read leases allow.
     pub(super) fn advance(&mut self) {
-        if !self.leads_by_itself() || self.settled.as_ref().is_some_and(|until| !until.over()) {
+        if !self.is_leader() || self.settled.as_ref().is_some_and(|until| !until.over()) {
             return;
         }
         let local = self.config.acks == Acks::Local && self.config.failover != Failover::Quorum;
@@ -510,18 +516,19 @@ impl Core {
         }
     }
 
-    /// Has every follower confirm a message sent at or after a moment.
+    /// Asks every follower to confirm a message sent at or after `moment`.
     pub(super) fn confirm_from(&mut self, moment: Instant) {
         self.confirm_from = self.confirm_from.max(Some(moment));
     }
 
-    /// How many followers confirmed a message sent at or after a moment, itself included.
+    /// Counts the nodes, including this one, that confirmed a message sent at or after `moment`.
     pub(super) fn confirmed_since(&self, moment: Instant) -> usize {
         1 + self.followers.values().filter(|f| f.confirmed >= Some(moment)).count()
     }
 
-    /// Whether nobody else can lead yet: those who confirmed will not vote for a term.
-    fn sure(&self) -> bool {
+    /// Returns whether no other node can lead yet. Followers refuse votes for a term after
+    /// confirming.
+    fn has_exclusive_leadership(&self) -> bool {
         let lately = self.config.term().saturating_sub(self.config.margin());
         match self.config.failover {
             Failover::Quorum => {
@@ -532,12 +539,12 @@ impl Core {
         }
     }
 
-    /// Lets a follower answer reads for a term, if it has everything that is committed.
-    pub(super) fn let_read(&mut self, node: &str, term: u64) -> bool {
+    /// Grants a read lease to a follower that has every committed entry.
+    pub(super) fn grant_read_lease(&mut self, node: &str, term: u64) -> bool {
         let current = self.followers.get(node).is_some_and(|f| f.matched >= self.commit);
-        let granted = self.leads_by_itself()
+        let granted = self.is_leader()
             && self.term() == term
-            && self.sure()
+            && self.has_exclusive_leadership()
             && self.is_settled()
             && current;
         if granted {
@@ -548,7 +555,7 @@ impl Core {
 
     // Locks.
 
-    /// When the time of a lock's holder is over, by the leader's clock.
+    /// Returns the expiry of a lock on the leader's clock.
     fn lock_end(&mut self, lock: &str) -> Option<Duration> {
         let holder = self.state.locks.get(lock)?;
         let known = self.lock_ends.get(lock).filter(|(renewed, _)| *renewed == holder.renewed);
@@ -560,21 +567,22 @@ impl Core {
         Some(end)
     }
 
-    /// Where in the log the holder of a lock took or last renewed it, if its time is over.
+    /// Returns the index of a lock's last acquire or renewal, if the lock has expired.
     pub(super) fn expired(&mut self, lock: &str) -> Option<u64> {
         let end = self.lock_end(lock)?;
         let over = self.config.clock.now() >= end;
         over.then(|| self.state.locks.get(lock).map(|holder| holder.renewed)).flatten()
     }
 
-    /// The token of the next lock, if it is not the position in the log, which is always right.
+    /// Returns a faulty token for the next lock if a mistake is enabled. The correct token is the
+    /// log index.
     pub(super) fn mistaken_token(&mut self) -> Option<u64> {
         self.locks_granted += 1;
-        // Planted: what is counted in memory begins again.
+        // Deliberate mistake: the counter restarts with each leader.
         if self.config.has(Mistake::TokensRestart) {
             return Some(self.locks_granted);
         }
-        // Planted: every lock granted in a term has the same.
+        // Deliberate mistake: all grants in a term share a token.
         self.config.has(Mistake::SharedToken).then(|| self.term())
     }
 }

@@ -1,4 +1,4 @@
-//! What the leader does outside the replicated log: writes to the volume, calls of the service.
+//! The leader's side effects: writes to the volume and calls to the external service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,25 +10,25 @@ use super::Node;
 use super::core::Undelivered;
 use crate::{CallError, Link, Mistake, OnStale, Reply, Request};
 
-/// The grant under which leaders write to the volume; the others there are locks.
+/// The volume register that leaders write to. The other registers belong to locks.
 pub(crate) const LEADER: &str = "leader";
 
-/// How long the volume may take to answer.
+/// The timeout of a volume request.
 pub(super) const VOLUME_LIMIT: Duration = Duration::from_secs(1);
-/// How long the external service may take before the call is repeated, and how often it is.
+/// The timeout of each attempt to call the external service.
 const PERFORM_LIMIT: Duration = Duration::from_millis(300);
 const PERFORM_ATTEMPTS: usize = 3;
 
 impl Node {
-    /// Writes to the volume under a token that this node leads by.
+    /// Writes to the volume under this leader's token.
     pub(super) async fn deliver(&self, link: &mut Link, write: Undelivered) -> Reply {
         let Undelivered { token, id, value } = write;
         sleep(Duration::from_millis(self.config.work_ms)).await;
-        // Planted: whatever happened during the work, nobody looks again.
+        // Deliberate mistake: leadership is not checked again after the work.
         if !self.config.has(Mistake::CheckBeforePause) && !self.may_deliver(token) {
             return Reply::NotLeader { leader: self.core().leader.clone() };
         }
-        // Not even the last look is the moment of the effect.
+        // Even a correct leader can be paused between its last check and the write.
         sleep(Duration::from_millis(self.config.queue_ms)).await;
         let request = Request::VolumeWrite { token, id, value, grant: LEADER.into() };
         match link.call(&request, VOLUME_LIMIT).await {
@@ -46,12 +46,12 @@ impl Node {
     fn may_deliver(&self, token: u64) -> bool {
         match self.config.on_stale {
             OnStale::Disconnect => self.core().leads() == Some(token),
-            // What it acknowledged as a leader it delivers as one, whichever term that was.
+            // A silent leader also delivers writes that it acknowledged in an earlier term.
             OnStale::Silent => self.core().leads().is_some(),
         }
     }
 
-    /// Delivers, in order, what was acknowledged before.
+    /// Delivers already acknowledged writes, in order.
     pub(super) async fn deliver_later(self: Arc<Self>) {
         let mut link = Link::new(self.config.volume, &self.config.name);
         loop {
@@ -60,7 +60,7 @@ impl Node {
             let Some(first) = first else { continue };
             match self.deliver(&mut link, first.clone()).await {
                 Reply::Ok { .. } | Reply::Stale { .. } => {
-                    // Deposed meanwhile, the queue may hold others by now, or nothing.
+                    // The queue may have been cleared if the node was deposed meanwhile.
                     let mut core = self.core();
                     if core.undelivered.front().is_some_and(|front| front.id == first.id) {
                         core.undelivered.pop_front();
@@ -71,7 +71,7 @@ impl Node {
         }
     }
 
-    /// What the leader knows to be on the volume.
+    /// Returns the id of the latest volume write, including undelivered ones.
     pub(super) async fn get(&self, link: &mut Link) -> Reply {
         let Some(token) = self.core().leads() else { return self.not_leader() };
         if let Some(last) = self.core().undelivered.back() {
@@ -88,10 +88,10 @@ impl Node {
         }
     }
 
-    /// Has the external service do something. What got no answer is repeated, as nobody can tell.
+    /// Calls the external service, retrying on timeouts.
     pub(super) async fn perform(&self, link: &mut Link, id: String, value: Value) -> Reply {
         let Some(token) = self.core().leads() else { return self.not_leader() };
-        // As with the volume: the look is not the moment of the effect.
+        // The leader can be paused between the check and the call.
         sleep(Duration::from_millis(self.config.queue_ms)).await;
         let request = Request::Perform { token, id, value };
         let mut sent = false;

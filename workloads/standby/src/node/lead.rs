@@ -1,4 +1,4 @@
-//! Who leads: by vote, or by the grace of the observer.
+//! Leader election, and lease renewal with the observer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,32 +9,32 @@ use tokio::time::sleep;
 use super::Node;
 use crate::{Clock, Failover, Link, Reply, Request};
 
-/// A renewal is answered late on purpose; it is given up after so many terms.
+/// The timeout of a renewal, in lease terms. Replies are delayed on purpose.
 const RENEWAL_TERMS: u32 = 3;
 
 impl Node {
-    /// Does what a node has to do to lead or to be led, for ever.
+    /// Runs the election or renewal loop forever.
     pub(super) async fn lead(self: Arc<Self>) {
         let mut observer = Link::new(self.config.observer, &self.config.name);
         loop {
             match self.config.failover {
-                Failover::Quorum => self.stand_if_needed().await,
+                Failover::Quorum => self.campaign_if_needed().await,
                 Failover::Timeout | Failover::Lease => self.renew(&mut observer).await,
             }
-            // Promises to readers run out without anybody saying so.
+            // Expired read leases may unblock commits.
             self.change(|core| core.advance());
         }
     }
 
-    /// Tells the observer that this node leads still, and extends its lease by the answer.
+    /// Renews the leader lease with the observer.
     async fn renew(&self, observer: &mut Link) {
         let (leads, token, asked) = {
             let core = self.core();
-            (core.leads_by_itself(), core.term(), core.lease.ask())
+            (core.is_leader(), core.term(), core.lease.request_time())
         };
         if !leads {
             let limit = self.config.heartbeat();
-            self.wait_for(limit, |core| core.leads_by_itself().then_some(())).await;
+            self.wait_for(limit, |core| core.is_leader().then_some(())).await;
             return;
         }
         let request = Request::Renewal { node: self.config.name.clone(), token };
@@ -42,7 +42,7 @@ impl Node {
             Ok(Reply::Granted { until_ms }) => {
                 {
                     let mut core = self.core();
-                    if core.leads_by_itself() && core.term() == token {
+                    if core.is_leader() && core.term() == token {
                         core.lease.renew(asked, until_ms);
                     }
                 }
@@ -56,24 +56,24 @@ impl Node {
         }
     }
 
-    /// Stands for election when no leader was heard of for a term and a little more.
-    async fn stand_if_needed(&self) {
+    /// Starts an election if the election timeout has passed.
+    async fn campaign_if_needed(&self) {
         let heartbeat = self.config.heartbeat();
         sleep(heartbeat / 4).await;
-        let Some(term) = self.core().next_term(self.config.term() + self.patience()) else {
+        let Some(term) = self.core().next_term(self.config.term() + self.jitter()) else {
             return;
         };
-        // Asking first keeps a node that was cut off from unseating a leader that is well.
-        if !self.poll(term, true).await {
+        // The pre-vote keeps a partitioned node from disrupting a healthy leader.
+        if !self.request_votes(term, true).await {
             return sleep(heartbeat).await;
         }
-        if self.change(|core| core.stand(term)) && self.poll(term, false).await {
+        if self.change(|core| core.campaign(term)) && self.request_votes(term, false).await {
             self.change(|core| core.elected(term));
         }
     }
 
-    /// A different while for each node, and each time, so that one stands before the others.
-    fn patience(&self) -> Duration {
+    /// Returns the jitter of the election timeout, which avoids split votes.
+    fn jitter(&self) -> Duration {
         let rank = self.config.nodes.iter().position(|peer| peer.name == self.config.name);
         let random = Clock::Monotonic.now().subsec_nanos() % 1000;
         let heartbeat = self.config.heartbeat();
@@ -81,10 +81,10 @@ impl Node {
     }
 
     /// Whether a majority votes, or would vote, for this node.
-    async fn poll(&self, term: u64, canvass: bool) -> bool {
+    async fn request_votes(&self, term: u64, pre_vote: bool) -> bool {
         let (last_term, last_index) = self.core().end();
         let candidate = self.config.name.clone();
-        let request = Request::Vote { term, candidate, last_index, last_term, canvass };
+        let request = Request::Vote { term, candidate, last_index, last_term, pre_vote };
         let mut asked = JoinSet::new();
         for peer in self.config.others() {
             let mut link = Link::new(peer.addr, &self.config.name);
@@ -93,9 +93,9 @@ impl Node {
         }
         let mut votes = 1;
         while votes < self.config.majority()
-            && let Some(answer) = asked.join_next().await
+            && let Some(reply) = asked.join_next().await
         {
-            if let Ok(Ok(Reply::Voted { granted: true, .. })) = answer {
+            if let Ok(Ok(Reply::Voted { granted: true, .. })) = reply {
                 votes += 1;
             }
         }

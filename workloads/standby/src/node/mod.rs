@@ -1,12 +1,4 @@
-//! A store node: follower, candidate or leader.
-//!
-//! | file | what |
-//! |---|---|
-//! | `core.rs` | what a node knows and how it changes, without waiting for anything |
-//! | `replicate.rs` | the leader's log to its followers; read leases |
-//! | `lead.rs` | who leads: votes, and renewals with the observer |
-//! | `serve.rs` | what clients ask |
-//! | `deliver.rs` | what the leader writes to the volume and has performed outside |
+//! A store node, acting as follower, candidate or leader.
 
 mod core;
 mod deliver;
@@ -25,25 +17,25 @@ use self::core::Core;
 pub(crate) use self::serve::Session;
 use crate::{Config, OnStale, Reply, Request};
 
-/// A node and what it tells its own tasks.
+/// The state shared by a node's tasks.
 pub(crate) struct Node {
     pub(crate) config: Config,
     core: Mutex<Core>,
-    /// Counts changes that somebody may wait for.
+    /// Signals every change of `core`.
     changed: watch::Sender<u64>,
-    /// Counts the times it was deposed and let its clients know.
+    /// Signals that the node was deposed and must disconnect its clients.
     deposed: watch::Sender<u64>,
 }
 
 impl Node {
-    /// A node with the data it has.
+    /// Opens a node from its data directory.
     pub(crate) fn open(config: &Config) -> io::Result<Arc<Self>> {
         let core = Mutex::new(Core::open(config)?);
         let (changed, deposed) = (watch::Sender::new(0), watch::Sender::new(0));
         Ok(Arc::new(Self { config: config.clone(), core, changed, deposed }))
     }
 
-    /// Starts what it does unasked.
+    /// Starts the node's background tasks.
     pub(crate) fn start(self: &Arc<Self>) {
         for peer in self.config.others() {
             tokio::spawn(self.clone().replicate(peer.clone()));
@@ -53,20 +45,20 @@ impl Node {
         tokio::spawn(self.clone().deliver_later());
     }
 
-    /// Ends when this node is next deposed; client connections end then.
+    /// Returns a receiver that changes when the node is next deposed.
     pub(crate) fn deposed(&self) -> watch::Receiver<u64> {
         self.deposed.subscribe()
     }
 
-    /// Answers another part of the store.
-    pub(crate) async fn answer(&self, request: Request) -> Reply {
+    /// Handles a request from a peer or the observer.
+    pub(crate) async fn handle(&self, request: Request) -> Reply {
         match request {
             Request::Status => self.core().status(),
             Request::Entries { term, leader, prev_index, prev_term, entries, commit } => {
                 self.change(|c| c.follow(term, leader, prev_index, prev_term, entries, commit))
             }
-            Request::Vote { term, candidate, last_index, last_term, canvass } => {
-                self.change(|core| core.vote(term, &candidate, (last_term, last_index), canvass))
+            Request::Vote { term, candidate, last_index, last_term, pre_vote } => {
+                self.change(|core| core.vote(term, &candidate, (last_term, last_index), pre_vote))
             }
             Request::Prepare { token } => self.change(|core| core.prepare(token)),
             Request::Promote { token } => self.change(|core| core.promote(token)),
@@ -79,12 +71,12 @@ impl Node {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes what the node knows, and wakes whoever waits for it.
+    /// Modifies the state and wakes waiting tasks.
     fn change<T>(&self, change: impl FnOnce(&mut Core) -> T) -> T {
         let mut core = self.core();
-        let led = core.leads_by_itself();
+        let led = core.is_leader();
         let result = change(&mut core);
-        let lost = led && !core.leads_by_itself();
+        let lost = led && !core.is_leader();
         drop(core);
         self.changed.send_modify(|count| *count += 1);
         if lost && self.config.on_stale == OnStale::Disconnect {
@@ -93,24 +85,24 @@ impl Node {
         result
     }
 
-    /// Somebody knows a newer token than the one this node leads by.
+    /// Handles a reply showing that a newer token exists.
     fn learned_stale(&self, token: u64) {
-        // The switch: a silent leader goes on, until the new one speaks to it.
+        // A silent leader carries on until the new leader contacts it.
         if self.config.on_stale == OnStale::Disconnect {
             self.change(|core| core.step_down_for(token));
         }
     }
 
-    /// Waits until `look` finds something, at most `limit`.
+    /// Waits up to `limit` for the closure to return a value.
     async fn wait_for<T>(
         &self,
         limit: Duration,
-        mut look: impl FnMut(&mut Core) -> Option<T>,
+        mut inspect: impl FnMut(&mut Core) -> Option<T>,
     ) -> Option<T> {
         let mut changed = self.changed.subscribe();
         let found = async {
             loop {
-                if let Some(found) = look(&mut self.core()) {
+                if let Some(found) = inspect(&mut self.core()) {
                     return found;
                 }
                 // The sender lives as long as the node.

@@ -1,4 +1,4 @@
-//! The leader's log to its followers, and the leases by which those answer reads.
+//! Log replication and follower read leases.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,7 +14,7 @@ impl Node {
     pub(super) async fn replicate(self: Arc<Self>, peer: Peer) {
         let mut link = Link::new(peer.addr, &self.config.name);
         let mut changed = self.changed.subscribe();
-        let mut told = 0;
+        let mut sent_commit = 0;
         loop {
             changed.mark_unchanged();
             let message = self.core().entries_for(&peer.name);
@@ -27,19 +27,21 @@ impl Node {
                         sleep(self.config.heartbeat() / 2).await;
                     }
                     Ok(reply) => {
-                        told = commit;
-                        self.change(|core| core.followed(&peer.name, term, sent, &reply));
+                        sent_commit = commit;
+                        self.change(|core| {
+                            core.handle_follower_reply(&peer.name, term, sent, &reply)
+                        });
                     }
                     Err(_) => sleep(self.config.heartbeat() / 2).await,
                 }
-                if self.core().has_news_for(&peer.name, told) {
+                if self.core().has_news_for(&peer.name, sent_commit) {
                     continue;
                 }
             }
-            // A heartbeat even if nothing happens; sooner if something does that it should know.
+            // Wait for the next heartbeat, or until there is something to send.
             let news = async {
                 while changed.changed().await.is_ok() {
-                    if self.core().has_news_for(&peer.name, told) {
+                    if self.core().has_news_for(&peer.name, sent_commit) {
                         return;
                     }
                 }
@@ -48,7 +50,7 @@ impl Node {
         }
     }
 
-    /// Asks the leader, again and again, to be allowed to answer reads.
+    /// Keeps renewing this follower's read lease.
     pub(super) async fn hold_read_lease(self: Arc<Self>) {
         if self.config.reads != Reads::FollowerLease {
             return;
@@ -67,7 +69,7 @@ impl Node {
             let fresh = link.take().filter(|link| link.addr() == addr);
             let link = link.insert(fresh.unwrap_or_else(|| Link::new(addr, &self.config.name)));
             let request = Request::ReadLease { node: self.config.name.clone(), term };
-            let asked = self.core().read_lease.ask();
+            let asked = self.core().read_lease.request_time();
             let reply = link.call(&request, self.config.term()).await;
             if let Ok(Reply::Granted { until_ms }) = reply {
                 let mut core = self.core();
@@ -80,10 +82,10 @@ impl Node {
         }
     }
 
-    /// The leader's answer. It comes late, so that the next request is always on its way.
+    /// Grants a read lease. The reply is delayed, which paces the follower's renewals.
     pub(super) async fn grant_read_lease(&self, node: String, term: u64) -> Reply {
         let until_ms = granted_until_ms(&self.config);
-        if !self.change(|core| core.let_read(&node, term)) {
+        if !self.change(|core| core.grant_read_lease(&node, term)) {
             return Reply::fail("not granted");
         }
         sleep(self.config.term() / 5).await;

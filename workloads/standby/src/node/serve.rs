@@ -1,4 +1,4 @@
-//! What clients ask of a node.
+//! Handling of client requests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,12 +11,12 @@ use super::deliver::VOLUME_LIMIT;
 use crate::state::{Op, Outcome, State};
 use crate::{Acks, Failover, Link, Reads, Reply, Request};
 
-/// How long a client is kept waiting before it is told that nobody knows.
+/// The time after which a pending request is abandoned.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
-/// How many writes may be acknowledged and not delivered.
+/// The maximum number of acknowledged but undelivered writes.
 const UNDELIVERED_MAX: usize = 10_000;
 
-/// What one client's connection needs.
+/// The outgoing connections used on behalf of one client.
 pub(crate) struct Session {
     volume: Link,
     external: Link,
@@ -49,7 +49,7 @@ impl Node {
             Request::Put { id, value } => self.put(&mut session.volume, id, value).await,
             Request::Get => self.get(&mut session.volume).await,
             Request::Call { id, value } => self.perform(&mut session.external, id, value).await,
-            _ => Reply::fail("not a request of a client"),
+            _ => Reply::fail("not a client request"),
         }
     }
 
@@ -63,7 +63,7 @@ impl Node {
     }
 
     async fn acquire(&self, lock: String, owner: String, ttl_ms: u64) -> Reply {
-        if !self.settles().await {
+        if !self.wait_until_settled().await {
             return self.not_leader();
         }
         let (expired, token) = {
@@ -73,7 +73,7 @@ impl Node {
         self.write(Op::Acquire { lock, owner, ttl_ms, token, expired }).await
     }
 
-    /// Puts something into the log and waits until it is committed.
+    /// Appends an operation to the log and waits for it to commit.
     async fn write(&self, op: Op) -> Reply {
         let submitted = self.change(|core| Some((core.leads()?, core.submit(op))));
         let Some((term, index)) = submitted else { return self.not_leader() };
@@ -91,8 +91,8 @@ impl Node {
         }
     }
 
-    /// Waits until this node, as a leader, knows what was committed before.
-    async fn settles(&self) -> bool {
+    /// Waits until this leader has applied everything committed in earlier terms.
+    async fn wait_until_settled(&self) -> bool {
         let settled = |core: &mut super::Core| {
             if core.leads().is_none() {
                 return Some(false);
@@ -102,21 +102,21 @@ impl Node {
         self.wait_for(REQUEST_LIMIT, settled).await.unwrap_or(false)
     }
 
-    async fn read(&self, look: impl Fn(&State) -> Value) -> Reply {
-        if !self.core().leads_by_itself() {
-            return self.read_as_follower(look).await;
+    async fn read(&self, inspect: impl Fn(&State) -> Value) -> Reply {
+        if !self.core().is_leader() {
+            return self.read_as_follower(inspect).await;
         }
         if self.config.reads == Reads::Any {
             let core = self.core();
-            return self.done(core.term(), look(&core.state));
+            return self.done(core.term(), inspect(&core.state));
         }
-        if !self.settles().await || !self.confirmed().await {
+        if !self.wait_until_settled().await || !self.confirmed().await {
             return self.not_leader();
         }
         let core = self.core();
-        // The look at the lease and the look at the data are one moment.
+        // The lease check and the read happen under one lock.
         match core.leads() {
-            Some(term) => self.done(term, look(&core.state)),
+            Some(term) => self.done(term, inspect(&core.state)),
             None => {
                 drop(core);
                 self.not_leader()
@@ -124,18 +124,18 @@ impl Node {
         }
     }
 
-    async fn read_as_follower(&self, look: impl Fn(&State) -> Value) -> Reply {
+    async fn read_as_follower(&self, inspect: impl Fn(&State) -> Value) -> Reply {
         match self.config.reads {
             Reads::Leader => self.not_leader(),
-            Reads::Any => self.done(0, look(&self.core().state)),
+            Reads::Any => self.done(0, inspect(&self.core().state)),
             Reads::FollowerLease => {
-                // What is under way may be committed already, and read elsewhere.
-                let end = self.core().last();
+                // Pending entries may already be committed and visible on other nodes.
+                let end = self.core().last_index();
                 let read = |core: &mut super::Core| {
-                    if !core.read_lease.valid() || core.leads_by_itself() {
+                    if !core.read_lease.valid() || core.is_leader() {
                         return Some(None);
                     }
-                    core.all_committed(end).then(|| Some(look(&core.state)))
+                    core.all_committed(end).then(|| Some(inspect(&core.state)))
                 };
                 match self.wait_for(self.config.term(), read).await.flatten() {
                     Some(value) => self.done(0, value),
@@ -145,8 +145,8 @@ impl Node {
         }
     }
 
-    /// Whether this node led at some moment from now on. By vote, that takes a round of messages;
-    /// by lease it is the lease; by timeout there is no way to know.
+    /// Confirms leadership with a majority in quorum mode. Lease mode relies on the lease instead,
+    /// and timeout mode has no check.
     async fn confirmed(&self) -> bool {
         if self.config.failover != Failover::Quorum {
             return true;
@@ -168,7 +168,7 @@ impl Node {
         let write = Undelivered { token, id, value };
         match self.config.acks {
             Acks::Durable => {
-                // A task of its own: what is at work does not end with the client's connection.
+                // A separate task lets the write outlive the client's connection.
                 let mut own = std::mem::replace(link, Link::new(link.addr(), &self.config.name));
                 let node = self.clone();
                 let delivery = tokio::spawn(async move {
@@ -184,7 +184,7 @@ impl Node {
                 }
             }
             Acks::Local if self.core().undelivered.len() >= UNDELIVERED_MAX => {
-                Reply::fail("too much is undelivered")
+                Reply::fail("too many undelivered writes")
             }
             Acks::Local => {
                 self.change(|core| core.undelivered.push_back(write));
@@ -194,5 +194,5 @@ impl Node {
     }
 }
 
-/// A limit that leaves the volume time to answer before the client is told that nobody knows.
+/// The volume must time out before the client's request does.
 const _: () = assert!(VOLUME_LIMIT.as_millis() < REQUEST_LIMIT.as_millis());

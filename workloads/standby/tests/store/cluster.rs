@@ -1,4 +1,4 @@
-//! A cluster of the store on the loopback device, one process for each part.
+//! A test cluster on the loopback interface, with one process per component.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -12,9 +12,9 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// How long a client waits for an answer.
+/// The timeout of a client request.
 pub(crate) const LIMIT: Duration = Duration::from_secs(3);
-/// How long anything may take to come about.
+/// The timeout when waiting for a condition.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// n1 to n3 are nodes, n4 is the observer, n5 the volume and the external service.
@@ -44,9 +44,9 @@ impl Cluster {
         (cluster, observer)
     }
 
-    /// A cluster of which nothing runs yet, and what holds its addresses.
+    /// Returns an unstarted cluster, and the listeners that reserve its addresses.
     fn new(flags: &str) -> (Self, Vec<TcpListener>) {
-        // The switches have one port, so each part has an address of its own, as nodes have.
+        // All power switches use the same port, so each node needs its own address.
         let hosts = ["127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5", "127.0.0.1"];
         let held = hosts.map(|host| TcpListener::bind((host, 0)).unwrap());
         let mut addrs: Vec<_> = held.iter().map(|held| held.local_addr().unwrap()).collect();
@@ -93,17 +93,17 @@ impl Cluster {
         let pid = self.processes[i].as_ref().unwrap().id();
         kill(Pid::from_raw(i32::try_from(pid).unwrap()), signal).unwrap();
         if let Some(store) = self.supervised(i) {
-            // It may be gone: that is what its switch is for.
+            // The power switch may already have killed it.
             let _ = kill(store, signal);
         }
     }
 
-    /// The store below a supervisor.
+    /// Returns the pid of a supervised store.
     fn supervised(&self, i: usize) -> Option<Pid> {
         let file = self.dir.path().join(format!("n{}/store.pid", i + 1));
         let text = std::fs::read_to_string(file).ok()?;
         let pid = text.split(' ').next()?;
-        // By now the number may be somebody else's.
+        // The pid may have been reused.
         let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
         let ours = line.contains(self.dir.path().to_str()?);
         pid.parse().ok().map(Pid::from_raw).filter(|_| ours)
@@ -130,7 +130,7 @@ impl Cluster {
         reply.unwrap_or_else(|error| Reply::Info { error: error.to_string() })
     }
 
-    /// The node that leads, other than `not`, by its own account and able to prove it.
+    /// Waits for a leader other than `not` that can serve requests.
     pub(crate) async fn leader(&self, not: Option<usize>) -> usize {
         let start = Instant::now();
         while start.elapsed() < PATIENCE {
@@ -146,7 +146,8 @@ impl Cluster {
         panic!("nobody leads");
     }
 
-    /// Asks the leader until it is done, and says by which token.
+    /// Retries a request on the leader until it succeeds. Returns the result and the leader's
+    /// token.
     pub(crate) async fn done(&self, request: Request) -> (Value, u64) {
         let start = Instant::now();
         let mut last = None;
@@ -161,7 +162,7 @@ impl Cluster {
         panic!("{request:?}: {last:?}");
     }
 
-    /// What a part wrote to one of its records.
+    /// Reads one of a component's JSON Lines logs.
     pub(crate) fn record(&self, i: usize, name: &str) -> Vec<Value> {
         let path = self.dir.path().join(format!("n{}", i + 1)).join(name);
         let text = std::fs::read_to_string(path).unwrap();

@@ -1,4 +1,4 @@
-//! Another node leads, and the old one is alive.
+//! Failover tests.
 
 use std::collections::BTreeSet;
 
@@ -32,8 +32,7 @@ async fn a_killed_leader_is_replaced() {
     }
 }
 
-/// A leader that was paused for longer than the term is not the leader when it wakes, in no mode:
-/// what it was asked meanwhile it refuses, or leaves open and disconnects.
+/// In every mode, a leader paused beyond its term does not acknowledge requests when it resumes.
 #[tokio::test]
 async fn a_paused_leader_is_deposed() {
     for failover in ["timeout", "lease", "quorum"] {
@@ -51,15 +50,14 @@ async fn a_paused_leader_is_deposed() {
             pause(50).await;
             cluster.signal(old, Signal::SIGCONT);
         };
-        let (answer, ()) = tokio::join!(asked, wake);
-        assert!(!matches!(answer, Ok(Reply::Ok { .. })), "{failover}: {answer:?}");
+        let (reply, ()) = tokio::join!(asked, wake);
+        assert!(!matches!(reply, Ok(Reply::Ok { .. })), "{failover}: {reply:?}");
         assert_eq!(cluster.done(list()).await.0, serde_json::json!([1, 2]), "{failover}");
     }
 }
 
-/// Writes acknowledged by a leader that was deposed before it delivered them are lost if it drops
-/// them, and stale if a silent one delivers them when it leads again: the access list cannot tell
-/// its second grant from its first, the token can.
+/// A silent leader that is promoted again delivers writes from its earlier term. Access revocation
+/// cannot distinguish the two terms, but tokens can.
 #[tokio::test]
 async fn two_quick_grants_to_one_node() {
     for (fencing, stale) in [("revoke", true), ("token", false)] {
@@ -77,7 +75,7 @@ async fn two_quick_grants_to_one_node() {
         pause(200).await;
         cluster.signal(next, Signal::SIGSTOP);
         cluster.signal(old, Signal::SIGCONT);
-        // Of the two that are left either may be chosen; the older name is, if it has as much.
+        // The observer breaks ties between equal logs by node name.
         let third = cluster.leader(Some(next)).await;
         if third != old {
             cluster.signal(third, Signal::SIGSTOP);

@@ -1,4 +1,4 @@
-//! The store as it runs: several processes, real TCP, real signals.
+//! Integration tests of the store with real processes, TCP and signals.
 
 mod cluster;
 mod failover;

@@ -1,4 +1,4 @@
-//! Each planted mistake shows.
+//! Tests that each deliberate mistake has an observable effect.
 
 use std::time::Instant;
 
@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use crate::cluster::{Cluster, LIMIT, acquire, pause, put};
 
-/// Writes to the volume as whoever holds a token.
+/// Writes directly to the volume with a token.
 async fn write(cluster: &Cluster, token: u64, id: u64) -> Reply {
     let grant = "a".to_owned();
     cluster
@@ -16,17 +16,17 @@ async fn write(cluster: &Cluster, token: u64, id: u64) -> Reply {
         .await
 }
 
-/// The volume refuses a stale token every time; comparing with the last one, only the first time.
+/// With the mistake, a stale token is rejected only the first time.
 #[tokio::test]
 async fn last_token() {
-    for (flags, fooled) in [("", false), ("--mistake last-token", true)] {
+    for (flags, has_bug) in [("", false), ("--mistake last-token", true)] {
         let cluster = Cluster::start(flags);
         pause(100).await;
         assert!(matches!(write(&cluster, 1, 1).await, Reply::Ok { .. }));
         assert!(matches!(write(&cluster, 2, 2).await, Reply::Ok { .. }));
         assert_eq!(write(&cluster, 1, 3).await, Reply::Stale { token: 2 });
         let again = write(&cluster, 1, 4).await;
-        assert_eq!(matches!(again, Reply::Ok { .. }), fooled, "{again:?}");
+        assert_eq!(matches!(again, Reply::Ok { .. }), has_bug, "{again:?}");
     }
 }
 
@@ -53,11 +53,10 @@ async fn tokens_restart() {
     assert!(cluster.done(acquire("s", 100)).await.0.as_u64() < Some(3));
 }
 
-/// A write that was at work when its leader was paused does no harm if the lease is looked at once
-/// more, and is stale if not.
+/// A write interrupted by a pause reaches the volume only if the lease is not checked again.
 #[tokio::test]
 async fn check_before_pause() {
-    for (flags, fooled) in [("", false), ("--mistake check-before-pause", true)] {
+    for (flags, has_bug) in [("", false), ("--mistake check-before-pause", true)] {
         let cluster =
             Cluster::start(&format!("--failover lease --fencing none --work-ms 200 {flags}"));
         cluster.done(put(1)).await;
@@ -73,15 +72,14 @@ async fn check_before_pause() {
         };
         let (_, ()) = tokio::join!(client.call(&request, LIMIT), meanwhile);
         let tokens = cluster.accepted();
-        assert_eq!(tokens.windows(2).any(|pair| pair[1] < pair[0]), fooled, "{tokens:?}");
+        assert_eq!(tokens.windows(2).any(|pair| pair[1] < pair[0]), has_bug, "{tokens:?}");
     }
 }
 
-/// A renewal that is answered when the term is over is worth nothing to who counts from the request;
-/// counted from the reply, the lease begins when it has ended for everybody else.
+/// A renewal reply that arrives after the term extends the lease only with the mistake.
 #[tokio::test]
 async fn renew_from_reply() {
-    for (flags, fooled) in [("", false), ("--mistake renew-from-reply", true)] {
+    for (flags, has_bug) in [("", false), ("--mistake renew-from-reply", true)] {
         let flags = format!("--failover lease --term-ms 2000 {flags}");
         let (cluster, observer) = Cluster::start_one(&flags);
         let start = Instant::now();
@@ -90,7 +88,7 @@ async fn renew_from_reply() {
             pause(20).await;
         }
         cluster.ask(0, Request::Promote { token: 1 }).await;
-        // The test is the observer: it hears of the leader, and keeps it waiting for too long.
+        // The test acts as the observer and delays its reply beyond the term.
         observer.set_nonblocking(true).unwrap();
         let observer = tokio::net::TcpListener::from_std(observer).unwrap();
         let (stream, _) = observer.accept().await.unwrap();
@@ -110,6 +108,6 @@ async fn renew_from_reply() {
             led = matches!(status, Reply::Status { leads: true, .. });
             pause(10).await;
         }
-        assert_eq!(led, fooled, "{flags}");
+        assert_eq!(led, has_bug, "{flags}");
     }
 }

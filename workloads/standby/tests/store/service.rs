@@ -1,4 +1,4 @@
-//! What clients are served.
+//! Tests of client requests.
 
 use deposed_standby::{Reply, Request};
 use nix::sys::signal::Signal;
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, acquire, append, list, pause, put};
 
-/// Whoever decides who leads, the leader serves every request, and followers say where it is.
+/// In every failover mode, the leader serves requests and followers redirect to it.
 #[tokio::test]
 async fn the_leader_serves() {
     for failover in ["timeout", "lease", "quorum"] {
@@ -54,8 +54,7 @@ async fn locks_expire_and_tokens_rise() {
     cluster.done(acquire("r", 300)).await;
 }
 
-/// Under a lease a follower reads what was written before, and refuses once it has lost touch with
-/// the leader for a term; a write is not held up for longer than that by a reader that is gone.
+/// A follower serves fresh reads until its lease expires, and delays writes for at most one term.
 #[tokio::test]
 async fn followers_read_under_a_lease() {
     let cluster = Cluster::start("--failover quorum --reads follower-lease");
@@ -87,7 +86,7 @@ async fn followers_read_under_a_lease() {
     cluster.signal(leader, Signal::SIGCONT);
 }
 
-/// With `any`, a follower that hears nothing answers from what it has, however old that is.
+/// With `--reads any`, an isolated follower serves stale data.
 #[tokio::test]
 async fn any_node_reads_old_data() {
     let cluster = Cluster::start("--failover quorum --reads any");
@@ -102,10 +101,9 @@ async fn any_node_reads_old_data() {
     assert!(matches!(&read, Reply::Ok { value: Value::Array(list), .. } if list[0] == 1));
 }
 
-/// Regression: a client that was shut out could connect again, and now and then be listened to
-/// before it was noticed.
+/// A revoked client that reconnects must never have a request served.
 #[tokio::test]
-async fn who_is_shut_out_stays_out() {
+async fn a_revoked_client_cannot_reconnect() {
     let cluster = Cluster::start("--fencing revoke");
     pause(200).await;
     let client = || "client".to_owned();

@@ -1,10 +1,10 @@
-//! Histories as nobody means them to be, for every model there is: nothing panics, a history in which
-//! nothing succeeded is told as such, and a violation is one however little else there is.
+//! Degenerate histories for every model: no checker panics, vacuous histories are reported as such,
+//! and a lone violation is still a violation.
 
 use deposed_checkers::{Analysis, Budget, MODELS, ModelOptions, Verdict, checker};
 use deposed_history::{History, read_str};
 
-/// Of each model, a call that makes sense, and what is wrong whatever was before.
+/// A model, a well-formed operation, and operations that are always a violation.
 struct Case {
     model: &'static str,
     call: (&'static str, &'static str),
@@ -117,7 +117,7 @@ const VALUES: &[&str] = &[
     "{:token -1, :key nil, :lease \"x\"}",
 ];
 
-/// A history of calls of one process after the other; `None` leaves a call open.
+/// Builds a sequential history. An outcome of `None` leaves the operation incomplete.
 fn history(calls: &[(&str, &str, Option<&str>)]) -> History {
     let mut text = String::new();
     for (process, (f, value, end)) in calls.iter().enumerate() {
@@ -129,7 +129,7 @@ fn history(calls: &[(&str, &str, Option<&str>)]) -> History {
     read_str(&text).unwrap_or_else(|error| panic!("{error}: {text}")).history
 }
 
-fn judge(model: &str, history: &History) -> Analysis {
+fn analyze(model: &str, history: &History) -> Analysis {
     let checker = checker(model, &ModelOptions::default()).expect("a model").expect("no options");
     checker.check(history, &Budget::unlimited())
 }
@@ -139,7 +139,7 @@ fn is_vacuous(analysis: &Analysis) -> bool {
         && analysis.undecided.iter().all(|open| open.reason.starts_with("vacuous: "))
 }
 
-/// What every analysis keeps to.
+/// Returns whether the verdict is consistent with the findings.
 fn is_sound(analysis: &Analysis) -> bool {
     (analysis.verdict == Verdict::Invalid) == (analysis.anomaly_count > 0)
         && (analysis.verdict != Verdict::Unknown || !analysis.undecided.is_empty())
@@ -159,46 +159,46 @@ fn a_history_in_which_nothing_succeeded_is_vacuous() {
     for Case { model, call: (f, value), .. } in CASES {
         let one = |end| history(&[(*f, *value, end)]);
         for history in [&History::default(), &faults, &one(None), &one(Some("info"))] {
-            let analysis = judge(model, history);
+            let analysis = analyze(model, history);
             assert!(is_vacuous(&analysis), "{model}: {analysis:#?}");
         }
-        // That nothing happened is an answer where any answer is judged.
-        let analysis = judge(model, &one(Some("fail")));
+        // Linearizability treats a definite failure as an observation.
+        let analysis = analyze(model, &one(Some("fail")));
         let is_answer = matches!(analysis.checker.as_str(), "linearizable" | "staleness");
         assert!(is_vacuous(&analysis) != is_answer, "{model}: {analysis:#?}");
     }
 }
 
 #[test]
-fn a_violation_is_one_however_little_else_there_is() {
+fn a_lone_violation_is_reported() {
     for Case { model, violation, .. } in CASES.iter().filter(|case| !case.violation.is_empty()) {
         let calls = violation.iter().map(|(f, value)| (*f, *value, Some("ok")));
-        let analysis = judge(model, &history(&calls.collect::<Vec<_>>()));
+        let analysis = analyze(model, &history(&calls.collect::<Vec<_>>()));
         assert_eq!(analysis.verdict, Verdict::Invalid, "{model}: {analysis:#?}");
         assert!(analysis.undecided.is_empty(), "{model}: {analysis:#?}");
     }
 }
 
 #[test]
-fn no_call_whatever_makes_a_checker_panic() {
+fn no_operation_makes_a_checker_panic() {
     for f in FUNCTIONS {
         for value in VALUES {
             for end in [None, Some("ok"), Some("fail"), Some("info")] {
-                let odd = (*f, *value, end);
-                let alone = history(&[odd]);
-                let twice = history(&[odd, odd]);
+                let malformed = (*f, *value, end);
+                let alone = history(&[malformed]);
+                let twice = history(&[malformed, malformed]);
                 for Case { model, call, .. } in CASES {
                     let call = (call.0, call.1, Some("ok"));
-                    let among = history(&[call, odd, call]);
+                    let among = history(&[call, malformed, call]);
                     for history in [&alone, &twice, &among] {
-                        let analysis = judge(model, history);
-                        assert!(is_sound(&analysis), "{model} {odd:?}: {analysis:#?}");
+                        let analysis = analyze(model, history);
+                        assert!(is_sound(&analysis), "{model} {malformed:?}: {analysis:#?}");
                     }
-                    // What a drain that crashed tells came out of the queue.
-                    let tells = (*model, *f) == ("total-queue", "drain");
-                    if matches!(end, None | Some("info")) && !tells {
-                        let analysis = judge(model, &alone);
-                        assert_eq!(analysis.verdict, Verdict::Unknown, "{model} {odd:?}");
+                    // The partial result of an indeterminate drain counts as dequeued.
+                    let reports = (*model, *f) == ("total-queue", "drain");
+                    if matches!(end, None | Some("info")) && !reports {
+                        let analysis = analyze(model, &alone);
+                        assert_eq!(analysis.verdict, Verdict::Unknown, "{model} {malformed:?}");
                     }
                 }
             }

@@ -1,5 +1,5 @@
-//! Ops of which a checker can make nothing: what came before is judged all the same, and nothing that
-//! they may explain is held against anybody.
+//! Malformed operations: the prefix before one is still checked, and anything that it could explain
+//! is undecided.
 
 use deposed_checkers::{
     Analysis, Budget, Checker, Consistency, Linearizable, ListAppend, ModelKind, RwRegister,
@@ -21,7 +21,7 @@ fn history(events: Events<'_>) -> History {
     History::from_ops(Header::default(), &ops)
 }
 
-/// A call of one process, alone.
+/// Returns the events of a successful operation by process 0.
 fn call(f: &str, value: Value) -> [(u32, OpType, &str, Value); 2] {
     [(0, OpType::Invoke, f, value.clone()), (0, OpType::Ok, f, value)]
 }
@@ -35,32 +35,31 @@ fn undecided(analysis: &Analysis) -> &Undecided {
     &analysis.undecided[0]
 }
 
-/// A register: the window begins with the op, and what returned before is known to be fine.
+/// The undecided window starts at the malformed operation.
 #[test]
-fn a_register_is_judged_up_to_the_op() {
+fn a_register_is_checked_up_to_the_malformed_op() {
     let (one, two) = (Value::Int(1), Value::Int(2));
     let before = [call("write", one.clone()), call("read", one.clone())].concat();
-    let odd = [call("frobnicate", Value::Nil), call("read", two.clone())].concat();
-    let analysis = linearizable(&[before.clone(), odd.clone()].concat());
+    let malformed = [call("frobnicate", Value::Nil), call("read", two.clone())].concat();
+    let analysis = linearizable(&[before.clone(), malformed.clone()].concat());
     let open = undecided(&analysis);
     assert_eq!(open.window, (4, 7));
     assert!(open.reason.starts_with("op 4: "), "{open:?}");
     let known = "the 2 operations that returned before op 4 have a legal order";
     assert_eq!(open.known.as_deref(), Some(known));
-    // A violation before the op stands whatever the op is.
+    // A violation before the malformed operation is still reported.
     let stale = [call("write", two.clone()), call("read", one)].concat();
-    let analysis = linearizable(&[before, stale, odd.clone()].concat());
+    let analysis = linearizable(&[before, stale, malformed.clone()].concat());
     assert_eq!(analysis.verdict, Verdict::Invalid, "{analysis:#?}");
-    // What was open when it was invoked may have seen what it did.
+    // A concurrent operation may have observed its effect.
     let open = [(1, OpType::Invoke, "read", Value::Nil)];
     let end = [(1, OpType::Ok, "read", Value::Int(9))];
-    let analysis = linearizable(&[&open[..], &odd, &end].concat());
+    let analysis = linearizable(&[&open[..], &malformed, &end].concat());
     assert_eq!(undecided(&analysis).window.0, 1);
 }
 
-/// Transactions: the same.
 #[test]
-fn transactions_are_judged_up_to_the_op() {
+fn transactions_are_checked_up_to_the_malformed_op() {
     let consistency = Consistency::default();
     let list = |values: &[i64]| Value::List(values.iter().map(|&v| Value::Int(v)).collect());
     for append in [true, false] {
@@ -83,11 +82,11 @@ fn transactions_are_judged_up_to_the_op() {
         assert_eq!(analysis.verdict, Verdict::Unknown, "{analysis:#?}");
         for open in &analysis.undecided {
             assert_eq!(open.window, (4, 7), "{open:?}");
-            let known = "the 2 calls that succeeded before op 4, taken alone, satisfy \
+            let known = "the 2 operations that succeeded before op 4, taken alone, satisfy \
                          strict-serializable";
             assert_eq!(open.known.as_deref(), Some(known));
         }
-        // A value that was written twice tells nothing from the second time on.
+        // The history is undecided from the second write of a value.
         let twice = [mop(word, Value::Int(1)), mop("r", seen(&[1])), mop(word, Value::Int(1))];
         let analysis = checker.check(&history(&twice.concat()), &Budget::unlimited());
         assert!(analysis.summary.ends_with("strict-serializable not decided"), "{analysis:#?}");

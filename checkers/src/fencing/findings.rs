@@ -1,4 +1,4 @@
-//! What was found: counted by name, the first few told in full, sizes kept as distributions.
+//! The accumulator for the anomalies, counts and measurements of the fencing sweeps.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use deposed_history::History;
 
 use crate::{Anomaly, DualLeaderWindow};
 
-/// The names of all that can be found, worst first.
+/// The names of all fencing anomalies, most severe first.
 pub const NAMES: [&str; 17] = [
     "stale-token-accepted",
     "token-regression",
@@ -27,8 +27,8 @@ pub const NAMES: [&str; 17] = [
     "stale-token-after-newer-grant",
 ];
 
-/// Those that are there because something is not: a release, a renewal, a grant, a line of a log.
-const OF_ABSENCE: [&str; 5] = [
+/// The anomalies inferred from the absence of a release, renewal, grant or log entry.
+const INFERRED_FROM_ABSENCE: [&str; 5] = [
     "lost-acked-write",
     "mutual-exclusion",
     "lease-overlap",
@@ -36,30 +36,29 @@ const OF_ABSENCE: [&str; 5] = [
     "overclaimed-lease",
 ];
 
-/// At most this many of one name are told; all are counted.
+/// The number of examples kept for each anomaly. All occurrences are counted.
 pub(super) const LISTED_MAX: usize = 8;
 
-/// All that bears one name.
+/// The occurrences of one anomaly.
 #[derive(Debug, Default)]
-pub(super) struct Kind {
+pub(super) struct Tally {
     pub(super) count: u64,
-    /// How large each was, in nanoseconds: of a window, a delay, an overlap.
+    /// The duration of each occurrence, in nanoseconds.
     pub(super) sizes: Vec<i64>,
-    pub(super) told: Vec<Anomaly>,
+    pub(super) examples: Vec<Anomaly>,
 }
 
-/// What was found.
+/// The findings of one or more sweeps.
 #[derive(Debug, Default)]
-pub(super) struct Found {
-    /// What breaks a guarantee that is claimed.
-    pub(super) violations: BTreeMap<&'static str, Kind>,
-    /// What is legal under the claims, and dangerous.
-    pub(super) exposures: BTreeMap<&'static str, Kind>,
-    /// Figures that are neither.
+pub(super) struct Findings {
+    /// Anomalies that break a guarantee.
+    pub(super) violations: BTreeMap<&'static str, Tally>,
+    /// Anomalies that the guarantees permit.
+    pub(super) permitted: BTreeMap<&'static str, Tally>,
+    /// Durations, in nanoseconds.
     pub(super) measures: BTreeMap<&'static str, Vec<i64>>,
-    /// Counts that are neither.
     pub(super) counts: BTreeMap<&'static str, u64>,
-    /// What could not be judged from which position on, and why.
+    /// The start position and reason of each undecided part.
     pub(super) undecided: Vec<(u32, String)>,
     /// The invocations of lost writes.
     pub(super) lost_writes: Vec<u32>,
@@ -68,63 +67,63 @@ pub(super) struct Found {
     pub(super) windows: Vec<DualLeaderWindow>,
 }
 
-impl Found {
-    /// Notes one; it is told only if it is among the first of its name.
+impl Findings {
+    /// Counts an anomaly. Its explanation is built only for the first few of each name.
     pub(super) fn note(
         &mut self,
         name: &'static str,
-        claimed: bool,
+        is_violation: bool,
         size_ns: Option<u64>,
-        tell: impl FnOnce() -> Anomaly,
+        explain: impl FnOnce() -> Anomaly,
     ) {
-        let kinds = if claimed { &mut self.violations } else { &mut self.exposures };
+        let kinds = if is_violation { &mut self.violations } else { &mut self.permitted };
         let kind = kinds.entry(name).or_default();
         kind.count += 1;
         kind.sizes.extend(size_ns.map(|ns| i64::try_from(ns).unwrap_or(i64::MAX)));
-        if kind.told.len() < LISTED_MAX {
-            kind.told.push(tell());
+        if kind.examples.len() < LISTED_MAX {
+            kind.examples.push(explain());
         }
     }
 
-    /// Holds back what an event in no known shape may explain, of which the `first` is at this position: all that
-    /// needs something not to have happened, unless it was over by then.
+    /// Withdraws the violations that a malformed event at position `first` or later could explain:
+    /// those inferred from an absence, unless their witness precedes it.
     pub(super) fn withhold(&mut self, history: &History, first: u32) {
         let over = |anomaly: &Anomaly| {
             anomaly.name != "lost-acked-write" && anomaly.witness.iter().all(|&at| at < first)
         };
-        for name in OF_ABSENCE {
+        for name in INFERRED_FROM_ABSENCE {
             let Some(mut kind) = self.violations.remove(name) else { continue };
             let count = kind.count;
-            kind.told.retain(over);
-            if !kind.told.is_empty() {
-                kind.count = kind.told.len() as u64;
-                // Which of them are theirs is not known.
+            kind.examples.retain(over);
+            if !kind.examples.is_empty() {
+                kind.count = kind.examples.len() as u64;
+                // The durations cannot be matched to the remaining examples.
                 kind.sizes.clear();
                 self.violations.insert(name, kind);
                 continue;
             }
             let index = history.op(first).index();
             let reason = format!(
-                "{count} {name} would have been found, which op {index} may explain: it is in no known shape"
+                "{count} {name} not reported, because the malformed op {index} may explain them"
             );
             self.undecided.push((first, reason));
         }
     }
 
-    /// Adds what was found elsewhere.
+    /// Merges the findings of another sweep.
     pub(super) fn add(&mut self, other: Self) {
-        let Self { violations, exposures, measures, counts, undecided, .. } = other;
+        let Self { violations, permitted, measures, counts, undecided, .. } = other;
         self.lost_writes.extend(other.lost_writes);
         self.unconfirmed_writes.extend(other.unconfirmed_writes);
         self.windows.extend(other.windows);
-        for (kinds, more) in [(&mut self.violations, violations), (&mut self.exposures, exposures)]
+        for (kinds, more) in [(&mut self.violations, violations), (&mut self.permitted, permitted)]
         {
             for (name, kind) in more {
                 let known = kinds.entry(name).or_default();
                 known.count += kind.count;
                 known.sizes.extend(kind.sizes);
-                known.told.extend(kind.told);
-                known.told.truncate(LISTED_MAX);
+                known.examples.extend(kind.examples);
+                known.examples.truncate(LISTED_MAX);
             }
         }
         for (name, values) in measures {
@@ -136,12 +135,10 @@ impl Found {
         self.undecided.extend(undecided);
     }
 
-    /// Notes a figure.
     pub(super) fn measure(&mut self, name: &'static str, ns: i64) {
         self.measures.entry(name).or_default().push(ns);
     }
 
-    /// Counts something.
     pub(super) fn count(&mut self, name: &'static str, by: u64) {
         *self.counts.entry(name).or_default() += by;
     }

@@ -1,19 +1,19 @@
-//! Tells an anomaly in sentences.
+//! Builds the human-readable proof of a fencing anomaly.
 
 use deposed_history::fencing::LogEvent;
 use deposed_history::{History, Outcome, Process, ValueRef};
 
 use crate::{Anomaly, Edge, EdgeKind};
 
-/// An anomaly that is being told.
-pub(super) struct Story<'h> {
+/// A builder for an [`Anomaly`].
+pub(super) struct Proof<'h> {
     history: &'h History,
     anomaly: Anomaly,
 }
 
-impl<'h> Story<'h> {
-    /// Begins with its witnesses: positions of invocations or of events of logs.
-    pub(super) fn of(
+impl<'h> Proof<'h> {
+    /// Starts a proof by introducing the witness: positions of invocations or log events.
+    pub(super) fn new(
         history: &'h History,
         name: &str,
         resource: Option<&str>,
@@ -24,7 +24,7 @@ impl<'h> Story<'h> {
         witness.sort_unstable();
         witness.dedup();
         let sentences = (1..).zip(&witness);
-        let sentences = sentences.map(|(n, &at)| format!("Let T{n} = {}.", about(history, at)));
+        let sentences = sentences.map(|(n, &at)| format!("Let T{n} = {}.", describe(history, at)));
         let sentences = sentences.collect();
         let key = resource.map(Into::into);
         let anomaly =
@@ -38,38 +38,38 @@ impl<'h> Story<'h> {
         self
     }
 
-    /// Adds a step: `from` has to come before `to`.
+    /// Adds the constraint that `from` precedes `to`.
     pub(super) fn step(mut self, from: u32, to: u32, kind: EdgeKind, because: String) -> Self {
         self.anomaly.edges.push(Edge { from, to, kind, because });
         self
     }
 
-    /// Adds the step that one call had returned before another was invoked.
+    /// Adds the constraint that `from` completed before `to` was invoked.
     pub(super) fn real_time(self, from: u32, to: u32) -> Self {
-        let (a, b) = (short(self.history, from), short(self.history, to));
+        let (a, b) = (label(self.history, from), label(self.history, to));
         self.step(from, to, EdgeKind::RealTime, format!("{a} had returned before {b} was invoked"))
     }
 
-    /// Ends. Once its witnesses are introduced, they go by their names.
+    /// Finishes the proof, replacing the labels of witness members with `T1`, `T2`, ...
     pub(super) fn end(mut self) -> Anomaly {
         let Anomaly { witness, sentences, edges, .. } = &mut self.anomaly;
         let argument = sentences.iter_mut().skip(witness.len());
         for text in argument.chain(edges.iter_mut().map(|edge| &mut edge.because)) {
             for (number, &at) in (1..).zip(&*witness) {
-                *text = text.replace(&short(self.history, at), &format!("T{number}"));
+                *text = text.replace(&label(self.history, at), &format!("T{number}"));
             }
         }
         self.anomaly
     }
 }
 
-/// Seconds with as many digits as are needed to tell milliseconds apart.
+/// Formats a time in seconds with millisecond precision.
 pub(super) fn seconds(ns: u64) -> String {
     format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1000)
 }
 
-/// A length of time.
-pub(super) fn length(ns: u64) -> String {
+/// Formats a duration in a suitable unit.
+pub(super) fn duration(ns: u64) -> String {
     match ns {
         0..1_000 => format!("{ns} ns"),
         1_000..1_000_000 => format!("{:.1} µs", ns as f64 / 1e3),
@@ -78,18 +78,18 @@ pub(super) fn length(ns: u64) -> String {
     }
 }
 
-/// The payload of a call: what was answered, or else what was asked.
+/// Returns an operation's reply (or its request, if it has none), outcome and completion.
 fn payload(history: &History, position: u32) -> (ValueRef<'_>, Option<Outcome>, Option<u32>) {
     let call = history.call_at(position);
-    let asked = history.op(position).pair().map_or(ValueRef::Nil, |(_, asked)| asked);
+    let request = history.op(position).pair().map_or(ValueRef::Nil, |(_, request)| request);
     let complete = call.and_then(|call| call.complete());
-    let answered = complete.and_then(|at| history.op(at).pair()).map(|(_, answered)| answered);
-    let value = answered.filter(|answered| !answered.is_nil()).unwrap_or(asked);
+    let reply = complete.and_then(|at| history.op(at).pair()).map(|(_, reply)| reply);
+    let value = reply.filter(|reply| !reply.is_nil()).unwrap_or(request);
     (value, call.map(|call| call.outcome()), complete)
 }
 
-/// `process 3's acquire (op 12)`, `line 7 of volume's log`.
-pub(super) fn short(history: &History, position: u32) -> String {
+/// Returns a label such as `process 3's acquire (op 12)` or `line 7 of volume's log`.
+pub(super) fn label(history: &History, position: u32) -> String {
     let op = history.op(position);
     match (op.process(), LogEvent::parse(op)) {
         (_, Some(LogEvent::Write { resource, seq, .. })) => {
@@ -100,8 +100,8 @@ pub(super) fn short(history: &History, position: u32) -> String {
     }
 }
 
-/// What an event is, with all that matters of it.
-fn about(history: &History, position: u32) -> String {
+/// Describes an event in full.
+fn describe(history: &History, position: u32) -> String {
     let op = history.op(position);
     match LogEvent::parse(op) {
         Some(LogEvent::Write { resource, seq, token, id, accepted, at, .. }) => format!(
@@ -109,10 +109,10 @@ fn about(history: &History, position: u32) -> String {
             at.map_or_else(String::new, |at| format!(" (at {})", seconds(at.at_ns))),
             id.unwrap_or("without an id"),
             token.map_or_else(String::new, |token| format!(" under token {token}")),
-            if accepted { "accepted" } else { "refused" },
+            if accepted { "accepted" } else { "rejected" },
         ),
         Some(LogEvent::Snapshot { resource, node, epoch, .. }) => format!(
-            "the snapshot of {resource}{}{} when all had settled",
+            "the snapshot of {resource}{}{} after recovery",
             node.map_or_else(String::new, |node| format!(" on {node}")),
             epoch.map_or_else(String::new, |epoch| format!(" in epoch {epoch}")),
         ),
@@ -121,14 +121,14 @@ fn about(history: &History, position: u32) -> String {
         }
         Some(LogEvent::Ended { resource, token, revoked, at }) => format!(
             "the service {} token {token} of {resource}{}",
-            if revoked { "revoked" } else { "let expire" },
+            if revoked { "revoked" } else { "expired" },
             at.map_or_else(String::new, |at| format!(" at {}", seconds(at.at_ns))),
         ),
         Some(LogEvent::Led { node, epoch, from_ns, to_ns, error_ns }) => format!(
             "{node} led in epoch {epoch} from {} to {} (both within {})",
             seconds(from_ns),
             seconds(to_ns),
-            length(error_ns)
+            duration(error_ns)
         ),
         Some(LogEvent::FinalPhase) => "the start of the final reads".into(),
         None => call(history, position),
@@ -139,15 +139,15 @@ fn call(history: &History, position: u32) -> String {
     let op = history.op(position);
     let (value, outcome, complete) = payload(history, position);
     let map = value.as_map();
-    let mut told = Vec::new();
+    let mut parts = Vec::new();
     let fields = [("token", "token"), ("id", "id"), ("node", "by"), ("epoch", "in epoch")];
     for (field, word) in fields {
         if let Some(value) = map.and_then(|map| map.get(field)).filter(|value| !value.is_nil()) {
-            told.push(format!("{word} {}", value.as_str().map_or(value.to_string(), Into::into)));
+            parts.push(format!("{word} {}", value.as_str().map_or(value.to_string(), Into::into)));
         }
     }
     if let Some(ms) = map.and_then(|map| map.get("lease_ms")).and_then(ValueRef::as_int) {
-        told.push(format!("for {}", length((ms as u64).saturating_mul(1_000_000))));
+        parts.push(format!("for {}", duration((ms as u64).saturating_mul(1_000_000))));
     }
     let end = match outcome {
         Some(Outcome::Ok) => "ok",
@@ -162,6 +162,6 @@ fn call(history: &History, position: u32) -> String {
             format!("ops {from} to {}, {times} to {}", op.index(), seconds(op.time()))
         },
     );
-    let told = if told.is_empty() { String::new() } else { format!(": {}", told.join(", ")) };
-    format!("process {}'s {}{told}, {end} ({span})", op.process(), op.f())
+    let parts = if parts.is_empty() { String::new() } else { format!(": {}", parts.join(", ")) };
+    format!("process {}'s {}{parts}, {end} ({span})", op.process(), op.f())
 }

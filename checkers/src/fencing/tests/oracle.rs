@@ -1,4 +1,4 @@
-//! The definitions of all anomalies as they are written, pair by pair, and nothing clever.
+//! A brute-force oracle that evaluates the definition of every anomaly on all pairs of events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use super::{random, text};
 #[derive(Clone)]
 struct Call<'h> {
     invoke: u32,
-    /// `None`: nobody knows.
+    /// `None` if the operation is indeterminate.
     complete: Option<u32>,
     begin: u64,
     end: Option<u64>,
@@ -23,7 +23,7 @@ struct Call<'h> {
     info: bool,
     f: &'h str,
     process: u32,
-    asked: ValueRef<'h>,
+    request: ValueRef<'h>,
     answer: Option<ValueRef<'h>>,
 }
 
@@ -32,12 +32,12 @@ impl<'h> Call<'h> {
         matches!(self.f, "acquire" | "renew").then(|| Grant::parse(self.answer?))?
     }
     fn write(&self) -> Option<FencedWrite<'h>> {
-        matches!(self.f, "fenced-write" | "append").then(|| FencedWrite::parse(self.asked))?
+        matches!(self.f, "fenced-write" | "append").then(|| FencedWrite::parse(self.request))?
     }
     fn token(&self) -> Option<i64> {
         match self.f {
             "acquire" => Some(self.grant()?.token),
-            "renew" | "release" => Some(Token::parse(self.asked)?.0),
+            "renew" | "release" => Some(Token::parse(self.request)?.0),
             _ => self.write()?.token,
         }
     }
@@ -55,7 +55,7 @@ impl<'h> Call<'h> {
 struct Line<'h> {
     position: u32,
     seq: u64,
-    /// As the client says, if the line does not.
+    /// The logged token, or else the one that the client sent.
     token: Option<i64>,
     is_logged: bool,
     id: Option<&'h str>,
@@ -70,9 +70,9 @@ struct Resource<'h> {
     lines: Vec<Line<'h>>,
     snapshots: Vec<(Option<i64>, Seen<'h>)>,
     granted: Vec<(i64, Option<Stamp>)>,
-    /// The second says whether it was revoked.
+    /// The token, whether it was revoked, and the time.
     ended: Vec<(i64, bool, Option<Stamp>)>,
-    /// The first call of each process, of whatever resource.
+    /// The first invocation of each process on any resource.
     begins: BTreeMap<u32, u32>,
 }
 
@@ -82,11 +82,11 @@ type Accept<'h> = (i64, Option<&'h str>, Option<u64>, u64, bool);
 /// Node, epoch, and from and to when it certainly led.
 type Led<'h> = (&'h str, i64, u64, u64);
 
-/// How often each anomaly is there, and whether it breaks what is claimed.
+/// Counts by anomaly name and whether it is a violation.
 type Counts = BTreeMap<(&'static str, bool), u64>;
 
-/// Whether an anomaly that is always of one kind breaks what is claimed.
-fn is_claimed(name: &str, guarantees: &Guarantees) -> bool {
+/// Returns whether an anomaly governed by a single guarantee is a violation.
+fn breaks_guarantee(name: &str, guarantees: &Guarantees) -> bool {
     match name {
         "token-regression"
         | "stale-token-accepted"
@@ -103,7 +103,7 @@ fn is_claimed(name: &str, guarantees: &Guarantees) -> bool {
     }
 }
 
-/// Whether there has to be one leader of an epoch.
+/// Returns whether each epoch must have a single leader.
 fn one_leader(guarantees: &Guarantees) -> bool {
     let Guarantees { mutex, fencing, lease, linearizable_reads, durability, .. } = *guarantees;
     mutex || fencing || lease != Some(false) || linearizable_reads || durability
@@ -115,7 +115,7 @@ fn split(history: &History) -> (BTreeMap<&str, Resource<'_>>, Vec<Led<'_>>) {
     let empty = || Resource { final_phase, ..Resource::default() };
     for call in history.calls() {
         let op = history.op(call.invoke);
-        let (resource, asked) = op.pair().unwrap();
+        let (resource, request) = op.pair().unwrap();
         let known = call.complete().filter(|_| call.outcome() != Outcome::Info);
         let ok = call.outcome() == Outcome::Ok;
         resources.entry(resource.as_str().unwrap()).or_insert_with(empty).calls.push(Call {
@@ -127,7 +127,7 @@ fn split(history: &History) -> (BTreeMap<&str, Resource<'_>>, Vec<Led<'_>>) {
             info: call.outcome() == Outcome::Info,
             f: op.f(),
             process: op.process().client().unwrap(),
-            asked,
+            request,
             answer: known.filter(|_| ok).map(|at| history.op(at).pair().unwrap().1),
         });
     }
@@ -176,11 +176,11 @@ fn split(history: &History) -> (BTreeMap<&str, Resource<'_>>, Vec<Led<'_>>) {
     (resources, led)
 }
 
-/// `None` where a definition leaves a choice of names: nothing is compared then.
-pub(crate) fn brute_force(history: &History, guarantees: &Guarantees) -> Option<Counts> {
+/// Counts all anomalies. Returns `None` if the definitions allow more than one answer.
+pub(crate) fn oracle(history: &History, guarantees: &Guarantees) -> Option<Counts> {
     let (resources, led) = split(history);
     let mut counts = Counts::new();
-    // The operation of unknown outcome of each process, on whatever resource, and the event that says so.
+    // The invocation and `info` event of each process's indeterminate operation.
     let mut lost: BTreeMap<u32, (u32, u32)> = BTreeMap::new();
     for call in history.calls().iter().filter(|call| call.outcome() == Outcome::Info) {
         let process = history.op(call.invoke).process().client().unwrap();
@@ -200,7 +200,7 @@ pub(crate) fn brute_force(history: &History, guarantees: &Guarantees) -> Option<
         };
         let lock = lock.copied().unwrap_or(&no_lock);
         for (name, count) in resource.count(lock, guarantees, &lost, &led)? {
-            *counts.entry((name, is_claimed(name, guarantees))).or_default() += count as u64;
+            *counts.entry((name, breaks_guarantee(name, guarantees))).or_default() += count as u64;
         }
         for (_, is_stale) in resource.used_after_release(lock) {
             let kind = ("use-after-release", guarantees.fencing && is_stale);
@@ -212,15 +212,15 @@ pub(crate) fn brute_force(history: &History, guarantees: &Guarantees) -> Option<
     order.sort_by_key(|&i| led[i].2);
     for (n, &i) in order.iter().enumerate() {
         let (node, epoch, from, to) = led[i];
-        // The first of an epoch is the one that tells; each other node in it is one more.
+        // Every term of a node other than the epoch's first leader counts once.
         let first = order.iter().find(|&&j| led[j].1 == epoch).unwrap();
         same_epoch += u64::from(led[*first].0 != node);
-        // Whoever led longest of all other nodes that had begun.
+        // The longest-lasting term that another node had begun.
         let others = order[..n].iter().map(|&j| led[j]).filter(|o| o.0 != node && o.3 > o.2);
         let longest = others.clone().map(|other| other.3).max();
         let mut longest = others.filter(|other| Some(other.3) == longest);
         if to > from && longest.clone().any(|other| other.3 > from) {
-            // Of equals any may be taken: such histories are not compared.
+            // Ties may be broken either way, so such histories are skipped.
             let differs = longest.clone().all(|other| other.1 != epoch);
             if !differs && longest.any(|other| other.1 != epoch) {
                 return None;
@@ -242,7 +242,7 @@ impl<'h> Resource<'h> {
         self.calls.iter().filter_map(|call| Some((call, call.write()?)))
     }
 
-    /// The token that all tries of a write were made under.
+    /// Returns the token of a write, if all of its attempts used the same one.
     fn single(&self, id: &str) -> Option<i64> {
         let tokens: BTreeSet<Option<i64>> = self
             .writes()
@@ -252,9 +252,8 @@ impl<'h> Resource<'h> {
         if tokens.len() == 1 { tokens.into_iter().next()? } else { None }
     }
 
-    /// Writes that something with the last word, or a read if there is none, lists behind one with a greater
-    /// token.
-    fn stale_as_seen(&self) -> BTreeSet<&'h str> {
+    /// Returns the writes that a latest snapshot (or else a read) lists after a greater token.
+    fn stale_in_observations(&self) -> BTreeSet<&'h str> {
         let last = self.snapshots.iter().map(|(epoch, _)| *epoch).max();
         let of_last = self.snapshots.iter().filter(|(epoch, _)| Some(*epoch) == last);
         let reads = self.ok("read").map(|c| Observation::parse(c.answer.unwrap()).unwrap().seen);
@@ -276,7 +275,6 @@ impl<'h> Resource<'h> {
         stale
     }
 
-    /// `(token, id, earliest, latest, seen a newer token before)` of all that was accepted.
     fn accepts(&self) -> Vec<Accept<'h>> {
         if self.lines.is_empty() {
             let ok = || self.writes().filter(|(call, write)| call.ok && write.token.is_some());
@@ -351,11 +349,12 @@ impl<'h> Resource<'h> {
         counts.push(("stale-token-after-newer-grant", late.count()));
         let stale: Vec<_> = accepts.iter().filter(|a| a.4).collect();
         let known: BTreeSet<&str> = stale.iter().filter_map(|a| a.1).collect();
-        let more = self.stale_as_seen().into_iter().filter(|id| !known.contains(id)).count();
+        let more =
+            self.stale_in_observations().into_iter().filter(|id| !known.contains(id)).count();
         counts.push(("stale-token-accepted", stale.len() + more));
 
-        // Whether a process may be the client that was another one until a position.
-        let succeeds = |process: u32, other: u32, after: u32| {
+        // Whether `process` may be `other`, reconnected after a position.
+        let may_continue = |process: u32, other: u32, after: u32| {
             let lost = lost.get(&other);
             lost.is_some_and(|&(at, end)| after < at && end < self.begins[&process])
         };
@@ -369,7 +368,7 @@ impl<'h> Resource<'h> {
             let duplicate = held.first().zip(held.last()).is_some_and(|(first, last)| {
                 let since = first.complete.unwrap();
                 let had = last.complete.unwrap();
-                last.process != acquire.process && !succeeds(acquire.process, last.process, had)
+                last.process != acquire.process && !may_continue(acquire.process, last.process, had)
                     || self.releases(last, token, since, acquire.invoke) >= held.len()
             });
             if duplicate {
@@ -383,12 +382,13 @@ impl<'h> Resource<'h> {
             .iter()
             .filter(|b| acquires.iter().any(|a| a.before(b) && a.token() > b.token()));
         counts.push(("token-grant-order", backwards.count()));
-        let mut told = accepts.clone();
+        let mut with_token = accepts.clone();
         if !self.lines.is_empty() {
             let lines = self.lines.iter().filter(|line| line.accepted && line.token.is_some());
-            told = lines.zip(accepts).filter(|(line, _)| line.is_logged).map(|(_, a)| a).collect();
+            with_token =
+                lines.zip(accepts).filter(|(line, _)| line.is_logged).map(|(_, a)| a).collect();
         }
-        counts.push(("unissued-token", lock.unissued(&told, led)));
+        counts.push(("unissued-token", lock.unissued(&with_token, led)));
 
         // Holds: acquires and renewals.
         let holds: Vec<&Call<'_>> = self.calls.iter().filter(|c| c.grant().is_some()).collect();
@@ -397,7 +397,7 @@ impl<'h> Resource<'h> {
                 acquires.iter().filter(|a| a.token() == hold.token() && a.before(hold));
             let last = if hold.f == "renew" { acquired.next_back() } else { None };
             let last = last.map(|acquire| (acquire.process, acquire.complete.unwrap()));
-            let last = last.filter(|&(owner, had)| !succeeds(hold.process, owner, had));
+            let last = last.filter(|&(owner, had)| !may_continue(hold.process, owner, had));
             last.unwrap_or((hold.process, hold.complete.unwrap()))
         };
         // Whether a process had tokens, and never this one.
@@ -411,13 +411,13 @@ impl<'h> Resource<'h> {
             let is_leased = |other: &&Call<'_>| {
                 other.token() == hold.token() && other.grant().unwrap().lease_ms.is_some()
             };
-            // Renewed without a word about how long.
+            // A lease renewal that omits its length.
             let silent = hold.f == "renew" && lease.is_none() && holds.iter().any(is_leased);
             let certain = lease.map_or(u64::MAX, |ms| {
                 let term = (ms as f64 * 1e6 * (1.0 - guarantees.clock_drift)) as u64;
                 (hold.begin + term).saturating_sub(eps)
             });
-            let noted = self.ended.iter().any(|(token, revoked, stamp)| {
+            let logged_entry = self.ended.iter().any(|(token, revoked, stamp)| {
                 Some(*token) == hold.token()
                     && *revoked
                     && stamp.is_none_or(|stamp| {
@@ -427,7 +427,7 @@ impl<'h> Resource<'h> {
             from <= to
                 && !silent
                 && at.end.unwrap() < certain
-                && !noted
+                && !logged_entry
                 && !self.calls.iter().any(|c| {
                     let is_over = match c.f {
                         "release" => (c.ok || c.info) && c.token() == hold.token(),
@@ -472,16 +472,16 @@ impl<'h> Resource<'h> {
         counts.push(("overclaimed-lease", self.overclaimed(lock, guarantees)));
 
         let renewals = self.ok("renew").filter(|renewal| {
-            // Somebody else got it after the last that had what is renewed.
+            // Another client acquired the lock after the last grant of the renewed token.
             let before = || acquires.iter().filter(|acquire| acquire.before(renewal));
             let own = before().rfind(|acquire| acquire.token() == renewal.token());
-            let given_away = before().next_back().zip(own).is_some_and(|(last, own)| {
+            let superseding_grant = before().next_back().zip(own).is_some_and(|(last, own)| {
                 ![own.process, renewal.process].contains(&last.process)
-                    && !succeeds(last.process, own.process, own.complete.unwrap())
+                    && !may_continue(last.process, own.process, own.complete.unwrap())
                     && last.token() != renewal.token()
                     && own.before(last)
             });
-            if given_away {
+            if superseding_grant {
                 return true;
             }
             let ended = self.ended.iter().filter(|(token, ..)| Some(*token) == renewal.token());
@@ -493,8 +493,7 @@ impl<'h> Resource<'h> {
         Some(counts)
     }
 
-    /// Writes that began after their owner had released and were accepted; the second says whether
-    /// a newer token had been accepted before.
+    /// Returns the accepted writes invoked after their release, and whether each token was stale.
     fn used_after_release(&self, lock: &Self) -> Vec<(&Call<'h>, bool)> {
         let accepts = self.accepts();
         let used = self.writes().filter_map(|(call, write)| {
@@ -505,7 +504,7 @@ impl<'h> Resource<'h> {
             let last =
                 mine.filter(|c| matches!(c.f, "acquire" | "release")).max_by_key(|c| c.complete);
             last.filter(|last| last.f == "release")?;
-            // The first that was accepted of its id and token: without a log, this one.
+            // The first acceptance of this id and token; without a log it must be this attempt.
             let accept = accepts.iter().find(|a| a.0 == token && a.1 == Some(write.id))?;
             let first =
                 self.writes().find(|(c, w)| c.ok && w.id == write.id && w.token == write.token);
@@ -533,7 +532,7 @@ impl<'h> Resource<'h> {
         }
         let lost: Vec<u64> =
             self.calls.iter().filter(|c| c.f == "acquire" && c.info).map(|c| c.begin).collect();
-        // The most tokens that lost acquires can have got, one each: try them all.
+        // Try every assignment of tokens to indeterminate acquires.
         let deadlines: Vec<u64> = deadlines.into_values().collect();
         deadlines.len() - most_matched(&deadlines, &lost, &mut vec![false; lost.len()])
     }
@@ -552,11 +551,11 @@ impl<'h> Resource<'h> {
                 && all.all(|c| {
                     let Some(ms) = c.grant().and_then(|grant| grant.lease_ms) else { return false };
                     let end = c.end.unwrap();
-                    let noted = lock.granted.iter().filter(|(of, _)| *of == token);
-                    let noted = noted.filter_map(|(_, at)| *at);
-                    let noted =
-                        noted.filter(|at| at.latest_ns() >= c.begin && at.earliest_ns() <= end);
-                    let granted = noted.map(Stamp::latest_ns).max().unwrap_or(end).min(end);
+                    let logged_entry = lock.granted.iter().filter(|(of, _)| *of == token);
+                    let logged_entry = logged_entry.filter_map(|(_, at)| *at);
+                    let logged_entry = logged_entry
+                        .filter(|at| at.latest_ns() >= c.begin && at.earliest_ns() <= end);
+                    let granted = logged_entry.map(Stamp::latest_ns).max().unwrap_or(end).min(end);
                     let term = (ms as f64 * 1e6 * (1.0 + guarantees.clock_drift)).ceil() as u64;
                     granted + term + guarantees.clock_error_ms * MS < believed
                 })
@@ -602,7 +601,7 @@ impl<'h> Resource<'h> {
     }
 
     fn count_writes(&self, guarantees: &Guarantees, counts: &mut Vec<(&'static str, usize)>) {
-        // Each acknowledged id with the call that was acknowledged first.
+        // The first acknowledged attempt of each write.
         let mut acknowledged: BTreeMap<&str, &Call<'_>> = BTreeMap::new();
         for (call, write) in self.writes().filter(|(call, _)| call.ok) {
             let first = acknowledged.entry(write.id).or_insert(call);
@@ -637,11 +636,11 @@ impl<'h> Resource<'h> {
             let later = reads.iter().filter(|(c, read)| {
                 call.before(c) && read.served.is_some_and(|served| served.epoch > of_write.epoch)
             });
-            let tells = |read: &Observation<'_>| {
+            let is_authoritative = |read: &Observation<'_>| {
                 let leader = read.served.is_some_and(|served| served.leader);
                 matches!(read.seen, Seen::Every(_)) && (leader || guarantees.linearizable_reads)
             };
-            later.clone().any(|(_, read)| tells(read))
+            later.clone().any(|(_, read)| is_authoritative(read))
                 && later.clone().all(|(_, read)| match &read.seen {
                     Seen::Every(ids) => !ids.contains(&id),
                     Seen::Last(last) => *last != Some(id),
@@ -718,20 +717,20 @@ fn most_matched(deadlines: &[u64], lost: &[u64], taken: &mut Vec<bool>) -> usize
     most
 }
 
-/// What the checker counts.
+/// Extracts the checker's counts.
 fn counted(analysis: &Analysis) -> Counts {
     let kinds = [(&analysis.figures.violations, true), (&analysis.figures.permitted, false)];
-    let counts = kinds.into_iter().flat_map(|(kind, claimed)| {
+    let counts = kinds.into_iter().flat_map(|(kind, is_violation)| {
         let names = kind.iter();
         names.map(move |(name, of_name)| {
             let name = FENCING_NAMES.into_iter().find(|known| known == name).unwrap();
-            ((name, claimed), of_name.count)
+            ((name, is_violation), of_name.count)
         })
     });
     counts.collect()
 }
 
-/// What is claimed of a random history.
+/// Returns the guarantees to check for a seed.
 pub(crate) fn guarantees(seed: u64) -> Guarantees {
     let (clock_error_ms, drift) = [(0, 0.0), (1, 0.0), (0, 0.25)][seed as usize % 3];
     let guards = seed.is_multiple_of(7).then(|| ("r".into(), "s".into())).into_iter().collect();
@@ -746,16 +745,15 @@ pub(crate) fn guarantees(seed: u64) -> Guarantees {
     }
 }
 
-/// What the definitions count in a random history, if they leave no choice; fails if the checker counts
-/// something else, or tells what its verifier does not confirm.
+/// Returns the oracle's counts, or an error if the checker or its verifier disagrees.
 fn compare(seed: u64, history: History) -> Result<Option<Counts>, String> {
     let guarantees = guarantees(seed);
     let analysis = Fencing::new(&guarantees).check(&history, &Budget::unlimited());
     let mut faults = analysis.undecided.iter().map(|undecided| &undecided.reason);
-    if let Some(fault) = faults.find(|reason| reason.contains("fault of the checker")) {
+    if let Some(fault) = faults.find(|reason| reason.contains("bug in the checker")) {
         return Err(format!("seed {seed}: {fault}"));
     }
-    let expected = brute_force(&history, &guarantees);
+    let expected = oracle(&history, &guarantees);
     if expected.as_ref().is_some_and(|expected| *expected != counted(&analysis)) {
         let (counted, text) = (counted(&analysis), text(&history));
         return Err(format!(
@@ -765,8 +763,6 @@ fn compare(seed: u64, history: History) -> Result<Option<Counts>, String> {
     Ok(expected)
 }
 
-/// On random histories the checker counts what the definitions count, whatever is claimed, and its
-/// verifier confirms all that it tells.
 #[test]
 fn the_checker_agrees_with_the_definitions() {
     let mut seen: BTreeMap<&str, u64> = BTreeMap::new();
@@ -784,4 +780,15 @@ fn the_checker_agrees_with_the_definitions() {
     assert!(compared > histories / 2, "only {compared} were compared");
     assert_eq!(seen.len(), FENCING_NAMES.len(), "every anomaly comes up: {seen:?}");
     println!("{compared} histories: {seen:?}");
+}
+
+/// These histories exercise rules that few random ones reach. Each follows a line with the seed of
+/// its guarantees.
+#[test]
+fn the_checker_agrees_on_rare_histories() {
+    for case in include_str!("rare_histories.txt").split("# ").skip(1) {
+        let (seed, events) = case.split_once('\n').unwrap();
+        let history = deposed_history::read_str(events).unwrap().history;
+        compare(seed.parse().unwrap(), history).unwrap();
+    }
 }

@@ -1,4 +1,4 @@
-//! The definitions of the counting checkers, evaluated by brute force on random histories.
+//! Brute-force oracles for the invariant checkers, compared with them on random histories.
 
 use deposed_history::{History, OpType, Value};
 
@@ -10,14 +10,18 @@ use crate::{
     UniqueIds, Verdict,
 };
 
-/// What was said of a history, or the history, if it was not right or did not stand up.
+/// Returns the verdict, or a description of the history if the oracle or verifier disagrees.
 fn agreed(agrees: bool, said: &Analysis, events: &[Event]) -> Result<Verdict, String> {
-    let stands = said.undecided.iter().all(|open| !open.reason.contains("did not stand up"));
-    (agrees && stands).then_some(said.verdict).ok_or_else(|| format!("{said:?}: {events:?}"))
+    let verifies = said.undecided.iter().all(|open| !open.reason.contains("failed verification"));
+    (agrees && verifies).then_some(said.verdict).ok_or_else(|| format!("{said:?}: {events:?}"))
 }
 
-/// Whether one or two calls, whichever, pass for the witness of an anomaly.
-fn some_stand(history: &History, name: &str, verify: fn(&History, &Anomaly) -> bool) -> bool {
+/// Returns whether the verifier accepts any one or two operations as a witness.
+fn accepts_any_witness(
+    history: &History,
+    name: &str,
+    verify: fn(&History, &Anomaly) -> bool,
+) -> bool {
     let calls = || history.calls().iter().map(|call| call.invoke);
     let pairs = calls().flat_map(|one| calls().map(move |other| vec![one, other]));
     calls().map(|call| vec![call]).chain(pairs).any(|witness| {
@@ -27,7 +31,7 @@ fn some_stand(history: &History, name: &str, verify: fn(&History, &Anomaly) -> b
     })
 }
 
-/// Random interleaved calls of three processes; `argument` and `result` make the values.
+/// Interleaves random operations of three processes, built by `make` and `result`.
 fn interleaved(
     random: &mut Random,
     length: usize,
@@ -58,7 +62,7 @@ fn interleaved(
     events
 }
 
-/// The definition of a lost, stale or unexpected element, word for word, quadratic.
+/// Counts lost, stale and unexpected elements directly from their definitions.
 fn set_oracle(history: &History) -> (u64, u64, u64) {
     let calls = history.calls();
     let value_of = |at: u32| history.op(at).value().to_value();
@@ -107,7 +111,7 @@ fn set_oracle(history: &History) -> (u64, u64, u64) {
     (lost, stale, unexpected)
 }
 
-/// What the set checker and the definition do not agree on, if anything, in a random history; and what it said.
+/// Compares the set checker with its oracle on a random history.
 fn set_differs(random: &mut Random) -> Result<Verdict, String> {
     let length = 4 + random.below(16) as usize;
     let events = interleaved(
@@ -136,16 +140,16 @@ fn set_differs(random: &mut Random) -> Result<Verdict, String> {
     let agrees = agrees && analysis.details["unexpected"] == unexpected;
     let wrong = lost + unexpected > 0;
     let agrees = agrees && (analysis.verdict == Verdict::Invalid) == wrong;
-    let stand = |name| some_stand(&history, name, verify::set);
+    let accepted = |name| accepts_any_witness(&history, name, verify::set);
     let agrees = agrees
-        && stand("lost-element") == (lost > 0)
-        && stand("stale-element") == (lost + stale > 0)
-        && stand("unexpected-element") == (unexpected > 0)
-        && !stand("duplicate-elements");
+        && accepted("lost-element") == (lost > 0)
+        && accepted("stale-element") == (lost + stale > 0)
+        && accepted("unexpected-element") == (unexpected > 0)
+        && !accepted("duplicate-elements");
     agreed(agrees, &analysis, &events)
 }
 
-/// Every value a read may return, by trying every choice of the optional adds.
+/// Returns whether all reads are within bounds, trying every subset of the optional adds.
 fn counter_oracle(history: &History) -> bool {
     use deposed_history::Outcome;
     let calls = history.calls();
@@ -182,7 +186,7 @@ fn counter_oracle(history: &History) -> bool {
     )
 }
 
-/// The same of the counter.
+/// Compares the counter checker with its oracle on a random history.
 fn counter_differs(random: &mut Random) -> Result<Verdict, String> {
     let length = 4 + random.below(14) as usize;
     let events = interleaved(
@@ -203,20 +207,19 @@ fn counter_differs(random: &mut Random) -> Result<Verdict, String> {
     let analysis = CounterBounds.check(&history, &Budget::unlimited());
     let expected = counter_oracle(&history);
     let agrees = (analysis.verdict != Verdict::Invalid) == expected
-        && some_stand(&history, "counter-out-of-bounds", verify::counter) != expected;
+        && accepts_any_witness(&history, "counter-out-of-bounds", verify::counter) != expected;
     agreed(agrees, &analysis, &events)
 }
 
-/// Whether crashed calls can have taken all elements that never came out: every way to give them out is
-/// tried. A dequeue takes one, a drain any number.
+/// Returns whether indeterminate dequeues (one element each) and drains can explain all missing
+/// elements.
 fn taken(missing: &[i64], dequeues: usize, drains: usize) -> bool {
     let Some((_, rest)) = missing.split_first() else { return true };
     let by_a_dequeue = (0..dequeues).any(|_| taken(rest, dequeues - 1, drains));
     by_a_dequeue || (0..drains).any(|_| taken(rest, dequeues, drains))
 }
 
-/// The verdict on a queue, word for word: what was acknowledged comes out as often as it was put in, and
-/// nothing comes out before it was put in.
+/// Computes the verdict on a queue directly from the definition.
 fn queue_oracle(events: &[Event]) -> Verdict {
     let ended = |name: &str, kinds: &[OpType]| -> Vec<(OpType, Value)> {
         let of = events.iter().filter(|(_, kind, f, _)| *f == name && kinds.contains(kind));
@@ -235,7 +238,7 @@ fn queue_oracle(events: &[Event]) -> Verdict {
         let open = open().filter(|(_, (_, _, f, _))| *f == name).count();
         ended(name, &[INFO]).len() + open
     };
-    // Where each call ended, and how.
+    // Finds the completion of an operation.
     let end = |at: usize| {
         let mut rest = events.iter().enumerate().skip(at + 1);
         rest.find(|(_, (process, ..))| *process == events[at].0)
@@ -268,7 +271,7 @@ fn queue_oracle(events: &[Event]) -> Verdict {
     };
     let (missing, lost) = (without_those_that_came(put), without_those_that_came(due));
     let out_too_early = events.iter().enumerate().any(|(at, (_, kind, f, value))| {
-        let tells =
+        let reports =
             (*f == "dequeue" && *kind == OK) || (*f == "drain" && [OK, INFO].contains(kind));
         let put = |element: i64| {
             events[..at].iter().enumerate().any(|(put, (process, kind, f, value))| {
@@ -277,7 +280,7 @@ fn queue_oracle(events: &[Event]) -> Verdict {
                 *f == "enqueue" && may_have && value.as_int() == Some(element)
             })
         };
-        tells && ints(value).into_iter().any(|element| !put(element))
+        reports && ints(value).into_iter().any(|element| !put(element))
     });
     if out_too_early || !taken(&lost, crashed("dequeue"), crashed("drain")) {
         Verdict::Invalid
@@ -288,7 +291,7 @@ fn queue_oracle(events: &[Event]) -> Verdict {
     }
 }
 
-/// The same of the queue.
+/// Compares the queue checker with its oracle on a random history.
 fn queue_differs(random: &mut Random) -> Result<Verdict, String> {
     let length = 4 + random.below(14) as usize;
     let careful = random.below(2) == 0;
@@ -310,7 +313,7 @@ fn queue_differs(random: &mut Random) -> Result<Verdict, String> {
             }
         },
     );
-    // Some drains that crashed tell what they had taken so far.
+    // Some indeterminate drains report a partial result.
     for (_, kind, f, value) in &mut events {
         if *f == "drain" && *kind == INFO && random.below(2) == 0 {
             *value = ints(&[random.below(3) as i64]);
@@ -321,13 +324,13 @@ fn queue_differs(random: &mut Random) -> Result<Verdict, String> {
     }
     let expected = queue_oracle(&events);
     let analysis = check(&TotalQueue::default(), &events);
-    let stand = |name| some_stand(&history(&events), name, verify::queue);
-    let some = stand("lost-element") || stand("unexpected-element");
+    let accepted = |name| accepts_any_witness(&history(&events), name, verify::queue);
+    let some = accepted("lost-element") || accepted("unexpected-element");
     let agrees = analysis.verdict == expected && some == (expected == Verdict::Invalid);
     agreed(agrees, &analysis, &events)
 }
 
-/// The same of ids.
+/// Compares the id checker with its oracle on a random history.
 fn ids_differ(random: &mut Random) -> Result<Verdict, String> {
     let length = 2 + random.below(12) as usize;
     let events = interleaved(
@@ -338,7 +341,7 @@ fn ids_differ(random: &mut Random) -> Result<Verdict, String> {
         },
         |random, _, _| match random.below(13) {
             at @ 0..9 => Value::Int(at as i64),
-            // Not the same as a number.
+            // A string differs from the number that it spells.
             at @ 9..12 => (at - 9).to_string().as_str().into(),
             _ => Value::Nil,
         },
@@ -355,11 +358,11 @@ fn ids_differ(random: &mut Random) -> Result<Verdict, String> {
         (false, false) => Verdict::Valid,
     };
     let analysis = check(&UniqueIds, &events);
-    let some = some_stand(&history(&events), "duplicate-id", verify::duplicate_id);
+    let some = accepts_any_witness(&history(&events), "duplicate-id", verify::duplicate_id);
     agreed(analysis.verdict == expected && some == twice, &analysis, &events)
 }
 
-/// The same of the share of calls that succeeded.
+/// Compares the availability checker with its oracle on a random history.
 fn availability_differs(random: &mut Random) -> Result<Verdict, String> {
     let length = random.below(60) as usize;
     let events = interleaved(random, length, |_| ("read", Value::Nil), |_, _, _| Value::Int(1));
@@ -380,8 +383,8 @@ fn availability_differs(random: &mut Random) -> Result<Verdict, String> {
     let worst = shares.map(|(ok, calls)| ok as f64 / calls as f64).reduce(f64::min);
     let checker = Availability { goal: tenths as f64 / 10.0 };
     let analysis = checker.check(&history, &Budget::unlimited());
-    let told = analysis.details["worst_window"].as_f64();
-    agreed(analysis.verdict == expected && told == worst, &analysis, &events)
+    let reported = analysis.details["worst_window"].as_f64();
+    agreed(analysis.verdict == expected && reported == worst, &analysis, &events)
 }
 
 /// Compares a checker with its definition on one random history.
@@ -406,7 +409,7 @@ fn every_checker_agrees_with_its_definition() {
                 Err(history) => panic!("checker {number}, round {round}: {history}"),
             }
         }
-        // Nothing of that was said of too few histories to mean anything.
+        // Every verdict must occur often enough for the comparison to be meaningful.
         let said = |verdict: &Verdict| verdicts[*verdict as usize];
         assert!(expected.iter().all(|verdict| said(verdict) > 50), "{number}: {verdicts:?}");
     }

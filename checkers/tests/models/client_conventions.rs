@@ -1,4 +1,4 @@
-//! Histories as clients write them, and what is to be said of them.
+//! Verdicts on histories that follow the varied conventions of real clients.
 
 use deposed_checkers::{Budget, ModelOptions, Verdict, checker};
 use deposed_history::{ReadOptions, read};
@@ -9,9 +9,9 @@ fn verdict(model: &str, events: &str) -> Verdict {
     checker.check(&loaded.history, &Budget::unlimited()).verdict
 }
 
-/// Whoever does not know whether a call happened may say why, in the place of its value.
+/// An `info` event may carry its reason in place of its value.
 #[test]
-fn an_info_says_why() {
+fn an_info_value_may_be_a_reason() {
     for (model, first, then) in [
         ("register", ":write :value 3", ":read :value 3"),
         ("cas-register", ":write :value 3", ":read :value 3"),
@@ -37,7 +37,6 @@ fn an_info_says_why() {
     }
 }
 
-/// Zero is zero, with either sign.
 #[test]
 fn zero_has_no_sign() {
     let events = "
@@ -50,9 +49,9 @@ fn zero_has_no_sign() {
     }
 }
 
-/// A name that is used before anybody is known to have been told it was told whoever got no answer.
+/// A name used before any reply returned it may belong to an indeterminate operation.
 #[test]
-fn a_name_is_told_again_later() {
+fn a_client_name_may_be_revealed_later() {
     let events = r#"
         {:process 0 :type :invoke :f :acquire}
         {:process 0 :type :info :f :acquire}
@@ -73,9 +72,9 @@ fn a_name_is_told_again_later() {
     assert_eq!(verdict("lock", told_before), Verdict::Invalid);
 }
 
-/// A transaction that succeeded without a word of what it saw is no evidence.
+/// A successful transaction that omits its read results is not evidence.
 #[test]
-fn what_transactions_saw_may_not_be_told() {
+fn transactions_may_omit_read_results() {
     for (model, write) in [("list-append", ":append"), ("rw-register", ":w")] {
         let events = format!(
             "{{:process 0 :type :invoke :f :txn :value [[{write} :x 1] [:r :x nil]]}}
@@ -87,7 +86,7 @@ fn what_transactions_saw_may_not_be_told() {
     }
 }
 
-/// Leases are about time: where events have none, nobody is blamed for holding one too long.
+/// Leases cannot be checked without timestamps.
 #[test]
 fn leases_without_times() {
     let overlap = "
@@ -108,9 +107,9 @@ fn leases_without_times() {
     assert_eq!(verdict("lease-expiry", gone), Verdict::Unknown);
 }
 
-/// Balances that something unknown may have changed, and sums of more than 64 bits, are no violation.
+/// Unknown operations and sums beyond 64 bits do not cause violations.
 #[test]
-fn what_a_total_may_come_from() {
+fn unknown_operations_and_overflow_do_not_break_totals() {
     let reads = |between: &str, then: &str| {
         format!(
             "{{:process 0 :type :invoke :f :read}}
@@ -136,7 +135,7 @@ fn what_a_total_may_come_from() {
     assert_eq!(verdict("counter-bounds", sum), Verdict::Unknown);
 }
 
-/// Calls on a lock, as `process function value answer` each.
+/// Formats lock operations given as `(process, function, request, reply)`.
 fn calls(calls: &[(u32, &str, &str, &str)]) -> String {
     let call = |(process, f, asked, answer): &(u32, &str, &str, &str)| {
         format!(
@@ -147,16 +146,16 @@ fn calls(calls: &[(u32, &str, &str, &str)]) -> String {
     calls.iter().map(call).collect::<Vec<_>>().join("\n")
 }
 
-/// What cannot be read is not taken for what did not happen.
+/// A malformed operation is not treated as if it had not happened.
 #[test]
-fn unread_calls_are_held_against_nobody() {
+fn malformed_operations_cause_no_violations() {
     let first = (1, "acquire", r#"["r" nil]"#, r#"["r" {:token 1}]"#);
     let second = (2, "acquire", r#"["r" nil]"#, r#"["r" {:token 2}]"#);
     assert_eq!(verdict("fenced-lock", &calls(&[first, second])), Verdict::Invalid);
     for asked in ["nil", r#"["r" nil]"#, r#"["r" 1]"#, r#"["r" {:token "1"}]"#] {
         let release = (1, "release", asked, asked);
         assert_eq!(verdict("fenced-lock", &calls(&[first, release, second])), Verdict::Unknown);
-        // What was over by then stands.
+        // A violation that precedes it is still reported.
         assert_eq!(verdict("fenced-lock", &calls(&[first, second, release])), Verdict::Invalid);
     }
     let renew = (1, "renew", r#"["r" {:token 1}]"#, r#"["r" {:token 2}]"#);
@@ -166,7 +165,7 @@ fn unread_calls_are_held_against_nobody() {
     assert_eq!(verdict("fenced-lock", &renewed), Verdict::Unknown);
 }
 
-/// The log of a resource that does not tell which writes it took loses none.
+/// A resource log without ids cannot show a lost write.
 #[test]
 fn a_log_without_ids() {
     let acquire = (1, "acquire", r#"["r" nil]"#, r#"["r" {:token 1}]"#);
@@ -181,7 +180,7 @@ fn a_log_without_ids() {
     assert_eq!(verdict("fenced-lock", &line(":id 7")), Verdict::Unknown);
 }
 
-/// Who acquired a lock twice still has it after one release.
+/// A lock acquired twice is still held after one release.
 #[test]
 fn a_lock_is_held_as_often_as_it_was_acquired() {
     let acquire = (1, "acquire", r#"["r" nil]"#, r#"["r" {:token 1}]"#);
@@ -192,29 +191,29 @@ fn a_lock_is_held_as_often_as_it_was_acquired() {
     assert_eq!(verdict("fenced-lock", &calls(&given_back)), Verdict::Invalid);
 }
 
-/// A key is told by the invocation: what comes back need not name it again.
+/// The invocation names the key; the completion need not repeat it.
 #[test]
 fn answers_without_a_key() {
     let write = (1, "write", "[:k 1]", "true");
     let read = (1, "read", "[:k nil]", "[:k 1]");
     let options = ReadOptions { keyed: true, ..ReadOptions::default() };
     let checker = checker("register", &ModelOptions::default()).expect("a model").expect("options");
-    let judge = |events: &str| {
+    let analyze = |events: &str| {
         let history = read_with(events, &options)?;
         Some(checker.check(&history, &Budget::unlimited()).verdict)
     };
-    assert_eq!(judge(&calls(&[write, read])), Some(Verdict::Valid));
+    assert_eq!(analyze(&calls(&[write, read])), Some(Verdict::Valid));
     let timeout = calls(&[write, read])
         .replace(":ok :f :write :value true", ":info :f :write :value :timeout");
-    assert_eq!(judge(&timeout), Some(Verdict::Valid));
-    assert_eq!(judge(&calls(&[write, (1, "read", "[:k nil]", "1")])), None, "whose value is it?");
+    assert_eq!(analyze(&timeout), Some(Verdict::Valid));
+    assert_eq!(analyze(&calls(&[write, (1, "read", "[:k nil]", "1")])), None, "whose value is it?");
 }
 
 fn read_with(events: &str, options: &ReadOptions) -> Option<deposed_history::History> {
     read(events.as_bytes(), options).ok().map(|loaded| loaded.history)
 }
 
-/// Who may have renewed or removed a key is not known where there are functions that nobody knows.
+/// An unknown function may have renewed or removed a key.
 #[test]
 fn leases_that_something_else_may_have_ended() {
     let events = |between: &str| {
@@ -232,7 +231,7 @@ fn leases_that_something_else_may_have_ended() {
     assert_eq!(verdict("lease-expiry", &events(delete)), Verdict::Unknown);
 }
 
-/// Transactions go by any name, beside others that are called so; what has no micro-operations is none.
+/// A transaction is recognized by its micro-operations, whatever its function is called.
 #[test]
 fn transactions_by_another_name() {
     let load = (0, "load", "[[:append 1 1]]", "[[:append 1 1]]");
@@ -244,9 +243,9 @@ fn transactions_by_another_name() {
     assert_eq!(verdict("list-append", &calls(&[append, create, stale])), Verdict::Invalid);
 }
 
-/// A transaction that succeeded with less than it was asked for leaves open what became of the rest.
+/// Micro-operations missing from a completion have unknown outcomes.
 #[test]
-fn transactions_that_tell_only_a_part() {
+fn partial_transaction_results() {
     let read = (1, "txn", "[[:r 1 nil]]", "[[:r 1 [1]]]");
     for answer in ["[]", "[[:r 2 []]]"] {
         let append = (0, "txn", "[[:append 1 1] [:r 2 nil]]", answer);
@@ -254,7 +253,8 @@ fn transactions_that_tell_only_a_part() {
     }
 }
 
-/// Calls on the resource `r`, a line each: `process function asked => outcome answer`, or `log function line`.
+/// Formats operations on resource `r`, one per line: `process function request => outcome reply`,
+/// or `log function entry`.
 fn fenced(lines: &str) -> String {
     let line = |line: &str| match line.split_once(" => ") {
         Some((call, ended)) => {
@@ -283,13 +283,13 @@ const TAKEOVER: &str = "
     2 acquire nil => ok {:token 34}
     2 fenced-write {:token 34 :id \"b\" :value 1} => ok {:token 34 :id \"b\" :value 1}";
 
-/// What a resource took from a deposed holder shows in its log and in what it holds, whatever it logs of tokens
-/// and whatever it said.
+/// A stale write shows in the resource's log or contents, even without logged tokens or an
+/// acknowledgement.
 #[test]
-fn a_deposed_holder_shows() {
-    let late = |outcome: &str, told: &str| {
+fn stale_writes_are_detected_from_any_evidence() {
+    let late = |outcome: &str, reported: &str| {
         let write = "{:token 33 :id \"a\" :value 1}";
-        fenced(&format!("{TAKEOVER}\n1 fenced-write {write} => {outcome} {write}\n{told}"))
+        fenced(&format!("{TAKEOVER}\n1 fenced-write {write} => {outcome} {write}\n{reported}"))
     };
     let log = "log resource-write :seq 1 :id \"b\" :accepted true
         log resource-write :seq 2 :id \"a\" :accepted true";
@@ -302,7 +302,7 @@ fn a_deposed_holder_shows() {
     assert_eq!(verdict("fenced-lock", &refused), Verdict::Valid);
 }
 
-/// What had been given to somebody else cannot be renewed.
+/// A lease cannot be renewed after it was granted to another client.
 #[test]
 fn a_lease_is_renewed_too_late() {
     let events = "
@@ -315,9 +315,10 @@ fn a_lease_is_renewed_too_late() {
     assert_eq!(verdict("fenced-lock", events), Verdict::Invalid);
 }
 
-/// Clients try again, come back under other names, ask anew, and had something before anybody recorded it.
+/// Clients may retry, reconnect as new processes, reacquire, and hold locks from before the
+/// history.
 #[test]
-fn holders_that_nobody_is_to_blame_for() {
+fn legitimate_client_behavior_is_not_a_violation() {
     let a = "{:token 33 :id \"a\" :value 1}";
     let again = format!(
         "1 acquire nil => ok {{:token 33}}
@@ -343,7 +344,7 @@ fn holders_that_nobody_is_to_blame_for() {
         1 acquire nil => ok {:token 33}
         1 release {:token 33} => info nil
         11 acquire nil => ok {:token 33}";
-    let told = "
+    let reported = "
         1 acquire nil => ok {:token 33}
         1 renew {:token 33} => fail {:token 33}
         2 acquire nil => ok {:token 34}";
@@ -368,16 +369,16 @@ fn holders_that_nobody_is_to_blame_for() {
     );
     let tries = ["info", "fail"].map(|outcome| again.replace("OUTCOME", outcome));
     assert_eq!(verdict("fenced-lock", &fenced(&tries[0])), Verdict::Valid);
-    // The first try certainly came to nothing.
+    // The first attempt definitely failed.
     assert_eq!(verdict("fenced-lock", &fenced(&tries[1])), Verdict::Invalid);
-    let excused = [asked_anew, &renewed, came_back, told, revoked, late_release, &read];
+    let excused = [asked_anew, &renewed, came_back, reported, revoked, late_release, &read];
     for events in excused.into_iter().chain([renewed_by_another_name]) {
         assert_eq!(verdict("fenced-lock", &fenced(events)), Verdict::Valid, "{events}");
     }
-    // Only who has it can be refused it.
-    let stranger = told.replace("1 renew", "2 acquire nil => ok {:token 34}\n2 renew");
+    // Only the holder's failed renewal can end a hold.
+    let stranger = reported.replace("1 renew", "2 acquire nil => ok {:token 34}\n2 renew");
     assert_eq!(verdict("fenced-lock", &fenced(&stranger)), Verdict::Invalid);
-    // Somebody renews it in the background while it is given back.
+    // A background renewal is concurrent with the release.
     let under_way = "
         {:process 1 :type :invoke :f :acquire :value [\"r\" nil]}
         {:process 1 :type :ok :f :acquire :value [\"r\" {:token 33}]}
@@ -388,20 +389,20 @@ fn holders_that_nobody_is_to_blame_for() {
         {:process 2 :type :invoke :f :acquire :value [\"r\" nil]}
         {:process 2 :type :ok :f :acquire :value [\"r\" {:token 34}]}";
     assert_eq!(verdict("fenced-lock", under_way), Verdict::Valid);
-    let held =
-        told.replace("1 renew {:token 33} => fail {:token 33}", "3 read nil => ok {:values []}");
+    let held = reported
+        .replace("1 renew {:token 33} => fail {:token 33}", "3 read nil => ok {:values []}");
     assert_eq!(verdict("fenced-lock", &fenced(&held)), Verdict::Invalid);
 }
 
-/// An id that nobody was told is not the same as another one.
+/// Missing ids are not duplicates of each other.
 #[test]
-fn ids_that_are_not_told() {
+fn missing_ids_are_not_duplicates() {
     let nothing = calls(&[(1, "generate", "nil", "nil"), (2, "generate", "nil", "nil")]);
     assert_eq!(verdict("unique-ids", &nothing), Verdict::Unknown);
 }
 
-/// What a transaction did is proven by what nobody else did, whoever repeats the rest of it later; and by the one of
-/// its reads that shows it.
+/// A witness uses a transaction's unique writes and the relevant read, even if other transactions
+/// repeat its other writes.
 #[test]
 fn transactions_that_repeat_others() {
     let txns = |txns: &[(&str, &str)]| {
@@ -446,10 +447,10 @@ fn transactions_that_repeat_others() {
     }
 }
 
-/// What an op should look like, as it is said of one that does not, is understood.
+/// The example shapes in error messages are themselves accepted.
 #[test]
-fn the_shapes_that_are_told_are_known() {
-    let judged = |process: &str, f: &str, values: &[(&str, &str)]| {
+fn suggested_shapes_are_accepted() {
+    let result = |process: &str, f: &str, values: &[(&str, &str)]| {
         let event = |(kind, value): &(&str, &str)| {
             format!(r#"{{"process":{process},"type":"{kind}","f":"{f}","value":{value}}}"#)
         };
@@ -461,21 +462,21 @@ fn the_shapes_that_are_told_are_known() {
         undecided.into_iter().map(|open| open.reason).find(|reason| reason.contains("shape"))
     };
     for f in ["acquire", "renew", "release", "fenced-write", "append", "read"] {
-        let said = judged("0", f, &[("invoke", "17"), ("ok", "17")]).expect("a reason");
-        let (_, shape) = said.split_once(", which is ").expect("a shape");
+        let said = result("0", f, &[("invoke", "17"), ("ok", "17")]).expect("a reason");
+        let (_, shape) = said.split_once("; expected ").expect("a shape");
         let (asked, answered) = shape.split_once(", answered by ").unwrap_or((shape, shape));
-        assert_eq!(judged("0", f, &[("invoke", asked), ("ok", answered)]), None, "{f}");
+        assert_eq!(result("0", f, &[("invoke", asked), ("ok", answered)]), None, "{f}");
     }
     for f in ["resource-write", "snapshot", "granted", "expired", "revoked", "led"] {
-        let said = judged(r#""log""#, f, &[("info", "17")]).expect("a reason");
-        let (_, shape) = said.split_once(", which is ").expect("a shape");
-        assert_eq!(judged(r#""log""#, f, &[("info", shape)]), None, "{f}");
+        let said = result(r#""log""#, f, &[("info", "17")]).expect("a reason");
+        let (_, shape) = said.split_once("; expected ").expect("a shape");
+        assert_eq!(result(r#""log""#, f, &[("info", shape)]), None, "{f}");
     }
 }
 
-/// A lease that is renewed without a word about how long does not last for ever.
+/// A renewal that omits its length does not make a lease permanent.
 #[test]
-fn a_renewal_need_not_tell_its_time() {
+fn a_renewal_may_omit_its_length() {
     let events = r#"
         {"process":0,"type":"invoke","f":"acquire","value":["a",null],"time":0}
         {"process":0,"type":"ok","f":"acquire","value":["a",{"token":1,"lease_ms":5000}],"time":10000000}
@@ -486,7 +487,7 @@ fn a_renewal_need_not_tell_its_time() {
     assert_eq!(verdict("fenced-lock", events), Verdict::Valid);
 }
 
-/// What a transaction reads of others once it has written a key itself was there all the same.
+/// Reading another transaction's value after writing the key still counts as an observation.
 #[test]
 fn a_foreign_value_after_its_own_is_no_snapshot() {
     let events = "
@@ -506,7 +507,7 @@ fn a_foreign_value_after_its_own_is_no_snapshot() {
     }
 }
 
-/// Who is cut off has its lease all the same, whatever its calls come to: nobody else may get one in its time.
+/// A disconnected client keeps its lease until it expires.
 #[test]
 fn a_lease_outlives_the_connection_of_its_holder() {
     let events = |renewed: &str| {
@@ -523,10 +524,10 @@ fn a_lease_outlives_the_connection_of_its_holder() {
     assert_eq!(verdict("fenced-lock", &events("ok")), Verdict::Invalid);
 }
 
-/// However many transactions may have happened, a read of what none of them wrote is a violation, and so is one that
-/// contradicts its own transaction.
+/// Indeterminate transactions excuse neither a read of an unwritten value nor an internally
+/// inconsistent read.
 #[test]
-fn what_no_transaction_can_have_read() {
+fn impossible_reads_are_violations() {
     let txn = |process: usize, kind: &str, mops: &str| {
         format!("{{:process {process} :type {kind} :f :txn :value [{mops}]}}\n")
     };
@@ -546,7 +547,7 @@ fn what_no_transaction_can_have_read() {
     }
 }
 
-/// A register that begins with a number, as those of many stores do, and one that was there before.
+/// A register may have a numeric initial value.
 #[test]
 fn a_register_that_begins_with_a_number() {
     let events = calls(&[
@@ -567,7 +568,7 @@ fn a_register_that_begins_with_a_number() {
     assert_eq!(verdict("cas-register:0", &forgotten), Verdict::Invalid);
 }
 
-/// Knossos's tests of several registers begin with 0 in each.
+/// Knossos's multi-register tests start every register at 0.
 #[test]
 fn several_registers_that_begin_with_a_number() {
     let read = (0, "txn", "[[:read :y nil]]", "[[:read :y 0]]");
@@ -577,20 +578,21 @@ fn several_registers_that_begin_with_a_number() {
     assert_eq!(verdict("multi-register:0", &calls(&[write, read])), Verdict::Invalid);
 }
 
-/// A verdict that leaves calls out says so.
+/// The summary names operations that were not checked.
 #[test]
-fn what_a_set_does_not_know_is_named() {
+fn unchecked_set_operations_are_named() {
     let events =
         calls(&[(0, "add", "1", "1"), (0, "read", "nil", "[1]"), (0, "final-read", "nil", "[]")]);
     let history = read_with(&events, &ReadOptions::default()).expect("a history");
     let set = checker("set-full", &ModelOptions::default()).expect("a model");
     let summary = set.expect("no options").check(&history, &Budget::unlimited()).summary;
-    assert!(summary.ends_with("; not judged: calls such as final-read (op 4)"), "{summary}");
+    assert!(summary.ends_with("; not checked: operations such as final-read (op 4)"), "{summary}");
 }
 
-/// Hazelcast's locks in Jepsen: each call has a name of its own, and its answer says who the client is.
+/// In Jepsen's Hazelcast lock tests, each operation has a unique name and its reply identifies the
+/// client.
 #[test]
-fn clients_of_a_lock_who_say_who_they_are_in_answers() {
+fn replies_may_identify_lock_clients() {
     let call = |process, f, name: &str, client: &str| {
         let answer = format!("{{:client \"{client}\", :fence 5, :uid \"{name}\"}}");
         calls(&[(process, f, &format!("\"{name}\""), &answer)])
@@ -607,7 +609,7 @@ fn clients_of_a_lock_who_say_who_they_are_in_answers() {
     }
     let twice = [&*acquired, &call(0, "acquire", "u4", "hz.1"), &released].concat();
     assert_eq!(verdict("reentrant-lock", &twice), Verdict::Valid);
-    // Who got no answer was told who the client is another time.
+    // Another reply identifies the client of an indeterminate operation.
     let crashed = call(0, "acquire", "u5", "hz.1").replace(":ok", ":info");
     let then_released = [&*acquired, &released, &crashed, &released].concat();
     assert_eq!(verdict("lock", &then_released), Verdict::Valid);
@@ -624,7 +626,7 @@ fn a_transfer_opens_an_account() {
     assert_eq!(verdict("bank", &calls(&[first, read])), Verdict::Invalid);
 }
 
-/// Why a dequeue failed may stand in the place of its value.
+/// A failed dequeue may carry its reason in place of its value.
 #[test]
 fn a_queue_that_was_found_empty() {
     let enqueued = (0, "enqueue", "1", "1");
@@ -634,17 +636,17 @@ fn a_queue_that_was_found_empty() {
     assert_eq!(verdict("total-queue", &calls(&[enqueued])), Verdict::Unknown);
 }
 
-/// Transactions on several registers that only read or only write may be called so.
+/// Read-only and write-only multi-register transactions may be named `read` and `write`.
 #[test]
 fn several_registers_that_are_read_and_written() {
     let write = (0, "write", "[[:w 0 3] [:w 1 4]]", "[[:w 0 3] [:w 1 4]]");
     let read = |value| (1, "read", "[[:r 0 nil]]", value);
-    let judge = |read| verdict("multi-register", &calls(&[write, read]));
-    assert_eq!(judge(read("[[:r 0 3]]")), Verdict::Valid);
-    assert_eq!(judge(read("[[:r 0 2]]")), Verdict::Invalid);
+    let analyze = |read| verdict("multi-register", &calls(&[write, read]));
+    assert_eq!(analyze(read("[[:r 0 3]]")), Verdict::Valid);
+    assert_eq!(analyze(read("[[:r 0 2]]")), Verdict::Invalid);
 }
 
-/// Registers of etcd in Jepsen: values have versions, which nobody knows in advance.
+/// In Jepsen's etcd tests, register values carry versions assigned by the store.
 #[test]
 fn values_with_versions() {
     let written = calls(&[
@@ -672,7 +674,7 @@ fn values_with_versions() {
     assert_eq!(analysis.anomalies[0].name, "stale-read", "{analysis:#?}");
 }
 
-/// Balances may be told as a list, and calls on a semaphore may have names.
+/// Balances may be a list, and semaphore operations may have names.
 #[test]
 fn balances_by_position_and_calls_with_names() {
     let balances =
