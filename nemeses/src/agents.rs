@@ -1,311 +1,176 @@
-//! The agents of a cluster: one program a node, put there when it is first needed, spoken to over its
-//! channel, and kept allowed to hold faults for as long as anybody here wants that.
+//! The controller's side of the node agents: installation, requests and lease renewal.
 //!
-//! When the last [`Agents`] is dropped, or this process dies, or a node cannot be reached, nobody renews
-//! the lease of a node any more, and the node undoes every fault by itself when it runs out.
+//! Renewal stops when the last handle is dropped, the controller dies or the node becomes
+//! unreachable. The node then undoes all its faults when the lease expires.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use deposed_agent::{Observation, Reply, Request, Spec};
-use deposed_core::{Cluster, Command, FaultError, LineChannel, Remote, RemoteError};
+use deposed_core::{Command, FaultError, LineChannel, Remote, RemoteError};
 use tokio::sync::{Mutex, OnceCell};
-use tokio::task::JoinSet;
 
-use crate::fanout::SCRIPT_MAX;
-use crate::program;
+use crate::Result;
+use crate::evidence::{COMMAND_TIMEOUT, ensure, sh};
 
-/// How long a node holds faults without another word from here.
-const TTL: Duration = Duration::from_secs(15);
+/// The statically linked agent.
+static PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/deposed-agent"));
+/// The agent's architecture, as printed by `uname -m`.
+const ARCH: &str = env!("AGENT_ARCH");
+/// The agent's path on a node. It is not under `/run`, which is often mounted `noexec`.
+const PATH: &str = concat!("/var/lib/deposed-agent/agent-", env!("AGENT_HASH"));
 
-/// The agents of a cluster. Clones share them.
+type LazyAgent = Arc<OnceCell<Arc<Agent>>>;
+
+/// The agents of a cluster, each started on first use. Clones share them.
 #[derive(Clone)]
 pub struct Agents {
-    ttl: Duration,
-    links: Arc<OnceCell<BTreeMap<String, Arc<Link>>>>,
+    lease: Duration,
+    by_node: Arc<Mutex<BTreeMap<Arc<str>, LazyAgent>>>,
 }
 
 impl Default for Agents {
     fn default() -> Self {
-        Self::new(TTL)
+        Self::new(Duration::from_secs(15))
     }
 }
 
 impl Agents {
-    /// Agents whose nodes hold faults for so long without another word from here.
-    pub fn new(ttl: Duration) -> Self {
-        Self { ttl, links: Arc::default() }
+    /// Creates agents that keep their faults for `lease` after they last heard from the controller.
+    pub fn new(lease: Duration) -> Self {
+        Self { lease, by_node: Arc::default() }
     }
 
-    /// How long nodes hold faults without another word from here.
-    pub(crate) const fn ttl(&self) -> Duration {
-        self.ttl
+    /// Installs and starts the agent on a node, or explains why the node cannot run it.
+    pub async fn start(&self, remote: &Arc<dyn Remote>) -> Result<()> {
+        self.on(remote).await.map(drop)
     }
 
-    /// Speaks to the agents of nodes that could not be reached for a while, so that they take faults again. Says
-    /// which do not answer. Where there are none, nobody needs them.
-    pub(crate) async fn rejoin(&self, nodes: &[String]) -> Vec<String> {
-        if self.links.get().is_none() {
-            return Vec::new();
-        }
-        let asked = nodes.iter().map(|node| (node.clone(), renewal(self.ttl))).collect();
-        let replies = self.ask(asked).await.into_iter();
-        let silent = replies.filter_map(|(node, reply)| match reply {
-            Ok(Reply::Done) => None,
-            Ok(other) => Some(refused(&node, &other).to_string()),
-            Err(error) => Some(error.to_string()),
-        });
-        silent.collect()
-    }
-
-    /// Puts the agent on every node and starts it, if that was not done before.
-    ///
-    /// # Errors
-    /// If a node cannot be reached or cannot run it.
-    pub(crate) async fn start(&self, cluster: &Cluster) -> Result<(), FaultError> {
-        self.links.get_or_try_init(async || self.links(cluster).await).await.map(drop)
-    }
-
-    async fn links(&self, cluster: &Cluster) -> Result<BTreeMap<String, Arc<Link>>, FaultError> {
-        let mut starting = JoinSet::new();
-        for remote in cluster.remotes() {
-            let link = Arc::new(Link { remote: Arc::clone(remote), talk: Mutex::new(None) });
-            let ttl = self.ttl;
-            starting.spawn(async move {
-                link.install().await?;
-                link.done(&renewal(ttl)).await?;
-                tokio::spawn(renew(Arc::downgrade(&link), ttl));
-                Ok::<_, FaultError>((link.remote.node().name.to_string(), link))
+    pub(crate) async fn on(&self, remote: &Arc<dyn Remote>) -> Result<Arc<Agent>> {
+        let cell = self.by_node.lock().await.entry(remote.node().name.clone()).or_default().clone();
+        let start = || async {
+            install(&**remote).await?;
+            let agent = Arc::new(Agent {
+                remote: remote.clone(),
+                lease: self.lease,
+                channel: Mutex::new(None),
             });
-        }
-        let mut links = BTreeMap::new();
-        while let Some(started) = starting.join_next().await {
-            let (node, link) = started.expect("starting an agent does not panic")?;
-            links.insert(node, link);
-        }
-        Ok(links)
-    }
-
-    /// Asks whether faults could be applied; nothing is touched.
-    ///
-    /// # Errors
-    /// With the first that could not.
-    pub(crate) async fn check(&self, specs: Vec<(String, Spec)>) -> Result<(), FaultError> {
-        self.done(specs, |spec| Request::Check { spec }).await
-    }
-
-    /// Has faults applied, on all nodes at once.
-    ///
-    /// # Errors
-    /// With the first that was not.
-    pub(crate) async fn apply(
-        &self,
-        name: &str,
-        specs: Vec<(String, Spec)>,
-    ) -> Result<(), FaultError> {
-        self.done(specs, |spec| Request::Apply { name: name.to_owned(), spec }).await
-    }
-
-    async fn done(
-        &self,
-        specs: Vec<(String, Spec)>,
-        request: impl Fn(Spec) -> Request,
-    ) -> Result<(), FaultError> {
-        let asked = specs.into_iter().map(|(node, spec)| (node, request(spec))).collect();
-        let asked = self.ask(asked).await;
-        for (node, reply) in asked {
-            match reply? {
-                Reply::Done => {}
-                other => return Err(refused(&node, &other)),
-            }
-        }
-        Ok(())
-    }
-
-    /// What the agents themselves have against a fault being in force, as words. That they have nothing
-    /// proves nothing: whoever asks looks at the nodes as well, past the agents.
-    ///
-    /// # Errors
-    /// With the first node that does not answer.
-    pub(crate) async fn objections(
-        &self,
-        name: &str,
-        nodes: &[String],
-    ) -> Result<Vec<String>, FaultError> {
-        let mut objections = Vec::new();
-        for (node, sight) in self.sights(name, nodes).await {
-            match sight {
-                Ok(Observation { holds: true, .. }) => {}
-                Ok(Observation { summary, .. }) => objections.push(format!("{node}: {summary}")),
-                Err(FaultError::Unsupported(refusal)) => objections.push(refusal),
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(objections)
-    }
-
-    /// What the agents see of a fault in force, node by node.
-    pub(crate) async fn sights(
-        &self,
-        name: &str,
-        nodes: &[String],
-    ) -> BTreeMap<String, Result<Observation, FaultError>> {
-        self.seen(Request::Prove { name: name.to_owned() }, nodes).await
-    }
-
-    /// Has a fault undone, node by node. Each says what it sees of that, or why it did not work; a node
-    /// that does not answer does not keep the others waiting.
-    pub(crate) async fn undo(
-        &self,
-        name: &str,
-        nodes: &[String],
-    ) -> BTreeMap<String, Result<Observation, FaultError>> {
-        self.seen(Request::Undo { name: name.to_owned() }, nodes).await
-    }
-
-    /// Asks every node the same, which is answered by a sight.
-    async fn seen(
-        &self,
-        request: Request,
-        nodes: &[String],
-    ) -> BTreeMap<String, Result<Observation, FaultError>> {
-        let asked = nodes.iter().map(|node| (node.clone(), request.clone())).collect();
-        let asked = self.ask(asked).await;
-        let sights = asked.into_iter().map(|(node, reply)| {
-            let sight = match reply {
-                Ok(Reply::Seen(sight)) => Ok(sight),
-                Ok(other) => Err(refused(&node, &other)),
-                Err(error) => Err(error),
-            };
-            (node, sight)
-        });
-        sights.collect()
-    }
-
-    async fn ask(
-        &self,
-        requests: Vec<(String, Request)>,
-    ) -> BTreeMap<String, Result<Reply, FaultError>> {
-        let mut asked = JoinSet::new();
-        let mut replies = BTreeMap::new();
-        for (node, request) in requests {
-            let Some(link) = self.links.get().and_then(|links| links.get(&node)) else {
-                let unknown = format!("{node} has no agent; this fault was not prepared");
-                replies.insert(node, Err(FaultError::Unsupported(unknown)));
-                continue;
-            };
-            let link = Arc::clone(link);
-            asked.spawn(async move { (node, link.ask(&request).await) });
-        }
-        while let Some(answer) = asked.join_next().await {
-            let (node, reply) = answer.expect("asking an agent does not panic");
-            replies.insert(node, reply.map_err(FaultError::from));
-        }
-        replies
+            agent.renew().await?;
+            tokio::spawn(keep_renewing(Arc::downgrade(&agent), self.lease));
+            Ok(agent)
+        };
+        cell.get_or_try_init(start).await.cloned()
     }
 }
 
-fn renewal(ttl: Duration) -> Request {
-    Request::Renew { ttl_ms: ttl.as_millis() as u64 }
+/// Uploads the agent and removes other versions that are not running.
+async fn install(remote: &dyn Remote) -> Result<()> {
+    let node = &remote.node().name;
+    let script = format!(
+        r#"uname -m; [ ! -x {PATH} ] || echo installed
+        for old in /var/lib/deposed-agent/agent-*; do
+            [ "$old" = {PATH} ] || readlink /proc/[0-9]*/exe | grep -qxF "$old" || rm -f "$old"
+        done"#
+    );
+    let output = sh(remote, script).await?;
+    let arch = output.lines().next().unwrap_or_default();
+    if arch != ARCH {
+        return Err(FaultError::Unsupported(format!(
+            "{node} is an {arch} machine, but the agent in this build is for {ARCH}; use a deposed \
+             built on {arch}"
+        )));
+    }
+    if !output.ends_with("installed") {
+        remote.upload(PROGRAM, PATH, 0o755).await?;
+    }
+    match sh(remote, format!("{PATH} ready")).await {
+        Err(FaultError::Remote(RemoteError::Exit { status: 126, .. })) => {
+            Err(FaultError::Unsupported(format!(
+                "{node} cannot execute the agent; mount /var/lib/deposed-agent without noexec"
+            )))
+        }
+        result => result.map(drop),
+    }
 }
 
-/// Renews the lease of a node until nobody here wants its agent any more.
-async fn renew(link: Weak<Link>, ttl: Duration) {
+async fn keep_renewing(agent: Weak<Agent>, lease: Duration) {
     loop {
-        tokio::time::sleep(ttl / 5).await;
-        let Some(link) = link.upgrade() else { return };
-        if let Err(error) = link.done(&renewal(ttl)).await {
-            tracing::warn!(node = &*link.remote.node().name, %error, "a lease was not renewed");
+        tokio::time::sleep(lease / 5).await;
+        let Some(agent) = agent.upgrade() else { return };
+        if let Err(error) = agent.renew().await {
+            tracing::warn!(node = &*agent.remote.node().name, %error, "cannot renew the lease");
         }
     }
 }
 
-fn refused(node: &str, reply: &Reply) -> FaultError {
-    FaultError::Unsupported(match reply {
-        Reply::Failed(failure) => format!("{node}: {failure}"),
-        other => format!("{node}: the agent's answer was not expected: {other:?}"),
-    })
-}
-
-/// The agent of one node.
-struct Link {
+/// The connection to one node's agent.
+pub(crate) struct Agent {
     remote: Arc<dyn Remote>,
-    talk: Mutex<Option<Box<dyn LineChannel>>>,
+    pub(crate) lease: Duration,
+    channel: Mutex<Option<Box<dyn LineChannel>>>,
 }
 
-impl Link {
-    /// Puts the program on the node, and removes those of other versions: whoever was using them is
-    /// gone, for a run takes its nodes for itself.
-    async fn install(&self) -> Result<(), FaultError> {
-        let look = format!(
-            "uname -m; if [ -x {0} ]; then echo there; fi
-             for a in /var/lib/deposed-agent/agent-*; do [ \"$a\" = {0} ] || rm -f \"$a\"; done",
-            program::PATH
-        );
-        let said = self.remote.run(Command::new(look).deadline(SCRIPT_MAX).idempotent()).await?;
-        let mut lines = said.lines();
-        let arch = lines.next().unwrap_or_default();
-        if arch != program::ARCH {
-            return Err(FaultError::Unsupported(format!(
-                "{} is an {arch} machine, and this deposed carries an agent for {}; run a deposed \
-                 that was built on {arch}",
-                self.remote.node().name,
-                program::ARCH
-            )));
-        }
-        if lines.next() != Some("there") {
-            self.remote.upload(program::BYTES, program::PATH, 0o755).await?;
-        }
-        let ready =
-            Command::new(format!("{} ready", program::PATH)).deadline(SCRIPT_MAX).idempotent();
-        match self.remote.run(ready).await {
-            Err(RemoteError::Exit { node, status: 126, .. }) => {
-                Err(FaultError::Unsupported(format!(
-                    "{node} may not run {}: mount the file system of /var/lib/deposed without noexec",
-                    program::PATH
-                )))
+impl Agent {
+    pub(crate) async fn renew(&self) -> Result<()> {
+        self.send(Request::Renew { ttl_ms: self.lease.as_millis() as u64 }).await.map(drop)
+    }
+
+    /// Checks that a fault could be applied, without changing anything.
+    pub(crate) async fn check(&self, spec: Spec) -> Result<()> {
+        self.send(Request::Check { spec }).await.map(drop)
+    }
+
+    pub(crate) async fn apply(&self, name: &str, spec: Spec) -> Result<()> {
+        self.send(Request::Apply { name: name.to_owned(), spec }).await.map(drop)
+    }
+
+    /// Returns the agent's observation of a fault, or an error if it is not in effect.
+    pub(crate) async fn verify(&self, name: &str) -> Result<Observation> {
+        self.observe(Request::Prove { name: name.to_owned() }).await
+    }
+
+    pub(crate) async fn undo(&self, name: &str) -> Result<Observation> {
+        self.observe(Request::Undo { name: name.to_owned() }).await
+    }
+
+    async fn observe(&self, request: Request) -> Result<Observation> {
+        match self.send(request).await? {
+            Reply::Seen(observation) => {
+                ensure!(observation.holds, "{}", observation.summary);
+                Ok(observation)
             }
-            ran => Ok(ran.map(drop)?),
+            other => Err(FaultError::Unsupported(format!("unexpected agent reply: {other:?}"))),
         }
     }
 
-    /// Asks; on a fresh channel if the old one is broken. Every request may be sent twice.
-    async fn ask(&self, request: &Request) -> Result<Reply, RemoteError> {
-        let line = serde_json::to_string(request).expect("a request is JSON");
-        let mut talk = self.talk.lock().await;
-        let mut last = None;
-        for _ in 0..2 {
-            let conversation = match talk.take() {
-                Some(conversation) => conversation,
-                None => self.remote.open_channel(&format!("exec {} serve", program::PATH)).await?,
+    /// Sends a request, reconnecting once if the channel is broken. All requests are idempotent.
+    async fn send(&self, request: Request) -> Result<Reply> {
+        let line = serde_json::to_string(&request)?;
+        let mut slot = self.channel.lock().await;
+        let mut retried = false;
+        loop {
+            let channel = match slot.take() {
+                Some(channel) => channel,
+                None => self.remote.open_channel(&format!("exec {PATH} serve")).await?,
             };
-            match conversation.ask(&line, SCRIPT_MAX).await {
-                Ok(answer) => {
-                    let reply =
-                        serde_json::from_str(&answer).map_err(|_| self.nonsense(&answer))?;
-                    *talk = Some(conversation);
-                    return Ok(reply);
+            match channel.ask(&line, COMMAND_TIMEOUT).await {
+                Ok(text) => {
+                    let reply = serde_json::from_str(&text).map_err(|_| {
+                        FaultError::Unsupported(format!(
+                            "malformed agent reply: {}",
+                            Command::label(&text)
+                        ))
+                    })?;
+                    *slot = Some(channel);
+                    return match reply {
+                        Reply::Failed(error) => Err(FaultError::Unsupported(error.to_string())),
+                        reply => Ok(reply),
+                    };
                 }
-                Err(error @ RemoteError::Deadline { .. }) => return Err(error),
-                Err(error) => last = Some(error),
+                Err(RemoteError::Lost { .. }) if !retried => retried = true,
+                Err(error) => return Err(error.into()),
             }
-        }
-        Err(last.expect("it was tried"))
-    }
-
-    async fn done(&self, request: &Request) -> Result<(), FaultError> {
-        match self.ask(request).await? {
-            Reply::Done => Ok(()),
-            other => Err(refused(&self.remote.node().name, &other)),
-        }
-    }
-
-    fn nonsense(&self, answer: &str) -> RemoteError {
-        RemoteError::Lost {
-            node: self.remote.node().name.to_string(),
-            command: program::PATH.to_owned(),
-            reason: format!("the agent said `{}`", Command::label(answer)),
         }
     }
 }

@@ -1,508 +1,228 @@
-//! The fault `clock`: the store's wall clock goes wrong on some nodes. Where the machine's clock is the
-//! node's own, that is set; elsewhere the store's processes are made to see another time.
+//! The `clock` fault, which offsets the store's wall clock.
 //!
-//! It bit if the clock, read from inside of every process of the store, shows what was asked for, to
-//! within what the reading took. It healed if all of them show the node's own time again. Clocks that
-//! count from boot (`CLOCK_MONOTONIC`) are left alone, as on a real machine.
+//! On a node that owns its clock, the agent sets the system clock. Elsewhere it patches the vDSO
+//! of each of the store's processes. Monotonic clocks are not changed.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use deposed_agent::clock::{Clock as Moving, ClockChange};
-use deposed_agent::{Spec, SystemClock};
-use deposed_core::{Choice, Effect, Evidence, FaultContext, FaultError, Nemesis, WrongTime};
-use deposed_history::{Episode, Value};
-use rand::{RngExt, SeedableRng};
+use deposed_agent::clock::{self, ClockChange};
+use deposed_agent::{Observation, Spec, SystemClock};
+use deposed_core::ClockReading;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
-use crate::agents::Agents;
-use crate::claims::Claims;
-use crate::fanout::{all, on_each};
-use crate::findings::Findings;
-use crate::mistake::{Mistake, suggest};
-use crate::processes::{self, Prey, of_agent};
-use crate::target::Target;
-use crate::wall::{self, Told};
-use crate::words::{self, Unknown, Word, with_targets};
+use crate::Result;
+use crate::evidence::{SETTLE_TIME, ensure, eventually, on_nodes, sh};
+use crate::kind::{Built, FaultArgs, NemesisKind};
+use crate::node_fault::{NodeFault, TargetNode, adapt};
+use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
 
-/// Its name, as histories have it.
-const FAULT: &str = "clock";
-
-/// What `clock:` may be followed by, beside a target.
-const MOTIONS: [Word; 4] = [
-    ("jump", "set once, at random or as in jump=-600s"),
-    ("strobe", "there and back again and again: strobe=200ms"),
-    ("drift", "too fast or too slow: drift=-500ppm"),
-    ("scramble", "set again and again, at random within scramble=10s"),
+const OPTIONS: [Keyword; 4] = [
+    ("jump", "step the clock once: jump=-600s"),
+    ("strobe", "alternate between the true time and an offset: strobe=200ms"),
+    ("drift", "run fast or slow: drift=-500ppm"),
+    ("scramble", "jump repeatedly to random offsets within a bound: scramble=10s"),
 ];
+const TEN_YEARS_MS: f64 = 3.2e11;
+/// The relative difference in rate that is tolerated between two healthy clocks.
+const RATE_TOLERANCE: f64 = 1e-3;
+/// The file that identifies a running kernel. Nodes with the same boot id share a clock.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// How far clocks are moved where nobody says: evenly on a logarithmic scale, as errors of a second
-/// and of minutes find different mistakes.
-const OFFSET_MS: std::ops::Range<f64> = 10.0..600_000.0;
-const RATE_PPM: std::ops::Range<f64> = 100.0..90_000.0;
-const STROBE_PERIOD_MS: std::ops::Range<f64> = 1.0..1000.0;
-const SCRAMBLE_PERIOD_MS: std::ops::Range<f64> = 50.0..1000.0;
-
-/// A kind of motion.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Jump,
-    Strobe,
-    Drift,
-    Scramble,
+pub(crate) fn kind() -> NemesisKind {
+    NemesisKind::new("clock", "offset the store's wall clock", build).with_options(&OPTIONS)
 }
 
-const KINDS: [Kind; 4] = [Kind::Jump, Kind::Strobe, Kind::Drift, Kind::Scramble];
-
-impl Kind {
-    const fn word(self) -> &'static str {
-        MOTIONS[self as usize].0
+fn build(args: &FaultArgs<'_>) -> Built {
+    let (option, target) = args.option_and_target(&OPTIONS);
+    let mut clock = Clock::default();
+    if let Some((name, amount)) = option.map(|text| split(text, '=')) {
+        clock.change = Some(OPTIONS[option_index(name, &OPTIONS)?].0);
+        let (units, max, hint) = match name {
+            "drift" => (
+                &[("ppm", 1.0), ("%", 1e4)][..],
+                1e6,
+                "expected a rate below 100%, such as 500ppm or -2%",
+            ),
+            _ => (
+                TIME_UNITS,
+                TEN_YEARS_MS,
+                "expected an offset from 1ms to 10 years, such as 200ms or -1.5s",
+            ),
+        };
+        let parse = |text| {
+            quantity(text, units).filter(|value| (1.0..max).contains(&value.abs())).ok_or(hint)
+        };
+        clock.amount = amount.map(parse).transpose()?;
     }
+    adapt(clock, args, target)
 }
 
-/// How clocks are to be moved: drawn as far as the user does not say.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-struct Wanted {
-    kind: Option<Kind>,
-    /// Milliseconds; for a drift parts per million.
+#[derive(Default)]
+struct Clock {
+    /// One of [`OPTIONS`], or random.
+    change: Option<&'static str>,
+    /// Milliseconds, or parts per million for a drift. Random if absent.
     amount: Option<f64>,
-}
-
-impl Wanted {
-    /// Reads `jump` or `jump=-600s`; `None` if it is no motion.
-    fn parse(text: &str) -> Option<Result<Self, Mistake>> {
-        let (word, amount) = match text.split_once('=') {
-            Some((word, amount)) => (word, Some(amount)),
-            None => (text, None),
-        };
-        let kind = KINDS.into_iter().find(|kind| kind.word() == word);
-        let Some(kind) = kind else {
-            let hint = || suggest(word, MOTIONS.map(|(word, _)| word));
-            return amount.map(|_| Err(Mistake::new(text, format!("no such motion; {}", hint()))));
-        };
-        let amount = match (amount.map(|amount| parse_amount(kind, amount)), kind) {
-            (None, _) => None,
-            (Some(None), Kind::Drift) => {
-                let problem = "how fast? for instance 500ppm or -2%, below 100%";
-                return Some(Err(Mistake::new(text, problem)));
-            }
-            (Some(None), _) => {
-                let problem = "how far? for instance 200ms, -1.5s or 10m, at most 10 years";
-                return Some(Err(Mistake::new(text, problem)));
-            }
-            (Some(amount), _) => amount,
-        };
-        Some(Ok(Self { kind: Some(kind), amount }))
-    }
-
-    fn draw(self, rng: &mut ChaCha8Rng) -> ClockChange {
-        let kind = self.kind.unwrap_or_else(|| KINDS[rng.random_range(0..KINDS.len())]);
-        let mut signed = |range: std::ops::Range<f64>| {
-            let sign = if rng.random_bool(0.5) { 1.0 } else { -1.0 };
-            self.amount.unwrap_or(sign * logarithmic(range, rng))
-        };
-        match kind {
-            Kind::Jump => ClockChange::Jump { offset_ms: whole(signed(OFFSET_MS)) },
-            Kind::Drift => ClockChange::Drift { rate_ppm: signed(RATE_PPM).round() },
-            Kind::Strobe => ClockChange::Strobe {
-                offset_ms: whole(signed(OFFSET_MS)),
-                period_ms: logarithmic(STROBE_PERIOD_MS, rng) as u64,
-            },
-            Kind::Scramble => ClockChange::Scramble {
-                max_ms: whole(signed(OFFSET_MS)).unsigned_abs(),
-                period_ms: logarithmic(SCRAMBLE_PERIOD_MS, rng) as u64,
-                seed: rng.random(),
-            },
-        }
-    }
-}
-
-fn whole(ms: f64) -> i64 {
-    ms.round() as i64
-}
-
-fn logarithmic(range: std::ops::Range<f64>, rng: &mut ChaCha8Rng) -> f64 {
-    rng.random_range(range.start.ln()..range.end.ln()).exp()
-}
-
-/// Milliseconds, or for a drift parts per million.
-fn parse_amount(kind: Kind, text: &str) -> Option<f64> {
-    /// Ten years.
-    const MS_MAX: f64 = 3.2e11;
-    let units: &[(&str, f64)] = match kind {
-        Kind::Drift => &[("ppm", 1.0), ("%", 1e4)],
-        _ => &[("ms", 1.0), ("s", 1e3), ("m", 6e4), ("h", 3.6e6)],
-    };
-    let max = if kind == Kind::Drift { 1e6 } else { MS_MAX };
-    let (number, factor) =
-        units.iter().find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, factor)))?;
-    let amount = number.parse::<f64>().ok()? * factor;
-    (amount.is_finite() && amount != 0.0 && amount.abs() < max).then_some(amount)
-}
-
-/// Moves the store's wall clocks.
-pub(crate) struct Clock {
-    wanted: Wanted,
-    target: Option<Target>,
-    claims: Claims,
-    agents: Agents,
-    /// For each node with a clock of its own, the machines that are not to be moved.
-    others: BTreeMap<String, BTreeSet<String>>,
-    /// What the clocks of such nodes said before they were moved.
-    before: BTreeMap<String, Told>,
-}
-
-/// What is done to the nodes of one injection, beside what [`Prey`] says.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct Motions {
-    motions: BTreeMap<String, ClockChange>,
-}
-
-impl Motions {
-    fn read(choice: &Choice) -> Result<Self, FaultError> {
-        serde_json::from_value(choice.what.clone())
-            .map_err(|error| FaultError::Unsupported(format!("not a choice of clocks: {error}")))
-    }
+    boot_ids: OnceCell<std::collections::BTreeMap<String, String>>,
 }
 
 impl Clock {
-    /// Words for help and completions.
-    pub(crate) const WORDS: [Word; 9] = with_targets(&MOTIONS);
-
-    /// Reads `MOTION`, `TARGET` or `MOTION:TARGET`.
-    pub(crate) fn parse(
-        text: Option<&str>,
-        nodes: &[String],
-        claims: &Claims,
-        agents: &Agents,
-    ) -> Result<Self, Mistake> {
-        let unknown = Unknown { problem: "no such motion", known: &MOTIONS };
-        let (wanted, target) =
-            words::read(text, &unknown, Wanted::parse, |word| Target::parse(word, nodes))?;
-        let wanted = wanted.unwrap_or_default();
-        Ok(Self {
-            wanted,
-            target,
-            claims: claims.clone(),
-            agents: agents.clone(),
-            others: BTreeMap::new(),
-            before: BTreeMap::new(),
-        })
+    fn draw_change(&self, rng: &mut ChaCha8Rng) -> ClockChange {
+        let change = self.change.unwrap_or(OPTIONS[rng.random_range(0..OPTIONS.len())].0);
+        let range = if change == "drift" { 100.0..90_000.0 } else { 10.0..600_000.0 };
+        let sign = if rng.random() { 1.0 } else { -1.0 };
+        let amount = self.amount.unwrap_or(sign * log_uniform(range, rng)).round();
+        match change {
+            "jump" => ClockChange::Jump { offset_ms: amount as i64 },
+            "drift" => ClockChange::Drift { rate_ppm: amount },
+            "strobe" => ClockChange::Strobe {
+                offset_ms: amount as i64,
+                period_ms: log_uniform(1.0..1000.0, rng) as u64,
+            },
+            _ => ClockChange::Scramble {
+                max_ms: amount.abs() as u64,
+                period_ms: log_uniform(50.0..1000.0, rng) as u64,
+                seed: rng.random::<u32>().into(),
+            },
+        }
     }
 
-    /// What a node's agent is to do: one that owns its clock moves that.
-    fn wall(&self, node: &str, motion: ClockChange) -> Option<Spec> {
-        let others = self.others.get(node)?.clone();
-        Some(Spec::SystemClock(SystemClock { others, motion }))
+    /// Builds the request to set a node's system clock. It lists the boot ids of the controller and
+    /// of all other nodes, so that the agent can refuse a clock that is in fact shared.
+    async fn system_clock(&self, node: &TargetNode, motion: ClockChange) -> Result<Spec> {
+        let names = node.cx.node_names();
+        let read =
+            |name| async move { sh(&**node.cx.remote(name)?, format!("cat {BOOT_ID}")).await };
+        let mut boot_ids = self.boot_ids.get_or_try_init(|| on_nodes(&names, read)).await?.clone();
+        boot_ids.remove(&node.name);
+        let mut others: BTreeSet<String> = boot_ids.into_values().collect();
+        others.extend(std::fs::read_to_string(BOOT_ID).map(|id| id.trim().to_owned()));
+        Ok(Spec::SystemClock(SystemClock { others, motion }))
     }
+}
 
-    /// What `date` says, past the agents, against clocks of machines having been moved, or not any more.
-    async fn doubts(
-        &self,
-        cx: &FaultContext,
-        nodes: &[String],
-        motions: &BTreeMap<String, ClockChange>,
-    ) -> Result<Vec<String>, FaultError> {
-        let own = nodes.iter().filter(|node| self.before.contains_key(*node));
-        let now = wall::ask(&cx.cluster, own).await?;
-        let doubts = now.into_iter().filter_map(|(node, now)| {
-            let doubt = wall::doubt(self.before[&node], now, motions.get(&node))?;
-            Some(format!("{node}: {doubt}"))
-        });
-        Ok(doubts.collect())
-    }
+fn change_for(node: &TargetNode) -> Result<ClockChange> {
+    Ok(serde_json::from_value(node.parameters["motions"][&node.name].clone())?)
+}
 
-    /// The nodes of a choice whose store is moved, process by process.
-    fn sharing(&self, choice: &Choice) -> Vec<String> {
-        let sharing = choice.nodes.iter().filter(|node| !self.others.contains_key(*node));
-        sharing.cloned().collect()
+/// Checks without the agent that the store's clock follows `change`, or is correct if it is `None`.
+async fn cross_check(
+    node: &TargetNode,
+    before: Option<&ClockReading>,
+    change: Option<ClockChange>,
+) -> Result<()> {
+    if let Some(before) = before {
+        return check_offset(before, &ClockReading::take(&*node.remote).await?, change.as_ref());
     }
+    // A patched process maps the agent's clock cell. A new program needs a moment to be patched.
+    eventually(SETTLE_TIME, || async {
+        for (pid, maps) in node.grep_processes("maps", r"/clock-[0-9-]*\.cell|\[stack\]").await? {
+            let patched = maps.iter().any(|line| line.contains(".cell"));
+            ensure!(patched || change.is_none(), "pid {pid} sees the true time");
+            ensure!(!patched || change.is_some(), "pid {pid} is still patched");
+        }
+        Ok(())
+    })
+    .await
+}
+
+fn check_offset(
+    before: &ClockReading,
+    now: &ClockReading,
+    change: Option<&ClockChange>,
+) -> Result<()> {
+    let elapsed = now.at.saturating_duration_since(before.at);
+    let offset = now.wall_ns - before.wall_ns - elapsed.as_nanos() as i64;
+    let error = (before.error + now.error + elapsed.mul_f64(RATE_TOLERANCE)).as_nanos() as i64;
+    let (min, max) = change.map_or(0..=0, |change| change.reach(elapsed)).into_inner();
+    let consistent = offset + error >= min && offset - error <= max;
+    let [offset, error, min, max] = [offset, error, min, max].map(|ns| ns as f64 / 1e6);
+    ensure!(
+        consistent,
+        "`date` moved by {offset:+.1} ± {error:.1} ms; expected {min:+.1} to {max:+.1} ms"
+    );
+    Ok(())
 }
 
 #[async_trait]
-impl Nemesis for Clock {
-    fn fault(&self) -> &str {
-        FAULT
+impl NodeFault for Clock {
+    /// The system clock before the injection, if that is the clock being changed.
+    type State = Option<ClockReading>;
+
+    fn disables_node(&self) -> bool {
+        false
     }
 
-    async fn prepare(&mut self, cx: &FaultContext) -> Result<(), FaultError> {
-        processes::control(cx)?;
-        self.agents.start(&cx.cluster).await?;
-        self.others = wall::others(cx).await?;
-        // Whether they may be set is for the machines themselves to say.
-        let motion = self.wanted.draw(&mut ChaCha8Rng::seed_from_u64(0));
-        let own = self
-            .others
-            .keys()
-            .filter_map(|node| Some((node.clone(), self.wall(node, motion.clone())?)));
-        self.agents.check(own.collect()).await
+    fn draw(&self, nodes: &[String], rng: &mut ChaCha8Rng) -> Value {
+        let changes: Value =
+            nodes.iter().map(|node| (node, json!(self.draw_change(rng)))).collect();
+        json!({ "motions": changes })
     }
 
-    async fn choose(
-        &mut self,
-        cx: &FaultContext,
-        rng: &mut ChaCha8Rng,
-    ) -> Result<Choice, FaultError> {
-        let mut choice = processes::choose(cx, self.target.as_ref(), &self.claims, rng).await?;
-        let motions: BTreeMap<&String, ClockChange> =
-            choice.nodes.iter().map(|node| (node, self.wanted.draw(rng))).collect();
-        choice.what["motions"] = serde_json::json!(motions);
-        Ok(choice)
-    }
-
-    async fn repeat(&mut self, cx: &FaultContext, earlier: &Choice) -> Result<Choice, FaultError> {
-        processes::repeat(cx, earlier, &self.claims).await
-    }
-
-    /// The nodes' own journals know it: a cell of shared memory, and who has it mapped.
-    fn undo(&self, _cx: &FaultContext, _choice: &Choice) -> Vec<(String, String)> {
-        Vec::new()
-    }
-
-    async fn inject(
-        &mut self,
-        cx: &FaultContext,
-        choice: &Choice,
-        name: &str,
-    ) -> Result<(), FaultError> {
-        let own = choice.nodes.iter().filter(|node| self.others.contains_key(*node));
-        self.before = wall::ask(&cx.cluster, own).await?;
-        let Motions { mut motions } = Motions::read(choice)?;
-        let specs = Prey::read(choice)?.processes.into_iter().filter_map(|(node, processes)| {
-            let motion = motions.remove(&node)?;
-            let spec = self.wall(&node, motion.clone()).unwrap_or_else(|| {
-                let processes = processes.into_iter().map(of_agent).collect();
-                Spec::Clock(Moving { processes, motion })
-            });
-            Some((node, spec))
-        });
-        self.agents.apply(name, specs.collect()).await
-    }
-
-    async fn evidence(
-        &mut self,
-        cx: &FaultContext,
-        choice: &Choice,
-        name: &str,
-    ) -> Result<Evidence, FaultError> {
-        let mut findings = Findings::of(&self.agents, name, &choice.nodes).await?;
-        // Past the agents: whether every process has a cell mapped. One that has just begun gets it.
-        let (mut without, sharing) = (Vec::new(), self.sharing(choice));
-        for look in 0..LOOKS {
-            if look > 0 {
-                tokio::time::sleep(LOOK_EVERY).await;
-            }
-            let cells = cells(cx, &sharing).await?;
-            without = cells.into_iter().filter(|has| has.cell.is_none()).collect();
-            if without.is_empty() {
-                break;
-            }
+    async fn check(&self, node: &TargetNode) -> Result<()> {
+        if !node.cx.own_clocks.contains(&node.name) {
+            return Ok(());
         }
-        let without = without.into_iter();
-        findings
-            .doubt(without.map(|has| format!("{}: pid {} sees the true time", has.node, has.pid)));
-        findings.doubt(self.doubts(cx, &choice.nodes, &Motions::read(choice)?.motions).await?);
-        Ok(findings.evidence())
+        let example = self.draw_change(&mut rand::SeedableRng::seed_from_u64(0));
+        node.agent.check(self.system_clock(node, example).await?).await
     }
 
-    async fn heal(
-        &mut self,
-        cx: &FaultContext,
-        choice: &Choice,
-        name: &str,
-    ) -> Result<Evidence, FaultError> {
-        let mut findings = Findings::default();
-        for (node, undone) in self.agents.undo(name, &choice.nodes).await {
-            match undone {
-                Ok(sight) => findings.add(node, sight),
-                Err(error) => findings.doubts.push(error.to_string()),
-            }
+    async fn inject(&self, node: &TargetNode, before: &mut Self::State) -> Result<()> {
+        let motion = change_for(node)?;
+        if !node.cx.own_clocks.contains(&node.name) {
+            return node
+                .apply(Spec::Clock(clock::Clock { processes: node.processes(), motion }))
+                .await;
         }
-        findings.doubt(self.doubts(cx, &choice.nodes, &BTreeMap::new()).await?);
-        findings.doubt(cells(cx, &self.sharing(choice)).await?.into_iter().filter_map(|has| {
-            Some(format!("{}: pid {} still has {} mapped", has.node, has.pid, has.cell?))
-        }));
-        if findings.doubts.is_empty() {
-            self.claims.release(&choice.nodes);
-        }
-        Ok(findings.evidence())
+        *before = Some(ClockReading::take(&*node.remote).await?);
+        node.apply(self.system_clock(node, motion).await?).await
     }
-}
 
-/// How often processes that have just begun are looked at again, and how far apart.
-const LOOKS: u32 = 20;
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-
-/// A process, and the cell it has mapped.
-struct Has {
-    node: String,
-    pid: u32,
-    cell: Option<String>,
-}
-
-/// Which cells the store's processes have mapped, as the nodes' own tools see it. Processes that have
-/// ended are absent.
-async fn cells(cx: &FaultContext, nodes: &[String]) -> Result<Vec<Has>, FaultError> {
-    let running = processes::list(cx, nodes).await?.into_iter().map(|(node, processes)| {
-        let mut script = String::from(
-            "look() { maps=$(cat /proc/$1/maps 2>/dev/null) && [ -n \"$maps\" ] || return 0
-             echo \"$1 $(echo \"$maps\" | sed -n 's|.*/\\(clock-[0-9-]*\\.cell\\).*|\\1|p')\"; }\n",
-        );
-        for process in processes {
-            let _ = writeln!(script, "look {}", process.pid);
-        }
-        (node, script)
-    });
-    let printed = all(on_each(&cx.cluster, running).await)?;
-    let mut found = Vec::new();
-    for (node, text) in printed {
-        for line in text.lines() {
-            let (pid, cell) = line.split_once(' ').unwrap_or((line, ""));
-            let cell = (!cell.trim().is_empty()).then(|| cell.trim().to_owned());
-            found.extend(pid.parse().ok().map(|pid| Has { node: node.clone(), pid, cell }));
-        }
+    async fn verify(&self, node: &TargetNode, before: &mut Self::State) -> Result<Observation> {
+        cross_check(node, before.as_ref(), Some(change_for(node)?)).await?;
+        node.observe().await
     }
-    Ok(found)
-}
 
-/// When this fault may have had the wall clocks of nodes wrong, and how far, as a history tells that
-/// ended at `end_ns`. Whatever stamps of theirs say of such times is to be read with that.
-pub fn wrong_times(episodes: &[Episode], end_ns: u64) -> BTreeMap<String, Vec<WrongTime>> {
-    let mut wrong: BTreeMap<String, Vec<WrongTime>> = BTreeMap::new();
-    let bit = |episode: &&Episode| episode.fault == FAULT && episode.effect() != Effect::Skipped;
-    for episode in episodes.iter().filter(bit) {
-        let healed = episode.healed.filter(|_| episode.is_healed());
-        let (from_ns, to_ns) = (episode.begin.time, healed.map_or(end_ns, |moment| moment.time));
-        for node in &episode.nodes {
-            let motion = episode.choice.get("motions").and_then(|motions| motions.get(node));
-            let Some((ahead_min_ns, ahead_max_ns)) =
-                motion.and_then(|motion| farthest(motion, to_ns.saturating_sub(from_ns)))
-            else {
-                continue;
-            };
-            let time = WrongTime { from_ns, to_ns, ahead_min_ns, ahead_max_ns };
-            wrong.entry(node.clone()).or_default().push(time);
-        }
+    async fn heal(&self, node: &TargetNode, before: &mut Self::State) -> Result<Observation> {
+        let observation = node.undo().await?;
+        cross_check(node, before.as_ref(), None).await?;
+        Ok(observation)
     }
-    wrong
-}
-
-/// How far ahead a clock is at least and at most that is moved for so long.
-fn farthest(motion: &Value, for_ns: u64) -> Option<(i64, i64)> {
-    let number = |name: &str| match motion.get(name)? {
-        Value::Int(whole) => Some(*whole as f64),
-        Value::Float(number) => Some(*number),
-        _ => None,
-    };
-    // Numbers too great become the greatest there are.
-    let ms = |name: &str| Some((number(name)? * 1e6) as i64);
-    Some(match motion.get("motion")?.as_str()? {
-        "drift" => {
-            let at_last = (number("rate_ppm")? * 1e-6 * for_ns as f64) as i64;
-            (at_last.min(0), at_last.max(0))
-        }
-        "scramble" => (-ms("max_ms")?, ms("max_ms")?),
-        _ => (ms("offset_ms")?, ms("offset_ms")?),
-    })
 }
 
 #[cfg(test)]
 mod tests {
-    use deposed_history::{Evidence as Sighting, Moment};
-    use rand::SeedableRng;
+    use std::time::{Duration, Instant};
 
     use super::*;
 
-    fn parse(text: &str) -> Result<(Wanted, Option<Target>), String> {
-        let nodes = ["n1", "n2", "n3"].map(str::to_owned);
-        let clock = Clock::parse(Some(text), &nodes, &Claims::default(), &Agents::default());
-        clock.map(|clock| (clock.wanted, clock.target)).map_err(|mistake| mistake.to_string())
-    }
-
-    /// A motion, a target, or both, in that order.
     #[test]
-    fn motions_and_targets() {
-        let jump = |amount| Wanted { kind: Some(Kind::Jump), amount };
-        assert_eq!(parse("jump"), Ok((jump(None), None)));
-        assert_eq!(parse("primaries"), Ok((Wanted::default(), Some(Target::Primaries))));
-        let nodes = Target::Nodes(vec!["n1".into(), "n3".into()]);
-        assert_eq!(parse("jump=-600s:n1+n3"), Ok((jump(Some(-600_000.0)), Some(nodes))));
-        let drift = Wanted { kind: Some(Kind::Drift), amount: Some(-20_000.0) };
-        assert_eq!(parse("drift=-2%:all"), Ok((drift, Some(Target::All))));
-    }
-
-    /// Each mistake is told with what was probably meant.
-    #[test]
-    fn mistakes() {
-        let said = |text: &str| parse(text).unwrap_err();
-        assert_eq!(said("jmp"), "`jmp`: no such motion; did you mean `jump`?");
-        assert_eq!(said("jmp:n1"), "`jmp`: no such motion; did you mean `jump`?");
-        assert_eq!(said("strob=1s"), "`strob=1s`: no such motion; did you mean `strobe`?");
-        assert!(said("primaris").contains("did you mean `primaries`?"));
-        for text in ["jump=600", "jump=0s", "jump=1y", "jump=", "jump=nans", "jump=9999999h"] {
-            assert!(said(text).contains("how far?"), "{text}");
+    fn measured_offsets_must_match_the_change_within_their_error() {
+        let before = ClockReading {
+            wall_ns: 0,
+            at: Instant::now(),
+            error: Duration::from_millis(4),
+            offset_ns: 0,
+        };
+        for (change, offsets_ms) in [
+            (None, [-20, -5, 5, 20]),
+            (Some(ClockChange::Jump { offset_ms: -600 }), [-620, -605, -600, 0]),
+            (Some(ClockChange::Strobe { offset_ms: 300, period_ms: 5 }), [-20, 0, 300, 320]),
+            (Some(ClockChange::Drift { rate_ppm: -50_000.0 }), [-120, -100, 0, 20]),
+        ] {
+            let accepted = offsets_ms.map(|ms| {
+                let now = ClockReading {
+                    wall_ns: (2000 + ms) * 1_000_000,
+                    at: before.at + Duration::from_secs(2),
+                    ..before
+                };
+                check_offset(&before, &now, change.as_ref()).is_ok()
+            });
+            assert_eq!(accepted, [false, true, true, false], "{change:?}");
         }
-        assert!(said("drift=1s").contains("how fast?"));
-        assert!(said("drift=-100%").contains("how fast?"));
-    }
-
-    /// What is said is done; what is not is drawn, in both directions, and the same for a seed.
-    #[test]
-    fn what_is_not_said_is_drawn() {
-        let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let said = Wanted { kind: Some(Kind::Jump), amount: Some(-600_000.0) };
-        assert_eq!(said.draw(&mut rng), ClockChange::Jump { offset_ms: -600_000 });
-        let drawn: Vec<ClockChange> = (0..200).map(|_| Wanted::default().draw(&mut rng)).collect();
-        let jumps = drawn.iter().filter_map(|motion| match motion {
-            ClockChange::Jump { offset_ms } => Some(*offset_ms),
-            _ => None,
-        });
-        assert!(jumps.clone().all(|ms| (9..=600_001).contains(&ms.abs())));
-        assert!(jumps.clone().any(|ms| ms < 0) && jumps.clone().any(|ms| ms > 0));
-        assert!(
-            jumps.clone().any(|ms| ms.abs() < 1000) && jumps.clone().any(|ms| ms.abs() > 10_000)
-        );
-        let again = |seed| Wanted::default().draw(&mut ChaCha8Rng::seed_from_u64(seed));
-        assert_eq!(again(3), again(3));
-    }
-
-    /// Every motion says how far it goes, until it was seen to be healed or else to the end.
-    #[test]
-    fn times_that_are_wrong() {
-        let moment = |time| Moment { position: 0, time };
-        let sighting =
-            |effect| Some(Sighting { effect, summary: String::new(), figures: Value::Nil });
-        let episode = |motion: ClockChange, healing| Episode {
-            fault: FAULT.into(),
-            id: 1,
-            lane: FAULT.into(),
-            choice: serde_json::json!({ "motions": { "n4": motion } }).into(),
-            nodes: vec!["n4".into()],
-            begin: moment(1_000),
-            applied: Some(moment(1_100)),
-            heal: Some(moment(1_900)),
-            healed: Some(moment(2_000)),
-            evidence: sighting(Effect::Proven),
-            healing: sighting(healing),
-        };
-        let told = |episode: Episode| {
-            let wrong = wrong_times(&[episode], 9_000);
-            let WrongTime { from_ns, to_ns, ahead_min_ns, ahead_max_ns } = wrong["n4"][0];
-            (from_ns, to_ns, ahead_min_ns, ahead_max_ns)
-        };
-        let jump = ClockChange::Jump { offset_ms: -5 };
-        let ahead = -5_000_000;
-        assert_eq!(told(episode(jump.clone(), Effect::Proven)), (1_000, 2_000, ahead, ahead));
-        assert_eq!(told(episode(jump.clone(), Effect::Indeterminate)).1, 9_000);
-        let drift = ClockChange::Drift { rate_ppm: 500_000.0 };
-        assert_eq!(told(episode(drift, Effect::Proven)), (1_000, 2_000, 0, 500));
-        let scramble = ClockChange::Scramble { max_ms: 3, period_ms: 1, seed: 1 };
-        assert_eq!(told(episode(scramble, Effect::Proven)), (1_000, 2_000, -3_000_000, 3_000_000));
-        let skipped =
-            Episode { evidence: sighting(Effect::Skipped), ..episode(jump, Effect::Skipped) };
-        assert!(wrong_times(&[skipped], 9_000).is_empty());
     }
 }

@@ -1,51 +1,34 @@
-//! How to hurt: faults, targets, schedules, evidence and healing.
+//! Fault injection: the built-in nemeses, their scheduling, their evidence and recovery.
+//!
+//! [`Nemeses`] turns a [`FaultPlan`](deposed_core::FaultPlan) into one lane per fault. A lane asks
+//! its [`Nemesis`](deposed_core::Nemesis) to inject, verify and heal, and records each step in the
+//! history. The built-in faults are applied by an agent on each node, which journals the undo first
+//! and runs it when the controller stops renewing its lease. Evidence is also collected over plain
+//! SSH, so that the agent is never the only source.
+//!
+//! The user's reference is `harness/docs/faults.md`.
 
 mod agents;
-mod claims;
 mod clock;
-mod damage;
-mod disk_full;
-mod disk_trouble;
-mod fanout;
-mod findings;
-mod firewall;
-mod grudge;
-mod heal;
-mod injections;
-mod journal;
-mod kill;
-mod lane;
-mod limit;
+mod command;
+mod disk;
+mod evidence;
+mod kind;
 mod machine;
-mod mistake;
-mod packets;
-mod partition;
-mod pause;
-mod power_cut;
-mod preset;
-mod processes;
-mod program;
+mod network;
+mod node_fault;
+mod process;
+mod recovery;
 mod registry;
-mod restart;
 mod schedule;
-mod slow;
-mod spec;
-mod supervisor;
+mod syntax;
 mod target;
-mod wall;
-mod words;
 
 pub use agents::Agents;
-pub use claims::Claims;
-pub use clock::wrong_times;
-pub use grudge::{Grudge, Partition, Shape};
-pub use heal::{heal_all, heal_run};
-pub use injections::{Injection, Injections};
-pub use journal::{Entry, Journal, Undo, pending};
-pub use lane::{LaneOptions, lanes};
-pub use mistake::Mistake;
-pub use preset::Preset;
+pub use kind::{Exclusion, FaultArgs, NemesisKind, SharedState};
+pub use recovery::heal_all;
 pub use registry::Nemeses;
-pub use schedule::Timing;
-pub use spec::{KINDS, Kind, Kind as NemesisKind, LaneSpec, may_give_up, parse};
+pub use schedule::preset::Preset;
 pub use target::Target;
+
+type Result<T, E = deposed_core::FaultError> = std::result::Result<T, E>;

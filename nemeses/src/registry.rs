@@ -1,62 +1,81 @@
-//! The registry of fault kinds.
+//! The registry of fault kinds, which validates a fault plan and builds its lanes.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use deposed_core::{FaultContext, FaultError, FaultPlan, Lane, SCHEDULE_FILE, System};
+use deposed_core::{
+    FaultContext, FaultError, FaultPlan, Lane, Nemesis, Node, SCHEDULE_FILE, System,
+};
 
-use crate::{Injection, Injections, Journal, KINDS, Kind, LaneOptions, LaneSpec, Preset, Timing};
+use crate::kind::{FaultArgs, NemesisKind, SharedState};
+use crate::schedule::lane::{Coordinator, Fault, FaultLane};
+use crate::schedule::preset::Preset;
+use crate::schedule::timing::Timing;
+use crate::syntax::{split, unknown};
+use crate::{Result, clock, command, disk, machine, network, process};
 
-/// The fault kinds that a run can name.
+/// The fault kinds that a run can name, in addition to those that its system defines.
 #[derive(Clone)]
-pub struct Nemeses(&'static [Kind]);
-
-fn specs(plan: &FaultPlan, nodes: &[String]) -> Result<Vec<LaneSpec>, Vec<String>> {
-    let text = replay(plan).map_or(plan.faults.join(","), |all| Injections::lanes(&all));
-    crate::parse(&Preset::named(&text).map_or(text.clone(), Preset::faults), nodes)
-        .map_err(|errors| errors.iter().map(ToString::to_string).collect())
+pub struct Nemeses {
+    kinds: Vec<NemesisKind>,
 }
 
-fn replay(plan: &FaultPlan) -> Option<Vec<Injection>> {
-    let all = plan.schedule.clone()?.into_iter();
-    Some(
-        all.map(|i| Injection {
-            at_ms: i.at_ms,
-            hold_ms: i.duration_ms,
-            lane: i.fault,
-            choice: i.choice,
-        })
-        .collect(),
-    )
+impl Default for Nemeses {
+    fn default() -> Self {
+        Self::builtin()
+    }
 }
 
 impl Nemeses {
-    /// Returns the built-in faults.
+    /// Returns a registry of the built-in faults.
     pub fn builtin() -> Self {
-        Self(&KINDS)
+        let kinds = [
+            network::kinds(),
+            process::kinds(),
+            vec![clock::kind()],
+            disk::kinds(),
+            machine::kinds(),
+        ];
+        Self { kinds: kinds.concat() }
+    }
+
+    /// Adds a kind of fault, replacing any with the same name.
+    pub fn register(&mut self, kind: NemesisKind) {
+        self.kinds.retain(|known| known.name != kind.name);
+        self.kinds.push(kind);
     }
 
     /// Returns the registered kinds.
-    pub fn kinds(&self) -> &[Kind] {
-        self.0
+    pub fn kinds(&self) -> &[NemesisKind] {
+        &self.kinds
     }
 
-    /// Checks a plan and returns the names of its faults, or every error.
+    /// Resolves a former fault name to the one that histories use.
+    pub fn canonical_name(name: &str) -> &str {
+        if name == "power-cut" { "disk-power-loss" } else { name }
+    }
+
+    /// Checks a plan without touching any node, and returns the names of its faults.
+    ///
+    /// # Errors
+    /// Returns every error in the plan's specifications, timing and schedule.
     pub fn validate(
         &self,
         plan: &FaultPlan,
-        nodes: &[String],
+        nodes: &[Node],
         system: &dyn System,
-        _time_limit: Duration,
+        time_limit: Duration,
     ) -> Result<Vec<String>, Vec<String>> {
-        let name = |spec: &LaneSpec| match spec.unsupported(system) {
-            Some(error) => Err(vec![error.to_string()]),
-            None => Ok(spec.kind.name.to_owned()),
-        };
-        specs(plan, nodes)?.iter().map(name).collect()
+        let (faults, _) = self.resolve(plan, nodes, system, time_limit, &SharedState::default())?;
+        Ok(faults.into_iter().map(|fault| fault.kind.name).collect())
     }
 
-    /// Prepares the lanes of a run.
+    /// Builds and prepares the lanes of a run, which record their schedule in `run_dir`. Call this
+    /// after [`heal_all`](crate::heal_all) and before the system is set up.
+    ///
+    /// # Errors
+    /// If a node is unreachable, or [`FaultError::Unsupported`] if a fault cannot work here.
     pub async fn lanes(
         &self,
         plan: &FaultPlan,
@@ -64,22 +83,127 @@ impl Nemeses {
         seed: u64,
         time_limit: Duration,
         run_dir: &Path,
-    ) -> Result<Vec<Box<dyn Lane>>, FaultError> {
-        let io = |error: std::io::Error| FaultError::Unsupported(error.to_string());
-        let specs = specs(plan, &crate::target::node_names(cx))
+    ) -> Result<Vec<Box<dyn Lane>>> {
+        let shared = SharedState::default();
+        let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
+        let (faults, timing) = self
+            .resolve(plan, &nodes, &*cx.system, time_limit, &shared)
             .map_err(|errors| FaultError::Unsupported(errors.join("; ")))?;
-        let mut timing =
-            Preset::named(&plan.faults.join(",")).map_or(Timing::default(), |p| p.timing);
-        timing.every = plan.interval.unwrap_or(timing.every);
-        timing.hold = plan.duration.unwrap_or(timing.hold);
-        let options = LaneOptions {
+        let path = run_dir.join(SCHEDULE_FILE);
+        let file = std::fs::File::create(&path).map_err(|error| {
+            FaultError::Unsupported(format!("cannot create {}: {error}", path.display()))
+        })?;
+        let coordinator = Arc::new(Coordinator::new(
+            cx.clone(),
+            shared.agents,
             timing,
-            time_limit: Some(time_limit),
-            seed,
-            journal: Journal::open(&run_dir.join(Journal::NAME)).map_err(io)?,
-            injections: Injections::create(&run_dir.join(SCHEDULE_FILE)).map_err(io)?,
-            repeat: replay(plan),
+            plan.schedule.clone(),
+            file,
+        ));
+        let mut lanes: Vec<Box<dyn Lane>> = Vec::new();
+        for (index, mut fault) in (0..).zip(faults) {
+            fault.nemesis.prepare(cx).await.map_err(|error| fault.qualify(error))?;
+            lanes.push(Box::new(FaultLane::new(fault, coordinator.clone(), index, seed)));
+        }
+        Ok(lanes)
+    }
+
+    /// Builds and prepares the nemesis for one specification, for use without a lane.
+    ///
+    /// # Errors
+    /// The reason why the fault is not available on this cluster and system.
+    pub async fn prepare(
+        &self,
+        spec: &str,
+        cx: &FaultContext,
+        shared: &SharedState,
+    ) -> Result<Box<dyn Nemesis>> {
+        let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
+        let mut fault =
+            self.parse(spec, &nodes, &*cx.system, shared).map_err(FaultError::Unsupported)?;
+        fault.nemesis.prepare(cx).await?;
+        Ok(fault.nemesis)
+    }
+
+    fn resolve(
+        &self,
+        plan: &FaultPlan,
+        nodes: &[Node],
+        system: &dyn System,
+        time_limit: Duration,
+        shared: &SharedState,
+    ) -> Result<(Vec<Fault>, Timing), Vec<String>> {
+        let list = plan.faults.join(",");
+        let preset = Preset::named(&list);
+        let specs: Vec<&str> = match (&plan.schedule, preset) {
+            _ if plan.is_empty() => Vec::new(),
+            (Some(schedule), _) => schedule.iter().map(|injection| &*injection.fault).collect(),
+            (None, Some(preset)) => preset.faults.to_vec(),
+            (None, None) => list.split(',').map(str::trim).collect(),
         };
-        crate::lanes(&specs, cx, &options).await
+        let (mut faults, mut errors) = (Vec::new(), Vec::new());
+        for (index, spec) in specs.iter().enumerate() {
+            if specs[..index].contains(spec) {
+                errors.extend(plan.schedule.is_none().then(|| format!("`{spec}` is listed twice")));
+                continue;
+            }
+            match self.parse(spec, nodes, system, shared) {
+                Ok(fault) => faults.push(fault),
+                Err(error) => errors.push(format!("`{spec}`: {error}")),
+            }
+        }
+        let mut scheduled = plan.schedule.iter().flatten().flat_map(|entry| &entry.choice.nodes);
+        if let Some(name) = scheduled.find(|name| nodes.iter().all(|node| *node.name != **name)) {
+            errors.push(format!("the schedule names {name}, which is not a node of this cluster"));
+        }
+        let timing =
+            Timing::new(plan, preset, faults.len() as u32, time_limit, system.info().failover_time);
+        if plan.schedule.is_none() && !faults.is_empty() {
+            errors.extend(timing.validate().err());
+        }
+        if errors.is_empty() { Ok((faults, timing)) } else { Err(errors) }
+    }
+
+    fn parse(
+        &self,
+        spec: &str,
+        nodes: &[Node],
+        system: &dyn System,
+        shared: &SharedState,
+    ) -> Result<Fault, String> {
+        let (head, qualifier) = split(spec, '@');
+        let (name, argument) = split(head, ':');
+        if name == "none" || Preset::named(name).is_some() {
+            return Err(format!("`{name}` cannot be combined with other faults or arguments"));
+        }
+        let custom: Vec<_> = system.custom_faults().iter().map(command::kind).collect();
+        let kinds = || custom.iter().chain(&self.kinds);
+        let kind = kinds()
+            .find(|kind| kind.name == Self::canonical_name(name))
+            .ok_or_else(|| unknown("fault", name, kinds().map(|kind| &*kind.name)))?;
+        let nemesis = (kind.build)(&FaultArgs { argument, qualifier, nodes, system, shared })?;
+
+        let info = system.info();
+        let words = || {
+            argument.unwrap_or_default().split([':', '+', '/']).flat_map(|word| word.split(".."))
+        };
+        let names_primaries = words().any(|word| word == "primaries");
+        if names_primaries && system.primaries().is_none() {
+            return Err(format!(
+                "{} cannot report its leader; add [primaries] to its description",
+                info.name
+            ));
+        }
+        if kind.destroys_data && info.attached && !info.allow_data_loss {
+            return Err("this fault can destroy the data of the attached store; pass --allow-data-loss to consent".into());
+        }
+        let names_nodes = words().any(|word| nodes.iter().any(|node| *node.name == *word));
+        Ok(Fault {
+            spec: spec.to_owned(),
+            kind: kind.clone(),
+            nemesis,
+            names_nodes,
+            names_primaries,
+        })
     }
 }

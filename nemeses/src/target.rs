@@ -1,247 +1,145 @@
-//! Which nodes a fault hits: a word, resolved to names at the moment of injection.
+//! Symbolic fault targets, which are resolved to nodes at the moment of injection.
 
-use std::time::Duration;
+use std::fmt;
 
-use deposed_core::{FaultContext, FaultError};
+use deposed_core::{ClusterView, TargetBias};
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
-use crate::claims::Claims;
-use crate::mistake::{Mistake, node_list};
+use crate::syntax::{Keyword, node_list};
 
-/// How long the system may take to say who leads.
-const PRIMARIES_WITHIN: Duration = Duration::from_secs(5);
-
-/// A symbolic target.
+/// A rule for selecting the nodes of an injection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
-    /// A node at random.
+    /// One random node.
     One,
-    /// As many nodes at random as a majority can do without: 1 of 3, 2 of 5.
+    /// A random largest minority: 1 of 3, 2 of 5.
     Minority,
-    /// The smallest majority, at random: 2 of 3, 3 of 5.
+    /// A random smallest majority: 2 of 3, 3 of 5.
     Majority,
-    /// Those that claim to lead.
+    /// The nodes that claim to be leader.
     Primaries,
     /// Every node.
     All,
-    /// These.
+    /// The named nodes.
     Nodes(Vec<String>),
 }
 
-/// How many nodes of `n` can be missing while a majority remains.
+/// Returns the size of the largest minority of `n` nodes.
 pub(crate) const fn minority(n: usize) -> usize {
     n.saturating_sub(1) / 2
 }
 
-/// How many nodes of `n` are a majority.
+/// Returns the size of the smallest majority of `n` nodes.
 pub(crate) const fn majority(n: usize) -> usize {
     n / 2 + 1
 }
 
 impl Target {
-    /// The words and what they mean, for help and completions.
-    pub const WORDS: [(&str, &str); 5] = [
-        ("one", "a node at random"),
-        ("minority", "as many as a majority can do without: 1 of 3, 2 of 5"),
+    /// The target keywords and their descriptions.
+    pub const KEYWORDS: [Keyword; 5] = [
+        ("one", "one random node"),
+        ("minority", "the largest minority: 1 of 3, 2 of 5"),
         ("majority", "the smallest majority: 2 of 3, 3 of 5"),
-        ("primaries", "those that claim to lead"),
+        ("primaries", "the nodes that claim to be leader"),
         ("all", "every node"),
     ];
+    const SYMBOLIC: [Self; 5] =
+        [Self::One, Self::Minority, Self::Majority, Self::Primaries, Self::All];
 
-    /// Reads a word, or names of nodes joined by `+`.
-    pub(crate) fn parse(word: &str, nodes: &[String]) -> Result<Self, Mistake> {
-        let target = match word {
-            "one" => Self::One,
-            "minority" => Self::Minority,
-            "majority" => Self::Majority,
-            "primaries" => Self::Primaries,
-            "all" => Self::All,
-            _ => Self::Nodes(node_list(word, nodes, &Self::WORDS.map(|(word, _)| word))?),
-        };
-        match target.impossible(nodes.len()) {
-            Some(reason) => Err(Mistake::new(word, reason)),
-            None => Ok(target),
+    /// Parses a keyword, or names from `nodes` joined by `+`.
+    pub fn parse(text: &str, nodes: &[String]) -> Result<Self, String> {
+        match Self::SYMBOLIC.into_iter().find(|target| target.to_string() == text) {
+            Some(Self::Minority) if nodes.len() < 3 => {
+                Err(format!("a minority needs at least 3 nodes, not {}", nodes.len()))
+            }
+            Some(target) => Ok(target),
+            None => node_list(text, nodes, &Self::KEYWORDS.map(|word| word.0)).map(Self::Nodes),
         }
     }
 
-    /// Why this target never hits anything in a cluster of `n` nodes, if so.
-    fn impossible(&self, n: usize) -> Option<String> {
-        (*self == Self::Minority && minority(n) == 0)
-            .then(|| format!("{n} nodes have no minority; it takes 3"))
+    /// Draws a target that is possible in `view`, weighted by its bias.
+    pub fn draw(view: &ClusterView, rng: &mut ChaCha8Rng) -> Self {
+        let weights = match view.bias {
+            TargetBias::Leader => [0, 0, 0, 1, 0],
+            TargetBias::KeepQuorum => [4, 4, 1, 30, 1],
+            TargetBias::Any => [3, 2, 1, 3, 1],
+        };
+        let possible = |(target, _): &(Self, u32)| match target {
+            Self::Minority => view.nodes.len() >= 3,
+            Self::Primaries => view.primaries.iter().any(|node| view.available.contains(node)),
+            _ => true,
+        };
+        let candidates: Vec<_> = Self::SYMBOLIC.into_iter().zip(weights).filter(possible).collect();
+        candidates.choose_weighted(rng, |entry| entry.1).map_or(Self::One, |entry| entry.0.clone())
     }
 
-    /// One of the targets that make sense here, a leader or a single node more often than most.
-    pub(crate) fn draw(n: usize, primaries: bool, rng: &mut ChaCha8Rng) -> Self {
-        let weighted = [(Self::One, 3), (Self::Minority, 2), (Self::Majority, 1), (Self::All, 1)]
-            .into_iter()
-            .chain(primaries.then_some((Self::Primaries, 3)))
-            .filter(|(target, _)| target.impossible(n).is_none())
-            .collect::<Vec<_>>();
-        let (target, _) = weighted
-            .choose_weighted(rng, |(_, weight)| *weight)
-            .expect("one and all are always possible, and no weight is zero");
-        target.clone()
-    }
-
-    /// The word the user would write for it.
-    pub(crate) fn word(&self) -> String {
+    /// Selects nodes among the available ones, sorted by name. There may be fewer than requested.
+    pub fn select(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Vec<String> {
+        let mut nodes = view.available.clone();
+        nodes.shuffle(rng);
         match self {
-            Self::One => "one".into(),
-            Self::Minority => "minority".into(),
-            Self::Majority => "majority".into(),
-            Self::Primaries => "primaries".into(),
-            Self::All => "all".into(),
-            Self::Nodes(names) => names.join("+"),
+            Self::One => nodes.truncate(1),
+            Self::Minority => nodes.truncate(minority(view.nodes.len())),
+            Self::Majority => nodes.truncate(majority(view.nodes.len())),
+            Self::Primaries => nodes.retain(|node| view.primaries.contains(node)),
+            Self::Nodes(names) => nodes.retain(|node| names.contains(node)),
+            Self::All => {}
         }
-    }
-
-    /// The nodes to hit among those that are `free`, given who leads. Sorted; empty if there is
-    /// nothing to hit. When too few are free, all of them are hit.
-    pub(crate) fn pick(
-        &self,
-        nodes: &[String],
-        free: &[String],
-        primaries: &[String],
-        rng: &mut ChaCha8Rng,
-    ) -> Vec<String> {
-        let some = |count: usize, rng: &mut ChaCha8Rng| {
-            let mut shuffled = free.to_vec();
-            shuffled.shuffle(rng);
-            shuffled.truncate(count);
-            shuffled
-        };
-        let these = |wanted: &[String]| {
-            free.iter().filter(|name| wanted.contains(name)).cloned().collect::<Vec<_>>()
-        };
-        let mut picked = match self {
-            Self::One => some(1, rng),
-            Self::Minority => some(minority(nodes.len()), rng),
-            Self::Majority => some(majority(nodes.len()), rng),
-            Self::All => free.to_vec(),
-            Self::Primaries => these(primaries),
-            Self::Nodes(names) => these(names),
-        };
-        picked.sort();
-        picked
+        nodes.sort();
+        nodes
     }
 }
 
-/// Chooses nodes that no other fault claims, and claims them; without a target, draws one. Where a leader was
-/// drawn and none is free, or known, any free node will do.
-pub(crate) async fn claim(
-    cx: &FaultContext,
-    target: Option<&Target>,
-    claims: &Claims,
-    rng: &mut ChaCha8Rng,
-) -> Result<(Target, Vec<String>), FaultError> {
-    let drawn =
-        || Target::draw(cx.cluster.nodes().count(), cx.system.db().primaries().is_some(), rng);
-    let mut wanted = target.cloned().unwrap_or_else(drawn);
-    let mut picked = claim_these(cx, &wanted, claims, rng).await;
-    if let (None, Target::Primaries, Err(FaultError::Nothing(_))) = (target, &wanted, &picked) {
-        wanted = Target::One;
-        picked = claim_these(cx, &wanted, claims, rng).await;
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::One => "one",
+            Self::Minority => "minority",
+            Self::Majority => "majority",
+            Self::Primaries => "primaries",
+            Self::All => "all",
+            Self::Nodes(names) => return f.write_str(&names.join("+")),
+        })
     }
-    Ok((wanted, picked?))
-}
-
-/// Chooses nodes for a target that no other fault claims, and claims them.
-async fn claim_these(
-    cx: &FaultContext,
-    target: &Target,
-    claims: &Claims,
-    rng: &mut ChaCha8Rng,
-) -> Result<Vec<String>, FaultError> {
-    let nodes = node_names(cx);
-    let leaders = match target {
-        Target::Primaries => primaries(cx).await?,
-        _ => Vec::new(),
-    };
-    let picked = claims.take(&nodes, |free| target.pick(&nodes, free, &leaders, rng));
-    if picked.is_empty() {
-        return Err(FaultError::Nothing(match target {
-            Target::Primaries => "no free node claims to lead".to_owned(),
-            _ => format!("no node is free for `{}`", target.word()),
-        }));
-    }
-    Ok(picked)
-}
-
-/// The nodes that claim to lead, by name, or why nobody can be asked.
-pub(crate) async fn primaries(cx: &FaultContext) -> Result<Vec<String>, FaultError> {
-    let Some(primaries) = cx.system.db().primaries() else {
-        let system = cx.system.name();
-        return Err(FaultError::Unsupported(format!("{system} does not say who leads")));
-    };
-    let asked = tokio::time::timeout(PRIMARIES_WITHIN, primaries.primaries(&cx.cluster));
-    let leaders = asked.await.map_err(|_| {
-        FaultError::Nothing(format!("nobody said within {PRIMARIES_WITHIN:?} who leads"))
-    })??;
-    Ok(leaders.iter().map(|primary| primary.node.name.to_string()).collect())
-}
-
-/// Every node of the cluster, by name, in the order of the inventory.
-pub(crate) fn node_names(cx: &FaultContext) -> Vec<String> {
-    cx.cluster.nodes().map(|node| node.name.to_string()).collect()
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
+pub(crate) mod tests {
     use rand::SeedableRng;
 
     use super::*;
 
-    fn names(n: usize) -> Vec<String> {
-        (1..=n).map(|i| format!("n{i}")).collect()
+    /// Returns a healthy cluster of `n` nodes that `n1` leads.
+    pub(crate) fn view(n: usize, bias: TargetBias) -> ClusterView {
+        let nodes: Vec<String> = (1..=n).map(|i| format!("n{i}")).collect();
+        ClusterView { available: nodes.clone(), primaries: nodes[..1].to_vec(), nodes, bias }
     }
 
-    /// Whatever the size of the cluster, each target hits as many nodes as it says, and every node
-    /// sooner or later.
     #[test]
-    fn targets_hit_as_many_as_they_say() {
-        let mut rng = ChaCha8Rng::seed_from_u64(1);
+    fn targets_select_the_stated_number_of_available_nodes() {
+        let rng = &mut ChaCha8Rng::seed_from_u64(1);
         for n in 1..=9 {
-            let nodes = names(n);
-            let leader = [nodes[n / 2].clone()];
-            let mut seen: BTreeSet<String> = BTreeSet::new();
-            for _ in 0..200 {
-                let mut hit = |target: Target| target.pick(&nodes, &nodes, &leader, &mut rng);
-                assert_eq!(hit(Target::One).len(), 1);
-                assert_eq!(hit(Target::Majority).len(), n / 2 + 1);
-                assert_eq!(hit(Target::All), nodes);
-                assert_eq!(hit(Target::Primaries), leader);
-                assert_eq!(hit(Target::Minority).len(), (n - 1) / 2);
-                seen.extend(hit(Target::One));
-            }
-            assert_eq!(seen.len(), n);
+            let mut view = view(n, TargetBias::Any);
+            let sizes = Target::SYMBOLIC.map(|target| target.select(&view, rng).len());
+            assert_eq!(sizes, [1, (n - 1) / 2, n / 2 + 1, 1, n]);
+            let locked = view.available.remove(0);
+            assert!(Target::SYMBOLIC.iter().all(|t| !t.select(&view, rng).contains(&locked)));
         }
     }
 
-    /// Nodes another fault holds are left alone.
     #[test]
-    fn only_free_nodes_are_hit() {
-        let nodes = names(3);
-        let mut rng = ChaCha8Rng::seed_from_u64(1);
-        assert_eq!(Target::All.pick(&nodes, &nodes[1..], &[], &mut rng), nodes[1..]);
-        assert_eq!(Target::Majority.pick(&nodes, &nodes[2..], &[], &mut rng), nodes[2..]);
-        assert!(Target::Primaries.pick(&nodes, &nodes[1..], &nodes[..1], &mut rng).is_empty());
-        assert!(Target::One.pick(&nodes, &[], &[], &mut rng).is_empty());
-    }
-
-    /// A mix never draws what is impossible, and draws everything else.
-    #[test]
-    fn a_mix_draws_what_is_possible() {
-        let mut rng = ChaCha8Rng::seed_from_u64(7);
-        let mut drawn = |n, primaries| {
-            (0..300)
-                .map(|_| Target::draw(n, primaries, &mut rng).word())
-                .collect::<BTreeSet<String>>()
+    fn default_draws_favour_the_leader_and_keep_a_quorum() {
+        let rng = &mut ChaCha8Rng::seed_from_u64(7);
+        let mut count = |view: ClusterView, targets: &[Target]| {
+            (0..1000).filter(|_| targets.contains(&Target::draw(&view, rng))).count()
         };
-        assert_eq!(drawn(5, true).len(), 5);
-        assert!(!drawn(2, true).contains("minority"));
-        assert!(!drawn(3, false).contains("primaries"));
+        let outage = [Target::Majority, Target::All];
+        assert_eq!(count(view(5, TargetBias::Leader), &[Target::Primaries]), 1000);
+        assert!(count(view(5, TargetBias::KeepQuorum), &[Target::Primaries]) > 650);
+        assert!(count(view(5, TargetBias::KeepQuorum), &outage) < 80);
+        assert!(count(view(5, TargetBias::Any), &outage) > 150);
+        let leaderless = ClusterView { primaries: vec![], ..view(2, TargetBias::Any) };
+        assert_eq!(count(leaderless, &[Target::Primaries, Target::Minority]), 0);
     }
 }

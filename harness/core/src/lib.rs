@@ -7,7 +7,6 @@ mod cluster;
 mod endpoint;
 pub mod generator;
 mod lane;
-mod legacy;
 mod machine;
 mod nemesis;
 pub mod plan;
@@ -26,9 +25,10 @@ pub use cluster::{Cluster, Node};
 pub use endpoint::{ClientKind, Endpoint, EndpointConfig, NodeStatus, Probe, ReadRecords};
 pub use generator::{Context, Generator, Next, Thread};
 pub use lane::{EventSender, Lane, NemesisEvent, NotRecorded, Stop, StopSender};
-pub use legacy::ProcessControl;
 pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};
-pub use nemesis::{Choice, Effect, Evidence, FaultContext, FaultError, Nemesis};
+pub use nemesis::{
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, TargetBias,
+};
 pub use records::{NodeClock, Records, WrongTime};
 pub use remote::{Command, LineChannel, Output, Remote, RemoteError};
 pub use remote_clock::ClockReading;

@@ -1,117 +1,57 @@
-//! A kind of fault.
+//! The [`Nemesis`] trait: choosing, injecting, verifying and healing one kind of fault.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 pub use deposed_history::Effect;
+use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, MachineError, RemoteError, System, SystemError};
+use crate::{Cluster, MachineError, Remote, RemoteError, System, SystemError};
 
-/// What was seen of a fault or of its healing.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Evidence {
-    /// The conclusion.
-    pub effect: Effect,
-    /// For people, with figures: `1,204 packets dropped`, `state T`, `all pairs reachable`.
-    pub summary: String,
-    /// For machines: the figures by node.
-    #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
-    pub figures: serde_json::Value,
-}
-
-/// What a fault may use.
-#[derive(Clone)]
-pub struct FaultContext {
-    /// The nodes.
-    pub cluster: Cluster,
-    /// The system under test.
-    pub system: Arc<dyn System>,
-    /// The nodes whose machine shares its clock with nobody, as the user says: there it may be set.
-    pub own_clocks: BTreeSet<String>,
-}
-
-/// What was chosen for one injection, as data: recorded before anything is touched.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Choice {
-    /// The nodes it touches, by name, sorted.
-    pub nodes: Vec<String>,
-    /// Everything the fault needs to apply and undo it, in its own shape: a grudge, pids.
-    pub what: serde_json::Value,
-}
-
-/// Why a fault could not be injected or healed.
-#[derive(Debug, Clone, thiserror::Error)]
-pub enum FaultError {
-    /// A command on a node failed.
-    #[error(transparent)]
-    Remote(#[from] RemoteError),
-    /// The system could not be asked or started.
-    #[error(transparent)]
-    System(#[from] SystemError),
-    /// A machine could not be held, or not be looked at.
-    #[error(transparent)]
-    MachineControl(#[from] MachineError),
-    /// There is nothing to hit just now; says what was looked for.
-    #[error("nothing to hit: {0}")]
-    Nothing(String),
-    /// The run is over and the fault was not seen to be gone.
-    #[error(
-        "{fault} may still be in force on {nodes}; the nodes undo it by themselves when their lease \
-         runs out, and `deposed heal` does it now"
-    )]
-    InForce {
-        /// The name of the injection.
-        fault: String,
-        /// Where, by name.
-        nodes: String,
-    },
-    /// The fault makes no sense on this cluster or system; says why and what would mend it.
-    #[error("{0}")]
-    Unsupported(String),
-}
-
-/// One kind of fault. It is injected, held, proven, and healed by its lane; at most one injection
-/// of a lane is in force at a time. After a successful [`Nemesis::choose`], [`Nemesis::heal`] is
-/// always called, even if nothing was applied.
+/// A fault injector. Its lane calls `choose`, `inject`, `verify` (twice) and `heal`, for one
+/// injection at a time. After `inject`, successful or not, `heal` is always called.
+///
+/// The `name` of an injection, such as `partition-3`, is unique in the run and safe as a file name.
 #[async_trait]
-pub trait Nemesis: Send {
-    /// Its name: `partition`, `kill`, `pause`.
-    fn fault(&self) -> &str;
-
-    /// Looks once, before the system is set up, at what it will need on the nodes, and refuses with
-    /// [`FaultError::Unsupported`] where it cannot work.
+pub trait Nemesis: Send + Sync {
+    /// Checks the nodes before the system is set up, without changing the store or its data.
+    ///
+    /// # Errors
+    /// [`FaultError::Unsupported`] if the fault cannot work on this cluster.
     async fn prepare(&mut self, _cx: &FaultContext) -> Result<(), FaultError> {
         Ok(())
     }
 
-    /// Looks once, when the system serves and before any fault is in force, at what its evidence will
-    /// be compared with.
+    /// Inspects the running system once, before any fault is injected.
     async fn baseline(&mut self, _cx: &FaultContext) -> Result<(), FaultError> {
         Ok(())
     }
 
-    /// The next thing to do, chosen from the seed and the state of the cluster. Touches nothing.
-    async fn choose(
-        &mut self,
-        cx: &FaultContext,
-        rng: &mut rand_chacha::ChaCha8Rng,
-    ) -> Result<Choice, FaultError>;
+    /// Chooses the nodes and parameters of the next injection. A replay skips this step.
+    ///
+    /// # Errors
+    /// [`FaultError::NoTarget`] makes the lane wait and try again.
+    fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice, FaultError>;
 
-    /// Chooses what an earlier injection chose, for a run that repeats another. The nodes are the
-    /// same; what was only true then, such as process ids, is looked up anew, and what a choice takes
-    /// for itself is taken.
-    async fn repeat(&mut self, cx: &FaultContext, earlier: &Choice) -> Result<Choice, FaultError>;
+    /// Returns the nodes that `choice` takes out of service. If they include the leader, the
+    /// default schedule holds the fault until there is a new one.
+    fn disabled_nodes(&self, _view: &ClusterView, _choice: &Choice) -> Vec<String> {
+        Vec::new()
+    }
 
-    /// How to undo `choice`: idempotent shell scripts, by node, for what the nodes do not record by
-    /// themselves before they apply it. Recorded before the fault is applied, so that it can be undone
-    /// without this process.
-    fn undo(&self, cx: &FaultContext, choice: &Choice) -> Vec<(String, String)>;
+    /// Returns `(node, shell script)` pairs that undo `choice`. Each node journals its script
+    /// before the injection and runs it only if the controller dies or fails to heal the fault.
+    fn undo_scripts(&self, _choice: &Choice) -> Vec<(String, String)> {
+        Vec::new()
+    }
 
-    /// Applies it on all its nodes in parallel, under a name that is unique among the injections of a
-    /// run and safe for a file: `partition-3`. Each node undoes it by itself when it hears nothing of
-    /// this process for the time of its lease.
+    /// Applies the fault.
+    ///
+    /// # Errors
+    /// [`FaultError::NoTarget`] means that nothing was changed. Any other error makes the
+    /// injection indeterminate.
     async fn inject(
         &mut self,
         cx: &FaultContext,
@@ -119,20 +59,140 @@ pub trait Nemesis: Send {
         name: &str,
     ) -> Result<(), FaultError>;
 
-    /// Says what can be seen of it. Called just after injecting and again just before healing;
-    /// the later counts.
-    async fn evidence(
+    /// Collects evidence that the fault affects the store. Called just after injecting and just
+    /// before healing; the second result counts.
+    async fn verify(
         &mut self,
         cx: &FaultContext,
         choice: &Choice,
         name: &str,
     ) -> Result<Evidence, FaultError>;
 
-    /// Undoes it and says what can be seen of that. Idempotent.
+    /// Removes the fault and collects evidence that it is gone. Repeated until that is proven.
     async fn heal(
         &mut self,
         cx: &FaultContext,
         choice: &Choice,
         name: &str,
     ) -> Result<Evidence, FaultError>;
+}
+
+/// The cluster and system that faults act on.
+#[derive(Clone)]
+pub struct FaultContext {
+    /// The connected nodes.
+    pub cluster: Cluster,
+    /// The system under test.
+    pub system: Arc<dyn System>,
+    /// The nodes whose system clock the user allows deposed to set.
+    pub own_clocks: BTreeSet<String>,
+}
+
+impl FaultContext {
+    /// Returns the node names in inventory order.
+    pub fn node_names(&self) -> Vec<String> {
+        self.cluster.nodes().map(|node| node.name.to_string()).collect()
+    }
+
+    /// Returns the connection to a node, or an error if there is no such node.
+    pub fn remote(&self, node: &str) -> Result<&Arc<dyn Remote>, FaultError> {
+        self.cluster
+            .remote(node)
+            .ok_or_else(|| FaultError::Unsupported(format!("the cluster has no node {node}")))
+    }
+}
+
+/// The state of the cluster at the moment when targets are chosen.
+#[derive(Debug, Clone, Default)]
+pub struct ClusterView {
+    /// All nodes.
+    pub nodes: Vec<String>,
+    /// The nodes that no conflicting fault holds.
+    pub available: Vec<String>,
+    /// The nodes that claim to be leader, highest epoch first.
+    pub primaries: Vec<String>,
+    /// The preference to apply if the user named no target.
+    pub bias: TargetBias,
+}
+
+/// A preference among targets, for faults that were specified without one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum TargetBias {
+    /// The leader, if there is one.
+    Leader,
+    /// Usually the leader, and rarely more than a minority.
+    #[default]
+    KeepQuorum,
+    /// Any target, including the whole cluster.
+    Any,
+}
+
+/// The nodes and parameters of one injection, recorded before anything is changed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Choice {
+    /// The affected nodes, sorted by name.
+    pub nodes: Vec<String>,
+    /// A fault-specific JSON object. It must not hold anything that is valid for one run only, such
+    /// as pids. A replay by role rewrites the node names in it.
+    #[serde(alias = "what")]
+    pub parameters: serde_json::Value,
+}
+
+/// Observations of a fault or of its healing.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Evidence {
+    /// The conclusion.
+    pub effect: Effect,
+    /// A one-line description, such as `1204 packets dropped`.
+    pub summary: String,
+    /// Measurements: an object with one object per node, or null.
+    #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
+    pub figures: serde_json::Value,
+}
+
+impl Evidence {
+    /// Creates evidence without measurements.
+    pub fn new(effect: Effect, summary: impl Into<String>) -> Self {
+        Self { effect, summary: summary.into(), figures: serde_json::Value::Null }
+    }
+}
+
+/// A failure to inject, verify or heal a fault.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum FaultError {
+    /// A command on a node failed.
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    /// The system could not be queried or controlled.
+    #[error(transparent)]
+    System(#[from] SystemError),
+    /// A machine could not be frozen, powered off or inspected.
+    #[error(transparent)]
+    Machine(#[from] MachineError),
+    /// There is no suitable target at the moment.
+    #[error("no target: {0}")]
+    NoTarget(String),
+    /// An observation contradicts the fault or its healing.
+    #[error("{0}")]
+    Contradicted(String),
+    /// The run is over and the fault was not proven healed.
+    #[error(
+        "{fault} may still be active on {nodes}; the nodes undo it when their lease expires, or \
+         run `deposed heal` now"
+    )]
+    NotHealed {
+        /// The name of the injection.
+        fault: String,
+        /// The affected nodes.
+        nodes: String,
+    },
+    /// The fault cannot work on this cluster or system. The message says why and how to fix it.
+    #[error("{0}")]
+    Unsupported(String),
+}
+
+impl From<serde_json::Error> for FaultError {
+    fn from(error: serde_json::Error) -> Self {
+        Self::Unsupported(format!("malformed fault parameters: {error}"))
+    }
 }

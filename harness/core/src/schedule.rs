@@ -25,8 +25,6 @@ pub struct FaultPlan {
     /// Injections to replay. When present, `faults`, `interval` and `duration` are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Vec<Injection>>,
-    /// Consent to faults that can destroy the data of a store that deposed did not deploy.
-    pub allow_data_loss: bool,
 }
 
 impl FaultPlan {

@@ -22,7 +22,7 @@ pub type OpSet = BTreeSet<String>;
 /// [`log_files`](Self::log_files) and [`teardown`](Self::teardown) in that order. Methods that
 /// take a [`Remote`] may run on all nodes concurrently.
 #[async_trait]
-pub trait System: crate::legacy::Legacy + Send + Sync {
+pub trait System: Send + Sync {
     /// The properties of the system that are the same on every node.
     fn info(&self) -> &SystemInfo;
 

@@ -54,10 +54,9 @@ pub fn dry_run(test: &Test) -> String {
         lines.extend(steps.iter().map(|step| format!("  {step}")));
     }
     lines.push(String::new());
-    let nodes: Vec<String> = plan.cluster.nodes.iter().map(|node| node.name.to_string()).collect();
     let planned = registry
         .nemeses
-        .validate(&plan.faults, &nodes, &**system, plan.limits.time)
+        .validate(&plan.faults, &plan.cluster.nodes, &**system, plan.limits.time)
         .unwrap_or_default();
     let kinds = registry
         .nemeses

@@ -220,8 +220,7 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
 }
 
 fn fault_errors(plan: &Plan, system: &dyn System, registry: &Registry) -> Vec<String> {
-    let nodes: Vec<String> = plan.cluster.nodes.iter().map(|node| node.name.to_string()).collect();
-    match registry.nemeses.validate(&plan.faults, &nodes, system, plan.limits.time) {
+    match registry.nemeses.validate(&plan.faults, &plan.cluster.nodes, system, plan.limits.time) {
         Err(errors) => errors,
         Ok(planned) => {
             let unplanned = plan.required.faults.keys().filter(|fault| !planned.contains(fault));

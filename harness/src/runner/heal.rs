@@ -39,7 +39,7 @@ pub async fn heal(
             control.release().await.map_err(Failure::infrastructure)?;
         }
         let node = connect(slice::from_ref(spec), events).await?;
-        let healed = heal_all(&node, &[]).await;
+        let healed = heal_all(&node).await;
         node_lock::revoke(&node, "deposed-heal").await;
         all(healed.into_values()).map(drop)
     };

@@ -216,7 +216,7 @@ impl Runner<'_> {
         let done = self.events.step("preflight");
         let (Deployment { cluster, system }, plan) = (&self.deployment, &self.test.plan);
         // A fault left by an earlier run would be blamed on the store.
-        all(heal_all(cluster, &[]).await.into_values())?;
+        all(heal_all(cluster).await.into_values())?;
         for warning in
             all(on_each(cluster, |remote| system.preflight(cluster, remote)).await.into_values())?
                 .concat()
@@ -284,7 +284,7 @@ impl Runner<'_> {
         let (deployment, (sender, mut unready)) = (self.deployment.clone(), oneshot::channel());
         let recovery = async move {
             // Errors recur in the heal phase, which reports them.
-            heal_all(&deployment.cluster, &[]).await;
+            heal_all(&deployment.cluster).await;
             sender.send(deployment.await_recovery().await).map_err(|_| "the run has ended".into())
         };
         let spec = RunSpec {
@@ -384,7 +384,7 @@ impl Runner<'_> {
     async fn heal(&mut self) {
         self.pending.heal = false;
         let done = self.events.step("heal");
-        match all(heal_all(&self.deployment.cluster, &[]).await.into_values()) {
+        match all(heal_all(&self.deployment.cluster).await.into_values()) {
             Ok(_) => done("no fault is active"),
             Err(error) => {
                 self.missing(format!("healing failed: {error}; {}", heal_advice(&self.test.plan)))

@@ -80,5 +80,5 @@ fn a_paused_leader_has_its_power_cut() {
     assert_eq!(counts["proven"], counts["healed"], "{counts}");
     assert_eq!(counts["indeterminate"], 0, "{counts}");
     let report = std::fs::read_to_string(sandbox.latest().join("report.md")).unwrap();
-    assert!(report.contains("but gone: pid"), "nobody's power was cut:\n{report}");
+    assert!(report.contains(" exited since the pause began"), "nobody's power was cut:\n{report}");
 }

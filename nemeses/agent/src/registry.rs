@@ -88,6 +88,8 @@ macro_rules! primitives {
 primitives! {
     /// Pauses processes with SIGSTOP.
     Stop(crate::process::stop::Stop),
+    /// Journals a script that heals a fault if the controller does not.
+    UndoScript(crate::undo_script::UndoScript),
     /// Skews the wall clock of selected processes.
     Clock(crate::clock::Clock),
     /// Skews the machine's wall clock.

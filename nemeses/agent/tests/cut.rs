@@ -1,4 +1,4 @@
-//! What is told to the kernel's packet filter, as the tool `nft` reads it. Needs root.
+//! The nftables rules of a cut, as `nft` reads them back. Needs root.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use deposed_agent::{Answer, Backend, Cut, Flap, Protocol, Scope, Spare, Spec};
+use deposed_agent::{Backend, BlockAction, Cut, Flap, Port, Protocol, Spec, SshExemption};
 use node::{Node, Place, until};
 
 fn ip(text: &str) -> IpAddr {
@@ -20,18 +20,18 @@ fn cut() -> Cut {
     Cut {
         backend: Backend::Nft,
         chain: "DEPOSED".into(),
-        spared: BTreeSet::from([
-            Spare::ToSshd { from: ip("10.0.0.9"), port: 2222 },
-            Spare::FromSshd { from: ip("fd00::2"), port: 22 },
+        exemptions: BTreeSet::from([
+            SshExemption::ToSshd { from: ip("10.0.0.9"), port: 2222 },
+            SshExemption::FromSshd { from: ip("fd00::2"), port: 22 },
         ]),
         sources: BTreeSet::from([ip("10.0.0.2"), ip("fd00::2")]),
-        answer: Answer::Drop,
-        scope: None,
+        action: BlockAction::Drop,
+        ports: [].into(),
+        all_traffic: true,
     }
 }
 
-/// A table of the host's, and that of a partition as it is expected to be read, each rule a line.
-const HOST: &str =
+const HOST_TABLE: &str =
     "table inet mine { chain input { type filter hook input priority 0; accept; }; }";
 
 fn table(place: &Place) -> Vec<String> {
@@ -53,26 +53,24 @@ fn expected(rules: &[&str]) -> Vec<String> {
     lines.into_iter().map(str::to_owned).collect()
 }
 
-/// Every kind of cut is read by the node's own tool as what it should be, replaces the one before, and
-/// is gone with its table afterwards; a table of the host's is left alone.
 #[test]
-fn what_the_kernel_is_told_is_what_nft_reads() {
+fn nft_lists_the_expected_rules() {
     let place = Place::new();
-    place.sh(&format!("nft '{HOST}'"));
+    place.sh(&format!("nft '{HOST_TABLE}'"));
     let before = place.sh("nft list ruleset");
     assert!(before.contains("chain input"), "these tests need nft: {before}");
     let mut node = Node::inside(&place.enter());
-    let spared =
+    let exemptions =
         ["ip saddr 10.0.0.9 tcp dport 2222 return", "ip6 saddr fd00::2 tcp sport 22 return"];
     let refused = [
         "tcp flags & rst == rst return",
         "icmp type destination-unreachable icmp code port-unreachable return",
         "icmpv6 type destination-unreachable icmpv6 code port-unreachable return",
     ];
-    let port = |protocol| Some(Scope { protocol, port: Some(2380) });
-    for (answer, scope, rules) in [
+    let port = |protocol| Some(Port { protocol, number: 2380 });
+    for (action, only_port, rules) in [
         (
-            Answer::Drop,
+            BlockAction::Drop,
             None,
             vec![
                 "ip saddr 10.0.0.2 counter packets 0 bytes 0 drop",
@@ -80,15 +78,7 @@ fn what_the_kernel_is_told_is_what_nft_reads() {
             ],
         ),
         (
-            Answer::Drop,
-            Some(Scope { protocol: Protocol::Udp, port: None }),
-            vec![
-                "ip saddr 10.0.0.2 meta l4proto udp counter packets 0 bytes 0 drop",
-                "ip6 saddr fd00::2 meta l4proto udp counter packets 0 bytes 0 drop",
-            ],
-        ),
-        (
-            Answer::Reset,
+            BlockAction::Reject,
             None,
             vec![
                 "ip saddr 10.0.0.2 meta l4proto tcp counter packets 0 bytes 0 reject with tcp reset",
@@ -98,7 +88,7 @@ fn what_the_kernel_is_told_is_what_nft_reads() {
             ],
         ),
         (
-            Answer::Reset,
+            BlockAction::Reject,
             port(Protocol::Tcp),
             vec![
                 "ip saddr 10.0.0.2 tcp dport 2380 counter packets 0 bytes 0 reject with tcp reset",
@@ -108,7 +98,7 @@ fn what_the_kernel_is_told_is_what_nft_reads() {
             ],
         ),
         (
-            Answer::Reset,
+            BlockAction::Reject,
             port(Protocol::Udp),
             vec![
                 "ip saddr 10.0.0.2 udp dport 2380 counter packets 0 bytes 0 reject",
@@ -118,17 +108,21 @@ fn what_the_kernel_is_told_is_what_nft_reads() {
             ],
         ),
     ] {
-        node.apply(Spec::Cut(Cut { answer, scope, ..cut() }));
-        let refused = if answer == Answer::Reset { &refused[..] } else { &[] };
-        assert_eq!(table(&place), expected(&[&spared[..], refused, &rules].concat()));
+        node.apply(Spec::Cut(Cut {
+            action,
+            ports: only_port.into_iter().collect(),
+            all_traffic: only_port.is_none(),
+            ..cut()
+        }));
+        let refused = if action == BlockAction::Reject { &refused[..] } else { &[] };
+        assert_eq!(table(&place), expected(&[&exemptions[..], refused, &rules].concat()));
     }
     node.undo();
     assert_eq!(place.sh("nft list ruleset"), before);
 }
 
-/// A cut that comes and goes keeps its rules, and its way in comes and goes.
 #[test]
-fn the_way_into_a_flapping_cut_comes_and_goes() {
+fn flapping_toggles_the_jumps_and_keeps_the_rules() {
     let place = Place::new();
     let before = place.sh("nft list ruleset");
     let mut node = Node::inside(&place.enter());
@@ -142,27 +136,25 @@ fn the_way_into_a_flapping_cut_comes_and_goes() {
     assert_eq!(place.sh("nft list ruleset"), before);
 }
 
-/// What is left of an earlier cut is replaced.
 #[test]
 fn leftovers_are_replaced() {
     let place = Place::new();
     place.sh("nft 'table inet deposed { chain cut { ip saddr 10.1.1.1 drop; }; chain input { jump cut; }; }'");
     assert_eq!(table(&place).len(), 5);
     let mut node = Node::inside(&place.enter());
-    node.apply(Spec::Cut(Cut { spared: [].into(), sources: [ip("10.0.0.2")].into(), ..cut() }));
+    node.apply(Spec::Cut(Cut { exemptions: [].into(), sources: [ip("10.0.0.2")].into(), ..cut() }));
     assert_eq!(table(&place), expected(&["ip saddr 10.0.0.2 counter packets 0 bytes 0 drop"]));
     node.undo();
     assert_eq!(table(&place), [""; 0]);
 }
 
-/// A table that somebody removed is found out, and gone all the same when it is undone, by the keeper too.
 #[test]
-fn a_table_that_is_gone_is_found_out() {
+fn a_deleted_table_is_detected() {
     let place = Place::new();
     let mut node = Node::inside(&place.enter());
     node.apply(Spec::Cut(cut()));
     place.sh("nft delete table inet deposed");
-    assert!(node.try_prove().is_err());
+    assert!(!node.try_prove().unwrap().holds);
     node.renew(Duration::from_secs(1));
     node.kill_agent();
     until("it is undone", || node.is_clean());

@@ -64,7 +64,7 @@ impl Connection {
     }
 
     fn stop(&mut self, target: &Target) {
-        let spec = Spec::Stop(Stop { processes: vec![target.process] });
+        let spec = Spec::Stop(Stop { processes: vec![target.process], list: None });
         assert_eq!(self.ask(&Request::Apply { name: "pause-1".into(), spec }), Reply::Done);
         match self.ask(&Request::Prove { name: "pause-1".into() }) {
             Reply::Seen(observation) => assert!(observation.holds, "{observation:?}"),
@@ -134,7 +134,7 @@ fn fault_is_applied_verified_and_undone() {
 #[test]
 fn nothing_is_applied_without_a_lease() {
     let (node, target) = (Node::new(), Target::new());
-    let spec = Spec::Stop(Stop { processes: vec![target.process] });
+    let spec = Spec::Stop(Stop { processes: vec![target.process], list: None });
     match node.connect().ask(&Request::Apply { name: "pause-1".into(), spec }) {
         Reply::Failed(failure) => assert!(failure.reason.contains("lease"), "{failure}"),
         other => panic!("{other:?}"),
@@ -195,7 +195,7 @@ fn heal_undoes_only_journaled_changes() {
     until("it is stopped", || stopped(&other));
     let mut connection = node.connect();
     connection.renew(Duration::from_secs(60));
-    let spec = Spec::Stop(Stop { processes: vec![target.process, other.process] });
+    let spec = Spec::Stop(Stop { processes: vec![target.process, other.process], list: None });
     assert_eq!(connection.ask(&Request::Apply { name: "pause-1".into(), spec }), Reply::Done);
     connection.kill();
     for _ in 0..2 {
@@ -214,7 +214,7 @@ fn invalid_requests_get_an_error() {
     connection.replies.read_line(&mut line).unwrap();
     assert!(line.contains("read a request"), "{line}");
     assert_eq!(connection.ask(&Request::List), Reply::Faults(vec![]));
-    let spec = Spec::Stop(Stop { processes: vec![] });
+    let spec = Spec::Stop(Stop { processes: vec![], list: None });
     let reply = connection.ask(&Request::Apply { name: "../pause".into(), spec });
     assert!(matches!(reply, Reply::Failed(_)), "{reply:?}");
 }
@@ -228,7 +228,7 @@ fn new_agent_discards_stale_requests() {
     // Simulate a frozen node, on which a request stays buffered.
     let agent = Process::of(before.agent.id()).unwrap();
     agent.signal(Signal::SIGSTOP).unwrap();
-    let spec = Spec::Stop(Stop { processes: vec![spared.process] });
+    let spec = Spec::Stop(Stop { processes: vec![spared.process], list: None });
     let late = Request::Apply { name: "pause-2".into(), spec };
     writeln!(before.requests, "{}", serde_json::to_string(&late).unwrap()).unwrap();
 

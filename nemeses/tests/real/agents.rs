@@ -1,176 +1,103 @@
-//! Agents that die, and agents that lie.
+//! Agents that die, lose their controller, or report work that they did not do.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use deposed_core::{Effect, FaultContext};
+use futures_util::future::join_all;
 
-use crate::namespaces::{Namespace, Namespaces};
-use crate::{NAME, agents, assert_proven, hurt, nemesis_with, store};
+use crate::namespaces::Namespaces;
+use crate::store::{DATA, cluster, until_clean};
+use crate::{Fault, assert_fails, lease};
 
-/// Kills every agent that serves, and none of their keepers.
-const KILL_AGENTS: &str = r#"for c in /proc/[0-9]*/cmdline; do
-  case $(tr '\0' ' ' <$c) in /var/lib/deposed-agent/agent-*serve*) p=${c#/proc/}; kill -9 ${p%/cmdline};; esac
-done 2>/dev/null"#;
+/// Kills the serving agents of a node, but not their watchdog.
+const KILL_AGENTS: &str = "while pids=$(pgrep -f 'agent-[0-9a-f]* serve$'); do kill -9 $pids; done";
 
-/// Puts a program in the place of the agent that says what is wanted of it and does nothing.
-const LIE: &str = r#"cat >/run/liar <<'END'
+/// Replaces the agent with a script that confirms every request and does nothing.
+fn install_fake_agent(net: &Namespaces) {
+    net.on_all(
+        r#"cat >/run/fake <<'END'
 #!/bin/sh
-while read -r line; do case $line in
-  *'"do":"prove"'*|*'"do":"undo"'*) echo '{"seen":{"holds":true,"summary":"all is well","figures":{}}}';;
-  *) echo '"done"';;
-esac; done
+while read -r line; do echo '{"seen":{"holds":true,"summary":"fine","figures":{}}}'; done
 END
-chmod +x /run/liar
-for a in /var/lib/deposed-agent/agent-*; do mount --bind /run/liar $a; done"#;
-
-/// Prints, for each process of an agent on a node, what it has in memory, in KiB, and the processor time it
-/// has used, with children it has waited for, in ticks of 10 ms.
-const COSTS: &str = r#"for d in /proc/[0-9]*; do
-  case $(tr '\0' ' ' <$d/cmdline) in /var/lib/deposed-agent/agent-*) ;; *) continue;; esac
-  kib=$(sed -n 's/^VmRSS:[^0-9]*\([0-9]*\).*/\1/p' $d/status); s=$(cat $d/stat); set -- ${s##*) }
-  echo $kib $((${12} + ${13} + ${14} + ${15}))
-done 2>/dev/null"#;
-
-/// How many processes of an agent a node has, their memory together in KiB, and their processor time.
-fn costs(node: &Namespace) -> (usize, u64, Duration) {
-    let said = node.sh(COSTS);
-    let numbers = |line: &str| {
-        let (kib, ticks) = line.split_once(' ').unwrap();
-        (kib.parse::<u64>().unwrap(), ticks.parse::<u64>().unwrap())
-    };
-    let all: Vec<(u64, u64)> = said.lines().map(numbers).collect();
-    let ticks: u64 = all.iter().map(|(_, ticks)| ticks).sum();
-    (all.len(), all.iter().map(|(kib, _)| kib).sum(), Duration::from_millis(ticks * 10))
+chmod +x /run/fake; mount --bind /run/fake /var/lib/deposed-agent/agent-*"#,
+    );
+    net.on_all(KILL_AGENTS);
 }
 
-fn stopped(node: &Namespace) -> bool {
-    node.sh("grep '^State' /proc/$(cat /run/store.pid)/status").contains("stopped")
+fn restore_agent(net: &Namespaces) {
+    net.on_all("umount -l /var/lib/deposed-agent/agent-*");
+    net.on_all(KILL_AGENTS);
 }
 
-async fn until(what: &str, mut is: impl FnMut() -> bool) {
-    let patience = Instant::now() + Duration::from_secs(60);
-    while !is() {
-        assert!(Instant::now() < patience, "never came true: {what}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
+#[tokio::test]
+async fn faults_outlive_a_killed_agent_and_end_with_the_lease() {
+    let (net, cx) = cluster(5).await;
+    net.node(5).sh("touch /run/busy");
+    let (shared, mut faults) = (lease(4), Vec::new());
+    for spec in
+        ["partition:n5", "slow-disk:50ms:n4", "pause:n1", "kill:n2", "corrupt:flip:n3", "cpu:2%:n5"]
+    {
+        let mut fault = Fault::prepare(spec, &cx, &shared).await.unwrap();
+        fault.inject().await.unwrap();
+        faults.push(fault);
     }
+    net.on_all(KILL_AGENTS);
+    tokio::time::sleep(Duration::from_millis(4500)).await;
+    for fault in &mut faults {
+        fault.verify().await.unwrap();
+    }
+    drop((faults, shared));
+    net.on_all(KILL_AGENTS);
+    until_clean(&net).await;
+    assert_eq!(net.node(3).sh(&format!("grep -avcx beat {DATA}/beats")), "0");
 }
 
-/// An agent that is killed while it is wanted is replaced, and its faults stay in force; one that is
-/// killed where nobody can replace it leaves a node that heals itself.
 #[tokio::test]
-async fn a_killed_agent_is_replaced_or_its_node_heals_itself() {
-    let net = Namespaces::new(2);
-    let cx = store::running(&net).await;
-    let before = net.everywhere("nft list tables");
-    let agents = agents(3);
-    let mut pause = nemesis_with("pause:n1", &cx, &agents).await;
-    let mut partition = nemesis_with("partition:n1", &cx, &agents).await;
-    let (paused, seen) = hurt(&mut *pause, &cx, "pause-1").await;
-    assert_proven(&seen);
-    let (cut, seen) = hurt(&mut *partition, &cx, "partition-2").await;
-    assert_proven(&seen);
-    net.everywhere(KILL_AGENTS);
-    tokio::time::sleep(Duration::from_secs(4)).await;
-    assert_proven(&pause.evidence(&cx, &paused, "pause-1").await.unwrap());
-    assert_proven(&partition.evidence(&cx, &cut, "partition-2").await.unwrap());
-    net.node(1).set_cut(true);
-    net.node(2).set_cut(true);
-    net.everywhere(KILL_AGENTS);
-    until("the store goes on", || !stopped(net.node(1))).await;
-    until("the rules are gone", || net.everywhere("nft list tables") == before).await;
-    until("nothing is left to undo", || net.everywhere("ls /run/deposed/faults") == ["", ""]).await;
-}
-
-/// An agent and its keeper that only hold a fault have less than 10 MB together, and use less than 1 % of a
-/// processor while their lease is renewed. It is processor time that counts, so it is no matter how
-/// busy the machine is.
-#[tokio::test]
-async fn an_idle_agent_costs_next_to_nothing() {
-    let net = Namespaces::new(2);
-    let cx = store::running(&net).await;
-    let mut partition = nemesis_with("partition:halves", &cx, &agents(15)).await;
-    let (choice, seen) = hurt(&mut *partition, &cx, NAME).await;
-    assert_proven(&seen);
-    until("there are an agent and its keeper", || costs(net.node(1)).0 == 2).await;
-    let (start, (_, _, before)) = (Instant::now(), costs(net.node(1)));
-    tokio::time::sleep(Duration::from_secs(10)).await;
-    let (processes, kib, used) = costs(net.node(1));
-    let (watched, used) = (start.elapsed(), used - before);
-    println!("{processes} processes, {kib} KiB, {used:?} in {watched:?}");
-    assert_eq!(processes, 2);
-    assert!(kib < 10 << 10, "{kib} KiB");
-    assert!(used <= watched / 100, "{used:?} in {watched:?}");
-    assert_proven(&partition.heal(&cx, &choice, NAME).await.unwrap());
-}
-
-/// An agent that claims to have done what it did not is found out by those who look past it.
-#[tokio::test]
-async fn an_agent_that_lies_is_found_out() {
-    let net = Namespaces::new(3);
-    let cx = store::running(&net).await;
-    for (fault, truth) in [
-        ("partition:n1", "still reaches"),
-        ("kill:n1", "is still there"),
+async fn a_false_claim_of_injection_is_detected() {
+    let (net, cx) = cluster(2).await;
+    let mut faults = Vec::new();
+    for (spec, expected) in [
+        ("partition:n1", "n1 | n2: "),
+        ("kill:n1", "still alive"),
         ("pause:n1", "is not stopped"),
-        ("disk-error:write:n1", "write works for the node's own tools"),
-        ("slow-disk:400ms:n1", "a sync takes"),
-        ("corrupt:flip:n1", "does not say what was changed"),
-        ("wipe:one", "does not say what was changed"),
-        ("supervisor:stop:n1", "the supervisor on n1"),
-        ("memory:n1", "is not limited"),
-        ("cpu:1%:n1", "is not limited"),
+        ("freeze:n1", "not in the freezer cgroup"),
+        ("slow:n1", "stopped in only 0"),
+        ("clock:n1", "sees the true time"),
+        ("disk-error:write:n1", "write does not fail"),
+        ("slow-disk:5s:n1", "an fsync takes only"),
+        ("corrupt:n1", "reports no change"),
+        ("supervisor:n1", "is running"),
+        ("memory:n1", "not in the memory cgroup"),
     ] {
-        // A liar renews no lease.
-        let mut nemesis = nemesis_with(fault, &cx, &agents(300)).await;
-        lie(&net);
-        let (choice, seen) = hurt(&mut *nemesis, &cx, NAME).await;
-        assert_eq!(seen.effect, Effect::Indeterminate, "{fault}: {}", seen.summary);
-        assert!(seen.summary.contains(truth), "{fault}: {}", seen.summary);
-        confess(&net);
-        assert_proven(&nemesis.heal(&cx, &choice, NAME).await.unwrap());
+        faults.push((Fault::ready(spec, &cx).await, expected));
     }
+    install_fake_agent(&net);
+    join_all(faults.iter_mut().map(async |(fault, expected)| {
+        fault.inject().await.unwrap();
+        assert_fails(fault.verify().await, expected);
+    }))
+    .await;
 }
 
-/// An agent that claims to have healed what it did not is found out as well.
 #[tokio::test]
-async fn an_agent_that_lies_about_healing_is_found_out() {
-    let net = Namespaces::new(3);
-    let cx: FaultContext = store::running(&net).await;
-    for (fault, truth) in [
-        ("partition:n1", "the rules are still on"),
+async fn a_false_claim_of_healing_is_detected() {
+    let (net, cx) = cluster(5).await;
+    let mut faults = Vec::new();
+    for (spec, expected) in [
+        ("partition:n1", "rules are still present"),
         ("pause:n1", "still stopped"),
-        ("disk-error:fsync:n1", "a layer is still mounted"),
-        ("wipe:n1", "is still put aside"),
-        ("supervisor:stop:n1", "is still stopped"),
-        ("cpu:1%:n1", "is still limited"),
+        ("disk-error:fsync:n2", "still mounted"),
+        ("wipe:n3", "still exists"),
+        ("supervisor:stop:n4", "still stopped"),
+        ("cpu:n5", "cgroup"),
     ] {
-        // A liar renews no lease.
-        let mut nemesis = nemesis_with(fault, &cx, &agents(300)).await;
-        let (choice, seen) = hurt(&mut *nemesis, &cx, NAME).await;
-        assert_proven(&seen);
-        lie(&net);
-        let healed = nemesis.heal(&cx, &choice, NAME).await.unwrap();
-        assert_eq!(healed.effect, Effect::Indeterminate, "{fault}: {}", healed.summary);
-        assert!(healed.summary.contains(truth), "{fault}: {}", healed.summary);
-        confess(&net);
-        assert_proven(&nemesis.heal(&cx, &choice, NAME).await.unwrap());
+        faults.push((Fault::injected(spec, &cx).await, expected));
     }
-}
-
-/// Kills whoever serves or is about to, until nobody does: one that is just being started may be either.
-/// (The pattern does not fit the command line it is part of.)
-const KILL_ALL: &str = r#"left=1; while [ "$left" ]; do left=
-  for c in /proc/[0-9]*/cmdline; do
-    case $(tr '\0' ' ' <$c) in *agent-[0-9a-f]*serve*) p=${c#/proc/}; kill -9 ${p%/cmdline}; left=1;; esac
-  done
-done 2>/dev/null"#;
-
-fn lie(net: &Namespaces) {
-    net.everywhere(LIE);
-    net.everywhere(KILL_ALL);
-}
-
-fn confess(net: &Namespaces) {
-    net.everywhere("for a in /var/lib/deposed-agent/agent-*; do umount -l $a; done");
-    net.everywhere(KILL_ALL);
+    install_fake_agent(&net);
+    join_all(
+        faults.iter_mut().map(async |(fault, expected)| assert_fails(fault.heal().await, expected)),
+    )
+    .await;
+    restore_agent(&net);
+    join_all(faults.iter_mut().map(async |(fault, _)| fault.heal().await.unwrap())).await;
+    until_clean(&net).await;
 }

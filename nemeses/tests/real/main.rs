@@ -1,4 +1,4 @@
-//! Faults against real processes and real packets, in namespaces of this machine. They need root.
+//! Faults against real processes, packets and files, on nodes made of Linux namespaces. Needs root.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -8,66 +8,97 @@ mod disks;
 mod lanes;
 mod machines;
 mod namespaces;
-mod packets;
-mod partition;
+mod network;
 mod processes;
+mod specs;
 mod store;
 
-use std::time::Duration;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
-use deposed_core::{Choice, Effect, Evidence, FaultContext, Nemesis};
-use deposed_nemeses::{Agents, Claims};
+use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis};
+use deposed_nemeses::{Agents, Nemeses, SharedState};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-/// A fault as the command line names it, prepared.
-async fn nemesis(fault: &str, cx: &FaultContext) -> Box<dyn Nemesis> {
-    nemesis_with(fault, cx, &Agents::default()).await
+/// One injection that a test drives step by step. Failures to verify or heal become `Err(summary)`.
+struct Fault {
+    nemesis: Box<dyn Nemesis>,
+    cx: FaultContext,
+    choice: Choice,
+    name: String,
 }
 
-/// The same, by these agents.
-async fn nemesis_with(fault: &str, cx: &FaultContext, agents: &Agents) -> Box<dyn Nemesis> {
-    nemesis_among(fault, cx, agents, &Claims::default()).await
+/// Returns state whose agents have a lease of the given length.
+fn lease(seconds: u64) -> SharedState {
+    SharedState { agents: Agents::new(Duration::from_secs(seconds)), ..SharedState::default() }
 }
 
-/// The same, among others that claim nodes.
-async fn nemesis_among(
-    fault: &str,
-    cx: &FaultContext,
-    agents: &Agents,
-    claims: &Claims,
-) -> Box<dyn Nemesis> {
-    let nodes: Vec<String> = cx.cluster.nodes().map(|node| node.name.to_string()).collect();
-    let specs = deposed_nemeses::parse(fault, &nodes).unwrap();
-    let mut nemesis = specs[0].nemesis(&nodes, &claims.for_another_lane(), agents).unwrap();
-    nemesis.prepare(cx).await.unwrap();
-    nemesis.baseline(cx).await.unwrap();
-    nemesis
+impl Fault {
+    async fn prepare(
+        spec: &str,
+        cx: &FaultContext,
+        shared: &SharedState,
+    ) -> Result<Self, FaultError> {
+        static NEXT_ID: AtomicU32 = AtomicU32::new(1);
+        let mut nemesis = Nemeses::builtin().prepare(spec, cx, shared).await?;
+        nemesis.baseline(cx).await?;
+        let view = ClusterView {
+            nodes: cx.node_names(),
+            available: cx.node_names(),
+            primaries: vec!["n1".into()],
+            ..ClusterView::default()
+        };
+        let choice = nemesis.choose(&view, &mut ChaCha8Rng::seed_from_u64(1))?;
+        let name = format!("test-{}", NEXT_ID.fetch_add(1, Ordering::Relaxed));
+        Ok(Self { nemesis, cx: cx.clone(), choice, name })
+    }
+
+    async fn ready(spec: &str, cx: &FaultContext) -> Self {
+        Self::prepare(spec, cx, &lease(300)).await.unwrap()
+    }
+
+    async fn injected(spec: &str, cx: &FaultContext) -> Self {
+        let mut fault = Self::ready(spec, cx).await;
+        fault.inject().await.unwrap();
+        fault
+    }
+
+    async fn proven(spec: &str, cx: &FaultContext) -> Self {
+        let mut fault = Self::injected(spec, cx).await;
+        fault.verify().await.unwrap_or_else(|summary| panic!("{spec}: {summary}"));
+        fault
+    }
+
+    async fn inject(&mut self) -> Result<(), FaultError> {
+        self.nemesis.inject(&self.cx, &self.choice, &self.name).await
+    }
+
+    async fn verify(&mut self) -> Result<Evidence, String> {
+        proven(self.nemesis.verify(&self.cx, &self.choice, &self.name).await)
+    }
+
+    async fn heal(&mut self) -> Result<Evidence, String> {
+        proven(self.nemesis.heal(&self.cx, &self.choice, &self.name).await)
+    }
 }
 
-/// The name of an injection that is the only one.
-const NAME: &str = "test-1";
-
-/// Agents whose nodes do without them for so long.
-fn agents(seconds: u64) -> Agents {
-    Agents::new(Duration::from_secs(seconds))
-}
-
-/// Chooses and injects, and returns what was seen.
-async fn hurt(nemesis: &mut dyn Nemesis, cx: &FaultContext, name: &str) -> (Choice, Evidence) {
-    let choice = nemesis.choose(cx, &mut ChaCha8Rng::seed_from_u64(1)).await.unwrap();
-    nemesis.inject(cx, &choice, name).await.unwrap();
-    let evidence = nemesis.evidence(cx, &choice, name).await.unwrap();
-    (choice, evidence)
+fn proven(result: Result<Evidence, FaultError>) -> Result<Evidence, String> {
+    let evidence = result.map_err(|error| error.to_string())?;
+    if evidence.effect == Effect::Proven { Ok(evidence) } else { Err(evidence.summary) }
 }
 
 #[track_caller]
-fn assert_proven(evidence: &Evidence) {
-    assert_eq!(evidence.effect, Effect::Proven, "{}", evidence.summary);
+fn assert_fails<T>(result: Result<T, impl ToString>, expected: &str) {
+    let message =
+        result.err().unwrap_or_else(|| panic!("succeeded, expected: {expected}")).to_string();
+    assert!(message.contains(expected), "{message}\nexpected: {expected}");
 }
 
-#[track_caller]
-fn assert_doubted(evidence: &Evidence, because: &str) {
-    assert_eq!(evidence.effect, Effect::Indeterminate, "{}", evidence.summary);
-    assert!(evidence.summary.contains(because), "{}", evidence.summary);
+async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }

@@ -1,9 +1,10 @@
-//! Nodes for tests: namespaces of this machine on one bridge, dual-stack, reached by `nsenter`.
+//! Test nodes: network, mount and pid namespaces on one dual-stack bridge, entered with `nsenter`.
 //!
-//! Every process dies with the test; with the processes go namespaces, links, mounts and rules.
+//! All their processes die with the test, which also removes their links, mounts and rules.
 
 use std::io::BufRead as _;
 use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Child, Command as Std, Stdio};
 use std::sync::{Arc, Mutex, Once, OnceLock};
@@ -18,7 +19,6 @@ use tokio::process::{ChildStdin, ChildStdout};
 
 /// A few nodes `n1`, `n2`, … at 10.99.0.1/fd99::1, 10.99.0.2/fd99::2, …
 pub(crate) struct Namespaces {
-    /// Remotes of all of them.
     pub(crate) cluster: Cluster,
     nodes: Vec<Arc<Namespace>>,
     _hub: Holder,
@@ -29,8 +29,19 @@ struct Holder(Child, u32);
 
 impl Drop for Holder {
     fn drop(&mut self) {
+        // Cgroups outlive their processes. They are named after the pid namespace, whose number
+        // cannot be reused while this file is open.
+        let namespace = std::fs::File::open(format!("/proc/{}/ns/pid", self.1)).unwrap();
         let _ = self.0.kill();
         let _ = self.0.wait();
+        let script = format!(
+            r"for _ in $(seq 100); do
+                find /sys/fs/cgroup -ignore_readdir_race -depth -type d -name 'deposed-{}-*' -delete && break
+                sleep 0.02
+            done",
+            namespace.metadata().unwrap().ino()
+        );
+        let _ = Std::new("sh").args(["-c", &script]).output();
     }
 }
 
@@ -40,14 +51,13 @@ pub(crate) struct Namespace {
     holder: Holder,
     /// `SSH_CONNECTION` as commands see it.
     ssh: Mutex<Option<String>>,
-    /// Whether commands fail as over a cut line.
-    cut: Arc<Mutex<bool>>,
-    /// Who is said to hold its machine.
-    warden: OnceLock<Box<dyn MachineControl>>,
+    /// Whether the controller's commands fail as if the connection were lost.
+    unreachable: Arc<Mutex<bool>>,
+    machine_control: OnceLock<Box<dyn MachineControl>>,
 }
 
 impl Holder {
-    /// `unshare`s, runs `setup` inside and waits until it has.
+    /// Creates the namespaces and runs `setup` inside them.
     fn new(namespaces: &[&str], setup: &str) -> Self {
         let script = format!("set -e\n{setup}\necho up\nwhile :; do sleep 1000; done");
         let mut child = Std::new("setpriv")
@@ -69,12 +79,12 @@ impl Holder {
 
 static INSTALLED: Once = Once::new();
 
-/// Installs what of these tests' tools is missing.
+/// Installs any missing tools.
 fn install() {
-    let script = "for tool in ip iptables nft ping; do command -v $tool || missing=yes; done
+    let script = "for tool in ip iptables nft ping pgrep; do command -v $tool || missing=yes; done
         [ $missing ] || exit 0
         get() { DEBIAN_FRONTEND=noninteractive apt-get -q -y -o DPkg::Lock::Timeout=300 \"$@\"; }
-        tools='iproute2 iptables nftables iputils-ping'
+        tools='iproute2 iptables nftables iputils-ping procps'
         get install --no-install-recommends $tools || {
             get update && get install --no-install-recommends $tools
         }";
@@ -92,7 +102,6 @@ fn must(program: &str, args: &str) {
 }
 
 impl Namespaces {
-    /// So many nodes.
     pub(crate) fn new(count: usize) -> Self {
         INSTALLED.call_once(install);
         let hub =
@@ -103,18 +112,13 @@ impl Namespaces {
         Self { cluster: Cluster::new(remotes), nodes, _hub: hub }
     }
 
-    /// The names of the nodes.
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.nodes.iter().map(|node| node.node.name.to_string()).collect()
-    }
-
-    /// A node, from 1.
+    /// Returns a node by its number, starting at 1.
     pub(crate) fn node(&self, number: usize) -> &Namespace {
         &self.nodes[number - 1]
     }
 
-    /// Which of some addresses answer a ping, each from a node by number; all tried at once.
-    pub(crate) fn reached<'a>(&self, tries: &[(usize, &'a str)]) -> Vec<(usize, &'a str)> {
+    /// Returns the `(node number, address)` pairs for which a ping is answered.
+    pub(crate) fn pingable<'a>(&self, tries: &[(usize, &'a str)]) -> Vec<(usize, &'a str)> {
         let ping = |(from, to): &(usize, &str)| {
             let script = format!("exec ping -c 1 -W 1 {to} >/dev/null 2>&1");
             self.node(*from).enter(&script).spawn().unwrap()
@@ -126,8 +130,8 @@ impl Namespaces {
             .collect()
     }
 
-    /// What all nodes print.
-    pub(crate) fn everywhere(&self, script: &str) -> Vec<String> {
+    /// Runs a script on every node and returns the outputs.
+    pub(crate) fn on_all(&self, script: &str) -> Vec<String> {
         self.nodes.iter().map(|node| node.sh(script)).collect()
     }
 }
@@ -137,7 +141,7 @@ impl Namespace {
         let holder = Holder::new(
             &["--net", "--mount", "--pid"],
             "mount --make-rprivate /; mount -t proc proc /proc; mount -t tmpfs tmpfs /run
-             mount -t tmpfs tmpfs /var/lib
+             mount -t tmpfs tmpfs /var/lib; mount -t tmpfs tmpfs /var/log
              ip link set lo up",
         );
         let pid = holder.1;
@@ -148,13 +152,19 @@ impl Namespace {
         must("nsenter", &format!("-t {hub} -n ip link set p{i} master br0 up"));
         must("nsenter", &format!("-t {pid} -n ip addr add 10.99.0.{i}/24 dev eth0"));
         must("nsenter", &format!("-t {pid} -n ip addr add fd99::{i}/64 dev eth0 nodad"));
-        // Every node has this one, as with bridges of containers: it must not be taken for a peer's.
+        // Like a container bridge, this address exists on every node and identifies none.
         must("nsenter", &format!("-t {pid} -n ip addr add 172.17.0.1/16 dev lo"));
         must("nsenter", &format!("-t {pid} -n ip link set eth0 up"));
         let addr: IpAddr = format!("10.99.0.{i}").parse().unwrap();
         let node = Node::new(format!("n{i}"), addr);
-        let warden = OnceLock::new();
-        Self { node, holder, ssh: Mutex::new(None), cut: Arc::new(Mutex::new(false)), warden }
+        let machine_control = OnceLock::new();
+        Self {
+            node,
+            holder,
+            ssh: Mutex::new(None),
+            unreachable: Arc::new(Mutex::new(false)),
+            machine_control,
+        }
     }
 
     /// Makes commands look as if they came over SSH: `FROM PORT TO PORT`.
@@ -162,19 +172,12 @@ impl Namespace {
         *self.ssh.lock().unwrap() = Some(connection.to_owned());
     }
 
-    /// Makes commands fail from now on, or work again.
-    pub(crate) fn set_cut(&self, cut: bool) {
-        *self.cut.lock().unwrap() = cut;
+    pub(crate) fn set_unreachable(&self, unreachable: bool) {
+        *self.unreachable.lock().unwrap() = unreachable;
     }
 
-    /// What [`Namespace::set_cut`] sets.
-    pub(crate) fn line(&self) -> Arc<Mutex<bool>> {
-        Arc::clone(&self.cut)
-    }
-
-    /// Says, once, who holds its machine.
-    pub(crate) fn set_warden(&self, warden: impl MachineControl + 'static) {
-        assert!(self.warden.set(Box::new(warden)).is_ok(), "it has a warden");
+    pub(crate) fn set_machine_control(&self, machine_control: impl MachineControl + 'static) {
+        assert!(self.machine_control.set(Box::new(machine_control)).is_ok(), "already set");
     }
 
     fn enter(&self, script: &str) -> Std {
@@ -183,7 +186,7 @@ impl Namespace {
         command
     }
 
-    /// Runs a script in the node, whatever the line to it, and returns its trimmed output.
+    /// Runs a script, even if the node is marked unreachable, and returns its trimmed output.
     pub(crate) fn sh(&self, script: &str) -> String {
         let done = self.enter(script).output().unwrap();
         String::from_utf8_lossy(&done.stdout).trim().to_owned()
@@ -193,7 +196,7 @@ impl Namespace {
         RemoteError::Lost {
             node: self.node.name.to_string(),
             command: command.chars().take(20).collect(),
-            reason: "cut by the test".into(),
+            reason: "unreachable".into(),
         }
     }
 }
@@ -205,11 +208,11 @@ impl Remote for Namespace {
     }
 
     fn machine_control(&self) -> Option<&dyn MachineControl> {
-        self.warden.get().map(Box::as_ref)
+        self.machine_control.get().map(Box::as_ref)
     }
 
     async fn exec(&self, command: Command) -> Result<Output, RemoteError> {
-        if *self.cut.lock().unwrap() {
+        if *self.unreachable.lock().unwrap() {
             return Err(self.lost(&command.script));
         }
         let pid = self.holder.1.to_string();
@@ -246,23 +249,23 @@ impl Remote for Namespace {
     }
 
     async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError> {
-        if *self.cut.lock().unwrap() {
+        if *self.unreachable.lock().unwrap() {
             return Err(self.lost(script));
         }
         let mut child = tokio::process::Command::from(self.enter(script));
         child.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = child.spawn().unwrap();
-        let talk = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
-        let cut = Arc::clone(&self.cut);
-        Ok(Box::new(Pipes { node: self.node.clone(), talk: talk.into(), cut }))
+        let pipes = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
+        let unreachable = Arc::clone(&self.unreachable);
+        Ok(Box::new(Pipes { node: self.node.clone(), pipes: pipes.into(), unreachable }))
     }
 }
 
-/// A program in a node that answers lines.
+/// A line channel to a program on a node.
 struct Pipes {
     node: Node,
-    talk: tokio::sync::Mutex<(ChildStdin, BufReader<ChildStdout>)>,
-    cut: Arc<Mutex<bool>>,
+    pipes: tokio::sync::Mutex<(ChildStdin, BufReader<ChildStdout>)>,
+    unreachable: Arc<Mutex<bool>>,
 }
 
 #[async_trait]
@@ -273,14 +276,14 @@ impl LineChannel for Pipes {
             command: line.chars().take(40).collect(),
             reason: reason.into(),
         };
-        if *self.cut.lock().unwrap() {
-            return Err(lost("cut by the test"));
+        if *self.unreachable.lock().unwrap() {
+            return Err(lost("unreachable"));
         }
-        let mut talk = self.talk.lock().await;
+        let mut pipes = self.pipes.lock().await;
         let mut answer = String::new();
         let exchange = async {
-            talk.0.write_all(format!("{line}\n").as_bytes()).await?;
-            talk.1.read_line(&mut answer).await
+            pipes.0.write_all(format!("{line}\n").as_bytes()).await?;
+            pipes.1.read_line(&mut answer).await
         };
         match tokio::time::timeout(deadline, exchange).await {
             Ok(Ok(length)) if length > 0 => Ok(answer),

@@ -10,7 +10,6 @@ pub mod vdso;
 mod cell;
 mod change;
 pub(crate) mod readings;
-pub(crate) mod scope;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -26,10 +25,10 @@ use serde_json::{Value, json};
 use crate::clock::vdso::Reading;
 use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
 
+use crate::sys::process_tree::{self, Member};
 pub use cell::{Cell, Setting};
 pub use change::ClockChange;
 use readings::{Readings, SAMPLE_INTERVAL};
-use scope::Member;
 
 /// The minimum interval between scans for new processes. It is stretched to [`IDLE_RATIO`] times
 /// the duration of a scan, to bound CPU use.
@@ -114,9 +113,12 @@ impl Primitive for Clock {
 
     fn plan(&self, home: &StateDir) -> Result<ClockUndo> {
         let attempted = "move the clock of the store's processes";
-        let sessions: BTreeSet<u32> =
-            self.processes.iter().filter_map(|process| scope::session_of(*process)).collect();
-        let members = scope::members(&sessions);
+        let sessions: BTreeSet<u32> = self
+            .processes
+            .iter()
+            .filter_map(|process| process_tree::session_of(*process))
+            .collect();
+        let members = process_tree::members(&sessions);
         if members.is_empty() {
             return Err(AgentError::new(attempted, "none of them runs any more"));
         }
@@ -245,7 +247,7 @@ impl Primitive for Clock {
     fn prove_undone(undo: &ClockUndo) -> Result<Observation> {
         let patched = patched(undo);
         let mut readings = Vec::new();
-        for member in scope::members(&undo.sessions) {
+        for member in process_tree::members(&undo.sessions) {
             if let Some(reading) = unless_gone(vdso::read_clock(member.process.pid))? {
                 readings.push((member.process.pid, reading));
             }
@@ -285,7 +287,7 @@ fn process(pid: u32, reading: &Reading) -> Value {
 
 /// Patches the target processes that are not in `known` and returns their number.
 fn patch_new(undo: &ClockUndo, known: &mut BTreeSet<Member>) -> Result<usize> {
-    let members = scope::members(&undo.sessions);
+    let members = process_tree::members(&undo.sessions);
     known.retain(|member| members.contains(member));
     let new: Vec<Member> = members.into_iter().filter(|member| !known.contains(member)).collect();
     for member in &new {
@@ -343,7 +345,7 @@ fn check(undo: &ClockUndo) -> Result<Vec<std::result::Result<Verified, String>>>
     // A process can have only one tracer.
     let _lock = undo.lock_tracing();
     let mut checks = Vec::new();
-    for member in scope::members(&undo.sessions) {
+    for member in process_tree::members(&undo.sessions) {
         let pid = member.process.pid;
         match unless_gone(vdso::is_patched(pid, &undo.cell))? {
             None => continue,
@@ -376,5 +378,5 @@ fn check(undo: &ClockUndo) -> Result<Vec<std::result::Result<Verified, String>>>
 /// Lists all processes that map the cell.
 fn patched(undo: &ClockUndo) -> Vec<u32> {
     let has = |pid: &u32| vdso::has_cell(*pid, &undo.cell).unwrap_or(false);
-    scope::everybody().into_iter().filter(has).collect()
+    process_tree::all_pids().into_iter().filter(has).collect()
 }

@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::filesystem::FileSystem;
-use crate::clock::scope;
 use crate::sys::files;
+use crate::sys::process_tree;
 use crate::sys::tool::run_script;
 use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
 
@@ -121,12 +121,13 @@ impl Primitive for PowerCut {
         };
         let file_system = FileSystem::dedicated(&self.data, &self.owned, state).map_err(refused)?;
         // The store may have forked since the controller listed its processes.
-        let sessions = self.processes.iter().filter_map(|process| scope::session_of(*process));
+        let sessions =
+            self.processes.iter().filter_map(|process| process_tree::session_of(*process));
         let sessions = sessions.collect();
         let known = |pid| {
-            let is_member = |member: &scope::Member| member.process.pid == pid;
+            let is_member = |member: &process_tree::Member| member.process.pid == pid;
             // A process may exit during the scan, so check that last.
-            scope::members(&sessions).iter().any(is_member) || Process::of(pid).is_none()
+            process_tree::members(&sessions).iter().any(is_member) || Process::of(pid).is_none()
         };
         // Without processes this is a check before setup, which cannot yet tell users apart.
         if !self.processes.is_empty()

@@ -1,4 +1,4 @@
-//! A cut that comes and goes: links that flap.
+//! Flapping links: a cut that is switched on and off periodically.
 
 use std::fs;
 use std::path::Path;
@@ -6,54 +6,53 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::network::cut::Cutting;
+use crate::network::cut::RuleSet;
 use crate::{AgentError, Cut, Observation, Primitive, Result, StateDir};
 
-/// Cuts, lets pass, cuts again, until it is killed.
+/// Alternates between blocking and passing packets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Flap {
-    /// What is cut. Its chain stays all the time, and so do its counters; only the way into it comes
-    /// and goes.
+    /// The rules. They stay installed and keep their counters; only the jumps into them change.
     pub cut: Cut,
-    /// How long each cut lasts, in milliseconds.
+    /// The blocking time per period, in milliseconds.
     pub cut_ms: u64,
-    /// How long packets pass in between, in milliseconds.
+    /// The passing time per period, in milliseconds.
     pub pass_ms: u64,
 }
 
 impl Primitive for Flap {
-    type Undo = Cutting;
+    type Undo = RuleSet;
 
     const HELD: bool = true;
 
-    fn plan(&self, home: &StateDir) -> Result<Cutting> {
-        self.cut.plan(home)
+    fn plan(&self, state: &StateDir) -> Result<RuleSet> {
+        self.cut.plan(state)
     }
 
-    fn apply(&self, undo: &Cutting) -> Result<()> {
+    fn apply(&self, undo: &RuleSet) -> Result<()> {
         self.cut.apply(undo)
     }
 
-    fn hold(&self, undo: &Cutting, ready: &Path) -> Result<()> {
+    fn hold(&self, undo: &RuleSet, ready: &Path) -> Result<()> {
         let path = ready.display();
         fs::write(ready, "").map_err(|e| AgentError::new(format!("write {path}"), e))?;
         loop {
             std::thread::sleep(Duration::from_millis(self.cut_ms));
-            undo.open()?;
+            undo.set_enabled(false)?;
             std::thread::sleep(Duration::from_millis(self.pass_ms));
-            undo.close()?;
+            undo.set_enabled(true)?;
         }
     }
 
-    fn prove(&self, undo: &Cutting) -> Result<Observation> {
+    fn prove(&self, undo: &RuleSet) -> Result<Observation> {
         self.cut.prove(undo)
     }
 
-    fn undo(undo: &Cutting) -> Result<()> {
+    fn undo(undo: &RuleSet) -> Result<()> {
         Cut::undo(undo)
     }
 
-    fn prove_undone(undo: &Cutting) -> Result<Observation> {
+    fn prove_undone(undo: &RuleSet) -> Result<Observation> {
         Cut::prove_undone(undo)
     }
 }

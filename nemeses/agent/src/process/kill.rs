@@ -1,60 +1,56 @@
-//! Processes are killed (SIGKILL), and later started again by the store's own script.
+//! Killing a service with SIGKILL. The undo starts it again.
 
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::sys::process::signal_all;
 use crate::sys::tool::run_script;
-use crate::{Observation, Primitive, Process, ProcessStatus, Result, StateDir};
+use crate::{Observation, Primitive, Process, Result, StateDir};
 
-/// Kills these processes, and with the leader of a group all of it.
+/// Kills all processes of a service. The scripts are idempotent and run in `/bin/sh`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kill {
-    /// Whom.
+    /// The known processes.
     pub processes: Vec<Process>,
-    /// An idempotent script for `/bin/sh` that starts them again and does not wait for them.
-    pub start: Option<String>,
-}
-
-/// What starts them again.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Killed {
-    start: Option<String>,
+    /// A script that keeps the service manager from restarting the service until `start` runs.
+    pub suppress_restart: Option<String>,
+    /// A script that kills any processes forked since `processes` was listed.
+    pub stop: String,
+    /// A script that starts the service.
+    pub start: String,
 }
 
 impl Primitive for Kill {
-    type Undo = Killed;
+    /// The start script.
+    type Undo = String;
 
-    fn plan(&self, _home: &StateDir) -> Result<Killed> {
-        Ok(Killed { start: self.start.clone() })
+    fn plan(&self, _: &StateDir) -> Result<String> {
+        Ok(self.start.clone())
     }
 
-    fn apply(&self, _undo: &Killed) -> Result<()> {
-        self.processes.iter().try_for_each(|process| process.signal(Signal::SIGKILL))
+    fn apply(&self, _: &String) -> Result<()> {
+        self.suppress_restart.as_deref().map_or(Ok(()), run_script)?;
+        signal_all(&self.processes, Signal::SIGKILL)?;
+        run_script(&self.stop)
     }
 
-    fn prove(&self, _undo: &Killed) -> Result<Observation> {
-        let left: Vec<u32> = self
-            .processes
-            .iter()
-            .filter(|process| process.look() != ProcessStatus::Gone)
-            .map(|process| process.pid)
-            .collect();
+    fn prove(&self, _: &String) -> Result<Observation> {
+        let pids = Vec::from_iter(self.processes.iter().map(|process| process.pid));
+        let dead = self.processes.iter().filter(|process| !process.lives()).count();
         Ok(Observation {
-            holds: left.is_empty(),
-            summary: match left.is_empty() {
-                true => "all pids gone".into(),
-                false => format!("still there: {left:?}"),
-            },
-            figures: json!({ "processes": self.processes, "left": left }),
+            holds: dead == pids.len(),
+            summary: format!("{dead} of {} processes killed", pids.len()),
+            figures: json!({ "pids": pids }),
         })
     }
 
-    fn undo(undo: &Killed) -> Result<()> {
-        undo.start.as_deref().map_or(Ok(()), run_script)
+    fn undo(start: &String) -> Result<()> {
+        run_script(start)
     }
 
-    fn prove_undone(_undo: &Killed) -> Result<Observation> {
-        Ok(Observation { holds: true, summary: "started again".into(), figures: json!({}) })
+    /// A kill leaves nothing behind. The controller checks whether the service becomes ready.
+    fn prove_undone(_: &String) -> Result<Observation> {
+        Ok(Observation { holds: true, summary: "started".into(), figures: json!({}) })
     }
 }

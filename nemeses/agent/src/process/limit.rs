@@ -1,93 +1,91 @@
-//! Processes get little memory, or little processor time, by a limit of a control group. The limit is
-//! theirs alone: the machine has as much as before.
+//! Limiting a service's memory or CPU time with a cgroup.
+//!
+//! With cgroup v2, a process belongs to only one group, and moving it would take it out of its
+//! service. The limit is then set on the service's own cgroup and restored afterwards.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::sys::cgroup::{Controller, Group, Version};
-use crate::sys::tool::run_script;
+use crate::sys::cgroup::{Cgroup, Controller, Version};
+use crate::sys::process::wait_until;
+use crate::sys::tool::{Tool, run_script};
 use crate::{Observation, Primitive, Process, Result, StateDir};
 
-/// The period of which a quota of processor time is a part, in microseconds.
+/// The kernel's default CPU quota period, in microseconds.
 const PERIOD_US: u64 = 100_000;
+/// The smallest memory limit in bytes. With less, not even a shell starts.
+const MIN_MEMORY: u64 = 4 << 20;
+/// The time that the service gets to reach the limit.
+const HIT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The least memory that is left, in bytes: with less, not even a shell starts.
-const MEMORY_MIN: u64 = 4 << 20;
-
-/// How long processes may take to run into a limit.
-const HIT_WITHIN: Duration = Duration::from_secs(4);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
-
-/// What is limited.
+/// A resource limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Quota {
-    /// Memory, in bytes; `None`: half of what the processes had for themselves. They are started anew,
-    /// as what a process has got already does not count.
+    /// A memory limit. In a new cgroup the service is restarted, so that all its memory is charged.
     Memory {
-        /// How much.
+        /// The limit, by default half of the service's anonymous memory.
         bytes: Option<u64>,
     },
-    /// Processor time, as a share of one processor.
+    /// A CPU time limit.
     Cpu {
-        /// In percent.
+        /// The share of one CPU.
         percent: u64,
     },
 }
 
-/// Limits processes.
+/// Puts a resource limit on one service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
-    /// All processes of the store.
+    /// The processes of the service.
     pub processes: Vec<Process>,
-    /// What of, and how much is left.
+    /// The directory of the service's own cgroup, if it has one.
+    pub cgroup: Option<PathBuf>,
+    /// The limit.
     pub quota: Quota,
-    /// An idempotent script for `/bin/sh` that kills the store and returns when it is gone.
+    /// An idempotent script that kills the service.
     pub stop: String,
-    /// One that starts it and does not wait for it.
+    /// An idempotent script that starts the service.
     pub start: String,
 }
 
-/// What was limited.
+/// The undo record of a [`Limit`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limited {
-    group: Group,
-    /// The limit: bytes, or microseconds of each period.
+    group: Cgroup,
+    /// The cgroup file that holds the limit.
+    file: String,
+    /// The limit in bytes, or in microseconds per period.
     limit: u64,
+    /// The value to restore, if `group` is the service's own cgroup.
+    previous: Option<String>,
+    initial_counters: (u64, u64),
     start: String,
 }
 
-/// Memory that a process shares with nobody, in bytes.
-fn anonymous(process: Process) -> u64 {
-    let text = fs::read_to_string(format!("/proc/{}/status", process.pid)).unwrap_or_default();
-    let kib = text.lines().find_map(|line| {
-        line.strip_prefix("RssAnon:")?.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok()
-    });
-    kib.unwrap_or(0) << 10
+fn anonymous_bytes(process: &Process) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{}/status", process.pid)).ok()?;
+    let value = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
+    Some(value.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 
 impl Limit {
-    const fn controller(&self) -> Controller {
-        match self.quota {
-            Quota::Memory { .. } => Controller::Memory,
-            Quota::Cpu { .. } => Controller::Cpu,
-        }
-    }
-
-    /// How often the limit was met, and how many processes were killed for it.
-    fn hits(&self, group: &Group) -> (u64, u64) {
+    /// Returns how often the limit was reached, and the number of OOM kills.
+    fn counters(&self, group: &Cgroup) -> (u64, u64) {
         match (self.quota, group.version) {
-            (Quota::Cpu { .. }, _) => (group.count("cpu.stat", "nr_throttled "), 0),
-            (Quota::Memory { .. }, Version::V1) => (
-                group.read("memory.failcnt").trim().parse().unwrap_or(0),
-                group.count("memory.oom_control", "oom_kill "),
+            (Quota::Cpu { .. }, _) => (group.counter("cpu.stat", "nr_throttled "), 0),
+            (_, Version::V1) => (
+                group.counter("memory.failcnt", ""),
+                group.counter("memory.oom_control", "oom_kill "),
             ),
-            (Quota::Memory { .. }, Version::V2) => {
-                (group.count("memory.events", "max "), group.count("memory.events", "oom_kill "))
-            }
+            (_, Version::V2) => (
+                group.counter("memory.events", "max "),
+                group.counter("memory.events", "oom_kill "),
+            ),
         }
     }
 }
@@ -95,85 +93,93 @@ impl Limit {
 impl Primitive for Limit {
     type Undo = Limited;
 
-    fn plan(&self, home: &StateDir) -> Result<Limited> {
-        let group = Group::plan(self.controller(), &self.processes, home)?;
-        let limit = match self.quota {
-            Quota::Cpu { percent } => PERIOD_US * percent / 100,
-            Quota::Memory { bytes } => bytes
-                .unwrap_or_else(|| group.processes().map(anonymous).sum::<u64>() / 2)
-                .max(MEMORY_MIN),
+    fn plan(&self, state: &StateDir) -> Result<Limited> {
+        let half = || self.processes.iter().filter_map(anonymous_bytes).sum::<u64>() / 2;
+        let (controller, limit, v1_file, v2_file) = match self.quota {
+            Quota::Cpu { percent } => {
+                (Controller::Cpu, PERIOD_US * percent / 100, "cpu.cfs_quota_us", "cpu.max")
+            }
+            Quota::Memory { bytes } => (
+                Controller::Memory,
+                bytes.unwrap_or_else(half).max(MIN_MEMORY),
+                "memory.limit_in_bytes",
+                "memory.max",
+            ),
         };
-        Ok(Limited { group, limit, start: self.start.clone() })
-    }
-
-    fn apply(&self, undo: &Limited) -> Result<()> {
-        let (group, limit) = (&undo.group, undo.limit);
-        group.make()?;
-        match (self.quota, group.version) {
-            (Quota::Cpu { .. }, Version::V1) => {
-                group.write("cpu.cfs_period_us", &PERIOD_US.to_string())?;
-                group.write("cpu.cfs_quota_us", &limit.to_string())?;
-            }
-            (Quota::Cpu { .. }, Version::V2) => {
-                group.write("cpu.max", &format!("{limit} {PERIOD_US}"))?;
-            }
-            (Quota::Memory { .. }, Version::V1) => {
-                group.write("memory.limit_in_bytes", &limit.to_string())?;
-            }
-            (Quota::Memory { .. }, Version::V2) => {
-                group.write("memory.max", &limit.to_string())?;
-            }
+        let mut group = Cgroup::plan(controller, &self.processes, state)?;
+        let file = if group.version == Version::V1 { v1_file } else { v2_file };
+        let mut previous = None;
+        if let (Version::V2, Some(own)) = (group.version, &self.cgroup) {
+            group.dir.clone_from(own);
+            previous = Some(group.read(file).split_whitespace().next().unwrap_or("max").to_owned());
         }
-        if let Quota::Cpu { .. } = self.quota {
-            return group.take_in();
-        }
-        run_script(&self.stop)?;
-        let procs = group.folder().join("cgroup.procs");
-        let start = format!("echo $$ >'{}' || exit 1\n{}", procs.display(), self.start);
-        // The kernel may kill what starts the store, too, where that wants too much at once: so the limit was met.
-        run_script(&start).or_else(|error| match self.hits(group) {
-            (_, 0) => Err(error),
-            _ => Ok(()),
+        Ok(Limited {
+            initial_counters: self.counters(&group),
+            group,
+            file: file.into(),
+            limit,
+            previous,
+            start: self.start.clone(),
         })
     }
 
-    fn prove(&self, undo: &Limited) -> Result<Observation> {
-        let end = Instant::now() + HIT_WITHIN;
-        let (mut hits, mut killed) = self.hits(&undo.group);
-        while hits == 0 && Instant::now() < end {
-            std::thread::sleep(LOOK_EVERY);
-            (hits, killed) = self.hits(&undo.group);
-        }
-        let (members, outside) = undo.group.inside_and_outside();
-        let summary = match self.quota {
-            _ if !outside.is_empty() => format!("not limited: {outside:?}"),
-            Quota::Memory { .. } => format!(
-                "{:.1} MiB of memory: the limit was met {hits} times, {killed} killed for it",
-                undo.limit as f64 / f64::from(1 << 20)
-            ),
-            Quota::Cpu { percent } => {
-                format!("{percent} % of a processor: used up in {hits} periods of 100 ms")
+    fn apply(&self, undo: &Limited) -> Result<()> {
+        let group = &undo.group;
+        group.create()?;
+        group.write(&undo.file, &undo.limit.to_string())?;
+        match self.quota {
+            _ if undo.previous.is_some() => Ok(()),
+            Quota::Cpu { .. } => group.move_processes_in(),
+            Quota::Memory { .. } => {
+                run_script(&self.stop)?;
+                let script = format!(
+                    "echo 0 >/proc/self/oom_score_adj; echo $$ >\"$0/cgroup.procs\" || exit 1\n{}",
+                    self.start
+                );
+                match Tool::new("/bin/sh")
+                    .args(["-c", &script, &group.dir.to_string_lossy()])
+                    .quiet()
+                    .run()
+                {
+                    // The OOM killer may pick the start script itself, which is not an error.
+                    Err(error) if self.counters(group).1 == 0 => Err(error),
+                    _ => Ok(()),
+                }
             }
+        }
+    }
+
+    fn prove(&self, undo: &Limited) -> Result<Observation> {
+        let initial = undo.initial_counters;
+        let holds = wait_until(HIT_TIMEOUT, || self.counters(&undo.group).0 > initial.0);
+        let (hits, killed) = self.counters(&undo.group);
+        let (hits, killed) = (hits.saturating_sub(initial.0), killed.saturating_sub(initial.1));
+        let summary = match self.quota {
+            Quota::Memory { .. } => {
+                format!("{} MiB limit reached {hits} times, {killed} OOM kills", undo.limit >> 20)
+            }
+            Quota::Cpu { percent } => format!("throttled to {percent}% of a CPU in {hits} periods"),
         };
         Ok(Observation {
-            holds: hits > 0 && outside.is_empty(),
+            holds,
             summary,
-            figures: json!({ "limit": undo.limit, "hits": hits, "killed": killed, "pids": members }),
+            figures: json!({ "limit": undo.limit, "hits": hits, "killed": killed }),
         })
     }
 
     fn undo(undo: &Limited) -> Result<()> {
-        undo.group.dissolve()?;
-        // Who was killed for it is started again.
+        match &undo.previous {
+            None => undo.group.remove()?,
+            Some(_) if undo.group.read(&undo.file).is_empty() => {}
+            Some(previous) => undo.group.write(&undo.file, previous)?,
+        }
         run_script(&undo.start)
     }
 
     fn prove_undone(undo: &Limited) -> Result<Observation> {
-        let gone = !undo.group.exists();
-        Ok(Observation {
-            holds: gone,
-            summary: if gone { "no limit any more" } else { "the group is still there" }.into(),
-            figures: json!({}),
-        })
+        let current = undo.group.read(&undo.file);
+        let holds = current.is_empty() || current.split(' ').next() == undo.previous.as_deref();
+        let summary = if holds { "limit removed" } else { "the limit is still set" };
+        Ok(Observation { holds, summary: summary.into(), figures: json!({}) })
     }
 }

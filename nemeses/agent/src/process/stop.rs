@@ -1,106 +1,119 @@
-//! Processes stand still: SIGSTOP, undone by SIGCONT.
+//! Suspending a service with SIGSTOP. The undo sends SIGCONT.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::sys::process::{signal_all, wait_until};
+use crate::sys::tool::Tool;
 use crate::{Observation, Primitive, Process, ProcessStatus, Result, StateDir};
 
-/// How long a process that was told to go on may still be seen to stand.
-const AWAKE_WITHIN: Duration = Duration::from_secs(1);
+/// The time that threads get to stop. A thread in a system call stops only when it returns.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
+const ATTEMPTS: usize = 5;
 
-/// How long threads may take to stop, and how often that is looked at.
-const SETTLE_MAX: Duration = Duration::from_millis(500);
-const SETTLE_EVERY: Duration = Duration::from_millis(1);
-
-/// How often who has not stopped is tried again.
-const TRIES: usize = 5;
-
-/// Stops these processes, and with a leader its whole group.
+/// Stops all processes of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stop {
-    /// Whom.
+    /// The known processes, parents first.
     pub processes: Vec<Process>,
+    /// A script that prints `PID START_TICKS` for each current process, to catch later forks.
+    pub list: Option<String>,
 }
 
-/// Whom to let go on: those that were not stopped already.
+/// The undo record of a [`Stop`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stopped {
-    processes: Vec<Process>,
+    targets: Stop,
+    /// Processes that were stopped beforehand, and must stay so.
+    excluded: Vec<Process>,
 }
 
-/// Stops processes, and waits until they stand still.
+impl Stopped {
+    /// Returns the current processes. If listing fails, the known ones can still be resumed.
+    pub(super) fn processes(&self) -> Vec<Process> {
+        let run = |script: &String| Tool::new("/bin/sh").args(["-c", script]).run().ok();
+        let listed = self.targets.list.as_ref().and_then(run).unwrap_or_default();
+        let parse = |line: &str| {
+            let (pid, ticks) = line.split_once(' ')?;
+            Some(Process { pid: pid.parse().ok()?, start_ticks: ticks.parse().ok()? })
+        };
+        let mut all = self.targets.processes.clone();
+        all.extend(
+            listed.lines().filter_map(parse).filter(|p| !self.targets.processes.contains(p)),
+        );
+        all.retain(|process| !self.excluded.contains(process));
+        all
+    }
+}
+
+fn any_running(processes: &[Process]) -> bool {
+    processes.iter().any(|process| process.look() == ProcessStatus::Running)
+}
+
+/// Sends SIGSTOP and waits, for a bounded time, until it has taken effect.
 pub(crate) fn stop(processes: &[Process]) -> Result<()> {
-    let signal = |signal| processes.iter().try_for_each(|process| process.signal(signal));
-    let runs = |process: &Process| process.look() == ProcessStatus::Running;
-    for attempt in 1..=TRIES {
-        signal(Signal::SIGSTOP)?;
-        // A thread in the kernel stops only when it leaves it. Who does not in time is seen to run.
-        let patience = Instant::now() + SETTLE_MAX;
-        while processes.iter().any(runs) && Instant::now() < patience {
-            std::thread::sleep(SETTLE_EVERY);
-        }
-        if attempt == TRIES || !processes.iter().any(runs) {
+    for attempt in 1..=ATTEMPTS {
+        signal_all(processes, Signal::SIGSTOP)?;
+        if wait_until(SETTLE_TIME, || !any_running(processes)) || attempt == ATTEMPTS {
             break;
         }
-        // A parent stays in vfork(2) for as long as its child, stopped before it became another
-        // program, does: both have to go on for a moment.
-        signal(Signal::SIGCONT)?;
-        std::thread::sleep(SETTLE_EVERY);
+        // A parent cannot leave vfork(2) while its child is stopped before exec.
+        resume(processes)?;
+        std::thread::sleep(Duration::from_millis(1));
     }
     Ok(())
+}
+
+/// Sends SIGCONT, children first: `su` stops itself again if it finds its child stopped.
+pub(super) fn resume(processes: &[Process]) -> Result<()> {
+    signal_all(processes.iter().rev(), Signal::SIGCONT)
+}
+
+fn observe(processes: &[Process], holds: bool) -> Observation {
+    let stopped = processes.iter().filter(|process| process.is_stopped()).count();
+    let summary = format!("{stopped} of {} in state T", processes.len());
+    Observation { holds, summary, figures: json!({ "stopped": stopped }) }
 }
 
 impl Primitive for Stop {
     type Undo = Stopped;
 
-    fn plan(&self, _home: &StateDir) -> Result<Stopped> {
-        let running = |process: &Process| process.look() == ProcessStatus::Running;
-        Ok(Stopped { processes: self.processes.iter().copied().filter(running).collect() })
+    fn plan(&self, _: &StateDir) -> Result<Stopped> {
+        let excluded = self.processes.iter().copied().filter(|p| p.is_stopped()).collect();
+        Ok(Stopped { targets: self.clone(), excluded })
     }
 
     fn apply(&self, undo: &Stopped) -> Result<()> {
-        stop(&undo.processes)
+        signal_all(&self.processes, Signal::SIGSTOP)?;
+        // Stopped processes cannot fork, so the set soon stops growing.
+        let mut previous = Vec::new();
+        for _ in 0..ATTEMPTS {
+            let processes = undo.processes();
+            if processes == previous {
+                break;
+            }
+            stop(&processes)?;
+            previous = processes;
+        }
+        Ok(())
     }
 
-    fn prove(&self, _undo: &Stopped) -> Result<Observation> {
-        let looks: Vec<_> =
-            self.processes.iter().map(|process| (process, process.look())).collect();
-        let stopped =
-            looks.iter().filter(|(_, look)| matches!(look, ProcessStatus::Stopped { .. })).count();
-        let running = looks.iter().filter(|(_, look)| *look == ProcessStatus::Running).count();
-        // One that was killed stood still for as long as it was there. Whether there was any is for the
-        // controller to see, which looks for itself.
-        Ok(Observation {
-            holds: running == 0,
-            summary: format!("{stopped} of {} in state T", looks.len()),
-            figures: json!({ "processes": looks }),
-        })
+    fn prove(&self, _: &Stopped) -> Result<Observation> {
+        Ok(observe(&self.processes, !any_running(&self.processes)))
     }
 
     fn undo(undo: &Stopped) -> Result<()> {
-        undo.processes.iter().try_for_each(|process| process.signal(Signal::SIGCONT))
+        resume(&undo.processes())
     }
 
     fn prove_undone(undo: &Stopped) -> Result<Observation> {
-        let end = Instant::now() + AWAKE_WITHIN;
-        let (looks, stopped) = loop {
-            let looks: Vec<_> =
-                undo.processes.iter().map(|process| (process, process.look())).collect();
-            let still =
-                looks.iter().filter(|(_, look)| matches!(look, ProcessStatus::Stopped { .. }));
-            let stopped = still.count();
-            if stopped == 0 || Instant::now() > end {
-                break (looks, stopped);
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        };
-        Ok(Observation {
-            holds: stopped == 0,
-            summary: format!("{stopped} of {} in state T", looks.len()),
-            figures: json!({ "processes": looks }),
-        })
+        let processes = undo.processes();
+        Ok(observe(
+            &processes,
+            wait_until(SETTLE_TIME, || !processes.iter().any(|p| p.is_stopped())),
+        ))
     }
 }

@@ -1,21 +1,16 @@
-//! The process that supervises a store is killed or stopped, alone: what it supervises is not touched.
+//! Killing or stopping a service's supervisor process without touching its children.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use nix::errno::Errno;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::sys::process::wait_until;
 use crate::sys::tool::run_script;
 use crate::{AgentError, Observation, Primitive, Process, ProcessStatus, Result, StateDir};
 
-/// How long it may take to stop or to end, and how often that is looked at.
-const SETTLED_WITHIN: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(5);
-
-/// What is done to it.
+/// The signal that the supervisor receives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SupervisorAction {
@@ -25,98 +20,68 @@ pub enum SupervisorAction {
     Stop,
 }
 
-/// Hits a supervisor.
+/// Signals only the supervisor of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Supervisor {
-    /// Whom.
+    /// The supervisor.
     pub process: Process,
-    /// What it supervises.
-    pub others: Vec<Process>,
-    /// How.
-    pub blow: SupervisorAction,
-    /// An idempotent script for `/bin/sh` that kills the store, its supervisor too, and returns when they
-    /// are gone.
+    /// The other processes of the service.
+    pub children: Vec<Process>,
+    /// The signal to send.
+    pub action: SupervisorAction,
+    /// An idempotent script that kills the whole service.
     pub stop: String,
-    /// One that starts them and does not wait for them.
+    /// An idempotent script that starts the service.
     pub start: String,
 }
 
-/// Whom to let go on, or to start anew.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unsupervised {
-    process: Process,
-    stop: String,
-    start: String,
-}
-
-/// Sends a signal to one process, not to its group; none to one that has ended.
-fn signal(process: Process, signal: Signal) -> Result<()> {
-    if !process.lives() {
-        return Ok(());
-    }
-    match kill(Pid::from_raw(process.pid.cast_signed()), signal) {
-        Ok(()) | Err(Errno::ESRCH) => Ok(()),
-        Err(errno) => Err(AgentError::new(format!("send {signal} to pid {}", process.pid), errno)),
-    }
-}
-
 impl Primitive for Supervisor {
-    type Undo = Unsupervised;
+    type Undo = Self;
 
-    fn plan(&self, _home: &StateDir) -> Result<Unsupervised> {
-        if !self.process.lives() {
-            return Err(AgentError::new("hit the supervisor", "it is gone already"));
+    fn plan(&self, _: &StateDir) -> Result<Self> {
+        match self.process.lives() {
+            true => Ok(self.clone()),
+            false => Err(AgentError::new("signal the supervisor", "it has already exited")),
         }
-        let (stop, start) = (self.stop.clone(), self.start.clone());
-        Ok(Unsupervised { process: self.process, stop, start })
     }
 
-    fn apply(&self, undo: &Unsupervised) -> Result<()> {
-        let blow =
-            if self.blow == SupervisorAction::Kill { Signal::SIGKILL } else { Signal::SIGSTOP };
-        signal(undo.process, blow)?;
-        let end = Instant::now() + SETTLED_WITHIN;
-        while undo.process.look() == ProcessStatus::Running && Instant::now() < end {
-            std::thread::sleep(LOOK_EVERY);
-        }
+    fn apply(&self, _: &Self) -> Result<()> {
+        self.process.signal_alone(match self.action {
+            SupervisorAction::Kill => Signal::SIGKILL,
+            SupervisorAction::Stop => Signal::SIGSTOP,
+        })?;
+        wait_until(Duration::from_secs(2), || self.process.look() != ProcessStatus::Running);
         Ok(())
     }
 
-    fn prove(&self, undo: &Unsupervised) -> Result<Observation> {
-        let look = undo.process.look();
-        let hit = match self.blow {
-            SupervisorAction::Kill => look == ProcessStatus::Gone,
-            SupervisorAction::Stop => matches!(look, ProcessStatus::Stopped { .. }),
+    fn prove(&self, _: &Self) -> Result<Observation> {
+        let (holds, state) = match self.process.look() {
+            ProcessStatus::Gone => (self.action == SupervisorAction::Kill, "dead"),
+            ProcessStatus::Stopped { .. } => (self.action == SupervisorAction::Stop, "stopped"),
+            ProcessStatus::Running => (false, "running"),
         };
-        let run = self.others.iter().filter(|other| other.look() == ProcessStatus::Running).count();
-        let word = match look {
-            ProcessStatus::Gone => "is gone",
-            ProcessStatus::Stopped { .. } => "is stopped",
-            ProcessStatus::Running => "runs",
-        };
-        let others = self.others.len();
+        let running = self.children.iter().filter(|p| p.look() == ProcessStatus::Running).count();
+        let summary =
+            format!("supervisor {state}, {running} of {} children running", self.children.len());
         Ok(Observation {
-            holds: hit,
-            summary: format!("the supervisor {word}, {run} of {others} it supervises run"),
-            figures: json!({ "supervisor": undo.process, "others": others, "run": run }),
+            holds,
+            summary,
+            figures: json!({ "supervisor": self.process.pid, "running": running }),
         })
     }
 
-    fn undo(undo: &Unsupervised) -> Result<()> {
-        signal(undo.process, Signal::SIGCONT)?;
+    fn undo(undo: &Self) -> Result<()> {
+        undo.process.signal_alone(Signal::SIGCONT)?;
         if !undo.process.lives() {
-            // What it supervised has nobody: it is started anew with another, as an init does.
+            // Like a service manager, restart the orphaned children together with the supervisor.
             run_script(&undo.stop)?;
         }
         run_script(&undo.start)
     }
 
-    fn prove_undone(undo: &Unsupervised) -> Result<Observation> {
-        let stopped = matches!(undo.process.look(), ProcessStatus::Stopped { .. });
-        Ok(Observation {
-            holds: !stopped,
-            summary: if stopped { "it is still stopped" } else { "it runs again" }.into(),
-            figures: json!({}),
-        })
+    fn prove_undone(undo: &Self) -> Result<Observation> {
+        let holds = !undo.process.is_stopped();
+        let summary = if holds { "supervisor resumed" } else { "supervisor still stopped" };
+        Ok(Observation { holds, summary: summary.into(), figures: json!({}) })
     }
 }

@@ -1,42 +1,26 @@
-//! Control groups of the kernel: some processes of the store are moved into one of ours, and back.
-//!
-//! Version 2 is taken where the controller is part of it, else version 1; a hierarchy that is not
-//! mounted where it can be written to is mounted in a folder of our own.
+//! Temporary cgroups (v1 or v2) that a fault moves processes into and back out of.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::clock::scope::{members, session_of};
-use crate::sys::tool::Tool;
+use super::process::wait_until;
+use super::process_tree::{members, session_of};
+use super::tool::Tool;
 use crate::{AgentError, Process, Result, StateDir};
 
-/// How long the kernel may take to let go of a group.
-const GONE_WITHIN: Duration = Duration::from_secs(3);
-
-/// How long a process may be on its way out.
-const LEAVE_WITHIN: Duration = Duration::from_millis(100);
-
-/// How often it is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
-
-/// What a group controls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub(crate) enum Controller {
-    /// Whether its processes run at all.
     Freezer,
-    /// How much memory they may use.
     Memory,
-    /// How much processor time they get.
     Cpu,
 }
 
 impl Controller {
-    const fn as_str(self) -> &'static str {
+    const fn name(self) -> &'static str {
         match self {
             Self::Freezer => "freezer",
             Self::Memory => "memory",
@@ -45,247 +29,173 @@ impl Controller {
     }
 }
 
-/// Which interface the kernel offers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
 pub(crate) enum Version {
     V1,
     V2,
 }
 
-/// A group of ours, and where its processes were before.
+/// A cgroup of a fault, with everything needed to remove it again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Group {
-    controller: Controller,
+pub struct Cgroup {
+    pub(crate) dir: PathBuf,
     pub(crate) version: Version,
-    /// Where the hierarchy is mounted.
+    controller: Controller,
     mount: PathBuf,
-    /// Whether it is mounted by us.
-    ours: bool,
-    /// Its name below that.
-    name: String,
-    /// The group of each process before.
-    homes: Vec<(Process, String)>,
+    /// Whether the agent mounts the hierarchy itself, because it is not mounted writable.
+    private_mount: bool,
+    /// The directory of each process's previous cgroup.
+    origins: Vec<(Process, PathBuf)>,
 }
 
-/// Where a hierarchy is mounted already and can be written to.
-fn mounted(version: Version, controller: Controller) -> Option<PathBuf> {
-    let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    mounts.lines().find_map(|line| {
-        let words: Vec<&str> = line.split(' ').collect();
-        let [_, place, kind, options, ..] = words[..] else { return None };
-        let options: Vec<&str> = options.split(',').collect();
-        let fits = match version {
+fn writable_mount(version: Version, controller: Controller) -> Option<PathBuf> {
+    fs::read_to_string("/proc/self/mounts").ok()?.lines().rev().find_map(|line| {
+        let [_, point, kind, options, ..] = line.split(' ').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let has = |name| options.split(',').any(|option| option == name);
+        let matches = match version {
             Version::V2 => kind == "cgroup2",
-            Version::V1 => kind == "cgroup" && options.contains(&controller.as_str()),
+            Version::V1 => kind == "cgroup" && has(controller.name()),
         };
-        (fits && options.contains(&"rw")).then(|| PathBuf::from(place))
+        (matches && has("rw") && Path::new(point).join("cgroup.procs").exists())
+            .then(|| point.into())
     })
 }
 
-/// The interface by which a controller works on this kernel.
-fn version_of(controller: Controller) -> Option<Version> {
-    // Version 2 freezes any group, and every kernel with it has it.
-    if controller == Controller::Freezer {
-        let v1_only = mounted(Version::V2, controller).is_none()
-            && mounted(Version::V1, controller).is_some();
-        return Some(if v1_only { Version::V1 } else { Version::V2 });
-    }
-    let controllers = fs::read_to_string("/proc/cgroups").ok()?;
-    controllers.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        (words.next() == Some(controller.as_str())).then_some(())?;
-        // The number of its hierarchy: version 2 has none.
-        Some(if words.next()? == "0" { Version::V2 } else { Version::V1 })
+/// Returns a process's cgroup, relative to the root of the hierarchy.
+fn cgroup_of(pid: u32, version: Version, controller: Controller) -> Option<String> {
+    let wanted = if version == Version::V1 { controller.name() } else { "" };
+    fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?.lines().find_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
+        controllers.split(',').any(|name| name == wanted).then(|| path.to_owned())
     })
 }
 
-/// The group a process is in.
-fn home_of(process: Process, version: Version, controller: Controller) -> Option<String> {
-    let text = fs::read_to_string(format!("/proc/{}/cgroup", process.pid)).ok()?;
-    text.lines().find_map(|line| {
-        let mut parts = line.splitn(3, ':');
-        let (_, controllers, path) = (parts.next()?, parts.next()?, parts.next()?);
-        let fits = match version {
-            Version::V2 => controllers.is_empty(),
-            Version::V1 => controllers.split(',').any(|name| name == controller.as_str()),
-        };
-        fits.then(|| path.to_owned())
-    })
+fn write(file: &Path, value: &str) -> Result<()> {
+    fs::write(file, value).map_err(AgentError::at(&format!("write {value} to"), file))
 }
 
-/// The number of this node's process namespace. Nodes that share a kernel share the hierarchy, too, and a pid of
-/// one is nobody, or somebody else, in another; and whoever made the node can tell its groups by that.
-fn process_space() -> u64 {
-    fs::metadata("/proc/self/ns/pid").map_or(0, |namespace| namespace.ino())
+/// Moves a process into a cgroup, unless it has exited.
+fn join(dir: &Path, pid: u32) -> Result<()> {
+    write(&dir.join("cgroup.procs"), &pid.to_string())
+        .or_else(|error| Process::of(pid).map_or(Ok(()), |_| Err(error)))
 }
 
-fn write(file: &Path, word: &str) -> Result<()> {
-    fs::write(file, word)
-        .map_err(|e| AgentError::new(format!("write {word} to {}", file.display()), e))
-}
-
-fn make(folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder).map_err(|e| AgentError::new(format!("make {}", folder.display()), e))
-}
-
-/// Moves a process. One that has ended needs no group.
-fn join(folder: &Path, pid: u32) -> Result<()> {
-    match write(&folder.join("cgroup.procs"), &pid.to_string()) {
-        Err(_) if Process::of(pid).is_none() => Ok(()),
-        joined => joined,
-    }
-}
-
-impl Group {
-    /// A group for some processes, of which at least one lives. Touches nothing.
+impl Cgroup {
+    /// Plans a cgroup for `processes` without changing anything.
     pub(crate) fn plan(
         controller: Controller,
         processes: &[Process],
-        home: &StateDir,
+        state: &StateDir,
     ) -> Result<Self> {
-        let attempted = || format!("control the {} of processes", controller.as_str());
-        let living: Vec<Process> = processes.iter().copied().filter(|p| p.lives()).collect();
-        let first =
-            living.first().ok_or_else(|| AgentError::new(attempted(), "none of them is left"))?;
-        let version = version_of(controller).ok_or_else(|| {
-            AgentError::new(attempted(), "this kernel has no controller for that")
-        })?;
-        let (mount, ours) = match mounted(version, controller) {
-            Some(place) => (place, false),
-            None => (home.volatile().join(format!("cgroup-{}", controller.as_str())), true),
+        let is_v1 = match controller {
+            // The v2 freezer is not a controller, and works even if the v1 freezer is in use.
+            Controller::Freezer => {
+                writable_mount(Version::V2, controller).is_none()
+                    && writable_mount(Version::V1, controller).is_some()
+            }
+            _ => cgroup_of(std::process::id(), Version::V1, controller).is_some(),
         };
-        Ok(Self {
-            controller,
-            version,
-            mount,
-            ours,
-            name: format!("deposed-{}-{}-{}", process_space(), first.pid, first.start_ticks),
-            homes: living
-                .iter()
-                .map(|process| {
-                    (*process, home_of(*process, version, controller).unwrap_or("/".into()))
-                })
-                .collect(),
-        })
+        let version = if is_v1 { Version::V1 } else { Version::V2 };
+        let alive = Vec::from_iter(processes.iter().copied().filter(|process| process.lives()));
+        let main = *alive
+            .first()
+            .ok_or_else(|| AgentError::new("create a cgroup", "all processes have exited"))?;
+        // Nodes that share a kernel share the hierarchy too, so a pid alone is not unique.
+        let namespace = fs::metadata("/proc/self/ns/pid").map_or(0, |found| found.ino());
+        let name = format!("deposed-{namespace}-{}-fault-{}", main.pid, controller.name());
+        // Another fault's private mount may disappear at any time.
+        let shared = writable_mount(version, controller)
+            .filter(|point| !point.starts_with(state.volatile()));
+        let private_mount = shared.is_none();
+        let mount = shared.unwrap_or_else(|| state.volatile().join(format!("cgroup-{}", main.pid)));
+        let origin = |process: Process| {
+            mount.join(cgroup_of(process.pid, version, controller).unwrap_or_default())
+        };
+        // A child cgroup keeps the processes in their service.
+        let nested = controller == Controller::Freezer && !is_v1;
+        let dir = if nested { origin(main).join(name) } else { mount.join(name) };
+        let origins = alive.into_iter().map(|process| (process, origin(process))).collect();
+        Ok(Self { dir, version, controller, mount, private_mount, origins })
     }
 
-    pub(crate) fn folder(&self) -> PathBuf {
-        self.mount.join(&self.name)
-    }
-
-    /// The processes it was planned for.
-    pub(crate) fn processes(&self) -> impl Iterator<Item = Process> {
-        self.homes.iter().map(|(process, _)| *process)
-    }
-
-    /// Makes it, empty.
-    pub(crate) fn make(&self) -> Result<()> {
-        if self.ours {
-            make(&self.mount)?;
-            let place = self.mount.display().to_string();
+    /// Creates the cgroup if necessary, and enables its controller.
+    pub(crate) fn create(&self) -> Result<()> {
+        let name = self.controller.name();
+        if self.private_mount {
+            fs::create_dir_all(&self.mount).map_err(AgentError::at("create", &self.mount))?;
             let mount = match self.version {
-                Version::V2 => vec!["-t", "cgroup2", "none", &place],
-                Version::V1 => vec!["-t", "cgroup", "-o", self.controller.as_str(), "none", &place],
+                Version::V2 => Tool::new("mount").args(["-t", "cgroup2"]),
+                Version::V1 => Tool::new("mount").args(["-t", "cgroup", "-o", name]),
             };
-            Tool::new("mount").args(mount).run()?;
+            mount.args(["none", &self.mount.to_string_lossy()]).run()?;
         }
         if self.version == Version::V2 && self.controller != Controller::Freezer {
-            let (file, word) =
-                (self.mount.join("cgroup.subtree_control"), self.controller.as_str());
-            let has = fs::read_to_string(&file).unwrap_or_default();
-            if !has.split_whitespace().any(|found| found == word) {
-                write(&file, &format!("+{word}"))?;
+            let parents =
+                self.dir.ancestors().skip(1).take_while(|dir| dir.starts_with(&self.mount));
+            for parent in Vec::from_iter(parents).into_iter().rev() {
+                write(&parent.join("cgroup.subtree_control"), &format!("+{name}"))?;
             }
         }
-        make(&self.folder())
+        fs::create_dir_all(&self.dir).map_err(AgentError::at("create", &self.dir))
     }
 
-    /// Moves in whom it was planned for, and what they have begun since.
-    pub(crate) fn take_in(&self) -> Result<()> {
-        for process in self.processes().filter(|process| process.lives()) {
-            join(&self.folder(), process.pid)?;
-        }
-        // Until nothing is left outside: what a member begins is a member.
-        let sessions = self.processes().filter_map(session_of).collect();
-        loop {
+    /// Moves the planned processes in, with their sessions and descendants.
+    pub(crate) fn move_processes_in(&self) -> Result<()> {
+        let sessions =
+            self.origins.iter().filter_map(|(process, _)| session_of(*process)).collect();
+        // Children of a moved process start inside, so a few rounds catch all forks.
+        for _ in 0..10 {
+            let mut outside = members(&sessions);
             let inside = self.members();
-            let mut late = members(&sessions);
-            late.retain(|member| !inside.contains(&member.process.pid));
-            if late.is_empty() {
-                return Ok(());
+            outside.retain(|member| !inside.contains(&member.process.pid));
+            if outside.is_empty() {
+                break;
             }
-            for member in late {
-                join(&self.folder(), member.process.pid)?;
-            }
+            outside.iter().try_for_each(|member| join(&self.dir, member.process.pid))?;
         }
+        Ok(())
     }
 
     pub(crate) fn members(&self) -> Vec<u32> {
-        let text = self.read("cgroup.procs");
-        text.lines().filter_map(|line| line.parse().ok()).collect()
+        self.read("cgroup.procs").lines().filter_map(|line| line.parse().ok()).collect()
     }
 
-    /// Who is in it, and who of those it was planned for is not. One that is about to end is in no group any
-    /// more, so whoever is found outside is looked at again.
-    pub(crate) fn inside_and_outside(&self) -> (Vec<u32>, Vec<u32>) {
-        let look = || {
-            let members = self.members();
-            let living = self.processes().filter(|process| process.lives());
-            let outside = living.map(|process| process.pid).filter(|pid| !members.contains(pid));
-            let outside: Vec<u32> = outside.collect();
-            (members, outside)
-        };
-        let first = look();
-        if first.1.is_empty() {
-            return first;
-        }
-        std::thread::sleep(LEAVE_WITHIN);
-        look()
+    pub(crate) fn write(&self, file: &str, value: &str) -> Result<()> {
+        write(&self.dir.join(file), value)
     }
 
-    pub(crate) fn exists(&self) -> bool {
-        self.folder().exists()
-    }
-
-    /// Writes to one of its files.
-    pub(crate) fn write(&self, file: &str, word: &str) -> Result<()> {
-        write(&self.folder().join(file), word)
-    }
-
-    /// Reads one of its files; nothing if it is not there.
+    /// Returns the trimmed contents of a file, or an empty string if it does not exist.
     pub(crate) fn read(&self, file: &str) -> String {
-        fs::read_to_string(self.folder().join(file)).unwrap_or_default()
+        fs::read_to_string(self.dir.join(file)).unwrap_or_default().trim().to_owned()
     }
 
-    /// The number after a word in one of its files.
-    pub(crate) fn count(&self, file: &str, word: &str) -> u64 {
-        let text = self.read(file);
-        let found = text.lines().find_map(|line| line.strip_prefix(word)?.trim().parse().ok());
-        found.unwrap_or(0)
+    /// Returns the number after `prefix` in a file, or zero.
+    pub(crate) fn counter(&self, file: &str, prefix: &str) -> u64 {
+        self.read(file)
+            .lines()
+            .find_map(|line| line.strip_prefix(prefix)?.parse().ok())
+            .unwrap_or(0)
     }
 
-    /// Moves everybody back and removes it.
-    pub(crate) fn dissolve(&self) -> Result<()> {
-        let folder = self.folder();
-        let end = Instant::now() + GONE_WITHIN;
-        while folder.exists() {
+    /// Moves all processes back and removes the cgroup. New processes follow the main one.
+    pub(crate) fn remove(&self) -> Result<()> {
+        let attempt = || {
             for pid in self.members() {
-                // What was begun since belongs where the first of them does.
-                let known = self.homes.iter().find(|(process, _)| process.pid == pid);
-                let home = known.or(self.homes.first()).map_or("/", |(_, home)| home);
-                join(&self.mount.join(home.trim_start_matches('/')), pid)?;
+                let known = self.origins.iter().find(|(process, _)| process.pid == pid);
+                let origin =
+                    known.or(self.origins.first()).map(|(_, dir)| dir).filter(|dir| dir.exists());
+                join(origin.unwrap_or(&self.mount), pid)?;
             }
-            match fs::remove_dir(&folder) {
-                Err(error) if folder.exists() && Instant::now() > end => {
-                    return Err(AgentError::new(format!("remove {}", folder.display()), error));
-                }
-                _ => std::thread::sleep(LOOK_EVERY),
-            }
+            fs::remove_dir(&self.dir).map_err(AgentError::at("remove", &self.dir))
+        };
+        if !wait_until(Duration::from_secs(3), || !self.dir.exists() || attempt().is_ok()) {
+            attempt()?;
         }
-        let place = self.mount.display().to_string();
-        if self.ours && Tool::new("mountpoint").args(["-q", &place]).succeeds() {
-            Tool::new("umount").args(["-l", &place]).run()?;
+        if self.private_mount && self.mount.join("cgroup.procs").exists() {
+            Tool::new("umount").args(["-l", &self.mount.to_string_lossy()]).run()?;
+            fs::remove_dir(&self.mount).map_err(AgentError::at("remove", &self.mount))?;
         }
         Ok(())
     }

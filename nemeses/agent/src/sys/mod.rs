@@ -6,4 +6,5 @@ pub(crate) mod netlink;
 pub(crate) mod nftables;
 pub(crate) mod pid_file;
 pub(crate) mod process;
+pub(crate) mod process_tree;
 pub(crate) mod tool;

@@ -1,7 +1,8 @@
-//! Processes of the node. A pid alone names nothing: between a look and a signal it may have passed
-//! to another process, so each is known by its start time as well.
+//! Inspecting and signalling processes. Pids are reused, so a process is identified by its pid and
+//! start time.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
@@ -10,73 +11,105 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AgentError, Result};
 
-/// A process.
+/// The identity of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Process {
-    /// Its pid as the agent sees it.
+    /// The pid in the agent's pid namespace.
     pub pid: u32,
     /// Field 22 of `/proc/PID/stat`: clock ticks since boot.
     pub start_ticks: u64,
 }
 
-/// How a process looks.
+/// The scheduling state of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProcessStatus {
-    /// It has ended, or another process has its pid.
+    /// The process has exited.
     Gone,
-    /// Every thread is stopped. `switches`: how often they were ever switched off a processor; it
-    /// grows whenever one of them runs again, however briefly.
+    /// Every thread is stopped.
     Stopped {
-        /// Voluntary and involuntary, of all threads.
+        /// Context switches of all threads. The count grows whenever a thread runs.
         switches: u64,
     },
     /// At least one thread is not stopped.
     Running,
 }
 
-/// The fields of a `stat` file from the state on, so that the start time is number 19. The name before
-/// them may hold blanks and parentheses.
+/// Returns the fields of a `stat` file after the command name, which may contain spaces and
+/// parentheses. The state has index 0 and the start time index 19.
 fn fields(path: &str) -> Option<Vec<String>> {
     let text = fs::read_to_string(path).ok()?;
     let rest = &text[text.rfind(')')? + 2..];
     Some(rest.split_whitespace().map(str::to_owned).collect())
 }
 
+pub(crate) fn signal_all<'a>(
+    processes: impl IntoIterator<Item = &'a Process>,
+    signal: Signal,
+) -> Result<()> {
+    processes.into_iter().try_for_each(|process| process.signal(signal))
+}
+
+/// Polls `condition` for at most `limit`, and returns whether it became true.
+pub(crate) fn wait_until(limit: Duration, condition: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + limit;
+    while !condition() {
+        if Instant::now() > deadline {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    true
+}
+
 impl Process {
-    /// The process that has this pid now, if there is one that has not ended.
+    /// Returns the live process with this pid, if any.
     pub fn of(pid: u32) -> Option<Self> {
         let fields = fields(&format!("/proc/{pid}/stat"))?;
         let start_ticks = fields.get(19)?.parse().ok()?;
         (!matches!(fields[0].as_str(), "Z" | "X")).then_some(Self { pid, start_ticks })
     }
 
-    /// Whether it still is the process it was.
+    /// Returns whether the process is still alive.
     pub fn lives(self) -> bool {
         Self::of(self.pid) == Some(self)
     }
 
-    /// Its process group, if it lives.
+    /// Returns the process group of a live process.
     pub fn group(self) -> Option<u32> {
         self.lives().then(|| fields(&format!("/proc/{}/stat", self.pid)))??.get(2)?.parse().ok()
     }
 
-    /// Sends it a signal if it still is who it was; to its whole group if it leads one. What has
-    /// ended needs none.
+    /// Signals a live process, and its whole process group if it is the leader.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// If the kernel refuses the signal.
     pub fn signal(self, signal: Signal) -> Result<()> {
-        let Some(group) = self.group() else { return Ok(()) };
+        self.send(signal, self.group() == Some(self.pid))
+    }
+
+    /// Signals a live process, but never its process group.
+    pub(crate) fn signal_alone(self, signal: Signal) -> Result<()> {
+        self.send(signal, false)
+    }
+
+    pub(crate) fn is_stopped(self) -> bool {
+        matches!(self.look(), ProcessStatus::Stopped { .. })
+    }
+
+    fn send(self, signal: Signal, to_group: bool) -> Result<()> {
+        if !self.lives() {
+            return Ok(());
+        }
         let pid = Pid::from_raw(self.pid.cast_signed());
-        let sent = if group == self.pid { killpg(pid, signal) } else { kill(pid, signal) };
+        let sent = if to_group { killpg(pid, signal) } else { kill(pid, signal) };
         match sent {
             Ok(()) | Err(Errno::ESRCH) => Ok(()),
             Err(errno) => Err(AgentError::new(format!("send {signal} to pid {}", self.pid), errno)),
         }
     }
 
-    /// How it looks.
+    /// Returns the current scheduling state.
     pub fn look(self) -> ProcessStatus {
         if !self.lives() {
             return ProcessStatus::Gone;
@@ -86,13 +119,13 @@ impl Process {
         };
         let mut switches = 0;
         for task in tasks.flatten() {
-            let folder = task.path();
-            // A thread that ended meanwhile does not run.
-            let Some(fields) = fields(&format!("{}/stat", folder.display())) else { continue };
+            let dir = task.path();
+            // Skip threads that have just exited.
+            let Some(fields) = fields(&format!("{}/stat", dir.display())) else { continue };
             if !matches!(fields[0].as_str(), "T" | "t") {
                 return ProcessStatus::Running;
             }
-            let status = fs::read_to_string(folder.join("status")).unwrap_or_default();
+            let status = fs::read_to_string(dir.join("status")).unwrap_or_default();
             let counts = status.lines().filter_map(|line| line.split_once("ctxt_switches:"));
             switches += counts.filter_map(|(_, n)| n.trim().parse::<u64>().ok()).sum::<u64>();
         }

@@ -53,7 +53,7 @@ impl Environment {
                 .into_iter()
                 .filter(|mark| fs::symlink_metadata(mark).is_ok())
                 .collect(),
-            containerized: crate::clock::scope::everybody()
+            containerized: crate::sys::process_tree::all_pids()
                 .into_iter()
                 .filter(|process| {
                     let theirs = link(&format!("/proc/{process}/ns/pid"));

@@ -6,7 +6,7 @@
 use std::fs;
 
 use crate::Process;
-use crate::clock::scope;
+use crate::sys::process_tree;
 
 /// Daemon names as in `/proc/PID/comm`, which is truncated to 15 bytes.
 const NAMES: [&str; 8] = [
@@ -21,7 +21,8 @@ const NAMES: [&str; 8] = [
 ];
 
 pub(super) fn daemons() -> Vec<Process> {
-    let pids = scope::everybody().into_iter().filter(|pid| NAMES.contains(&name(*pid).as_str()));
+    let pids =
+        process_tree::all_pids().into_iter().filter(|pid| NAMES.contains(&name(*pid).as_str()));
     pids.filter_map(Process::of).collect()
 }
 

@@ -1,19 +1,19 @@
-//! A cut as a chain of iptables, where nf_tables is missing: one transaction for each family.
+//! The iptables backend of a cut, for nodes without nftables.
 
 use std::fmt::Write as _;
 
-use super::rule::{Fate, Packets, Rule, rules};
-use super::{Cut, Cutting};
+use super::rule::{Match, Rule, Verdict, rules};
+use super::{Cut, RuleSet};
 use crate::Result;
 use crate::sys::tool::{Running, Tool};
 
-/// The chains of the kernel from which ours is entered.
+/// The built-in chains that jump to the cut's chain.
 const HOOKS: [&str; 2] = ["INPUT", "FORWARD"];
 
-/// How many jumps into our chain are removed at most: more than anybody ever made.
+/// The maximum number of duplicate jumps to remove.
 const JUMPS_MAX: u32 = 8;
 
-/// A family of addresses.
+/// An address family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Family {
     V4,
@@ -23,7 +23,6 @@ enum Family {
 impl Family {
     const ALL: [Self; 2] = [Self::V4, Self::V6];
 
-    /// The program for a command.
     const fn tool(self) -> &'static str {
         match self {
             Self::V4 => "iptables",
@@ -31,7 +30,6 @@ impl Family {
         }
     }
 
-    /// The program for a transaction.
     const fn restore(self) -> &'static str {
         match self {
             Self::V4 => "iptables-restore",
@@ -39,7 +37,7 @@ impl Family {
         }
     }
 
-    /// Whether our chain is there.
+    /// Returns whether `chain` exists.
     fn has(self, chain: &str) -> bool {
         Tool::new(self.tool()).args(["-w", "5", "-S", chain]).succeeds()
     }
@@ -50,12 +48,12 @@ impl Family {
         restore.input(format!("*filter\n{lines}COMMIT\n")).start()
     }
 
-    /// Whether a rule is about it.
+    /// Returns whether a rule applies to this family.
     fn has_rule(self, rule: &Rule) -> bool {
         rule.source.is_none_or(|source| source.is_ipv6() == (self == Self::V6))
     }
 
-    /// What iptables-restore is given.
+    /// Returns the input for `iptables-restore`.
     fn lines(self, cut: &Cut) -> String {
         let chain = &cut.chain;
         let mut text = format!(":{chain} - [0:0]\n");
@@ -71,30 +69,31 @@ impl Family {
     fn line(self, rule: &Rule) -> String {
         let source = rule.source.map_or(String::new(), |source| format!(" -s {source}"));
         let packets = match (rule.packets, self) {
-            (Packets::All, _) => String::new(),
-            (Packets::Of(protocol), _) => format!(" -p {}", protocol.as_str()),
-            (Packets::To(protocol, port), _) => format!(" -p {} --dport {port}", protocol.as_str()),
-            (Packets::From(protocol, port), _) => {
+            (Match::All, _) => String::new(),
+            (Match::Protocol(protocol), _) => format!(" -p {}", protocol.as_str()),
+            (Match::ToPort(protocol, port), _) => {
+                format!(" -p {} --dport {port}", protocol.as_str())
+            }
+            (Match::FromPort(protocol, port), _) => {
                 format!(" -p {} --sport {port}", protocol.as_str())
             }
-            (Packets::Resets, _) => " -p tcp --tcp-flags RST RST".into(),
-            (Packets::Unreachables, Self::V4) => " -p icmp --icmp-type port-unreachable".into(),
-            (Packets::Unreachables, Self::V6) => {
+            (Match::Resets, _) => " -p tcp --tcp-flags RST RST".into(),
+            (Match::Unreachables, Self::V4) => " -p icmp --icmp-type port-unreachable".into(),
+            (Match::Unreachables, Self::V6) => {
                 " -p ipv6-icmp --icmpv6-type port-unreachable".into()
             }
         };
-        let fate = match rule.fate {
-            Fate::Pass => "RETURN",
-            Fate::Drop => "DROP",
-            Fate::Reset => "REJECT --reject-with tcp-reset",
-            Fate::Unreachable => "REJECT",
+        let verdict = match rule.verdict {
+            Verdict::Pass => "RETURN",
+            Verdict::Drop => "DROP",
+            Verdict::Reset => "REJECT --reject-with tcp-reset",
+            Verdict::Unreachable => "REJECT",
         };
-        format!("{source}{packets} -j {fate}")
+        format!("{source}{packets} -j {verdict}")
     }
 }
 
-/// Has the rules come into force, in both families at once: neither may get through for longer than the
-/// other.
+/// Installs the rules for both families concurrently.
 pub(super) fn apply(cut: &Cut) -> Result<()> {
     let cuts =
         |family: &Family| cut.sources.iter().any(|ip| ip.is_ipv6() == (*family == Family::V6));
@@ -107,9 +106,8 @@ pub(super) fn apply(cut: &Cut) -> Result<()> {
     done
 }
 
-/// Removes what there is of our chain.
-pub(super) fn undo(undo: &Cutting) {
-    // As they were made, in one transaction for each family, both at once.
+/// Removes the chain and the jumps into it.
+pub(super) fn undo(undo: &RuleSet) {
     let chain = &undo.chain;
     let jumps = HOOKS.map(|hook| format!("-D {hook} -j {chain}\n")).concat();
     let removal = format!("{jumps}-F {chain}\n-X {chain}\n");
@@ -121,8 +119,7 @@ pub(super) fn undo(undo: &Cutting) {
     }
 }
 
-/// Removes what there is of a chain of ours, and nothing if there is none: half-way made, open, or with
-/// more jumps into it than were ever made.
+/// Removes a chain in an unknown state, such as half-created or disabled.
 fn remove_step_by_step(family: Family, chain: &str) {
     if !family.has(chain) {
         return;
@@ -138,24 +135,12 @@ fn remove_step_by_step(family: Family, chain: &str) {
     iptables(&["-X", chain]);
 }
 
-/// The programs in whose tables our chain still is.
-pub(super) fn left(undo: &Cutting) -> Vec<&'static str> {
-    let there = Family::ALL.into_iter().filter(|family| family.has(&undo.chain));
-    there.map(Family::tool).collect()
+pub(super) fn exists(undo: &RuleSet) -> bool {
+    Family::ALL.iter().any(|family| family.has(&undo.chain))
 }
 
-/// Lets packets pass by our rules, which stay.
-pub(super) fn open(undo: &Cutting) -> Result<()> {
-    turn(undo, "-D")
-}
-
-/// Leads packets to our rules again.
-pub(super) fn close(undo: &Cutting) -> Result<()> {
-    turn(undo, "-I")
-}
-
-/// Adds or removes the jumps into our chain, in one transaction for each family.
-fn turn(undo: &Cutting, action: &str) -> Result<()> {
+pub(super) fn set_enabled(undo: &RuleSet, enabled: bool) -> Result<()> {
+    let action = if enabled { "-I" } else { "-D" };
     let chain = &undo.chain;
     let jumps = HOOKS.map(|hook| format!("{action} {hook} -j {chain}\n")).concat();
     for family in Family::ALL.into_iter().filter(|family| family.has(chain)) {
@@ -164,26 +149,14 @@ fn turn(undo: &Cutting, action: &str) -> Result<()> {
     Ok(())
 }
 
-/// What the rules and their counters look like to the node's own tools.
-pub(super) fn listed(undo: &Cutting) -> String {
-    let list = |family: Family| {
-        Tool::new(family.tool())
-            .args(["-w", "5", "-v", "-S", &undo.chain])
-            .run()
-            .unwrap_or_default()
-    };
-    Family::ALL.map(list).concat()
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::Answer;
+    use super::super::BlockAction;
     use super::super::tests::cut;
     use super::*;
 
-    /// Each family is told of its own addresses alone, in the order of the rules, before the way in.
     #[test]
-    fn each_family_is_told_of_its_own() {
+    fn each_family_gets_only_its_own_addresses() {
         assert_eq!(
             Family::V4.lines(&cut()),
             ":DEPOSED - [0:0]\n\
@@ -192,7 +165,7 @@ mod tests {
              -I INPUT 1 -j DEPOSED\n-I FORWARD 1 -j DEPOSED\n"
         );
         assert_eq!(
-            Family::V6.lines(&Cut { answer: Answer::Reset, ..cut() }),
+            Family::V6.lines(&Cut { action: BlockAction::Reject, ..cut() }),
             ":DEPOSED - [0:0]\n\
              -A DEPOSED -s fd00::2 -p tcp --sport 22 -j RETURN\n\
              -A DEPOSED -p tcp --tcp-flags RST RST -j RETURN\n\

@@ -1,58 +1,54 @@
-//! Packets from some addresses are dropped, or refused with a reset.
+//! One node's part of a partition: firewall rules that block packets from given addresses.
 //!
-//! The rules are in a table (nf_tables) or chain (iptables) of our own, entered before those of the
-//! host from where packets come in and from where they are forwarded, which is how those for a store
-//! in a container on the node pass. Deciding on the receiving side by source is what cuts multicast
-//! too, and lets each direction of a link be cut by itself. Rules name the addresses of peers and
-//! nothing else, after those that spare the controller's SSH.
+//! The rules live in a dedicated nftables table or iptables chain, which is entered before the
+//! host's rules from the input and forward hooks (the latter covers containers). Filtering by source
+//! on the receiver also blocks multicast, and lets each direction of a link be cut separately.
 
 mod iptables;
 mod nft;
 mod rule;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::fmt;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::sys::tool::Tool;
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
-/// What filters packets on a node.
+/// A node's packet filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Backend {
-    /// nf_tables: a table of ours in family `inet`, all of it in one transaction of the kernel.
+    /// nftables: one `inet` table, created in one transaction.
     Nft,
-    /// `iptables`, and `ip6tables` where it works: a chain of ours in their table `filter`. Taken where
-    /// nf_tables is missing.
+    /// The fallback: a chain in the `filter` table of iptables and ip6tables.
     Iptables,
 }
 
-/// What is let through although it comes from a source that is cut: the controller's SSH, in
-/// whichever direction it passes.
+/// SSH traffic of the controller that must pass although its source is blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Spare {
+pub enum SshExemption {
     /// The controller's packets to this node's sshd.
     ToSshd {
-        /// The controller.
+        /// The controller's address.
         from: IpAddr,
-        /// Of this node's sshd.
+        /// The port of this node's sshd.
         port: u16,
     },
-    /// A peer's sshd answering the controller, which runs on this node.
+    /// Replies from a peer's sshd, when the controller runs on this node.
     FromSshd {
-        /// The peer.
+        /// The peer's address.
         from: IpAddr,
-        /// Of the peer's sshd.
+        /// The port of the peer's sshd.
         port: u16,
     },
 }
 
-impl Spare {
-    /// Source address, and which port of TCP it is about.
+impl SshExemption {
+    /// Returns the source address, the iptables port option and the port.
     pub(crate) const fn parts(self) -> (IpAddr, &'static str, u16) {
         match self {
             Self::ToSshd { from, port } => (from, "dport", port),
@@ -61,28 +57,32 @@ impl Spare {
     }
 }
 
-/// What the sender is told.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+/// The treatment of a blocked packet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Answer {
-    /// Nothing: the packet is gone.
-    #[default]
+pub enum BlockAction {
+    /// Discard it silently.
     Drop,
-    /// TCP is answered with a reset, everything else with "port unreachable".
-    Reset,
+    /// Answer TCP with a reset and everything else with "port unreachable".
+    Reject,
 }
 
-/// Which packets of a source are meant.
+/// A TCP or UDP port. It matches packets with this source or destination port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Scope {
-    /// Of which protocol.
+pub struct Port {
+    /// The protocol.
     pub protocol: Protocol,
-    /// To or from which port; any if there is none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub port: Option<u16>,
+    /// The port number.
+    pub number: u16,
 }
 
-/// A protocol with ports.
+impl fmt::Display for Port {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.protocol.as_str(), self.number)
+    }
+}
+
+/// A transport protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
@@ -93,7 +93,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// `tcp`, `udp`.
+    /// Returns `tcp` or `udp`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
@@ -102,188 +102,123 @@ impl Protocol {
     }
 }
 
-/// Cuts this node off from some sources.
+/// Blocks packets from some source addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
-    /// With what.
+    /// The packet filter to use.
     pub backend: Backend,
-    /// The name of the chain: `DEPOSED`, or that and a suffix, so that two faults do not meet. The
-    /// table of nft is named the same in lower case.
+    /// The chain, `DEPOSED` or `DEPOSED-SUFFIX`. The nftables table has this name in lower case.
     pub chain: String,
-    /// What is let through first.
-    pub spared: BTreeSet<Spare>,
-    /// Whose packets are cut.
+    /// The traffic that always passes.
+    pub exemptions: BTreeSet<SshExemption>,
+    /// The blocked addresses.
     pub sources: BTreeSet<IpAddr>,
-    /// What the sender is told.
-    #[serde(default)]
-    pub answer: Answer,
-    /// Which packets; all if there is none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scope: Option<Scope>,
+    /// The treatment of blocked packets.
+    pub action: BlockAction,
+    /// The store's ports. Each gets its own rules, whose counters show the store's traffic.
+    pub ports: BTreeSet<Port>,
+    /// Whether to block all other traffic from the sources too.
+    pub all_traffic: bool,
 }
 
-/// What there is to remove.
+/// The undo record of a [`Cut`]: the location of its rules.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cutting {
+pub struct RuleSet {
     backend: Backend,
     chain: String,
 }
 
-impl Cutting {
-    /// The name of the table of nf_tables.
+impl RuleSet {
     fn table(&self) -> String {
         self.chain.to_lowercase()
     }
 
-    /// Lets packets pass by our rules, which stay.
-    pub(crate) fn open(&self) -> Result<()> {
+    /// Adds or removes the jumps into the rules, which keep their counters.
+    pub(crate) fn set_enabled(&self, enabled: bool) -> Result<()> {
         match self.backend {
-            Backend::Nft => nft::open(self),
-            Backend::Iptables => iptables::open(self),
+            Backend::Nft => nft::set_enabled(self, enabled),
+            Backend::Iptables => iptables::set_enabled(self, enabled),
         }
     }
 
-    /// Leads packets to our rules again.
-    pub(crate) fn close(&self) -> Result<()> {
-        match self.backend {
-            Backend::Nft => nft::close(self),
-            Backend::Iptables => iptables::close(self),
-        }
+    fn observe(&self, expected: bool) -> Result<Observation> {
+        let present = match self.backend {
+            Backend::Nft => nft::exists(self)?,
+            Backend::Iptables => iptables::exists(self),
+        };
+        let summary =
+            format!("the firewall rules are {}", if present { "present" } else { "absent" });
+        Ok(Observation { holds: present == expected, summary, figures: json!({}) })
     }
 }
 
 impl Primitive for Cut {
-    type Undo = Cutting;
+    type Undo = RuleSet;
 
-    fn plan(&self, _home: &StateDir) -> Result<Cutting> {
-        let ours = self.chain == "DEPOSED"
-            || self.chain.strip_prefix("DEPOSED-").is_some_and(|suffix| {
-                !suffix.is_empty() && suffix.bytes().all(|byte| byte.is_ascii_uppercase())
-            });
-        if !ours {
-            let reason = format!("{:?} is no name for a chain of ours", self.chain);
-            return Err(AgentError::new("cut the network", reason));
+    fn plan(&self, _: &StateDir) -> Result<RuleSet> {
+        let is_suffix =
+            |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_uppercase());
+        if self.chain != "DEPOSED" && !self.chain.strip_prefix("DEPOSED-").is_some_and(is_suffix) {
+            return Err(AgentError::new(
+                "add firewall rules",
+                format!("the chain {:?} does not belong to deposed", self.chain),
+            ));
         }
-        Ok(Cutting { backend: self.backend, chain: self.chain.clone() })
+        Ok(RuleSet { backend: self.backend, chain: self.chain.clone() })
     }
 
-    fn apply(&self, undo: &Cutting) -> Result<()> {
+    fn apply(&self, rules: &RuleSet) -> Result<()> {
         match self.backend {
-            Backend::Nft => nft::apply(self, undo),
+            Backend::Nft => nft::apply(self, rules),
             Backend::Iptables => iptables::apply(self),
         }
     }
 
-    fn prove(&self, undo: &Cutting) -> Result<Observation> {
-        let counted = counters(undo)?;
-        let silent: Vec<&IpAddr> =
-            self.sources.iter().filter(|source| !counted.contains_key(source)).collect();
-        let total: u64 = counted.values().sum();
-        Ok(Observation {
-            holds: silent.is_empty(),
-            summary: match silent.is_empty() {
-                true => format!("{total} packets"),
-                false => format!("there is no rule for {silent:?}"),
-            },
-            figures: json!({ "packets": counted }),
-        })
+    /// The controller reads the counters itself.
+    fn prove(&self, rules: &RuleSet) -> Result<Observation> {
+        rules.observe(true)
     }
 
-    fn undo(undo: &Cutting) -> Result<()> {
-        match undo.backend {
-            Backend::Nft => nft::undo(undo),
-            Backend::Iptables => {
-                iptables::undo(undo);
-                Ok(())
-            }
+    fn undo(rules: &RuleSet) -> Result<()> {
+        match rules.backend {
+            Backend::Nft => nft::undo(rules)?,
+            Backend::Iptables => iptables::undo(rules),
         }
+        Ok(())
     }
 
-    fn prove_undone(undo: &Cutting) -> Result<Observation> {
-        let left = match undo.backend {
-            Backend::Nft => nft::is_there(undo)?.then_some("nf_tables").into_iter().collect(),
-            Backend::Iptables => iptables::left(undo),
-        };
-        Ok(Observation {
-            holds: left.is_empty(),
-            summary: match left.is_empty() {
-                true => "the rules are gone".into(),
-                false => format!("the rules are still in {}", left.join(" and ")),
-            },
-            figures: json!({}),
-        })
+    fn prove_undone(rules: &RuleSet) -> Result<Observation> {
+        rules.observe(false)
     }
-}
-
-/// Packets cut so far, by source, as the node's own tools see it. Empty if our chain is not there.
-fn counters(undo: &Cutting) -> Result<BTreeMap<IpAddr, u64>> {
-    let text = match undo.backend {
-        Backend::Nft => {
-            Tool::new("nft").args(["list", "chain", "inet", &undo.table(), nft::CUT]).run()?
-        }
-        Backend::Iptables => iptables::listed(undo),
-    };
-    let mut counted = BTreeMap::new();
-    for (source, packets) in text.lines().filter_map(counter) {
-        *counted.entry(source).or_default() += packets;
-    }
-    Ok(counted)
-}
-
-/// `-A DEPOSED -s 10.0.0.2/32 -c 5 420 -j DROP` or `ip saddr 10.0.0.2 counter packets 5 bytes 420
-/// drop`. A rule that spares counts nothing.
-fn counter(line: &str) -> Option<(IpAddr, u64)> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let after = |word: &str| words.iter().position(|w| *w == word).and_then(|at| words.get(at + 1));
-    if words.iter().any(|word| matches!(*word, "RETURN" | "return")) {
-        return None;
-    }
-    let source = after("-s").or_else(|| after("saddr"))?.split('/').next()?;
-    let packets = after("-c").or_else(|| after("packets"))?;
-    Some((source.parse().ok()?, packets.parse().ok()?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    pub(super) fn ip(text: &str) -> IpAddr {
-        text.parse().unwrap()
-    }
-
-    /// Two sources, of which one's SSH may reach this node, and the other's may answer it.
     pub(super) fn cut() -> Cut {
+        let [v4, v6] = ["10.0.0.2", "fd00::2"].map(|ip| ip.parse().unwrap());
         Cut {
             backend: Backend::Iptables,
             chain: "DEPOSED".into(),
-            spared: BTreeSet::from([
-                Spare::ToSshd { from: ip("10.0.0.2"), port: 2222 },
-                Spare::FromSshd { from: ip("fd00::2"), port: 22 },
-            ]),
-            sources: BTreeSet::from([ip("10.0.0.2"), ip("fd00::2")]),
-            answer: Answer::Drop,
-            scope: None,
+            exemptions: [
+                SshExemption::ToSshd { from: v4, port: 2222 },
+                SshExemption::FromSshd { from: v6, port: 22 },
+            ]
+            .into(),
+            sources: [v4, v6].into(),
+            action: BlockAction::Drop,
+            ports: [].into(),
+            all_traffic: true,
         }
     }
 
-    /// A chain that is not ours is not taken for ours.
     #[test]
-    fn only_our_chain_is_ever_touched() {
+    fn foreign_chains_are_refused() {
+        let plan = |chain: &str| Cut { chain: chain.into(), ..cut() }.plan(&StateDir::default());
         for chain in ["INPUT", "DEPOSED-", "DEPOSED x", "DEPOSED-X -j", "deposed", ""] {
-            let refused = Cut { chain: chain.into(), ..cut() }.plan(&StateDir::default());
-            assert!(refused.is_err(), "{chain}");
+            assert!(plan(chain).is_err(), "{chain}");
         }
-        assert!(Cut { chain: "DEPOSED-FLAP".into(), ..cut() }.plan(&StateDir::default()).is_ok());
-    }
-
-    /// Counters of both backends are read by source; rules that spare are not cuts.
-    #[test]
-    fn counters_are_read() {
-        let text = "-N DEPOSED\n-A DEPOSED -s 10.0.0.2/32 -p tcp -m tcp --dport 22 -c 9 9 -j RETURN\n\
-                    -A DEPOSED -s 10.0.0.2/32 -c 5 420 -j DROP\n\
-                    -A DEPOSED -s fd00::2/128 -p tcp -c 7 1 -j REJECT --reject-with tcp-reset\n\
-                    \t\tip saddr 10.0.0.3 counter packets 11 bytes 4 drop\n";
-        let read: Vec<_> = text.lines().filter_map(counter).collect();
-        assert_eq!(read, [(ip("10.0.0.2"), 5), (ip("fd00::2"), 7), (ip("10.0.0.3"), 11)]);
+        assert!(plan("DEPOSED-FLAP").is_ok());
     }
 }

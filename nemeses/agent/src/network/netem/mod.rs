@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Spare;
+use crate::SshExemption;
 
 pub use emulator::{Netem, Outgoing, Ssh};
 pub use shape::Shape;
@@ -25,7 +25,7 @@ pub struct PeerLink {
     pub shape: Shape,
     /// Exempt traffic.
     #[serde(default)]
-    pub spared: BTreeSet<Spare>,
+    pub spared: BTreeSet<SshExemption>,
 }
 
 impl PeerLink {

@@ -1,0 +1,116 @@
+//! Process trees. Faults start from the sessions of all of a service's processes, and use this
+//! module to follow later forks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+
+use crate::Process;
+
+/// A process together with the program that it currently runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct Member {
+    pub(crate) process: Process,
+    /// The start of the stack, which changes with every exec.
+    pub(crate) stack: u64,
+}
+
+/// The relevant fields of `/proc/PID/stat`.
+struct Stat {
+    member: Member,
+    parent: u32,
+    session: u32,
+}
+
+fn parse_stat(text: &str) -> Option<Stat> {
+    // The command name may itself contain parentheses.
+    let pid = text.split(' ').next()?.parse().ok()?;
+    let words: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
+    if matches!(*words.first()?, "Z" | "X" | "x") {
+        return None;
+    }
+    let number = |index: usize| words.get(index)?.parse::<u64>().ok();
+    let process = Process { pid, start_ticks: number(19)? };
+    Some(Stat {
+        member: Member { process, stack: number(25)? },
+        parent: number(1)? as u32,
+        session: number(3)? as u32,
+    })
+}
+
+/// Reads all live processes of this pid namespace.
+fn all() -> Vec<Stat> {
+    let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
+    let pids = entries.flatten().filter_map(|entry| {
+        entry.file_name().to_str().filter(|name| name.starts_with(|c: char| c.is_ascii_digit()))?;
+        fs::read_to_string(entry.path().join("stat")).ok()
+    });
+    pids.filter_map(|text| parse_stat(&text)).collect()
+}
+
+/// Returns the session of a live process.
+pub(crate) fn session_of(process: Process) -> Option<u32> {
+    let stat = parse_stat(&fs::read_to_string(format!("/proc/{}/stat", process.pid)).ok()?)?;
+    (stat.member.process == process).then_some(stat.session)
+}
+
+/// Returns the members of `sessions` and all their descendants.
+pub(crate) fn members(sessions: &BTreeSet<u32>) -> Vec<Member> {
+    select(&all(), sessions)
+}
+
+fn select(all: &[Stat], sessions: &BTreeSet<u32>) -> Vec<Member> {
+    let parents: BTreeMap<u32, &Stat> =
+        all.iter().map(|stat| (stat.member.process.pid, stat)).collect();
+    let belongs = |stat: &&Stat| {
+        let mut stat = *stat;
+        // The depth limit guards against a cycle of reused pids.
+        for _ in 0..64 {
+            if sessions.contains(&stat.session) {
+                return true;
+            }
+            match parents.get(&stat.parent) {
+                Some(parent) => stat = parent,
+                None => return false,
+            }
+        }
+        false
+    };
+    all.iter().filter(belongs).map(|stat| stat.member).collect()
+}
+
+/// Returns the pids of all live processes.
+pub(crate) fn all_pids() -> Vec<u32> {
+    all().iter().map(|stat| stat.member.process.pid).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stat(pid: u32, parent: u32, session: u32) -> Stat {
+        let text = format!(
+            "{pid} (a) b (c) S {parent} {pid} {session} 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 777 1 1 1 \
+             1 1 4242 0 0"
+        );
+        parse_stat(&text).unwrap()
+    }
+
+    #[test]
+    fn descendants_in_other_sessions_are_members() {
+        let all =
+            [stat(1, 0, 1), stat(10, 1, 10), stat(11, 10, 10), stat(12, 11, 12), stat(13, 1, 13)];
+        let pids: Vec<u32> =
+            select(&all, &BTreeSet::from([10])).iter().map(|member| member.process.pid).collect();
+        assert_eq!(pids, [10, 11, 12]);
+        assert_eq!(
+            all[1].member,
+            Member { process: Process { pid: 10, start_ticks: 777 }, stack: 4242 }
+        );
+    }
+
+    #[test]
+    fn zombies_are_ignored() {
+        assert!(parse_stat("7 (sh) Z 1 7 7 0 -1 0").is_none());
+        assert!(parse_stat("7").is_none());
+    }
+}

@@ -1,0 +1,114 @@
+//! Faults that a system defines with its own inject, verify and heal commands.
+
+use async_trait::async_trait;
+use deposed_agent::Observation;
+use deposed_core::{Command, CustomFault, Service};
+use serde_json::json;
+
+use crate::Result;
+use crate::evidence::{ensure, eventually, observed};
+use crate::kind::NemesisKind;
+use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
+
+pub(crate) fn kind(fault: &CustomFault) -> NemesisKind {
+    let definition = fault.clone();
+    NemesisKind {
+        restarts_services: fault.disruptive,
+        destroys_data: fault.destructive,
+        instantaneous: is_instantaneous(fault),
+        ..NemesisKind::new(&fault.name, &fault.about, move |args| {
+            adapt(
+                CommandFault(definition.clone()),
+                args,
+                args.argument.or(definition.target.as_deref()),
+            )
+        })
+    }
+}
+
+fn is_instantaneous(fault: &CustomFault) -> bool {
+    fault.scripts.values().all(|scripts| scripts.heal.is_none())
+}
+
+struct CommandFault(CustomFault);
+
+#[derive(Default)]
+struct Progress {
+    /// The evidence of an instantaneous fault, which cannot be observed again later.
+    verified: Option<Observation>,
+    /// Whether the fault has had its time to take effect.
+    waited: bool,
+    heal_succeeded: bool,
+}
+
+impl CommandFault {
+    /// Runs one of the commands. Its last line of output is the evidence.
+    async fn run(&self, node: &TargetNode, step: &str, script: &str) -> Result<Observation> {
+        // Errors quote a script's first line, and the user's may contain a secret.
+        let script = format!("# {step} {}\n{script}", self.0.name);
+        let output = node.remote.exec(Command::new(script).deadline(self.0.timeout)).await?;
+        let last_line = |bytes| {
+            String::from_utf8_lossy(bytes)
+                .trim()
+                .lines()
+                .last()
+                .map(|line| line.chars().take(300).collect::<String>())
+        };
+        ensure!(
+            output.success(),
+            "the {step} command exited with {}: {}",
+            output.status,
+            last_line(&output.stderr).or(last_line(&output.stdout)).unwrap_or_default()
+        );
+        let summary =
+            last_line(&output.stdout).unwrap_or_else(|| format!("the {step} command succeeded"));
+        Ok(observed(summary, json!({})))
+    }
+}
+
+#[async_trait]
+impl NodeFault for CommandFault {
+    type State = Progress;
+    const SCOPE: Scope = Scope::Node;
+
+    fn disables_node(&self) -> bool {
+        self.0.disruptive && !is_instantaneous(&self.0)
+    }
+
+    fn applies_to(&self, node: &str, _: &Service) -> Result<(), &'static str> {
+        self.0.scripts.get(node).map(drop).ok_or("the system does not define this fault")
+    }
+
+    fn undo_script(&self, node: &str) -> Option<String> {
+        let script = deposed_core::quote(self.0.scripts.get(node)?.heal.as_ref()?);
+        Some(format!("timeout -s KILL {} sh -c {script}", self.0.timeout.as_secs().max(1)))
+    }
+
+    async fn inject(&self, node: &TargetNode, _: &mut Progress) -> Result<()> {
+        self.run(node, "inject", &self.0.scripts[&node.name].inject).await.map(drop)
+    }
+
+    async fn verify(&self, node: &TargetNode, progress: &mut Progress) -> Result<Observation> {
+        let check = || self.run(node, "verify", &self.0.scripts[&node.name].verify);
+        match &progress.verified {
+            Some(observation) if is_instantaneous(&self.0) => Ok(observation.clone()),
+            _ if std::mem::replace(&mut progress.waited, true) => check().await,
+            _ => Ok(progress.verified.insert(eventually(self.0.timeout, check).await?).clone()),
+        }
+    }
+
+    async fn heal(&self, node: &TargetNode, progress: &mut Progress) -> Result<Observation> {
+        let scripts = &self.0.scripts[&node.name];
+        if let Some(heal) = scripts.heal.as_ref().filter(|_| !progress.heal_succeeded) {
+            self.run(node, "heal", heal).await?;
+            progress.heal_succeeded = true;
+        }
+        match (&scripts.verify_healed, &scripts.heal) {
+            (Some(script), _) => {
+                eventually(self.0.timeout, || self.run(node, "verify_healed", script)).await
+            }
+            (None, Some(_)) => Ok(observed("the heal command succeeded", json!({}))),
+            (None, None) => Ok(observed("nothing to undo", json!({}))),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The `disk-full` fault, which takes all free space on the store's file system.
+
+use async_trait::async_trait;
+use deposed_agent::{Observation, Spec, disk};
+use deposed_core::quote;
+
+use crate::Result;
+use crate::evidence::ensure;
+use crate::node_fault::{NodeFault, Scope, TargetNode};
+
+/// Proven if neither the agent nor `dd` can write to the data directory.
+pub(super) struct DiskFull;
+
+fn spec(node: &TargetNode) -> Spec {
+    Spec::DiskFull(disk::DiskFull {
+        data: node.data.clone().into(),
+        owned: node.data_directories(),
+        start: Some(node.start_script()),
+    })
+}
+
+async fn is_writable(node: &TargetNode) -> Result<bool> {
+    let file = quote(&format!("{}/.deposed-dd", node.data));
+    let script =
+        format!("dd if=/dev/zero of={file} bs=64k count=4 conv=fsync && echo ok; rm -f {file}");
+    Ok(node.sh(script).await? == "ok")
+}
+
+#[async_trait]
+impl NodeFault for DiskFull {
+    type State = ();
+    const SCOPE: Scope = Scope::Disk;
+
+    fn disables_node(&self) -> bool {
+        false
+    }
+
+    async fn check(&self, node: &TargetNode) -> Result<()> {
+        node.agent.check(spec(node)).await
+    }
+
+    async fn inject(&self, node: &TargetNode, (): &mut ()) -> Result<()> {
+        node.apply(spec(node)).await
+    }
+
+    async fn verify(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {
+        ensure!(!is_writable(node).await?, "dd can still write to the data directory");
+        node.observe().await
+    }
+
+    async fn heal(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {
+        let observation = node.undo().await?;
+        ensure!(is_writable(node).await?, "dd still cannot write to the data directory");
+        Ok(observation)
+    }
+}

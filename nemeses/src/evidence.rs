@@ -1,0 +1,106 @@
+//! Helpers for collecting evidence on several nodes and combining it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use deposed_agent::Observation;
+use deposed_core::{Command, Effect, Evidence, FaultError, Remote};
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use crate::Result;
+
+/// The time limit for one script or agent request.
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time that processes get to stop, exit or resume before they contradict a fault.
+pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(2);
+
+/// Returns [`FaultError::Contradicted`] with a formatted message unless a condition holds.
+macro_rules! ensure {
+    ($condition:expr, $($message:tt)+) => {
+        let holds: bool = $condition;
+        if !holds {
+            return Err(deposed_core::FaultError::Contradicted(format!($($message)+)));
+        }
+    };
+}
+pub(crate) use ensure;
+
+/// Runs an idempotent script with system tools on the path, and returns its trimmed output.
+pub(crate) async fn sh(remote: &dyn Remote, script: impl AsRef<str>) -> Result<String> {
+    let script = format!("export PATH=\"$PATH:/usr/sbin:/sbin\" LC_ALL=C; {}", script.as_ref());
+    Ok(remote.run(Command::new(script).deadline(COMMAND_TIMEOUT).idempotent()).await?)
+}
+
+/// Refuses the fault with `message` unless the shell command `test` succeeds.
+pub(crate) async fn require(remote: &dyn Remote, test: &str, message: &str) -> Result<()> {
+    match sh(remote, format!("({test}) >/dev/null 2>&1 || echo failed")).await?.is_empty() {
+        true => Ok(()),
+        false => Err(FaultError::Unsupported(message.to_owned())),
+    }
+}
+
+/// Repeats a check while it is contradicted, for at most `limit`.
+pub(crate) async fn eventually<T, F: Future<Output = Result<T>>>(
+    limit: Duration,
+    check: impl Fn() -> F,
+) -> Result<T> {
+    let deadline = Instant::now() + limit;
+    loop {
+        match check().await {
+            Err(FaultError::Contradicted(_)) if Instant::now() < deadline => {}
+            result => return result,
+        }
+        sleep(Duration::from_millis(150)).await;
+    }
+}
+
+/// Runs `action` for all nodes concurrently and to completion. Returns the first error, if any.
+pub(crate) async fn on_nodes<'a, T, F: Future<Output = Result<T>>>(
+    nodes: &'a [String],
+    action: impl Fn(&'a str) -> F,
+) -> Result<BTreeMap<String, T>> {
+    let actions: Vec<F> = nodes.iter().map(|node| action(node)).collect();
+    let results = join_all(actions).await;
+    nodes
+        .iter()
+        .zip(results)
+        .map(|(node, result)| Ok((node.clone(), result.map_err(|error| at_node(node, error))?)))
+        .collect()
+}
+
+/// Prefixes an error with the node's name, unless it already names the node.
+pub(crate) fn at_node(node: &str, mut error: FaultError) -> FaultError {
+    if let FaultError::Contradicted(text) | FaultError::Unsupported(text) = &mut error
+        && !text.starts_with(node)
+    {
+        *text = format!("{node}: {text}");
+    }
+    error
+}
+
+/// Creates a confirming observation.
+pub(crate) fn observed(summary: impl Into<String>, figures: Value) -> Observation {
+    Observation { holds: true, summary: summary.into(), figures }
+}
+
+/// Combines per-node results. The evidence is proven only if every node confirms it.
+pub(crate) fn combine(results: Vec<(String, Result<Observation>)>) -> Evidence {
+    let (mut summaries, mut errors, mut figures) = (Vec::new(), Vec::new(), json!({}));
+    for (node, result) in results {
+        match result {
+            Ok(observation) => {
+                summaries.push(format!("{node}: {}", observation.summary));
+                figures[node] = observation.figures;
+            }
+            Err(error) => errors.push(at_node(&node, error).to_string()),
+        }
+    }
+    let (effect, parts) = if errors.is_empty() {
+        (Effect::Proven, summaries)
+    } else {
+        (Effect::Indeterminate, errors)
+    };
+    Evidence { effect, summary: parts.join("; "), figures }
+}

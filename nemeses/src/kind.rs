@@ -1,0 +1,131 @@
+//! The description of a kind of fault: its name, its properties and its constructor.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+use deposed_core::{Nemesis, Node, System};
+
+use crate::agents::Agents;
+use crate::syntax::{Keyword, closest};
+use crate::target::Target;
+
+/// A nemesis, or the error in its specification.
+pub(crate) type Built = Result<Box<dyn Nemesis>, String>;
+
+/// A kind of fault that `--faults` can name.
+#[derive(Clone)]
+pub struct NemesisKind {
+    /// The name: letters, digits, `-` and `_`.
+    pub name: String,
+    /// A one-line description.
+    pub about: String,
+    /// The keywords that may follow the name, with descriptions.
+    pub arguments: Vec<Keyword>,
+    /// The resource that an injection needs for itself.
+    pub exclusion: Exclusion,
+    /// Whether the fault may leave services down. After healing, the lane then starts them and
+    /// waits until they are ready.
+    pub restarts_services: bool,
+    /// Whether a crash is a correct response to the fault, as it is to a full disk.
+    pub excuses_crash: bool,
+    /// Whether the fault can destroy data. On an attached store it then needs the user's consent.
+    pub destroys_data: bool,
+    /// Whether the fault is a single event, which by default is not held.
+    pub instantaneous: bool,
+    /// The constructor. It validates the arguments and must not touch the nodes.
+    pub build: Arc<dyn Fn(&FaultArgs<'_>) -> Built + Send + Sync>,
+}
+
+impl NemesisKind {
+    /// Describes a fault that takes a [`Target`] and locks its nodes. All flags start out false.
+    pub fn new(
+        name: &str,
+        about: &str,
+        build: impl Fn(&FaultArgs<'_>) -> Built + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            name: name.to_owned(),
+            about: about.to_owned(),
+            arguments: Target::KEYWORDS.to_vec(),
+            exclusion: Exclusion::Nodes,
+            restarts_services: false,
+            excuses_crash: false,
+            destroys_data: false,
+            instantaneous: false,
+            build: Arc::new(build),
+        }
+    }
+
+    pub(crate) fn with_options(mut self, options: &[Keyword]) -> Self {
+        self.arguments = [options, &self.arguments].concat();
+        self
+    }
+
+    pub(crate) fn restarting(self) -> Self {
+        Self { restarts_services: true, ..self }
+    }
+
+    pub(crate) fn destructive(self) -> Self {
+        Self { destroys_data: true, ..self.restarting() }
+    }
+
+    pub(crate) fn excusing_crashes(self) -> Self {
+        Self { excuses_crash: true, ..self }
+    }
+}
+
+/// The resource that an injection locks, so that concurrent faults do not spoil its evidence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Exclusion {
+    /// The services on the chosen nodes.
+    Nodes,
+    /// The chosen machines, which become unreachable for all other faults.
+    Machines,
+    /// A cluster-wide resource with this name, such as the firewall.
+    Cluster(&'static str),
+}
+
+/// State that all nemeses of a run share.
+#[derive(Clone, Default)]
+pub struct SharedState {
+    /// The node agents.
+    pub agents: Agents,
+    /// The nodes whose data has been wiped or corrupted.
+    pub damaged: Arc<Mutex<BTreeSet<String>>>,
+}
+
+/// The input to a nemesis constructor: a specification `FAULT[:ARGUMENT][@QUALIFIER]` in context.
+pub struct FaultArgs<'a> {
+    /// The text between the first `:` and the `@`.
+    pub argument: Option<&'a str>,
+    /// The text after the `@`: service names, or a port for partitions.
+    pub qualifier: Option<&'a str>,
+    /// The nodes of the cluster.
+    pub nodes: &'a [Node],
+    /// The system under test.
+    pub system: &'a dyn System,
+    /// The state shared with the other nemeses.
+    pub shared: &'a SharedState,
+}
+
+impl FaultArgs<'_> {
+    /// Returns the names of the nodes.
+    pub fn node_names(&self) -> Vec<String> {
+        self.nodes.iter().map(|node| node.name.to_string()).collect()
+    }
+
+    /// Splits an argument of the form `OPTION`, `TARGET` or `OPTION:TARGET`. A misspelled option
+    /// counts as an option, so that its error suggests the right word.
+    pub(crate) fn option_and_target(&self, options: &[Keyword]) -> (Option<&str>, Option<&str>) {
+        let Some(text) = self.argument else { return (None, None) };
+        if let Some((option, target)) = text.split_once(':') {
+            return (Some(option), Some(target));
+        }
+        let first = text.split('+').next().and_then(|part| part.split("..").next()).unwrap_or(text);
+        let is_option = Target::parse(first, &self.node_names()).is_err()
+            && (first.contains('=')
+                || first.starts_with(|c: char| c.is_ascii_digit())
+                || closest(first, options.iter().map(|option| option.0)).is_some());
+        if is_option { (Some(text), None) } else { (None, Some(text)) }
+    }
+}

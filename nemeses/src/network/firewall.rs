@@ -1,0 +1,101 @@
+//! Reading and removing deposed's firewall rules over SSH, independently of the agent.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use deposed_core::Remote;
+
+use super::sockets::parse_ip;
+use crate::Result;
+use crate::evidence::sh;
+
+/// The treatment of packets on a cut link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Drop,
+    /// Answer TCP with a reset and everything else with "port unreachable".
+    Reject,
+    /// Alternate between dropping and passing.
+    Flap,
+}
+
+impl Mode {
+    /// Returns the iptables chain. The nftables table has the same name in lower case.
+    pub(super) const fn chain(self) -> &'static str {
+        match self {
+            Self::Drop => "DEPOSED",
+            Self::Reject => "DEPOSED-REJECT",
+            Self::Flap => "DEPOSED-FLAP",
+        }
+    }
+}
+
+/// Returns a script that removes deposed's chains and tables, and fails if it cannot.
+pub(crate) fn cleanup_script() -> String {
+    let chains = [Mode::Drop, Mode::Reject, Mode::Flap].map(Mode::chain).join(" ");
+    let tables = chains.to_lowercase();
+    format!(
+        r#"status=0
+        for chain in {chains}; do for tool in iptables ip6tables; do
+            $tool -w 5 -S $chain >/dev/null 2>&1 || continue
+            for hook in INPUT FORWARD; do
+                for _ in 1 2 3 4 5 6 7 8; do $tool -w 5 -D $hook -j $chain 2>/dev/null || break; done
+            done
+            $tool -w 5 -F $chain && $tool -w 5 -X $chain || status=1
+        done; done
+        for table in {tables}; do
+            nft list table inet $table >/dev/null 2>&1 || continue
+            nft delete table inet $table || status=1
+        done
+        exit $status"#
+    )
+}
+
+/// Returns an entry for each blocked source address, with the number of packets blocked on the
+/// store's ports. The result is empty if the rules are absent.
+pub(super) async fn blocked_packets(
+    remote: &dyn Remote,
+    mode: Mode,
+) -> Result<BTreeMap<IpAddr, u64>> {
+    let (chain, table) = (mode.chain(), mode.chain().to_lowercase());
+    let script = format!(
+        "nft -n list chain inet {table} cut || {{ iptables -w 5 -vS {chain}; ip6tables -w 5 -vS {chain}; }}; true"
+    );
+    Ok(parse_counters(&sh(remote, script).await?))
+}
+
+fn parse_counters(rules: &str) -> BTreeMap<IpAddr, u64> {
+    let mut counters = BTreeMap::new();
+    for rule in rules
+        .to_lowercase()
+        .lines()
+        .filter(|rule| rule.contains(" drop") || rule.contains(" reject"))
+    {
+        let after = |names: &[&str]| {
+            rule.split_whitespace().skip_while(|word| !names.contains(word)).nth(1)
+        };
+        let Some(source) = after(&["-s", "saddr"]).and_then(parse_ip) else { continue };
+        let packets =
+            after(&["--dport", "--sport", "dport", "sport"]).and(after(&["-c", "packets"]));
+        *counters.entry(source).or_default() += packets.and_then(|n| n.parse().ok()).unwrap_or(0);
+    }
+    counters
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_blocked_packets_on_store_ports_are_counted() {
+        let counters = parse_counters(
+            "-A DEPOSED-REJECT -s 10.0.0.2/32 -p tcp -m tcp --dport 22 -c 9 9 -j RETURN\n\
+             -A DEPOSED -s 10.0.0.2/32 -p tcp -m tcp --dport 2380 -c 5 420 -j DROP\n\
+             -A DEPOSED -s fd00::2/128 -c 7 1 -j REJECT --reject-with icmp6-port-unreachable\n\
+             ip saddr 10.0.0.3 tcp sport 2380 counter packets 11 bytes 4 drop\n\
+             ip saddr 10.0.0.3 counter packets 100 bytes 4 drop",
+        );
+        let expected = [("10.0.0.2", 5), ("10.0.0.3", 11), ("fd00::2", 0)];
+        assert_eq!(counters, expected.map(|(ip, n)| (ip.parse().unwrap(), n)).into());
+    }
+}

@@ -1,0 +1,293 @@
+//! The `partition`, `reject` and `flap` faults, which cut links with firewall rules.
+//!
+//! The evidence is the store's own traffic; no probes are sent while the fault is active. A cut is
+//! proven if the rules blocked packets on the store's ports, and disproven if a connection of the
+//! store received data across it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use deposed_agent::{Backend, BlockAction, Cut, Flap, Port, Protocol, Spec};
+use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis};
+use rand_chacha::ChaCha8Rng;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::firewall::{Mode, blocked_packets};
+use super::grudge::{Grudge, Partition, Shape};
+use super::topology::{Topology, connections_on};
+use crate::Result;
+use crate::agents::Agents;
+use crate::evidence::{ensure, eventually, on_nodes, sh};
+use crate::kind::{Built, FaultArgs};
+use crate::target::majority;
+
+/// The length of each phase of `flap`: long enough for TCP to notice, short for an election.
+const FLAP_PHASE_MS: u64 = 600;
+/// The time that the store gets to send something across a new cut.
+const TRAFFIC_WAIT: Duration = Duration::from_secs(1);
+/// The time in which packets that had already passed the firewall may still reach their socket.
+const IN_FLIGHT: Duration = Duration::from_millis(250);
+
+pub(super) fn build(mode: Mode, args: &FaultArgs<'_>) -> Built {
+    if args.nodes.len() < 2 {
+        return Err("a partition needs at least 2 nodes".into());
+    }
+    let shape = args.argument.filter(|text| !text.is_empty() || args.qualifier.is_none());
+    Ok(Box::new(Partitioner {
+        mode,
+        shape: shape.map(|text| Shape::parse(text, &args.node_names())).transpose()?,
+        port: args
+            .qualifier
+            .map(|text| parse_port(text).ok_or("expected a port after @, such as tcp/2380"))
+            .transpose()?,
+        agents: args.shared.agents.clone(),
+        topology: Topology::default(),
+        pingable: BTreeMap::new(),
+        applied_at: Instant::now(),
+        leak: None,
+    }))
+}
+
+fn parse_port(text: &str) -> Option<Port> {
+    let (name, number) = text.split_once('/')?;
+    let protocol = [Protocol::Tcp, Protocol::Udp].into_iter().find(|p| p.as_str() == name)?;
+    Some(Port { protocol, number: number.parse().ok().filter(|number| *number > 0)? })
+}
+
+struct Partitioner {
+    mode: Mode,
+    /// The shape of every partition, or `None` to draw one each time.
+    shape: Option<Shape>,
+    /// The only port to cut.
+    port: Option<Port>,
+    agents: Agents,
+    topology: Topology,
+    /// The peers that each node could ping before any fault.
+    pingable: BTreeMap<String, Vec<String>>,
+    applied_at: Instant,
+    /// Traffic that crossed the current cut. It is remembered because its connection may close.
+    leak: Option<String>,
+}
+
+impl Partitioner {
+    fn ports(&self) -> BTreeSet<Port> {
+        self.port.map_or_else(|| self.topology.store_ports.clone(), |port| [port].into())
+    }
+
+    fn spec(&self, receiver: &str, grudge: &Grudge) -> Spec {
+        let (topology, host) = (&self.topology, &self.topology.hosts[receiver]);
+        let sources = grudge.senders(receiver).flat_map(|sender| topology.addresses(sender));
+        let cut = Cut {
+            backend: host.firewall.unwrap_or(Backend::Iptables),
+            chain: self.mode.chain().to_owned(),
+            exemptions: grudge
+                .senders(receiver)
+                .flat_map(|sender| topology.ssh_exemptions(receiver, sender))
+                .collect(),
+            sources: sources.filter(|ip| ip.is_ipv4() || host.filters_ipv6).collect(),
+            action: if self.mode == Mode::Reject { BlockAction::Reject } else { BlockAction::Drop },
+            ports: self.ports(),
+            all_traffic: self.port.is_none(),
+        };
+        match self.mode {
+            Mode::Drop | Mode::Reject => Spec::Cut(cut),
+            Mode::Flap => Spec::Flap(Flap { cut, cut_ms: FLAP_PHASE_MS, pass_ms: FLAP_PHASE_MS }),
+        }
+    }
+
+    /// Returns the number of the store's packets that were blocked, in total and by link.
+    async fn count_blocked(&self, cx: &FaultContext, grudge: &Grudge) -> Result<(u64, Value)> {
+        let receivers = grudge.receivers();
+        let counters = on_nodes(&receivers, |node| async move {
+            blocked_packets(&**cx.remote(node)?, self.mode).await
+        })
+        .await?;
+        let (mut total, mut figures) = (0, json!({}));
+        for (receiver, sender) in grudge.links() {
+            let counters = &counters[receiver];
+            ensure!(
+                counters.contains_key(&cx.remote(sender)?.node().addr),
+                "{receiver} has no firewall rule for {sender}"
+            );
+            let packets: u64 =
+                self.topology.addresses(sender).iter().filter_map(|ip| counters.get(ip)).sum();
+            total += packets;
+            figures[receiver]["backend"] = json!(self.topology.hosts[receiver].firewall);
+            figures[receiver]["dropped"][sender] = packets.into();
+        }
+        ensure!(total > 0, "no packet of the store was blocked");
+        Ok((total, figures))
+    }
+
+    /// Looks for a connection of the store that has received data across the cut.
+    async fn find_leak(
+        &self,
+        cx: &FaultContext,
+        nodes: &[String],
+        grudge: &Grudge,
+    ) -> Result<Option<String>> {
+        let window = self.applied_at.elapsed().saturating_sub(IN_FLIGHT);
+        let connections = connections_on(cx, nodes, &self.ports()).await?;
+        let of = |node: &str| connections.get(node).into_iter().flatten();
+        Ok(grudge.links().find_map(|(receiver, sender)| {
+            let mut active =
+                of(receiver).filter(|end| end.last_received.is_some_and(|age| age < window));
+            let end = active.find(|end| match self.topology.owner(end.peer.ip()) {
+                Some(owner) => owner == sender,
+                // Behind NAT or on a new address, the pair of ports identifies the other end.
+                None => of(sender).any(|other| {
+                    (other.local_port, other.peer.port()) == (end.peer.port(), end.local_port)
+                }),
+            })?;
+            Some(format!(
+                "{receiver} still receives the store's traffic from {sender} (as {})",
+                end.peer
+            ))
+        }))
+    }
+}
+
+/// Returns those of `peers` that answer a ping from `node`.
+async fn ping(cx: &FaultContext, node: &str, peers: &[String]) -> Result<Vec<String>> {
+    let mut script = String::new();
+    for (index, peer) in peers.iter().enumerate() {
+        let address = cx.remote(peer)?.node().addr;
+        script += &format!("(ping -n -c 1 -i 0.2 -w 2 {address} >/dev/null && echo {index}) &\n");
+    }
+    let output = sh(&**cx.remote(node)?, script + "wait").await?;
+    Ok(output.lines().filter_map(|line| peers.get(line.parse::<usize>().ok()?).cloned()).collect())
+}
+
+#[async_trait]
+impl Nemesis for Partitioner {
+    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
+        self.topology = Topology::survey(cx, &self.agents).await?;
+        let has_ipv6 = |node: &str| self.topology.addresses(node).iter().any(|ip| ip.is_ipv6());
+        let ipv6_links = self.topology.hosts.keys().filter(|node| has_ipv6(node)).count() > 1;
+        for (node, host) in &self.topology.hosts {
+            let problem = match host.firewall {
+                None => "neither nft nor iptables works",
+                Some(_) if ipv6_links && has_ipv6(node) && !host.filters_ipv6 => {
+                    "ip6tables does not work, so IPv6 would cross the partition"
+                }
+                Some(_) => continue,
+            };
+            return Err(FaultError::Unsupported(format!("{node}: {problem}; install nftables")));
+        }
+        Ok(())
+    }
+
+    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
+        self.topology.discover_store_ports(cx).await?;
+        let known = &self.topology.store_ports;
+        if let Some(port) = self.port.filter(|port| !known.contains(port)) {
+            let known = Vec::from_iter(known.iter().map(Port::to_string)).join(", ");
+            return Err(FaultError::Unsupported(format!(
+                "the store does not use {port}; its ports are {known}"
+            )));
+        }
+        let nodes = cx.node_names();
+        self.pingable = on_nodes(&nodes, |node| ping(cx, node, &nodes)).await?;
+        Ok(())
+    }
+
+    fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
+        let shape = self.shape.clone().unwrap_or_else(|| Shape::draw(view, rng));
+        // A shape that names nodes waits for them. Other shapes leave out unreachable nodes.
+        let nodes = if shape.names_nodes() { &view.nodes } else { &view.available };
+        shape
+            .check(nodes.len())
+            .map_err(|_| FaultError::NoTarget("another fault holds the network".into()))?;
+        let partition = shape.partition(nodes, &view.primaries, rng);
+        let ends: BTreeSet<&str> = partition.grudge.links().flat_map(|(a, b)| [a, b]).collect();
+        if ends.is_empty() {
+            return Err(FaultError::NoTarget("there is no leader".into()));
+        }
+        Ok(Choice {
+            nodes: ends.into_iter().map(str::to_owned).collect(),
+            parameters: json!(partition),
+        })
+    }
+
+    fn disabled_nodes(&self, view: &ClusterView, choice: &Choice) -> Vec<String> {
+        let Ok(Partition { grudge, .. }) = Partition::deserialize(&choice.parameters) else {
+            return Vec::new();
+        };
+        let lacks_quorum = |node: &&String| {
+            let peers = view
+                .nodes
+                .iter()
+                .filter(|peer| !grudge.drops(node, peer) && !grudge.drops(peer, node));
+            self.mode != Mode::Flap && peers.count() < majority(view.nodes.len())
+        };
+        view.nodes.iter().filter(lacks_quorum).cloned().collect()
+    }
+
+    async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
+        let grudge = &Partition::deserialize(&choice.parameters)
+            .map_err(|error| FaultError::NoTarget(format!("malformed partition: {error}")))?
+            .grudge;
+        self.topology.refresh_addresses(cx, &choice.nodes).await?;
+        let this = &*self;
+        on_nodes(&grudge.receivers(), |node| async move {
+            this.agents.on(cx.remote(node)?).await?.apply(name, this.spec(node, grudge)).await
+        })
+        .await?;
+        (self.applied_at, self.leak) = (Instant::now(), None);
+        Ok(())
+    }
+
+    async fn verify(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
+        let Partition { grudge, mut cut, .. } = Partition::deserialize(&choice.parameters)?;
+        cut.extend(self.port.map(|port| format!(" on {port}")));
+        let wait = TRAFFIC_WAIT.saturating_sub(self.applied_at.elapsed());
+        let blocked = eventually(wait, || self.count_blocked(cx, &grudge)).await;
+        if self.leak.is_none() && self.mode != Mode::Flap {
+            self.leak = self.find_leak(cx, &choice.nodes, &grudge).await?;
+        }
+        let (total, figures) = match (blocked, self.leak.clone()) {
+            (_, Some(reason)) | (Err(FaultError::Contradicted(reason)), None) => {
+                return Ok(Evidence::new(Effect::Indeterminate, format!("{cut}: {reason}")));
+            }
+            (blocked, None) => blocked?,
+        };
+        let agents = &self.agents;
+        on_nodes(&grudge.receivers(), |node| async move {
+            agents.on(cx.remote(node)?).await?.verify(name).await
+        })
+        .await?;
+        let verb = if self.mode == Mode::Reject { "rejected" } else { "dropped" };
+        let summary = format!(
+            "{cut}: {total} of the store's packets {verb} on {} links",
+            grudge.links().count()
+        );
+        Ok(Evidence { effect: Effect::Proven, summary, figures })
+    }
+
+    async fn heal(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
+        let this = &*self;
+        on_nodes(&choice.nodes, |node| async move {
+            let remote = cx.remote(node)?;
+            this.agents.on(remote).await?.undo(name).await?;
+            ensure!(
+                blocked_packets(&**remote, this.mode).await?.is_empty(),
+                "the firewall rules are still present"
+            );
+            Ok(())
+        })
+        .await?;
+        let pinged = on_nodes(&choice.nodes, |node| async move {
+            let mut peers = this.pingable.get(node).cloned().unwrap_or_default();
+            peers.retain(|peer| peer != node && choice.nodes.contains(peer));
+            let answered = ping(cx, node, &peers).await?;
+            for peer in &peers {
+                ensure!(answered.contains(peer), "{peer} is still unreachable");
+            }
+            Ok(peers.len())
+        });
+        let links: usize = pinged.await?.values().sum();
+        Ok(Evidence::new(Effect::Proven, format!("rules removed, {links} links answer ping")))
+    }
+}

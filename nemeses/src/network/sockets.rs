@@ -1,0 +1,101 @@
+//! A node's listening sockets and TCP connections, as reported by `ss`.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use deposed_core::Remote;
+
+use crate::Result;
+use crate::evidence::{require, sh};
+
+/// A listening TCP socket or an unconnected UDP socket.
+pub(crate) struct Listener {
+    pub(crate) tcp: bool,
+    pub(crate) port: u16,
+    /// The processes that have the socket open.
+    pub(crate) pids: Vec<u32>,
+}
+
+/// One end of a TCP connection, in any state from opening to TIME-WAIT.
+#[derive(Debug, PartialEq)]
+pub(super) struct Connection {
+    pub(super) local_port: u16,
+    pub(super) peer: SocketAddr,
+    /// The time since payload last arrived, if any ever did.
+    pub(super) last_received: Option<Duration>,
+}
+
+pub(crate) async fn require_ss(remote: &dyn Remote) -> Result<()> {
+    require(
+        remote,
+        "command -v ss && command -v ip",
+        "`ss` and `ip` are needed to verify this fault; install iproute2",
+    )
+    .await
+}
+
+pub(crate) async fn listeners(remote: &dyn Remote) -> Result<Vec<Listener>> {
+    let parse = |line: &str| {
+        let port = line.split_whitespace().nth(4)?.rsplit(':').next()?.parse().ok()?;
+        let pids = line.split(',').filter_map(|part| part.strip_prefix("pid=")?.parse().ok());
+        Some(Listener { tcp: line.starts_with("tcp"), port, pids: pids.collect() })
+    };
+    Ok(sh(remote, "ss -Hltunp").await?.lines().filter_map(parse).collect())
+}
+
+pub(super) async fn connections(remote: &dyn Remote) -> Result<Vec<Connection>> {
+    Ok(parse_connections(&sh(remote, "ss -Htni state connected").await?))
+}
+
+fn parse_connections(output: &str) -> Vec<Connection> {
+    let parse = |line: &str| {
+        let mut addresses = line.split_whitespace().skip(3).map(parse_address);
+        let field = |name| {
+            line.split_whitespace().find_map(|word| word.strip_prefix(name)?.parse::<u64>().ok())
+        };
+        // `ss` omits fields that are zero.
+        let idle = Duration::from_millis(field("lastrcv:").unwrap_or(0));
+        Some(Connection {
+            local_port: addresses.next()??.port(),
+            peer: addresses.next()??,
+            last_received: field("bytes_received:").map(|_| idle),
+        })
+    };
+    output.replace("\n\t", " ").lines().filter_map(parse).collect()
+}
+
+fn parse_address(text: &str) -> Option<SocketAddr> {
+    let (host, port) = text.rsplit_once(':')?;
+    Some(SocketAddr::new(parse_ip(host)?, port.parse().ok()?))
+}
+
+/// Parses an address that may have brackets, a zone, a prefix length or the IPv4-mapped form.
+pub(super) fn parse_ip(text: &str) -> Option<IpAddr> {
+    let ip: IpAddr = text.trim_start_matches('[').split([']', '%', '/']).next()?.parse().ok()?;
+    Some(ip.to_canonical())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_are_parsed_in_every_address_form() {
+        let parsed = parse_connections(
+            "ESTAB 0 0 [::ffff:10.0.0.1]:2380 [::ffff:10.0.0.2]:40\n\t bytes_received:9 lastrcv:24\n\
+             ESTAB 0 0 [fe80::1]%eth0:41 [fe80::2]:2380\n\t cubic bytes_received:9\n\
+             SYN-SENT 0 1 10.0.0.1:42 10.0.0.3:2380\n\t cubic lastrcv:7",
+        );
+        let expected = [
+            (2380, "10.0.0.2:40", Some(24)),
+            (41, "[fe80::2]:2380", Some(0)),
+            (42, "10.0.0.3:2380", None),
+        ];
+        let expected = expected.map(|(local_port, peer, ms)| Connection {
+            local_port,
+            peer: peer.parse().unwrap(),
+            last_received: ms.map(Duration::from_millis),
+        });
+        assert_eq!(parsed, expected);
+    }
+}

@@ -1,0 +1,193 @@
+//! The cluster's network as faults see it: addresses, firewalls, SSH paths and the store's ports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use deposed_agent::{Backend, Port, Protocol, SshExemption};
+use deposed_core::{FaultContext, FaultError};
+
+use super::sockets::{self, Connection, parse_ip};
+use crate::Result;
+use crate::agents::Agents;
+use crate::evidence::{on_nodes, sh};
+
+/// Prints one capability per line. sudo drops `SSH_CONNECTION`, but an ancestor still has it.
+const SURVEY: &str = r#"
+if nft list tables >/dev/null 2>&1; then echo nft; echo ipv6; fi
+if iptables -w 5 -S INPUT >/dev/null 2>&1 && command -v iptables-restore >/dev/null; then
+    echo iptables
+    ip6tables -w 5 -S INPUT >/dev/null 2>&1 && echo ipv6
+fi
+ssh=${SSH_CONNECTION:-} pid=$$
+while [ -z "$ssh" ] && [ "$pid" -gt 1 ]; do
+    ssh=$(tr '\0' '\n' <"/proc/$pid/environ" 2>/dev/null | sed -n 's/^SSH_CONNECTION=//p')
+    pid=$(sed -n 's/^PPid:[[:space:]]*//p' "/proc/$pid/status")
+done
+echo "ssh $ssh""#;
+
+/// The limit on undeclared ports, each of which costs two firewall rules per peer address.
+const MAX_DISCOVERED_PORTS: usize = 8;
+
+/// The network configuration of one node.
+#[derive(Default)]
+pub(super) struct Host {
+    pub(super) firewall: Option<Backend>,
+    pub(super) has_iptables: bool,
+    pub(super) filters_ipv6: bool,
+    /// The controller's address as this node sees it, with the port of this node's sshd.
+    pub(super) ssh: Option<SocketAddr>,
+    addresses: BTreeSet<IpAddr>,
+}
+
+/// The network configuration of all nodes.
+#[derive(Default)]
+pub(super) struct Topology {
+    pub(super) hosts: BTreeMap<String, Host>,
+    /// The ports that identify the store's traffic.
+    pub(super) store_ports: BTreeSet<Port>,
+}
+
+impl Topology {
+    /// Inspects all nodes and starts their agents. Refuses nodes that share their address.
+    pub(super) async fn survey(cx: &FaultContext, agents: &Agents) -> Result<Self> {
+        let nodes = cx.node_names();
+        let hosts = on_nodes(&nodes, |node| async move {
+            let remote = cx.remote(node)?;
+            sockets::require_ss(&**remote).await?;
+            agents.start(remote).await?;
+            Ok(parse_host(&sh(&**remote, SURVEY).await?))
+        });
+        let mut topology = Self { hosts: hosts.await?, ..Self::default() };
+        topology.refresh_addresses(cx, &nodes).await?;
+        match cx.cluster.nodes().find(|node| !topology.addresses(&node.name).contains(&node.addr)) {
+            Some(node) => Err(FaultError::Unsupported(format!(
+                "{} does not identify {}; give each node a unique address other than loopback",
+                node.addr, node.name
+            ))),
+            None => Ok(topology),
+        }
+    }
+
+    /// Re-reads the addresses of `nodes`, since a virtual IP may have moved.
+    pub(super) async fn refresh_addresses(
+        &mut self,
+        cx: &FaultContext,
+        nodes: &[String],
+    ) -> Result<()> {
+        let list =
+            |node| async move { sh(&**cx.remote(node)?, "ip -o addr show scope global").await };
+        for (node, output) in on_nodes(nodes, list).await? {
+            let found = output.lines().filter_map(|line| parse_ip(line.split_whitespace().nth(3)?));
+            let addresses = found.chain([cx.remote(&node)?.node().addr]).collect();
+            self.hosts.entry(node).or_default().addresses = addresses;
+        }
+        Ok(())
+    }
+
+    /// Collects the ports that the services declare and those that their processes listen on.
+    pub(super) async fn discover_store_ports(&mut self, cx: &FaultContext) -> Result<()> {
+        let nodes = cx.node_names();
+        let listening = on_nodes(&nodes, |node| async move {
+            let (remote, mut pids) = (&**cx.remote(node)?, Vec::new());
+            for service in cx.system.services(remote.node()) {
+                pids.extend(service.processes(remote).await?.processes.iter().map(|p| p.pid));
+            }
+            let mut listeners = sockets::listeners(remote).await?;
+            listeners.retain(|listener| listener.pids.iter().any(|pid| pids.contains(pid)));
+            Ok(listeners)
+        });
+        let listening = listening.await?.into_values().flatten();
+        // Ordered by number, so that ephemeral ports are the first to be left out.
+        let discovered: BTreeSet<_> = listening
+            .map(|found| (found.port, if found.tcp { Protocol::Tcp } else { Protocol::Udp }))
+            .collect();
+        let declared = cx
+            .cluster
+            .nodes()
+            .flat_map(|node| cx.system.services(node))
+            .flat_map(|service| service.ports);
+        let ports = declared
+            .map(|port| (port, Protocol::Tcp))
+            .chain(discovered.into_iter().take(MAX_DISCOVERED_PORTS));
+        self.store_ports = ports.map(|(number, protocol)| Port { protocol, number }).collect();
+        Ok(())
+    }
+
+    /// Returns the addresses that only `node` has. A container bridge has the same one everywhere.
+    pub(super) fn addresses(&self, node: &str) -> BTreeSet<IpAddr> {
+        let all = self.hosts.get(node).into_iter().flat_map(|host| host.addresses.iter().copied());
+        all.filter(|ip| self.owner(*ip) == Some(node)).collect()
+    }
+
+    /// Returns the only node that has `ip`.
+    pub(super) fn owner(&self, ip: IpAddr) -> Option<&str> {
+        let mut owners = self.hosts.iter().filter(|(_, host)| host.addresses.contains(&ip));
+        let (node, _) = owners.next()?;
+        (owners.next().is_none() && !ip.is_loopback()).then_some(node)
+    }
+
+    /// Returns whether the controller's SSH connections originate on `node`.
+    pub(super) fn is_controller(&self, node: &str) -> bool {
+        self.hosts
+            .values()
+            .filter_map(|host| host.ssh)
+            .any(|ssh| self.owner(ssh.ip()) == Some(node))
+    }
+
+    pub(super) fn ssh_port(&self, node: &str) -> Option<u16> {
+        Some(self.hosts.get(node)?.ssh?.port())
+    }
+
+    /// Returns the traffic from `sender` that `receiver` must accept to keep SSH working, even if
+    /// the controller runs on one of them.
+    pub(super) fn ssh_exemptions(&self, receiver: &str, sender: &str) -> BTreeSet<SshExemption> {
+        let inbound = self.hosts.get(receiver).and_then(|host| host.ssh);
+        let mut exemptions = BTreeSet::from_iter(
+            inbound.map(|ssh| SshExemption::ToSshd { from: ssh.ip(), port: ssh.port() }),
+        );
+        if let Some(port) = self.ssh_port(sender).filter(|_| self.is_controller(receiver)) {
+            exemptions.extend(
+                self.addresses(sender)
+                    .into_iter()
+                    .map(|from| SshExemption::FromSshd { from, port }),
+            );
+        }
+        exemptions
+    }
+}
+
+/// Lists the TCP connections of `nodes` that have one of `ports` at either end.
+pub(super) async fn connections_on(
+    cx: &FaultContext,
+    nodes: &[String],
+    ports: &BTreeSet<Port>,
+) -> Result<BTreeMap<String, Vec<Connection>>> {
+    on_nodes(nodes, |node| async move {
+        let mut connections = sockets::connections(&**cx.remote(node)?).await?;
+        let wanted = |number| ports.contains(&Port { protocol: Protocol::Tcp, number });
+        connections.retain(|c| {
+            !c.peer.ip().is_loopback() && (wanted(c.local_port) || wanted(c.peer.port()))
+        });
+        Ok(connections)
+    })
+    .await
+}
+
+fn parse_host(output: &str) -> Host {
+    let mut host = Host::default();
+    for line in output.lines() {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["nft"] => host.firewall = Some(Backend::Nft),
+            ["iptables"] => {
+                host.has_iptables = true;
+                host.firewall.get_or_insert(Backend::Iptables);
+            }
+            ["ipv6"] => host.filters_ipv6 = true,
+            ["ssh", from, _, _, port] => {
+                host.ssh = parse_ip(from).zip(port.parse::<u16>().ok()).map(Into::into)
+            }
+            _ => {}
+        }
+    }
+    host
+}

@@ -1,0 +1,296 @@
+//! The adapter for faults that act on each target node independently.
+//!
+//! A [`NodeFault`] describes one node's part. The adapter selects nodes and services, checks the
+//! ownership of data, runs all nodes concurrently and combines their evidence.
+
+mod target_node;
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use deposed_agent::Observation;
+use deposed_core::{Choice, ClusterView, Evidence, FaultContext, FaultError, Nemesis, Service};
+use futures_util::future::join_all;
+use rand_chacha::ChaCha8Rng;
+use serde_json::{Value, json};
+pub(crate) use target_node::{TargetNode, TargetService};
+
+use crate::Result;
+use crate::agents::Agents;
+use crate::evidence::{at_node, combine, on_nodes};
+use crate::kind::{Built, FaultArgs};
+use crate::syntax::unknown;
+use crate::target::Target;
+
+/// The part of a node that a fault acts on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// The processes of the selected services.
+    Processes,
+    /// The data directory of the first selected service, and all services that share it.
+    Directory,
+    /// The file system under that directory, and all services of the node.
+    Disk,
+    /// The whole node, whether or not any service runs.
+    Node,
+}
+
+/// One node's part of a fault. An observation that contradicts the fault is returned as an error.
+#[async_trait]
+pub(crate) trait NodeFault: Send + Sync + 'static {
+    /// The state kept for each node from injection to healing.
+    type State: Default + Send + Sync;
+    const SCOPE: Scope = Scope::Processes;
+
+    /// Returns whether the fault takes its nodes out of service, so that a failover is expected.
+    fn disables_node(&self) -> bool {
+        true
+    }
+
+    /// Checks, from the system's description alone, that the fault applies to a service.
+    fn applies_to(&self, _node: &str, _service: &Service) -> Result<(), &'static str> {
+        Ok(())
+    }
+
+    /// Reserves `nodes` against a limit for the whole run. Returns false if it would be exceeded.
+    fn reserve(&self, _nodes: &[String]) -> bool {
+        true
+    }
+
+    /// Draws the parameters of an injection as a JSON object.
+    fn draw(&self, _nodes: &[String], _rng: &mut ChaCha8Rng) -> Value {
+        json!({})
+    }
+
+    /// Returns a script for the node's journal, if the agent does not apply the fault itself.
+    fn undo_script(&self, _node: &str) -> Option<String> {
+        None
+    }
+
+    /// Refuses a node on which the fault cannot work. Must not change anything.
+    async fn check(&self, _node: &TargetNode) -> Result<()> {
+        Ok(())
+    }
+
+    async fn inject(&self, node: &TargetNode, state: &mut Self::State) -> Result<()>;
+
+    async fn verify(&self, node: &TargetNode, state: &mut Self::State) -> Result<Observation>;
+
+    async fn heal(&self, node: &TargetNode, _state: &mut Self::State) -> Result<Observation> {
+        node.undo().await
+    }
+}
+
+/// Builds the nemesis for `fault` on the given target and on the services that `args` names.
+pub(crate) fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option<&str>) -> Built {
+    let named: Vec<&str> = args.qualifier.iter().flat_map(|names| names.split('+')).collect();
+    if F::SCOPE == Scope::Node && !named.is_empty() {
+        return Err("this fault acts on whole nodes and cannot target a service".into());
+    }
+    let uses_data = matches!(F::SCOPE, Scope::Directory | Scope::Disk);
+    if uses_data && named.len() > 1 {
+        return Err("a disk fault acts on the data of one service; name only one".into());
+    }
+    let (mut services, mut known) = (BTreeMap::<String, Vec<Service>>::new(), Vec::new());
+    let mut obstacle = "no service matches; name one as in kill@SERVICE";
+    for node in args.nodes {
+        for service in args.system.services(node) {
+            known.extend((!known.contains(&service.name)).then(|| service.name.clone()));
+            let selected = match named.is_empty() {
+                true => !service.auxiliary || F::SCOPE == Scope::Node,
+                false => named.contains(&&*service.name),
+            };
+            match fault.applies_to(&node.name, &service) {
+                _ if !selected => {}
+                Err(reason) => obstacle = reason,
+                Ok(()) if uses_data && service.data.is_none() => {
+                    obstacle = "the service declares no `data` directory"
+                }
+                Ok(()) => services.entry(node.name.to_string()).or_default().push(service),
+            }
+        }
+    }
+    if let Some(name) = named.iter().find(|name| known.iter().all(|known| known != *name)) {
+        return Err(unknown("service", name, known.iter().map(String::as_str)));
+    }
+    let target = target.map(|text| Target::parse(text, &args.node_names())).transpose()?;
+    let mut candidates: Vec<String> = services.keys().cloned().collect();
+    match &target {
+        _ if services.is_empty() => return Err(obstacle.into()),
+        Some(Target::Nodes(names)) => match names.iter().find(|name| !candidates.contains(name)) {
+            Some(name) => return Err(format!("on {name}, {obstacle}")),
+            None => candidates.clone_from(names),
+        },
+        Some(target) => drop(Target::parse(&target.to_string(), &candidates)?),
+        None => {}
+    }
+    let (agents, qualifier) = (args.shared.agents.clone(), args.qualifier.map(str::to_owned));
+    Ok(Box::new(Adapter {
+        fault,
+        target,
+        qualifier,
+        candidates,
+        services,
+        agents,
+        active: Vec::new(),
+    }))
+}
+
+struct Adapter<F: NodeFault> {
+    fault: F,
+    target: Option<Target>,
+    qualifier: Option<String>,
+    /// The nodes that can be targeted.
+    candidates: Vec<String>,
+    /// The selected services of each node.
+    services: BTreeMap<String, Vec<Service>>,
+    agents: Agents,
+    active: Vec<(TargetNode, F::State)>,
+}
+
+impl<F: NodeFault> Adapter<F> {
+    /// Looks up the processes and data that the fault would act on now. Once the system is
+    /// `deployed`, this fails unless the data directory provably belongs to the run.
+    async fn resolve(&self, cx: &FaultContext, name: &str, deployed: bool) -> Result<TargetNode> {
+        let remote = cx.remote(name)?.clone();
+        let mut affected =
+            self.services.get(name).cloned().ok_or_else(|| {
+                FaultError::NoTarget(format!("the fault does not apply to {name}"))
+            })?;
+        let mut data = String::new();
+        if matches!(F::SCOPE, Scope::Directory | Scope::Disk) {
+            let declared = affected[0].data.clone().unwrap_or_default();
+            data =
+                if deployed { affected[0].owned_data(&*remote).await? } else { declared.clone() };
+            let within = |a: &str, b: &str| std::path::Path::new(a).starts_with(b);
+            affected = cx.system.services(remote.node());
+            affected.retain(|service| {
+                F::SCOPE == Scope::Disk
+                    || service
+                        .data
+                        .as_ref()
+                        .is_some_and(|dir| within(dir, &declared) || within(&declared, dir))
+            });
+        }
+        affected.sort_by_key(|service| service.stage);
+        let mut services = Vec::new();
+        for service in affected {
+            services.push(TargetService::inspect(service, &*remote).await?);
+        }
+        let agent = self.agents.on(&remote).await?;
+        Ok(TargetNode {
+            name: name.to_owned(),
+            cx: cx.clone(),
+            remote,
+            agent,
+            services,
+            data,
+            injection: String::new(),
+            parameters: Value::Null,
+        })
+    }
+
+    async fn check(&self, cx: &FaultContext, deployed: bool) -> Result<()> {
+        let check =
+            |name| async move { self.fault.check(&self.resolve(cx, name, deployed).await?).await };
+        on_nodes(&self.candidates, check).await.map(drop)
+    }
+}
+
+#[async_trait]
+impl<F: NodeFault> Nemesis for Adapter<F> {
+    async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
+        // Until setup, an attached store's processes would look like foreign users of its disk.
+        if F::SCOPE == Scope::Disk && cx.system.info().attached {
+            return Ok(());
+        }
+        self.check(cx, false).await
+    }
+
+    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
+        match F::SCOPE {
+            Scope::Directory | Scope::Disk => self.check(cx, true).await,
+            Scope::Processes | Scope::Node => Ok(()),
+        }
+    }
+
+    fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
+        let mut view = ClusterView { nodes: self.candidates.clone(), ..view.clone() };
+        view.available.retain(|node| self.candidates.contains(node));
+        let mut target = self.target.clone().unwrap_or_else(|| Target::draw(&view, rng));
+        // Rejection sampling: a fault with a limit accepts only some sets of nodes.
+        for _ in 0..1000 {
+            let nodes = target.select(&view, rng);
+            if !nodes.is_empty() && self.fault.reserve(&nodes) {
+                let mut parameters = self.fault.draw(&nodes, rng);
+                parameters["target"] = match &self.qualifier {
+                    Some(services) => format!("{target}@{services}").into(),
+                    None => target.to_string().into(),
+                };
+                return Ok(Choice { nodes, parameters });
+            }
+            target = self.target.clone().unwrap_or(Target::One);
+        }
+        Err(FaultError::NoTarget(format!("no available node matches `{target}`")))
+    }
+
+    fn disabled_nodes(&self, _view: &ClusterView, choice: &Choice) -> Vec<String> {
+        if self.fault.disables_node() { choice.nodes.clone() } else { Vec::new() }
+    }
+
+    fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)> {
+        choice
+            .nodes
+            .iter()
+            .filter_map(|node| Some((node.clone(), self.fault.undo_script(node)?)))
+            .collect()
+    }
+
+    async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
+        self.active.clear();
+        // A replayed choice has not been through `choose`.
+        if !self.fault.reserve(&choice.nodes) {
+            return Err(FaultError::NoTarget("a majority must keep its data".into()));
+        }
+        // Resolving every node first lets all refusals precede any change, and makes the fault
+        // nearly simultaneous.
+        for mut node in
+            on_nodes(&choice.nodes, |node| self.resolve(cx, node, true)).await?.into_values()
+        {
+            (node.injection, node.parameters) = (name.to_owned(), choice.parameters.clone());
+            if F::SCOPE == Scope::Node || !node.processes().is_empty() {
+                self.active.push((node, F::State::default()));
+            }
+        }
+        if self.active.is_empty() {
+            return Err(FaultError::NoTarget(format!(
+                "the store is not running on {}",
+                choice.nodes.join(" ")
+            )));
+        }
+        let steps: Vec<_> =
+            self.active.iter_mut().map(|(node, state)| self.fault.inject(node, state)).collect();
+        let results = join_all(steps).await;
+        by_node(&self.active, results)
+            .into_iter()
+            .try_for_each(|(node, result)| result.map_err(|error| at_node(&node, error)))
+    }
+
+    async fn verify(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<Evidence> {
+        let steps: Vec<_> =
+            self.active.iter_mut().map(|(node, state)| self.fault.verify(node, state)).collect();
+        let results = join_all(steps).await;
+        Ok(combine(by_node(&self.active, results)))
+    }
+
+    async fn heal(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<Evidence> {
+        let steps: Vec<_> =
+            self.active.iter_mut().map(|(node, state)| self.fault.heal(node, state)).collect();
+        let results = join_all(steps).await;
+        Ok(combine(by_node(&self.active, results)))
+    }
+}
+
+fn by_node<S, T>(active: &[(TargetNode, S)], results: Vec<T>) -> Vec<(String, T)> {
+    active.iter().map(|(node, _)| node.name.clone()).zip(results).collect()
+}

@@ -1,0 +1,46 @@
+//! Process faults. Each acts on all processes of the targeted services, however they were forked.
+
+mod kill;
+mod limit;
+mod pause;
+mod slow;
+mod status;
+mod supervisor;
+
+use crate::kind::NemesisKind as Kind;
+use crate::node_fault::adapt;
+
+pub(crate) fn kinds() -> Vec<Kind> {
+    vec![
+        Kind::new("kill", "kill the store with SIGKILL, then restart it", |args| {
+            adapt(kill::Kill, args, args.argument)
+        })
+        .restarting(),
+        Kind::new("restart", "kill and restart the store in a tight loop", |args| {
+            adapt(kill::CrashLoop, args, args.argument)
+        })
+        .restarting(),
+        Kind::new("pause", "suspend the store with SIGSTOP", |args| {
+            adapt(pause::PauseMethod::Signal, args, args.argument)
+        }),
+        Kind::new("freeze", "suspend the store with the cgroup freezer", |args| {
+            adapt(pause::PauseMethod::Freezer, args, args.argument)
+        }),
+        Kind::new("slow", "let the store run only a tenth of the time", |args| {
+            adapt(slow::Slow, args, args.argument)
+        }),
+        Kind::new(
+            "supervisor",
+            "kill or pause only the store's supervisor process",
+            supervisor::build,
+        )
+        .with_options(&supervisor::OPTIONS)
+        .restarting(),
+        Kind::new("memory", "limit the store's memory", limit::memory)
+            .with_options(&[("64M", "the limit; by default, half of the current usage")])
+            .restarting(),
+        Kind::new("cpu", "limit the store's CPU time", limit::cpu)
+            .with_options(&[("5%", "the limit, as a share of one CPU")])
+            .restarting(),
+    ]
+}

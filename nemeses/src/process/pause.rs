@@ -1,0 +1,106 @@
+//! The `pause` and `freeze` faults, which suspend the store.
+//!
+//! They are proven if every process is suspended, those processes own the service's ports, and the
+//! kernel counted no context switch between the first and the last verification.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use deposed_agent::{Freeze, Observation, Spec, Stop};
+use deposed_core::Service;
+use serde_json::json;
+
+use super::status::{Status, ensure_in_cgroup, ensure_resumed, statuses};
+use crate::Result;
+use crate::evidence::{SETTLE_TIME, ensure, eventually, observed, require};
+use crate::network::sockets::require_ss;
+use crate::node_fault::{NodeFault, TargetNode};
+
+/// The mechanism that suspends the processes.
+#[derive(PartialEq, Eq)]
+pub(super) enum PauseMethod {
+    Signal,
+    Freezer,
+}
+
+#[async_trait]
+impl NodeFault for PauseMethod {
+    /// The statuses when all processes were first found suspended.
+    type State = Option<BTreeMap<u32, Status>>;
+
+    async fn check(&self, node: &TargetNode) -> Result<()> {
+        if *self == Self::Freezer {
+            require(
+                &*node.remote,
+                "grep -Eq '^0::|freezer' /proc/self/cgroup",
+                "there is no cgroup freezer; use `pause` instead",
+            )
+            .await?;
+        }
+        require_ss(&*node.remote).await
+    }
+
+    async fn inject(&self, node: &TargetNode, _: &mut Self::State) -> Result<()> {
+        if *self == Self::Signal {
+            let list = Some(node.script(Service::list_script));
+            return node.apply(Spec::Stop(Stop { processes: node.processes(), list })).await;
+        }
+        for (name, target) in node.running_services() {
+            node.agent
+                .apply(&name, Spec::Freeze(Freeze { processes: target.processes.clone() }))
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn verify(&self, node: &TargetNode, first: &mut Self::State) -> Result<Observation> {
+        let (now, state) = match self {
+            Self::Signal => {
+                let all_stopped = || async {
+                    let now = statuses(node).await?;
+                    for (pid, status) in &now {
+                        ensure!(status.stopped, "pid {pid} is not stopped");
+                    }
+                    Ok(now)
+                };
+                let now = eventually(SETTLE_TIME, all_stopped).await?;
+                node.observe().await?;
+                (now, "stopped (state T)")
+            }
+            Self::Freezer => {
+                ensure_in_cgroup(node, "freezer", true).await?;
+                node.observe_services().await?;
+                (statuses(node).await?, "frozen")
+            }
+        };
+        node.ensure_ports_belong_to(&Vec::from_iter(now.keys().copied())).await?;
+        // A process that was killed meanwhile, for example by fencing, never ran again.
+        for (pid, before) in first.iter().flatten() {
+            ensure!(
+                now.get(pid).is_none_or(|now| now.switches == before.switches),
+                "pid {pid} ran during the pause"
+            );
+        }
+        let pids = Vec::from_iter(first.get_or_insert(now).keys());
+        ensure!(!pids.is_empty(), "the store has no process left");
+        Ok(observed(format!("{} {state}", processes(pids.len())), json!({ "pids": pids })))
+    }
+
+    async fn heal(&self, node: &TargetNode, first: &mut Self::State) -> Result<Observation> {
+        if *self == Self::Signal {
+            node.undo().await?;
+        } else {
+            node.undo_services().await?;
+            ensure_in_cgroup(node, "freezer", false).await?;
+        }
+        let now = ensure_resumed(node).await?;
+        let exited = first.iter().flatten().filter(|(pid, _)| !now.contains_key(pid)).count();
+        let mut summary = format!("{} running", processes(now.len()));
+        summary.extend((exited > 0).then(|| format!(", {exited} exited since the pause began")));
+        Ok(observed(summary, json!({ "running": now.len(), "exited": exited })))
+    }
+}
+
+fn processes(count: usize) -> String {
+    format!("{count} process{}", if count == 1 { "" } else { "es" })
+}

@@ -1,0 +1,72 @@
+//! The `supervisor` fault, which kills or pauses a service's main process but not its children.
+
+use async_trait::async_trait;
+use deposed_agent::{Observation, Spec, SupervisorAction};
+use deposed_core::Service;
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+use serde_json::{Value, json};
+
+use super::status::{ensure_resumed, statuses};
+use crate::Result;
+use crate::evidence::ensure;
+use crate::kind::{Built, FaultArgs};
+use crate::node_fault::{NodeFault, TargetNode, adapt};
+use crate::syntax::{Keyword, option_index};
+
+pub(super) const OPTIONS: [Keyword; 2] = [("kill", "send SIGKILL"), ("stop", "send SIGSTOP")];
+const ACTIONS: [SupervisorAction; 2] = [SupervisorAction::Kill, SupervisorAction::Stop];
+
+pub(super) fn build(args: &FaultArgs<'_>) -> Built {
+    let (option, target) = args.option_and_target(&OPTIONS);
+    let index = option.map(|word| option_index(word, &OPTIONS)).transpose()?;
+    adapt(Supervisor(index.map(|index| ACTIONS[index])), args, target)
+}
+
+struct Supervisor(Option<SupervisorAction>);
+
+#[async_trait]
+impl NodeFault for Supervisor {
+    type State = ();
+
+    fn applies_to(&self, _: &str, service: &Service) -> Result<(), &'static str> {
+        service.supervised.then_some(()).ok_or("no service has `supervised = true`")
+    }
+
+    fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
+        json!({ "action": self.0.unwrap_or(ACTIONS[rng.random_range(0..ACTIONS.len())]) })
+    }
+
+    async fn inject(&self, node: &TargetNode, (): &mut ()) -> Result<()> {
+        // `blow` is the field's name in older schedules.
+        let action = node.parameter("blow").or_else(|_| node.parameter("action"))?;
+        for (name, target) in node.running_services() {
+            let spec = deposed_agent::Supervisor {
+                process: target.processes[0],
+                children: target.processes[1..].to_vec(),
+                action,
+                stop: target.service.stop_script(),
+                start: target.start_script(),
+            };
+            node.agent.apply(&name, Spec::Supervisor(spec)).await?;
+        }
+        Ok(())
+    }
+
+    async fn verify(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {
+        for (pid, status) in statuses(node).await? {
+            if node.running_services().iter().any(|(_, target)| target.processes[0].pid == pid) {
+                ensure!(status.stopped, "the supervisor (pid {pid}) is running");
+            } else {
+                ensure!(!status.stopped, "the supervised pid {pid} is stopped too");
+            }
+        }
+        node.observe_services().await
+    }
+
+    async fn heal(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {
+        let observation = node.undo_services().await?;
+        ensure_resumed(node).await?;
+        Ok(observation)
+    }
+}

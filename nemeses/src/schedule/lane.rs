@@ -1,0 +1,547 @@
+//! The lane that drives one fault through a run: choose, inject, verify, hold, heal, and repeat.
+
+use std::cmp::Reverse;
+use std::fs::File;
+use std::io::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_agent::{Spec, UndoScript};
+use deposed_core::{
+    Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, Injection, Lane,
+    Nemesis, Stop, TargetBias,
+};
+use deposed_history::{FaultAction, FaultEvent};
+use futures_util::future::join_all;
+use rand::SeedableRng;
+use rand_chacha::ChaCha8Rng;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::locks::TargetLocks;
+use super::replay::by_role;
+use super::restart::{Restart, restart};
+use super::timing::Timing;
+use crate::Result;
+use crate::agents::Agents;
+use crate::kind::NemesisKind;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
+const PRIMARIES_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time a fault stays active after a failover, so that both leaders get client requests.
+const AFTER_FAILOVER: Duration = Duration::from_secs(2);
+/// The delay from which a replayed injection is reported as late.
+const REPLAY_TOLERANCE: Duration = Duration::from_secs(1);
+/// The number of attempts to heal after the run has ended.
+const FINAL_HEAL_ATTEMPTS: u32 = 4;
+
+/// A parsed fault specification with its nemesis.
+pub(crate) struct Fault {
+    pub(crate) spec: String,
+    pub(crate) kind: NemesisKind,
+    pub(crate) nemesis: Box<dyn Nemesis>,
+    /// Whether the specification names nodes. A replay does not replace those.
+    pub(crate) names_nodes: bool,
+    pub(crate) names_primaries: bool,
+}
+
+impl Fault {
+    /// Prefixes a refusal with the specification that caused it.
+    pub(crate) fn qualify(&self, error: FaultError) -> FaultError {
+        match error {
+            FaultError::Unsupported(reason) => {
+                FaultError::Unsupported(format!("{}: {reason}", self.spec))
+            }
+            other => other,
+        }
+    }
+}
+
+/// The state that the lanes of a run share.
+pub(crate) struct Coordinator {
+    cx: FaultContext,
+    agents: Agents,
+    timing: Timing,
+    replay: Option<Vec<Injection>>,
+    schedule_file: Mutex<File>,
+    locks: TargetLocks,
+    /// Held by the lane whose turn it is. Tokio's mutex is fair, so turns go round robin.
+    turn: Mutex<()>,
+    next_id: AtomicU64,
+}
+
+impl Coordinator {
+    pub(crate) fn new(
+        cx: FaultContext,
+        agents: Agents,
+        timing: Timing,
+        replay: Option<Vec<Injection>>,
+        schedule_file: File,
+    ) -> Self {
+        Self {
+            cx,
+            agents,
+            timing,
+            replay,
+            schedule_file: schedule_file.into(),
+            locks: TargetLocks::default(),
+            turn: Mutex::default(),
+            next_id: 1.into(),
+        }
+    }
+
+    /// Returns the current primaries, highest epoch first, or none if they cannot be determined.
+    async fn primaries(&self) -> Vec<String> {
+        let Some(source) = self.cx.system.primaries() else { return Vec::new() };
+        let answer = timeout(PRIMARIES_TIMEOUT, source.primaries(&self.cx.cluster)).await;
+        let mut primaries = answer.ok().and_then(Result::ok).unwrap_or_default();
+        primaries.sort_by_key(|primary| Reverse(primary.epoch));
+        primaries.iter().map(|primary| primary.node.name.to_string()).collect()
+    }
+
+    /// Waits until a node outside `former` is primary.
+    async fn await_new_primary(&self, former: &[String]) {
+        while self.primaries().await.iter().all(|node| former.contains(node)) {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// The [`Lane`] of one fault.
+pub(crate) struct FaultLane {
+    fault: Fault,
+    run: Arc<Coordinator>,
+    index: u32,
+    seed: u64,
+}
+
+impl FaultLane {
+    pub(crate) fn new(fault: Fault, run: Arc<Coordinator>, index: u32, seed: u64) -> Self {
+        Self { fault, run, index, seed }
+    }
+}
+
+#[async_trait]
+impl Lane for FaultLane {
+    fn name(&self) -> String {
+        self.fault.spec.clone()
+    }
+
+    async fn baseline(&mut self) -> Result<()> {
+        self.fault.nemesis.baseline(&self.run.cx).await.map_err(|error| self.fault.qualify(error))
+    }
+
+    async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<()> {
+        let Self { fault, run, index, seed } = *self;
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        rng.set_stream(u64::from(index) + 1);
+        let mut driver = Driver {
+            fault,
+            run: &run,
+            index,
+            rng,
+            events,
+            stop,
+            start: Instant::now(),
+            history_closed: false,
+        };
+        driver.record(&driver.event(0, &[], Value::Null), FaultAction::Plan, None).await;
+        match &run.replay {
+            Some(schedule) => driver.replay(schedule).await?,
+            None => driver.generate().await?,
+        }
+        if !driver.history_closed {
+            driver.stop.wait().await;
+        }
+        Ok(())
+    }
+}
+
+/// A lane while it runs.
+struct Driver<'a> {
+    fault: Fault,
+    run: &'a Coordinator,
+    index: u32,
+    rng: ChaCha8Rng,
+    events: EventSender,
+    stop: Stop,
+    start: Instant,
+    history_closed: bool,
+}
+
+/// An injection whose targets are locked.
+struct Planned {
+    at: Duration,
+    duration: Duration,
+    choice: Choice,
+    primaries: Vec<String>,
+    /// Whether to hold the fault beyond `duration`, until there is a new leader.
+    until_failover: bool,
+    deviation: Option<String>,
+}
+
+impl Driver<'_> {
+    /// Injects randomly chosen faults until there is no time for another.
+    async fn generate(&mut self) -> Result<()> {
+        let (run, timing) = (self.run, &self.run.timing);
+        let mut next = timing.first_start(self.index);
+        let mut never_injected =
+            Some("the run ended before this fault's turn; raise --time".to_owned());
+        while self.sleep_until(next).await {
+            let turn = if timing.takes_turns() { Some(run.turn.lock().await) } else { None };
+            let at = self.start.elapsed();
+            if self.is_stopped() || !timing.fits(at) {
+                break;
+            }
+            let mut view = self.view().await;
+            if never_injected.is_some() && view.bias == TargetBias::KeepQuorum {
+                view.bias = TargetBias::Leader;
+            }
+            // A failed attempt uses no random numbers, so waiting does not change later choices.
+            let mut rng = self.rng.clone();
+            let choice = match self
+                .fault
+                .nemesis
+                .choose(&view, &mut rng)
+                .and_then(|choice| self.lock(choice))
+            {
+                Ok(choice) => choice,
+                Err(error) => {
+                    never_injected = never_injected.map(|_| error.to_string());
+                    next = self.start.elapsed() + POLL_INTERVAL;
+                    continue;
+                }
+            };
+            let mut duration = timing.draw_duration(&mut rng);
+            next = at + duration + timing.draw_gap(&mut rng);
+            (self.rng, never_injected) = (rng, None);
+            if self.fault.kind.instantaneous && !timing.exact_duration {
+                duration = Duration::ZERO;
+            }
+            let disabled = self.fault.nemesis.disabled_nodes(&view, &choice);
+            let hits_leader = view.primaries.iter().any(|node| disabled.contains(node));
+            let until_failover = hits_leader
+                && disabled.len() * 2 <= view.nodes.len()
+                && turn.is_some()
+                && !timing.exact_duration;
+            let primaries = view.primaries;
+            self.episode(Planned {
+                at,
+                duration,
+                choice,
+                primaries,
+                until_failover,
+                deviation: None,
+            })
+            .await?;
+            if turn.is_some() {
+                if hits_leader {
+                    self.wait(
+                        self.start.elapsed() + timing.failover_limit,
+                        run.await_new_primary(&[]),
+                    )
+                    .await;
+                }
+                self.sleep_until(self.start.elapsed() + timing.rest).await;
+            }
+        }
+        if let Some(reason) = never_injected {
+            self.record_skipped(Value::Null, reason).await;
+        }
+        Ok(())
+    }
+
+    /// Repeats this lane's part of a schedule and records every deviation from it.
+    async fn replay(&mut self, schedule: &[Injection]) -> Result<()> {
+        for recorded in schedule {
+            if recorded.fault != self.fault.spec {
+                continue;
+            }
+            match self.plan_replay(recorded).await {
+                Ok(planned) => self.episode(planned).await?,
+                Err(reason) => {
+                    let text =
+                        format!("the injection at {} ms was skipped: {reason}", recorded.at_ms);
+                    self.record_skipped(json!({ "deviation": text }), text).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until a recorded injection is due and its targets exist and are free.
+    async fn plan_replay(&mut self, recorded: &Injection) -> Result<Planned, String> {
+        let [due, duration] = [recorded.at_ms, recorded.duration_ms].map(Duration::from_millis);
+        let mut next = due;
+        while self.sleep_until(next).await {
+            let at = self.start.elapsed();
+            let view = self.view().await;
+            let choice = match (self.fault.names_nodes, self.fault.names_primaries) {
+                (true, true) => self.fault.nemesis.choose(&view, &mut self.rng),
+                (true, false) => Ok(recorded.choice.clone()),
+                _ if view.primaries.is_empty() && !recorded.primaries.is_empty() => {
+                    Err(FaultError::NoTarget("there is no leader".into()))
+                }
+                _ => Ok(by_role(recorded, &view.primaries)),
+            };
+            match choice.and_then(|choice| self.lock(choice)) {
+                Ok(choice) => {
+                    let deviation = (at > due + REPLAY_TOLERANCE)
+                        .then(|| format!("started {:.1?} late", at - due));
+                    return Ok(Planned {
+                        at,
+                        duration,
+                        choice,
+                        primaries: view.primaries,
+                        until_failover: false,
+                        deviation,
+                    });
+                }
+                Err(error) if at > due + self.run.timing.failover_limit => {
+                    return Err(error.to_string());
+                }
+                Err(_) => next = self.start.elapsed() + POLL_INTERVAL,
+            }
+        }
+        Err("the run ended first".into())
+    }
+
+    /// Performs one injection, from announcing it to releasing its lock.
+    async fn episode(&mut self, planned: Planned) -> Result<()> {
+        let choice = &planned.choice;
+        let id = self.run.next_id.fetch_add(1, Ordering::Relaxed);
+        let name = format!(
+            "{}-{id}",
+            self.fault.kind.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
+        );
+        let mut parameters = choice.parameters.clone();
+        if self.fault.kind.excuses_crash {
+            set_field(&mut parameters, "excuses_crash", true);
+        }
+        if let Some(deviation) = &planned.deviation {
+            set_field(&mut parameters, "deviation", deviation.as_str());
+        }
+        let event = self.event(id, &choice.nodes, parameters);
+        self.record(&event, FaultAction::Inject, None).await;
+
+        let applied = match self.history_closed {
+            true => Err(FaultError::NoTarget("the history is closed".into())),
+            false => self.inject(choice, &name).await,
+        };
+        let skipped = matches!(applied, Err(FaultError::NoTarget(_)));
+        match applied {
+            Ok(()) => self.hold(&planned, &event, &name).await,
+            Err(error) => {
+                let effect = if skipped { Effect::Skipped } else { Effect::Indeterminate };
+                self.record(
+                    &event,
+                    FaultAction::Inject,
+                    Some(Evidence::new(effect, error.to_string())),
+                )
+                .await;
+            }
+        }
+        if skipped {
+            self.remove(choice, &name).await?;
+        } else {
+            self.heal(choice, &event, &name).await?;
+        }
+        self.run.locks.unlock(self.index);
+        Ok(())
+    }
+
+    async fn inject(&mut self, choice: &Choice, name: &str) -> Result<()> {
+        for (node, script) in self.fault.nemesis.undo_scripts(choice) {
+            let agent = self.run.agents.on(self.run.cx.remote(&node)?).await?;
+            let name = format!("{name}-undo");
+            agent.apply(&name, Spec::UndoScript(UndoScript { name: name.clone(), script })).await?;
+        }
+        self.fault.nemesis.inject(&self.run.cx, choice, name).await
+    }
+
+    /// Keeps an applied fault active, and records evidence at the start and at the end.
+    async fn hold(&mut self, planned: &Planned, event: &FaultEvent, name: &str) {
+        let (run, choice) = (self.run, &planned.choice);
+        let (applied_at, outages) = (self.start.elapsed(), run.locks.outages(&choice.nodes));
+        let mut evidence = conclude(self.fault.nemesis.verify(&run.cx, choice, name).await);
+        if let Some(deviation) = &planned.deviation {
+            evidence.summary += &format!(" (replay {deviation})");
+        }
+        self.record(event, FaultAction::Inject, Some(evidence)).await;
+
+        let mut end = applied_at + planned.duration;
+        if planned.until_failover {
+            let limit = applied_at + run.timing.failover_wait(applied_at, event.id);
+            self.wait(limit, run.await_new_primary(&planned.primaries)).await;
+            end = end.max(limit.min(self.start.elapsed() + AFTER_FAILOVER));
+        }
+        self.sleep_until(end).await;
+
+        let injection = Injection {
+            at_ms: planned.at.as_millis() as u64,
+            duration_ms: (end.min(self.start.elapsed()) - applied_at).as_millis() as u64,
+            fault: self.fault.spec.clone(),
+            choice: choice.clone(),
+            primaries: planned.primaries.clone(),
+        };
+        let line = format!("{}\n", json!(injection));
+        if let Err(error) = run.schedule_file.lock().await.write_all(line.as_bytes()) {
+            tracing::warn!(name, %error, "cannot record the injection for replay");
+        }
+        // A node that was frozen or powered off meanwhile cannot report: the first evidence stands.
+        if run.locks.outages(&choice.nodes) == outages {
+            let evidence = conclude(self.fault.nemesis.verify(&run.cx, choice, name).await);
+            self.record(event, FaultAction::Hold, Some(evidence)).await;
+        }
+    }
+
+    /// Heals until that is proven or the run is over, then restarts services if necessary.
+    async fn heal(&mut self, choice: &Choice, event: &FaultEvent, name: &str) -> Result<()> {
+        self.record(event, FaultAction::Heal, None).await;
+        let mut final_attempts = 0;
+        let mut evidence = loop {
+            final_attempts += u32::from(self.is_stopped());
+            let evidence = conclude(self.remove(choice, name).await);
+            if evidence.effect == Effect::Proven || final_attempts == FINAL_HEAL_ATTEMPTS {
+                break evidence;
+            }
+            tracing::warn!(name, "not healed yet: {}", evidence.summary);
+            sleep(Duration::from_secs(1)).await;
+        };
+        let healed = evidence.effect == Effect::Proven;
+        if healed && self.fault.kind.restarts_services {
+            self.restart_services(&choice.nodes, &mut evidence).await;
+        }
+        self.record(event, FaultAction::Heal, Some(evidence)).await;
+        healed.then_some(()).ok_or_else(|| FaultError::NotHealed {
+            fault: name.to_owned(),
+            nodes: choice.nodes.join(" "),
+        })
+    }
+
+    /// Makes one attempt to remove the fault. On success, discards the journaled undo scripts.
+    async fn remove(&mut self, choice: &Choice, name: &str) -> Result<Evidence> {
+        let evidence = self.fault.nemesis.heal(&self.run.cx, choice, name).await?;
+        if evidence.effect == Effect::Proven {
+            for (node, _) in self.fault.nemesis.undo_scripts(choice) {
+                let agent = self.run.agents.on(self.run.cx.remote(&node)?).await?;
+                agent.undo(&format!("{name}-undo")).await?;
+            }
+        }
+        Ok(evidence)
+    }
+
+    /// Restarts the services of `nodes` and adds the outcomes to the evidence of healing.
+    async fn restart_services(&self, nodes: &[String], evidence: &mut Evidence) {
+        let Coordinator { cx, locks, .. } = self.run;
+        locks.begin_recovery(self.index);
+        let mut restarts = Vec::new();
+        for node in nodes {
+            restarts.push(async move {
+                let outcome = restart(cx, node, locks, self.stop.clone()).await;
+                locks.unlock_node(self.index, node);
+                (node, outcome)
+            });
+        }
+        for (node, outcome) in join_all(restarts).await {
+            let state = match outcome {
+                Restart::Ready => "is ready",
+                Restart::Undecided => "was not ready when the run ended",
+                Restart::Failed(reason) => {
+                    set_field(&mut evidence.figures, node, json!({ "failed_restart": reason }));
+                    "FAILED to restart"
+                }
+            };
+            evidence.summary += &format!("; {node} {state}");
+        }
+    }
+
+    async fn view(&self) -> ClusterView {
+        let nodes = self.run.cx.node_names();
+        let primaries = self.run.primaries().await;
+        let available = self.run.locks.available(self.fault.kind.exclusion, &nodes);
+        ClusterView { nodes, available, primaries, bias: self.run.timing.bias }
+    }
+
+    fn lock(&self, choice: Choice) -> Result<Choice> {
+        match self.run.locks.try_lock(self.index, self.fault.kind.exclusion, &choice.nodes) {
+            true => Ok(choice),
+            false => {
+                Err(FaultError::NoTarget(format!("another fault holds {}", choice.nodes.join(" "))))
+            }
+        }
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.history_closed || self.stop.is_set()
+    }
+
+    /// Waits for `condition`, at most until `deadline` in run time or until the lane is stopped.
+    async fn wait(&mut self, deadline: Duration, condition: impl Future<Output = ()>) {
+        if !self.history_closed {
+            tokio::select! {
+                _ = timeout_at(self.start + deadline, condition) => {}
+                () = self.stop.wait() => {}
+            }
+        }
+    }
+
+    /// Sleeps until `time` in run time. Returns false if the lane was stopped.
+    async fn sleep_until(&mut self, time: Duration) -> bool {
+        self.wait(time, std::future::pending()).await;
+        !self.is_stopped()
+    }
+
+    /// Builds the template for the events of one injection.
+    fn event(&self, id: u64, nodes: &[String], parameters: Value) -> FaultEvent {
+        FaultEvent {
+            fault: self.fault.kind.name.clone(),
+            id,
+            lane: self.fault.spec.clone(),
+            action: FaultAction::Plan,
+            choice: parameters.into(),
+            nodes: nodes.to_vec(),
+            evidence: None,
+        }
+    }
+
+    async fn record(
+        &mut self,
+        template: &FaultEvent,
+        action: FaultAction,
+        evidence: Option<Evidence>,
+    ) {
+        let evidence = evidence.map(|Evidence { effect, summary, figures }| {
+            tracing::info!(fault = template.fault, id = template.id, ?action, %effect, "{summary}");
+            deposed_history::Evidence { effect, summary, figures: figures.into() }
+        });
+        if !self.history_closed {
+            let op = FaultEvent { action, evidence, ..template.clone() }.to_op();
+            self.history_closed =
+                self.events.record_nemesis(&op.f, op.kind, op.value).await.is_err();
+        }
+    }
+
+    async fn record_skipped(&mut self, parameters: Value, reason: String) {
+        let event = self.event(self.run.next_id.fetch_add(1, Ordering::Relaxed), &[], parameters);
+        self.record(&event, FaultAction::Inject, None).await;
+        self.record(&event, FaultAction::Inject, Some(Evidence::new(Effect::Skipped, reason)))
+            .await;
+    }
+}
+
+/// Turns a failure to collect evidence into indeterminate evidence.
+fn conclude(result: Result<Evidence>) -> Evidence {
+    result.unwrap_or_else(|error| Evidence::new(Effect::Indeterminate, error.to_string()))
+}
+
+/// Sets a field, first wrapping any value from a custom nemesis that is not an object.
+fn set_field(object: &mut Value, key: &str, value: impl Into<Value>) {
+    if !object.is_object() && !object.is_null() {
+        *object = json!({ "value": object.take() });
+    }
+    object[key] = value.into();
+}

@@ -1,0 +1,8 @@
+//! Fault scheduling: when each fault is injected, how long it lasts, and how faults coexist.
+
+pub(crate) mod lane;
+mod locks;
+pub(crate) mod preset;
+mod replay;
+mod restart;
+pub(crate) mod timing;

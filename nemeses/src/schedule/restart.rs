@@ -1,0 +1,65 @@
+//! Restarting a node's services after a fault, and deciding when the store has failed to recover.
+
+use std::time::Duration;
+
+use deposed_core::{Command, FaultContext, FaultError, RemoteError, Stop, SystemError, run_step};
+use tokio::time::sleep;
+
+use super::locks::TargetLocks;
+use crate::Result;
+
+/// The time for which a lane keeps waiting for readiness after the workload has ended.
+const GRACE_PERIOD: Duration = Duration::from_secs(20);
+
+/// The outcome of restarting the services of one node.
+pub(super) enum Restart {
+    Ready,
+    /// A service exited or stayed unready although no fault was active.
+    Failed(String),
+    /// The run ended first. The runner's final readiness check decides.
+    Undecided,
+}
+
+/// Starts the services of `node` and waits until they are ready.
+///
+/// A failure counts against the store only if the whole attempt was free of faults, because a node
+/// may well be unable to start while it is partitioned.
+pub(super) async fn restart(
+    cx: &FaultContext,
+    node: &str,
+    locks: &TargetLocks,
+    mut stop: Stop,
+) -> Restart {
+    let attempts = async {
+        loop {
+            let period = locks.quiet_period();
+            match start_services(cx, node).await {
+                Ok(()) => return Restart::Ready,
+                Err(FaultError::System(
+                    error @ (SystemError::NotReady { .. }
+                    | SystemError::Remote(RemoteError::Exit { .. })),
+                )) if period.is_some() && period == locks.quiet_period() => {
+                    return Restart::Failed(error.to_string());
+                }
+                Err(error) => tracing::info!(node, %error, "retrying a restart"),
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+    };
+    tokio::select! {
+        outcome = attempts => outcome,
+        () = async { stop.wait().await; sleep(GRACE_PERIOD).await } => Restart::Undecided,
+    }
+}
+
+async fn start_services(cx: &FaultContext, node: &str) -> Result<()> {
+    let remote = &**cx.remote(node)?;
+    let mut services = cx.system.services(remote.node());
+    services.sort_by_key(|service| service.stage);
+    for service in &services {
+        let start = Command::new(service.start_script()).idempotent();
+        run_step(remote, &format!("start {}", service.name), start).await?;
+        cx.system.service_ready(remote, service).await?;
+    }
+    Ok(())
+}

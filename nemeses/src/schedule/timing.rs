@@ -1,0 +1,182 @@
+//! Start times and durations of injections.
+//!
+//! Defaults shrink to fit a short run. Values that the user gave are honoured or refused.
+
+use std::time::Duration;
+
+use deposed_core::{FaultPlan, TargetBias};
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+
+use super::preset::Preset;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The time reserved for choosing and applying a fault.
+const OVERHEAD: Duration = Duration::from_millis(500);
+
+/// The timing of all lanes of a run. Times are measured from the start of the workload.
+#[derive(Debug, Clone)]
+pub(crate) struct Timing {
+    /// The mean time between starts in one lane. Without it, the lanes take turns.
+    interval: Option<Duration>,
+    /// The mean duration, or the exact one if `exact_duration` is set.
+    duration: Duration,
+    pub(crate) exact_duration: bool,
+    /// The fault-free time at the start.
+    warm_up: Duration,
+    /// The fault-free time between turns.
+    pub(crate) rest: Duration,
+    /// The longest wait for a new leader.
+    pub(crate) failover_limit: Duration,
+    pub(crate) bias: TargetBias,
+    lanes: u32,
+    end: Duration,
+}
+
+impl Timing {
+    pub(crate) fn new(
+        plan: &FaultPlan,
+        preset: Option<&Preset>,
+        lanes: u32,
+        end: Duration,
+        failover_time: Option<Duration>,
+    ) -> Self {
+        let lanes = lanes.max(1);
+        let comfortable = preset.map_or(SECOND * 10 * lanes, |preset| preset.interval * 3);
+        let scaled =
+            |default: Duration| default.mul_f64(end.div_duration_f64(comfortable).min(1.0));
+        let duration = plan.duration.unwrap_or_else(|| {
+            let default = scaled(preset.map_or(SECOND * 4, |preset| preset.duration)).max(SECOND);
+            plan.interval.map_or(default, |interval| default.min(interval / 2))
+        });
+        let interval = plan
+            .interval
+            .or(preset.map(|preset| duration + scaled(preset.interval - preset.duration)));
+        let turns = if interval.is_some() { 1 } else { lanes };
+        let slack = end.saturating_sub((duration + OVERHEAD).saturating_mul(turns)) / (turns + 1);
+        Self {
+            interval,
+            duration,
+            exact_duration: plan.duration.is_some(),
+            warm_up: scaled(SECOND * 2).min(slack),
+            rest: scaled(SECOND * 4).min(slack),
+            failover_limit: failover_time.map_or(SECOND * 15, |time| (time * 2).max(SECOND * 6)),
+            bias: preset.map_or(TargetBias::KeepQuorum, |preset| preset.bias),
+            lanes,
+            end,
+        }
+    }
+
+    /// Refuses explicit timing that cannot be honoured.
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        let Self { duration, end, .. } = *self;
+        if duration.is_zero() || self.interval == Some(Duration::ZERO) {
+            return Err("--fault-duration and --fault-interval must be greater than zero".into());
+        }
+        let turns = if self.takes_turns() { self.lanes } else { 1 };
+        let needed = (duration + OVERHEAD).saturating_mul(turns);
+        if self.exact_duration && needed > end {
+            return Err(format!(
+                "injecting each fault once for {duration:?} takes {needed:?}, but the run lasts \
+                 {end:?}; raise --time or lower --fault-duration"
+            ));
+        }
+        match self.interval {
+            // The interval is irrelevant if there is no time for a second injection.
+            Some(interval) if interval < duration && self.fits(self.warm_up + interval) => {
+                Err(format!(
+                    "a fault that lasts {duration:?} cannot start every {interval:?}; raise \
+                 --fault-interval or lower --fault-duration"
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether only one fault is active at a time.
+    pub(crate) fn takes_turns(&self) -> bool {
+        self.interval.is_none()
+    }
+
+    /// Returns the time of a lane's first injection. Lanes are staggered in the order listed.
+    pub(crate) fn first_start(&self, lane: u32) -> Duration {
+        let room = self.end.saturating_sub(self.warm_up + self.duration + OVERHEAD);
+        self.warm_up + self.interval.unwrap_or(OVERHEAD).min(room) * lane / self.lanes
+    }
+
+    pub(crate) fn draw_duration(&self, rng: &mut ChaCha8Rng) -> Duration {
+        match self.exact_duration {
+            true => self.duration,
+            false => self.duration.mul_f64(rng.random_range(0.6..1.4)),
+        }
+    }
+
+    /// Draws the time from the planned end of an injection to the next start in the same lane. The
+    /// jitter keeps lanes out of phase with each other and with the store's timers.
+    pub(crate) fn draw_gap(&self, rng: &mut ChaCha8Rng) -> Duration {
+        let mean = self.interval.unwrap_or_default().saturating_sub(self.duration);
+        mean.mul_f64(rng.random_range(0.5..1.5))
+    }
+
+    /// Returns whether an injection that starts at `now` has enough time left.
+    pub(crate) fn fits(&self, now: Duration) -> bool {
+        now + self.duration / if self.exact_duration { 1 } else { 2 } <= self.end
+    }
+
+    /// Returns how long to wait for a failover, leaving a turn for the lanes that have had none.
+    pub(crate) fn failover_wait(&self, now: Duration, injections_so_far: u64) -> Duration {
+        let waiting = u64::from(self.lanes).saturating_sub(injections_so_far) as u32;
+        let reserved = (self.duration + self.rest + SECOND * 2) * waiting;
+        self.failover_limit.min(self.end.saturating_sub(now + reserved))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng;
+
+    use super::*;
+
+    fn timing(interval: Option<u32>, duration: Option<u32>, lanes: u32, end: u32) -> Timing {
+        let [interval, duration] = [interval, duration].map(|value| value.map(|s| SECOND * s));
+        let plan = FaultPlan { interval, duration, ..FaultPlan::default() };
+        Timing::new(&plan, None, lanes, SECOND * end, None)
+    }
+
+    #[test]
+    fn explicit_timing_is_never_rescaled() {
+        let rng = &mut ChaCha8Rng::seed_from_u64(1);
+        let timing = timing(Some(40), Some(22), 3, 35);
+        assert_eq!(timing.validate(), Ok(()));
+        assert_eq!(timing.draw_duration(rng), SECOND * 22);
+        assert!(timing.fits(timing.first_start(2)) && !timing.fits(SECOND * 14));
+        let gaps: Duration = (0..10_000).map(|_| timing.draw_gap(rng)).sum();
+        assert!((gaps / 10_000).abs_diff(SECOND * 18) < SECOND / 4);
+    }
+
+    #[test]
+    fn impossible_timing_is_refused() {
+        for (timing, hint) in [
+            (timing(None, Some(22), 1, 20), "raise --time"),
+            (timing(None, Some(8), 3, 20), "raise --time"),
+            (timing(Some(5), Some(8), 1, 60), "cannot start every 5s"),
+            (timing(Some(0), None, 1, 60), "greater than zero"),
+        ] {
+            assert!(timing.validate().unwrap_err().contains(hint), "{timing:?}");
+        }
+    }
+
+    #[test]
+    fn defaults_give_every_fault_a_turn_in_a_short_run() {
+        for end in 6..60 {
+            let timing = timing(None, None, 3, end);
+            let mut now = timing.first_start(0);
+            for injection in 1..=3 {
+                assert!(timing.fits(now), "{timing:?}");
+                let longest =
+                    timing.duration.mul_f64(1.4).max(timing.failover_wait(now, injection));
+                now += longest + OVERHEAD + timing.rest;
+            }
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Network faults: which traffic they affect, and what proves or disproves them.
+
+use std::time::Duration;
+
+use crate::namespaces::Namespaces;
+use crate::store::{Store, cluster, until_clean};
+use crate::{Fault, assert_fails, lease, until};
+
+const RULES: &str = "iptables -S; ip6tables -S; nft list tables inet";
+const HOST_RULES: &str =
+    "iptables -A INPUT -j ACCEPT; iptables -N MINE; iptables -A FORWARD -j MINE
+    ip6tables -A INPUT -j ACCEPT; nft add table inet mine";
+
+fn disable(tool: &str) -> String {
+    format!("mount --bind /dev/null $(readlink -f /usr/sbin/{tool})")
+}
+
+/// Connects over TCP and returns `open`, `refused` or `timeout`.
+fn connect(net: &Namespaces, from: usize, to: usize, port: u16) -> String {
+    net.node(from).sh(&format!(
+        "timeout 1 bash -c ': </dev/tcp/10.99.0.{to}/{port}'
+        case $? in 0) echo open;; 124) echo timeout;; *) echo refused;; esac"
+    ))
+}
+
+#[tokio::test]
+async fn both_backends_cut_both_families_and_preserve_the_hosts_rules() {
+    let (net, cx) = cluster(3).await;
+    net.on_all(HOST_RULES);
+    net.node(2).sh(&disable("nft"));
+    net.node(3).sh(&disable("iptables"));
+    let before = net.on_all(RULES);
+    let mut partition = Fault::ready("partition:n1", &cx).await;
+    // Addresses that appear during the run are cut too.
+    for node in [1, 2] {
+        net.node(node).sh(&format!("ip addr add 10.98.0.{node}/24 dev eth0"));
+    }
+    partition.inject().await.unwrap();
+    let cut =
+        [(1, "10.99.0.2"), (1, "fd99::3"), (2, "fd99::1"), (3, "10.99.0.1"), (1, "10.98.0.2")];
+    let intact = [(2, "10.99.0.3"), (3, "fd99::2")];
+    assert_eq!(net.pingable(&[&cut[..], &intact].concat()), intact);
+    let figures = partition.verify().await.unwrap().figures;
+    for (node, backend) in [("n2", "iptables"), ("n3", "nft")] {
+        assert_eq!(figures[node]["backend"], backend);
+        assert!(figures[node]["dropped"]["n1"].as_u64().unwrap() > 0, "{figures}");
+    }
+    net.node(1).sh("nft delete table inet deposed");
+    assert_fails(partition.verify().await, "n1 ");
+    partition.heal().await.unwrap();
+    until("all links work", || net.pingable(&cut) == cut).await;
+    assert_eq!(net.on_all(RULES), before);
+}
+
+#[tokio::test]
+async fn traffic_other_than_the_stores_proves_nothing() {
+    let net = Namespaces::new(2);
+    let cx = Store::new(0).deploy(&net).await;
+    let mut partition = Fault::injected("partition:n1", &cx).await;
+    assert_eq!(connect(&net, 1, 2, 9999), "timeout");
+    assert_fails(partition.verify().await, "no packet of the store was blocked");
+    partition.heal().await.unwrap();
+    assert_fails(Fault::injected("packets:delay=5ms", &cx).await.verify().await, "no connection");
+    assert_fails(
+        Fault::prepare("partition@tcp/7001", &cx, &lease(15)).await,
+        "its ports are tcp/7000",
+    );
+}
+
+#[tokio::test]
+async fn store_traffic_that_crosses_through_nat_disproves_a_partition() {
+    let net = Namespaces::new(2);
+    // Only the connections that n1 opens are translated, so other store packets are still dropped.
+    net.node(1).sh("ip route add 10.97.0.2 via 10.99.0.2
+        iptables -t nat -A OUTPUT -p tcp --dport 7000 -j DNAT --to-destination 10.97.0.2
+        iptables -t nat -A POSTROUTING -p tcp --dport 7000 -j SNAT --to-source 10.97.0.1");
+    net.node(2).sh("ip route add 10.97.0.1 via 10.99.0.1
+        iptables -t nat -A PREROUTING -d 10.97.0.2 -j DNAT --to-destination 10.99.0.2");
+    let cx = Store::new(2).deploy(&net).await;
+    let mut partition = Fault::injected("partition:n1", &cx).await;
+    // A snapshot can fall between two of the store's short connections.
+    for _ in 0..3 {
+        tokio::time::sleep(Duration::from_millis(400)).await;
+        let _ = partition.verify().await;
+    }
+    assert_fails(partition.verify().await, "n2 still receives the store's traffic from n1");
+}
+
+#[tokio::test]
+async fn a_one_way_partition_passes_the_other_direction() {
+    let (net, cx) = cluster(2).await;
+    net.on_all("iptables -A INPUT -p udp --dport 777 -j ACCEPT");
+    let partition = Fault::proven("partition:one-way", &cx).await;
+    for from in [1, 2] {
+        net.node(from).sh(&format!("bash -c 'echo >/dev/udp/10.99.0.{}/777'", 3 - from));
+    }
+    let expected =
+        if partition.choice.parameters["cut"] == "n1 -x-> n2" { ["1", "0"] } else { ["0", "1"] };
+    assert_eq!(
+        net.on_all(r"iptables -vS INPUT | sed -n 's/.*777 -c \([0-9]*\) .*/\1/p'"),
+        expected
+    );
+}
+
+#[tokio::test]
+async fn ssh_survives_when_the_controller_runs_on_an_isolated_node() {
+    let (net, cx) = cluster(2).await;
+    net.node(1).set_ssh("10.99.0.2 50000 10.99.0.1 22");
+    net.node(2).set_ssh("10.99.0.2 50001 10.99.0.2 22");
+    let _partition = Fault::proven("partition:halves", &cx).await;
+    // No sshd listens, so a refusal shows a round trip.
+    assert_eq!([connect(&net, 2, 1, 22), connect(&net, 1, 2, 22)], ["refused", "timeout"]);
+}
+
+#[tokio::test]
+async fn reject_flap_and_single_ports_behave_as_described() {
+    let (net, cx) = cluster(2).await;
+    for (spec, store_port) in [("reject:n1", "refused"), ("partition:n1@tcp/7000", "timeout")] {
+        let mut fault = Fault::proven(spec, &cx).await;
+        assert_eq!([connect(&net, 1, 2, 7000), connect(&net, 2, 1, 7001)], [store_port, "refused"]);
+        fault.heal().await.unwrap();
+        assert_eq!(connect(&net, 1, 2, 7000), "open");
+    }
+    let mut flap = Fault::injected("flap:n1", &cx).await;
+    let replies = net.node(1).sh("ping -n -c 30 -i 0.05 -W 1 10.99.0.2 | grep -c 'bytes from'");
+    assert!((1..30).contains(&replies.parse().unwrap()), "{replies} replies");
+    flap.verify().await.unwrap();
+    flap.heal().await.unwrap();
+    until_clean(&net).await;
+}
+
+#[tokio::test]
+async fn unsuitable_nodes_are_refused() {
+    let (net, cx) = cluster(2).await;
+    for (change, expected) in [
+        (&*format!("{}; {}", disable("nft"), disable("iptables")), "n2: neither nft nor iptables"),
+        ("ip addr add 10.99.0.1/24 dev lo", "10.99.0.1 does not identify n1"),
+        ("mount -o remount,noexec /var/lib", "without noexec"),
+    ] {
+        net.node(2).sh(change);
+        assert_fails(Fault::prepare("partition", &cx, &lease(15)).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_delay_affects_only_its_link_and_its_removal_is_detected() {
+    let (net, cx) = cluster(3).await;
+    let min_rtt = |to: usize| -> f64 {
+        net.node(1)
+            .sh(&format!(
+                r"ping -Unq -c 5 -i 0.05 10.99.0.{to} | sed -n 's|^rtt.*= \([0-9.]*\)/.*|\1|p'"
+            ))
+            .parse()
+            .unwrap()
+    };
+    let mut packets = Fault::proven("packets:delay=200ms:n1..n2", &cx).await;
+    assert!(min_rtt(2) >= 199.0 && min_rtt(3) < 199.0);
+    net.on_all("iptables -t mangle -F DEPOSED-QUEUE; tc qdisc del dev eth0 root");
+    assert_fails(packets.verify().await, "a ping took only");
+    packets.heal().await.unwrap();
+    until_clean(&net).await;
+}

@@ -1,0 +1,114 @@
+//! Validation of fault specifications, including the examples in the documentation.
+
+use std::time::Duration;
+
+use deposed_core::{FaultPlan, Node};
+use deposed_nemeses::{Nemeses, NemesisKind, Preset};
+
+use crate::assert_fails;
+use crate::store::Store;
+
+fn validate_with(registry: &Nemeses, store: &Store, faults: &str) -> Result<Vec<String>, String> {
+    let nodes = Vec::from_iter(
+        (1..=store.peers as u8).map(|i| Node::new(format!("n{i}"), [10, 0, 0, i].into())),
+    );
+    let plan = FaultPlan { faults: vec![faults.into()], ..FaultPlan::default() };
+    registry
+        .validate(&plan, &nodes, store, Duration::from_secs(60))
+        .map_err(|errors| errors.join("\n"))
+}
+
+fn validate(faults: &str, nodes: usize) -> Result<Vec<String>, String> {
+    validate_with(&Nemeses::builtin(), &Store { sidecar: true, ..Store::new(nodes) }, faults)
+}
+
+#[test]
+fn every_keyword_preset_and_alias_is_accepted() {
+    for kind in Nemeses::builtin().kinds() {
+        assert_eq!(validate(&kind.name, 5).unwrap(), [&*kind.name]);
+        for word in kind.arguments.iter().map(|argument| argument.0).chain(["n1", "n1+n3"]) {
+            validate(&format!("{}:{word}", kind.name), 5).unwrap();
+        }
+    }
+    for preset in Preset::ALL {
+        assert_eq!(validate(preset.name, 3).unwrap(), ["partition", "kill", "pause"]);
+    }
+    assert_eq!(validate("power-cut:all, flag", 3).unwrap(), ["disk-power-loss", "flag"]);
+    assert!(validate("none", 3).unwrap().is_empty());
+}
+
+#[test]
+fn the_documentation_covers_every_fault_and_its_examples_are_valid() {
+    let text = include_str!("../../../harness/docs/faults.md");
+    for kind in Nemeses::builtin().kinds() {
+        assert!(text.contains(&format!("| `{}`", kind.name)), "{} is undocumented", kind.name);
+    }
+    let examples = Vec::from_iter(text.lines().filter_map(|line| line.strip_prefix("--faults ")));
+    assert!(!examples.is_empty());
+    for example in examples {
+        validate(example.split(' ').next().unwrap(), 5).unwrap();
+    }
+}
+
+#[test]
+fn errors_say_what_was_expected_and_are_reported_together() {
+    let cases = [
+        ("partitoin", "did you mean `partition`?"),
+        ("kill:primaris", "did you mean `primaries`?"),
+        ("kill:n1+", "missing target"),
+        ("kill:n1+n1", "named twice"),
+        ("kill@sidcar", "did you mean `sidecar`?"),
+        ("pause,pause", "listed twice"),
+        ("freeze,none", "cannot be combined"),
+        ("flag:n2", "on n2, the system does not define"),
+        ("power-off@main", "cannot target a service"),
+        ("supervisor@sidecar", "supervised = true"),
+        ("disk-full@sidecar", "no `data`"),
+        ("partition:majorities-ring", "at least 4 nodes"),
+        ("partition:n1+n2+n3", "same side"),
+        ("partition:one@2380", "such as tcp/2380"),
+        ("clock:jmp", "did you mean `jump`?"),
+        ("clock:jump=600", "expected an offset"),
+        ("clock:jump=nans", "expected an offset"),
+        ("clock:drift=-100%", "below 100%"),
+        ("packets:loss=10%+dely=5ms", "did you mean `delay`?"),
+        ("packets:loss=200%", "percentage"),
+        ("packets:loss:n1..n9", "`n9`"),
+        ("disk-error:raed", "did you mean `read`?"),
+        ("slow-disk:2h:one", "from 1ms to 60s"),
+        ("corrupt:flip=", "file pattern"),
+        ("wipe:primaries", "a majority must keep"),
+        ("wipe:n1+n2", "at most 1 of 3"),
+        ("memory:1M", "from 4M"),
+        ("cpu:5:n1", "such as 5%"),
+    ];
+    for (faults, expected) in cases {
+        assert_fails(validate(faults, 3), expected);
+    }
+    let all = validate(&cases.map(|case| case.0).join(","), 3).unwrap_err();
+    assert_eq!(all.lines().count(), cases.len());
+    assert_fails(validate("partition", 1), "at least 2 nodes");
+    assert_fails(validate("kill:minority", 2), "at least 3 nodes");
+}
+
+#[test]
+fn destructive_faults_on_an_attached_store_need_consent() {
+    let (registry, mut store) = (Nemeses::builtin(), Store::new(3));
+    (store.info.attached, store.faults[0].destructive) = (true, true);
+    validate_with(&registry, &store, "partition,kill,pause,clock,packets").unwrap();
+    let destructive = "wipe,corrupt,power-cut,power-off,disk-full,disk-error,slow-disk,flag";
+    for fault in destructive.split(',') {
+        assert_fails(validate_with(&registry, &store, fault), "--allow-data-loss");
+    }
+    store.info.allow_data_loss = true;
+    validate_with(&registry, &store, destructive).unwrap();
+}
+
+#[test]
+fn a_registered_kind_receives_its_arguments() {
+    let mut registry = Nemeses::builtin();
+    registry.register(NemesisKind::new("own", "", |args| {
+        Err(format!("{:?}", args.argument.zip(args.qualifier)))
+    }));
+    assert_fails(validate_with(&registry, &Store::new(1), "own:a:b@c"), r#"("a:b", "c")"#);
+}

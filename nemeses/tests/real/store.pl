@@ -1,0 +1,25 @@
+# The test store. It appends to a data file, exchanges heartbeats with the peers in @ARGV over TCP,
+# and refuses to start on damaged data.
+use IO::Socket::INET;
+$0 = "store";
+$SIG{PIPE} = "IGNORE";
+open my $old, "<", "beats";
+$_ eq "beat\n" or die "damaged data\n" while <$old>;
+close $old;
+my $size = -e "/run/hungry" ? 30e6 : 0;
+my $ballast = "x" x $size;
+my $listener = IO::Socket::INET->new(LocalPort => 7000, Listen => 99, ReuseAddr => 1, Blocking => 0) or die;
+my (%outgoing, @incoming);
+for (my $round = 0; ; $round++) {
+    if (open my $file, ">>", "beats") { syswrite $file, "beat\n" }
+    while (my $peer = $listener->accept) { $peer->blocking(0); push @incoming, $peer }
+    @incoming = grep { (sysread($_, my $buffer, 4096) // 1) > 0 } @incoming;
+    # Reconnecting avoids long TCP backoffs after a partition.
+    %outgoing = () if $round % 20 == 0;
+    for (@ARGV) {
+        $outgoing{$_} ||= IO::Socket::INET->new(PeerAddr => "$_:7000", Blocking => 0) or next;
+        syswrite($outgoing{$_}, "x") or $!{EAGAIN} or delete $outgoing{$_};
+    }
+    if (-e "/run/busy") { sqrt for 1 .. 2e5 }
+    select undef, undef, undef, 0.05;
+}
