@@ -1,11 +1,11 @@
-//! The first line of a recorded history: which schema it follows and where it came from.
+//! The header line of a recorded history.
 
 use serde::{Deserialize, Serialize};
 
 /// The schema this build writes. A reader refuses a newer one.
 pub const SCHEMA_VERSION: u32 = 1;
 
-/// What a history says of itself. Foreign formats have none and get the default.
+/// Metadata of a history. Files from other tools get the default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// The schema of the lines that follow.
@@ -16,7 +16,7 @@ pub struct Header {
     /// The system under test.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system: Option<String>,
-    /// The workload that was run, which names the checkers that judge it.
+    /// The workload, which determines the checkers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workload: Option<String>,
     /// Wall clock at time 0 of the run, nanoseconds since the Unix epoch.

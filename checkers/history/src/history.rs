@@ -1,22 +1,23 @@
-//! The immutable sequence of events that checkers judge, in compact form.
+//! The immutable event sequence that checkers read, and its builder.
 
 use std::sync::Arc;
 
-use crate::arena::{Arena, Cell};
-use crate::columns::{Columns, Event};
-use crate::pairing::{Call, Pairing};
-use crate::{Header, Op, OpType, Process, Symbol, Value, ValueRef};
+use rustc_hash::FxHashMap;
 
-/// Everything that happened in a run, in order.
+use crate::storage::arena::Arena;
+use crate::storage::columns::{Columns, Event};
+use crate::storage::word::tag;
+use crate::{Call, Header, Op, OpType, Outcome, Process, Symbol, Value, ValueRef, Word, Words};
+
+/// All events of a run, in order.
 ///
-/// Positions are dense from 0, whatever indices the file gave; [`OpRef::index`] has the latter.
-/// About 11 bytes an event, 16 a call, and 4 an element of a list.
+/// Events are addressed by position, counted from 0. [`OpRef::index`] gives the index in the file.
 #[derive(Debug, Default)]
 pub struct History {
     header: Header,
     arena: Arc<Arena>,
     columns: Arc<Columns>,
-    /// How many of the columns' events it has.
+    /// The number of visible events, which for a prefix is less than the columns hold.
     len: usize,
     calls: Vec<Call>,
 }
@@ -24,9 +25,12 @@ pub struct History {
 /// Collects events and freezes them into a [`History`].
 #[derive(Debug, Default)]
 pub struct HistoryBuilder {
-    header: Header,
+    pub(crate) header: Header,
     pub(crate) arena: Arena,
     pub(crate) columns: Columns,
+    calls: Vec<Call>,
+    /// The outstanding operation of each client, as an index into `calls`.
+    outstanding: FxHashMap<u32, usize>,
 }
 
 /// One event inside a history.
@@ -42,51 +46,65 @@ impl HistoryBuilder {
         Self { header, ..Self::default() }
     }
 
-    /// Appends an event. Its `index` is kept for display; its position is the order of pushing.
+    /// Appends an event. Its `index` is kept for display only.
     ///
     /// # Panics
-    /// If there are 2^30 - 1 events already, or 2^28 values that are too big for 32 bits, or its client
-    /// is above 2^32 - 3.
+    /// If the history exceeds 2^30 events or 2^32 list elements.
     pub fn push(&mut self, op: &Op) {
-        self.push_event(op, true);
+        self.push_op(op, true);
     }
 
-    /// The same, without its time if no event of the history has one.
-    fn push_event(&mut self, op: &Op, timed: bool) {
+    fn push_op(&mut self, op: &Op, timed: bool) {
         let arena = &mut self.arena;
         let event = Event {
             kind: op.kind,
             process: op.process,
-            f: arena.strings.intern(&op.f),
-            value: arena.pack_narrow(&op.value),
+            f: Some(arena.strings.intern(&op.f)),
+            value: arena.pack(&op.value),
             error: arena.pack(&op.error),
             time: timed.then_some(op.time),
             wall: op.wall,
             index: Some(op.index),
             node: op.node.as_ref().map(|node| arena.strings.intern(node)),
-            place: (0, 1),
+            location: None,
         };
-        self.columns.push(&event);
+        self.push_event(&event);
     }
 
-    pub(crate) const fn set_keyed(&mut self, keyed: bool) {
-        self.header.keyed = keyed;
+    /// Appends an event. A completion is paired with the latest invocation of its process.
+    pub(crate) fn push_event(&mut self, event: &Event) {
+        let position = self.columns.len() as u32;
+        let mut f = event.f;
+        if let Process::Client(client) = event.process {
+            if event.kind == OpType::Invoke {
+                self.outstanding.insert(client, self.calls.len());
+                self.calls.push(Call::open(position));
+            } else if let Some(call) = self.outstanding.remove(&client) {
+                let outcome = match event.kind {
+                    OpType::Ok => Outcome::Ok,
+                    OpType::Fail => Outcome::Fail,
+                    _ => Outcome::Info,
+                };
+                let invoke = self.calls[call].invoke;
+                self.calls[call] = Call::completed(invoke, position, outcome);
+                f = f.or(Some(self.columns.f[invoke as usize]));
+            }
+        }
+        // Elle's examples omit the function of transactions.
+        self.columns.push(event, f.unwrap_or_else(|| self.arena.strings.intern("txn")));
     }
 
-    /// Pairs invocations with completions and freezes the history.
-    pub fn finish(mut self) -> History {
-        let mut pairing = Pairing::default();
-        pairing.go_on(&mut self.columns);
-        self.paired(pairing)
-    }
-
-    /// Freezes the history; all of its events were paired.
-    pub(crate) fn paired(self, pairing: Pairing) -> History {
-        let Self { header, mut arena, mut columns } = self;
-        arena.freeze();
-        columns.freeze();
-        let (len, calls) = (columns.len(), pairing.into_calls());
-        History { header, arena: Arc::new(arena), columns: Arc::new(columns), len, calls }
+    /// Returns the finished history.
+    pub fn finish(self) -> History {
+        let Self { header, mut arena, columns, calls, .. } = self;
+        arena.shrink();
+        History {
+            header,
+            arena: Arc::new(arena),
+            len: columns.len(),
+            columns: Arc::new(columns),
+            calls,
+        }
     }
 }
 
@@ -100,8 +118,8 @@ impl History {
         builder.finish()
     }
 
-    /// Its first `len` events, as a history of their own: whatever is still open there is
-    /// indeterminate. The events are shared, not copied.
+    /// The first `len` events as a history that shares this one's storage. Operations that complete
+    /// later are indeterminate in it.
     #[must_use]
     pub fn beginning(&self, len: u32) -> Self {
         let begun = self.calls.partition_point(|call| call.invoke < len);
@@ -118,21 +136,21 @@ impl History {
         }
     }
 
-    /// What happened to one object of a keyed history, as a history of its own: the events at these
-    /// positions, with what follows the key in their `[key, value]` pairs as values.
+    /// The subhistory of one key: the events at `positions`, with each `[key, value]` replaced by
+    /// its value.
     #[must_use]
     pub fn object(&self, positions: &[u32]) -> Self {
         let mut builder = HistoryBuilder::new(Header { keyed: false, ..self.header.clone() });
         for &position in positions {
             let op = self.op(position);
             let value = op.pair().map_or(Value::Nil, |(_, value)| value.to_value());
-            builder.push_event(&Op { value, ..op.to_op() }, self.is_timed());
+            builder.push_op(&Op { value, ..op.to_op() }, self.is_timed());
         }
         builder.finish()
     }
 
-    /// The same where nothing but ends is told, and not whose: each event as a call of its own, all under way at once.
-    pub(crate) fn at_once(&self) -> Self {
+    /// Adds invocations to a history that has only completions, making all operations concurrent.
+    pub(crate) fn with_concurrent_invocations(&self) -> Self {
         let mut builder = HistoryBuilder::new(self.header.clone());
         let start = self.ops().map(OpRef::time).min().unwrap_or(0);
         for begins in [true, false] {
@@ -142,23 +160,23 @@ impl History {
                 let index = builder.columns.len() as u64;
                 let process = Process::Client(op.position());
                 let op = Op { kind, process, index, time, ..op.to_op() };
-                builder.push_event(&op, self.is_timed());
+                builder.push_op(&op, self.is_timed());
             }
         }
         builder.finish()
     }
 
-    /// What it says of itself.
+    /// The history's metadata.
     pub const fn header(&self) -> &Header {
         &self.header
     }
 
-    /// How many events.
+    /// The number of events.
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether nothing happened.
+    /// Whether there are no events.
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -178,12 +196,12 @@ impl History {
         (0..self.len() as u32).map(|position| OpRef { history: self, position })
     }
 
-    /// Client calls in the order of their invocations. Nemesis events are not calls.
+    /// Client operations in invocation order.
     pub fn calls(&self) -> &[Call] {
         &self.calls
     }
 
-    /// The call that was invoked at a position.
+    /// The operation invoked at a position.
     pub fn call_at(&self, invoke: u32) -> Option<Call> {
         let found = self.calls.binary_search_by_key(&invoke, |call| call.invoke);
         found.ok().map(|at| self.calls[at])
@@ -194,31 +212,48 @@ impl History {
         self.arena.strings.get(symbol)
     }
 
-    /// The symbol of a text, if it occurs anywhere in this history: to compare functions as
-    /// numbers, look up `"read"` once and compare [`OpRef::f_symbol`] with it.
+    /// The symbol of `text`, if the history contains it. Comparing symbols is faster than comparing
+    /// strings.
     pub fn symbol(&self, text: &str) -> Option<Symbol> {
         self.arena.strings.find(text)
     }
 
-    /// How many distinct strings there are: the size of a table indexed by symbol.
+    /// The number of distinct strings, for sizing tables indexed by symbol.
     pub fn symbol_count(&self) -> usize {
         self.arena.strings.len()
     }
 
     /// Whether any event came with a time. If none did, all times are 0.
     pub fn is_timed(&self) -> bool {
-        self.columns.is_timed()
+        self.columns.timed
     }
 
-    /// Whether it has any keyword, be it in a value or an error. What was read from JSON has none.
+    /// Whether any value or error contains a keyword.
     pub(crate) fn has_keywords(&self) -> bool {
-        let error = |op: OpRef<'_>| self.columns.error(op.at());
+        let is_keyword = |value| matches!(value, ValueRef::Keyword(_));
         self.arena.has_keywords()
-            || self.ops().any(|op| op.cell().is_keyword() || error(op).is_keyword())
+            || self.ops().any(|op| is_keyword(op.value()) || is_keyword(op.error()))
     }
 
-    pub(crate) fn arena(&self) -> &Arena {
-        &self.arena
+    /// Decodes a word of this history.
+    #[inline]
+    pub fn view(&self, word: Word) -> ValueRef<'_> {
+        self.arena.view(word)
+    }
+
+    /// The undecoded elements of a list or set.
+    #[inline]
+    pub fn word_list(&self, word: Word) -> Option<Words<'_>> {
+        matches!(word.tag(), tag::LIST | tag::SET).then(|| Words(self.arena.elements(word)))
+    }
+
+    /// The undecoded elements of a two-element list.
+    #[inline]
+    pub fn word_pair(&self, word: Word) -> Option<(Word, Word)> {
+        match *self.word_list(word)?.0 {
+            [first, second] if word.tag() == tag::LIST => Some((first, second)),
+            _ => None,
+        }
     }
 
     pub(crate) fn columns(&self) -> &Columns {
@@ -231,60 +266,59 @@ impl<'h> OpRef<'h> {
         self.position as usize
     }
 
-    /// Where it stands in this history, from 0.
+    /// The event's position in this history, from 0.
     pub const fn position(self) -> u32 {
         self.position
     }
 
-    /// The index the recorder gave it, or its position if it gave none.
+    /// The recorded index, or an unused number if the file gave none.
     pub fn index(self) -> u64 {
         self.history.columns.index(self.at())
     }
 
-    /// The line and column of the file where it began, from 1; `None` if it was not read from a file.
-    pub fn place(self) -> Option<(u64, u64)> {
-        Some(self.history.columns.place(self.at())).filter(|&(line, _)| line > 0)
+    /// The event's line and column, both from 1; `None` if it was not read from a file.
+    pub fn location(self) -> Option<(u64, u64)> {
+        self.history.columns.location(self.at())
     }
 
-    /// Nanoseconds since the start of the run. An event that came without has the time of the one
-    /// before it.
+    /// Nanoseconds since the start of the run. An event without a time inherits the previous one's.
     #[inline]
     pub fn time(self) -> u64 {
-        self.history.columns.time(self.at())
+        self.history.columns.time[self.at()]
     }
 
     /// Wall clock, nanoseconds since the Unix epoch.
     pub fn wall(self) -> Option<i64> {
-        self.history.columns.wall(self.at())
+        self.history.columns.wall.get(self.at())
     }
 
     /// Invocation or completion.
     #[inline]
     pub fn kind(self) -> OpType {
-        self.history.columns.kind(self.at())
+        self.history.columns.kind[self.at()]
     }
 
-    /// Who.
+    /// The process that performed the operation.
     #[inline]
     pub fn process(self) -> Process {
-        self.history.columns.process(self.at())
+        self.history.columns.process[self.at()]
     }
 
-    /// Which function.
+    /// The function name.
     pub fn f(self) -> &'h str {
         self.history.text(self.f_symbol())
     }
 
-    /// Which function, as a number.
+    /// The function name as a symbol.
     #[inline]
     pub fn f_symbol(self) -> Symbol {
-        self.history.columns.f(self.at())
+        self.history.columns.f[self.at()]
     }
 
-    /// Its value.
+    /// The argument or result.
     #[inline]
     pub fn value(self) -> ValueRef<'h> {
-        self.history.arena.view(self.cell())
+        self.history.arena.view(self.word())
     }
 
     /// The two elements of its value, if that is a list of two: `[key, value]` in a keyed history,
@@ -294,22 +328,23 @@ impl<'h> OpRef<'h> {
         self.value().as_pair()
     }
 
+    /// The undecoded value.
     #[inline]
-    pub(crate) fn cell(self) -> Cell {
-        self.history.arena.far.widen(self.history.columns.value(self.at()))
+    pub fn word(self) -> Word {
+        self.history.columns.value[self.at()]
     }
 
-    /// Why it failed or is indeterminate.
+    /// The reason for a `fail` or `info`, or nil.
     pub fn error(self) -> ValueRef<'h> {
-        self.history.arena.view(self.history.columns.error(self.at()))
+        self.history.arena.view(self.history.columns.error.get(self.at()).unwrap_or(Word::NIL))
     }
 
     /// The node the client was talking to.
     pub fn node(self) -> Option<&'h str> {
-        self.history.columns.node(self.at()).map(|node| self.history.text(node))
+        self.history.columns.node.get(self.at()).map(|node| self.history.text(node))
     }
 
-    /// A copy that owns itself.
+    /// An owned copy.
     pub fn to_op(self) -> Op {
         Op {
             index: self.index(),
@@ -328,11 +363,9 @@ impl<'h> OpRef<'h> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Outcome;
 
-    /// What was pushed comes back, whichever columns it uses, and late ones do not shift.
     #[test]
-    fn ops_come_back() {
+    fn events_round_trip() {
         let plain = |i: u64, kind| Op {
             index: i,
             time: i * 3,
@@ -354,12 +387,11 @@ mod tests {
         assert_eq!(history.calls(), [Call::completed(0, 1, Outcome::Info), Call::open(3),]);
         assert_eq!(history.symbol("write"), Some(history.op(0).f_symbol()));
         assert_eq!(history.symbol("read"), None);
-        assert_eq!(history.op(0).place(), None);
+        assert_eq!(history.op(0).location(), None);
     }
 
-    /// The history of an object has the values without their keys, and the indices of the whole.
     #[test]
-    fn an_object_has_a_history_of_its_own() {
+    fn object_strips_keys_and_keeps_indices() {
         let text = "{:type :invoke, :process 0, :f :add, :value [\"a\" 1]}\n\
                     {:type :invoke, :process 1, :f :add, :value [\"b\" 2]}\n\
                     {:type :ok, :process 0, :f :add}\n";
@@ -372,9 +404,8 @@ mod tests {
         assert!(!object.is_timed());
     }
 
-    /// A beginning has the first events, and what had not returned by then is open.
     #[test]
-    fn a_beginning_is_cut_off() {
+    fn prefix_leaves_unfinished_operations_open() {
         let op = |kind, client| Op::new(kind, Process::Client(client), "write", Value::Nil);
         use OpType::{Invoke, Ok};
         let ops = [op(Invoke, 0), op(Invoke, 1), op(Ok, 0), op(Ok, 1), op(Invoke, 0), op(Ok, 0)];
@@ -386,12 +417,5 @@ mod tests {
         assert_eq!(history.beginning(5).ops().len(), 5);
         assert_eq!(history.beginning(99).calls(), history.calls());
         assert!(history.beginning(0).is_empty());
-    }
-
-    /// The size the documentation promises.
-    #[test]
-    fn an_event_is_small() {
-        assert_eq!(size_of::<Cell>(), 8);
-        assert_eq!(size_of::<Call>(), 8);
     }
 }

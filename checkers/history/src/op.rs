@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::Value;
 
-/// What kind of event an [`Op`] is.
+/// The type of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum OpType {
     /// A process is about to perform an operation.
@@ -14,7 +14,8 @@ pub enum OpType {
     Ok,
     /// The operation certainly did not happen, and never will.
     Fail,
-    /// Nobody knows: it may take effect once, at any time after its invocation, or never.
+    /// The outcome is unknown: the operation may take effect once, at any time after its
+    /// invocation, or never.
     Info,
 }
 
@@ -47,16 +48,15 @@ impl fmt::Display for OpType {
     }
 }
 
-/// Who performs operations, one at a time.
+/// A logical thread that performs one operation at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Process {
-    /// A logical client. After an indeterminate completion it is never used again: its worker
-    /// goes on under `id + concurrency`.
+    /// A client. After an indeterminate operation, its worker continues as `id + concurrency`.
     Client(u32),
-    /// The one that injects faults. Its ops are kept in the history and never judged.
+    /// The fault injector.
     Nemesis,
-    /// Whoever collects logs after the run: its ops tell what others had noted while it went on, in
-    /// the shape of a [`LogEvent`](crate::LogEvent). They are no calls.
+    /// The source of observations that are not client operations, such as a
+    /// [`LogEvent`](crate::LogEvent).
     Log,
 }
 
@@ -80,7 +80,7 @@ impl fmt::Display for Process {
     }
 }
 
-/// One event, owned: what the run loop records and what readers and writers exchange.
+/// An owned event.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Op {
     /// Position in the history it was recorded in, from 0.
@@ -88,22 +88,21 @@ pub struct Op {
     /// Nanoseconds of the controller's monotonic clock since the start of the run. Stamped by the
     /// worker just before (invocation) or just after (completion) the client call.
     pub time: u64,
-    /// Wall clock, nanoseconds since the Unix epoch, to lay the op beside node logs. Never
-    /// compared by a checker.
+    /// Wall-clock time in nanoseconds since the Unix epoch, for correlation with node logs.
+    /// Checkers do not use it.
     pub wall: Option<i64>,
     /// Invocation or completion.
     pub kind: OpType,
-    /// Who.
+    /// The process that performed the operation.
     pub process: Process,
-    /// Which function: `read`, `write`, `cas`, ...
+    /// The function name: `read`, `write`, `cas`, ...
     pub f: Arc<str>,
-    /// Its argument (invocation) or its argument and result (completion).
+    /// The argument of an invocation, or the result of a completion.
     pub value: Value,
-    /// Why it failed or is indeterminate; `Nil` if there is nothing to say.
+    /// The reason for a `fail` or `info`, or `Nil`.
     ///
-    /// A `fail` with the error `"precondition"` is more than a failure: the store evaluated the
-    /// comparison between invocation and completion and found it false, so a checker may use it
-    /// as an observation.
+    /// A `fail` with the error [`PRECONDITION`] is also an observation: the store evaluated the
+    /// comparison between invocation and completion and found it false.
     pub error: Value,
     /// The node the client was talking to.
     pub node: Option<Arc<str>>,
@@ -113,7 +112,7 @@ pub struct Op {
 pub const PRECONDITION: &str = "precondition";
 
 impl Op {
-    /// An event with nothing but what every event has; index, time and the rest are filled in later.
+    /// An event with index and time 0 and no optional fields.
     pub fn new(kind: OpType, process: Process, f: &str, value: Value) -> Self {
         Self {
             index: 0,

@@ -8,43 +8,47 @@ use std::sync::Arc;
 
 use rustc_hash::FxBuildHasher;
 
-/// A value as a client, a generator or a reader makes it.
+/// An argument, result or error of an operation.
 ///
-/// Integers, floats, strings and keywords are kept apart: `1`, `1.0`, `"1"` and `:1` are different
-/// values, and a format that can tell them apart gets them back as they were.
+/// Values of different types are never equal: `1`, `1.0`, `"1"` and `:1` all differ.
 #[derive(Debug, Clone, Default)]
 pub enum Value {
-    /// Nothing: JSON `null`, EDN `nil`.
+    /// JSON `null` or EDN `nil`.
     #[default]
     Nil,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Int(i64),
-    /// A number with a fraction. Compared by bits, so that equality is an equivalence.
+    /// A float. It is compared by bit pattern, so NaN equals itself.
     Float(f64),
-    /// Text.
+    /// A string.
     Str(Arc<str>),
     /// An EDN keyword, without its colon. Written to JSON as text.
     Keyword(Arc<str>),
-    /// An ordered list (EDN lists, vectors and sets too).
+    /// The source text of a value without a variant of its own: an EDN symbol, character, ratio or
+    /// regular expression, or a number that does not fit in 64 bits.
+    Literal(Arc<str>),
+    /// A JSON array, or an EDN list or vector.
     List(Vec<Value>),
-    /// Pairs in the order they were read, which does not matter to what it equals.
+    /// An EDN set. The elements must be in ascending order.
+    Set(Vec<Value>),
+    /// A map. Pairs keep their order, but equality ignores it.
     Map(Vec<(Value, Value)>),
 }
 
 impl Value {
-    /// Text.
+    /// A string.
     pub fn str(text: impl Into<Arc<str>>) -> Self {
         Self::Str(text.into())
     }
 
-    /// A list of two: how keyed values are written.
+    /// A two-element list, such as `[key, value]`.
     pub fn pair(key: impl Into<Value>, value: impl Into<Value>) -> Self {
         Self::List(vec![key.into(), value.into()])
     }
 
-    /// The whole number, if it is one.
+    /// The integer, if it is one.
     pub fn as_int(&self) -> Option<i64> {
         match self {
             Self::Int(n) => Some(*n),
@@ -52,18 +56,18 @@ impl Value {
         }
     }
 
-    /// The text of a string or keyword.
+    /// The text of a string, keyword or literal.
     pub fn as_str(&self) -> Option<&str> {
         match self {
-            Self::Str(s) | Self::Keyword(s) => Some(s),
+            Self::Str(s) | Self::Keyword(s) | Self::Literal(s) => Some(s),
             _ => None,
         }
     }
 
-    /// The elements, if it is a list.
+    /// The elements of a list or set.
     pub fn as_list(&self) -> Option<&[Value]> {
         match self {
-            Self::List(items) => Some(items),
+            Self::List(items) | Self::Set(items) => Some(items),
             _ => None,
         }
     }
@@ -76,12 +80,12 @@ impl Value {
         }
     }
 
-    /// Whether it is nothing.
+    /// Whether the value is nil.
     pub const fn is_nil(&self) -> bool {
         matches!(self, Self::Nil)
     }
 
-    /// Which kind of value comes first.
+    /// The sort order of types.
     const fn rank(&self) -> u8 {
         match self {
             Self::Nil => 0,
@@ -92,6 +96,8 @@ impl Value {
             Self::Keyword(_) => 5,
             Self::List(_) => 6,
             Self::Map(_) => 7,
+            Self::Set(_) => 8,
+            Self::Literal(_) => 9,
         }
     }
 }
@@ -103,8 +109,10 @@ impl PartialEq for Value {
             (Self::Bool(a), Self::Bool(b)) => a == b,
             (Self::Int(a), Self::Int(b)) => a == b,
             (Self::Float(a), Self::Float(b)) => bits(*a) == bits(*b),
-            (Self::Str(a), Self::Str(b)) | (Self::Keyword(a), Self::Keyword(b)) => a == b,
-            (Self::List(a), Self::List(b)) => a == b,
+            (Self::Str(a), Self::Str(b))
+            | (Self::Keyword(a), Self::Keyword(b))
+            | (Self::Literal(a), Self::Literal(b)) => a == b,
+            (Self::List(a), Self::List(b)) | (Self::Set(a), Self::Set(b)) => a == b,
             (Self::Map(a), Self::Map(b)) => a == b || a.len() == b.len() && sorted(a) == sorted(b),
             _ => false,
         }
@@ -113,12 +121,11 @@ impl PartialEq for Value {
 
 impl Eq for Value {}
 
-/// What a number is told by: zero is the same with either sign, and what is no number is itself.
+/// The bit pattern used for equality, with -0.0 normalized to 0.0.
 pub(crate) fn bits(x: f64) -> u64 {
     (x + 0.0).to_bits()
 }
 
-/// The pairs of a map, so that maps with the same ones have them in the same order.
 fn sorted(pairs: &[(Value, Value)]) -> Vec<&(Value, Value)> {
     let mut pairs: Vec<_> = pairs.iter().collect();
     pairs.sort_unstable();
@@ -134,15 +141,17 @@ pub(crate) fn hash_pairs<H: Hasher>(
     pairs.map(|pair| FxBuildHasher.hash_one(pair)).fold(0, u64::wrapping_add).hash(state);
 }
 
-/// By kind, then by content: an order to keep values in, that agrees with equality.
+/// Orders by type, then by content.
 impl Ord for Value {
     fn cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Bool(a), Self::Bool(b)) => a.cmp(b),
             (Self::Int(a), Self::Int(b)) => a.cmp(b),
             (Self::Float(a), Self::Float(b)) => (a + 0.0).total_cmp(&(b + 0.0)),
-            (Self::Str(a), Self::Str(b)) | (Self::Keyword(a), Self::Keyword(b)) => a.cmp(b),
-            (Self::List(a), Self::List(b)) => a.cmp(b),
+            (Self::Str(a), Self::Str(b))
+            | (Self::Keyword(a), Self::Keyword(b))
+            | (Self::Literal(a), Self::Literal(b)) => a.cmp(b),
+            (Self::List(a), Self::List(b)) | (Self::Set(a), Self::Set(b)) => a.cmp(b),
             (Self::Map(a), Self::Map(b)) => sorted(a).cmp(&sorted(b)),
             _ => self.rank().cmp(&other.rank()),
         }
@@ -163,8 +172,8 @@ impl Hash for Value {
             Self::Bool(b) => b.hash(state),
             Self::Int(n) => n.hash(state),
             Self::Float(x) => bits(*x).hash(state),
-            Self::Str(s) | Self::Keyword(s) => s.hash(state),
-            Self::List(items) => items.hash(state),
+            Self::Str(s) | Self::Keyword(s) | Self::Literal(s) => s.hash(state),
+            Self::List(items) | Self::Set(items) => items.hash(state),
             Self::Map(pairs) => hash_pairs(pairs.iter().map(|(key, value)| (key, value)), state),
         }
     }
@@ -206,15 +215,16 @@ impl<T: Into<Value>> From<Option<T>> for Value {
     }
 }
 
-/// Whole numbers that do not fit 64 signed bits become floats; nothing else is lost.
 impl From<serde_json::Value> for Value {
     fn from(json: serde_json::Value) -> Self {
         match json {
             serde_json::Value::Null => Self::Nil,
             serde_json::Value::Bool(b) => Self::Bool(b),
-            serde_json::Value::Number(n) => {
-                n.as_i64().map_or_else(|| Self::Float(n.as_f64().unwrap_or(f64::NAN)), Self::Int)
-            }
+            serde_json::Value::Number(n) => match (n.as_i64(), n.as_f64()) {
+                (Some(n), _) => Self::Int(n),
+                (_, Some(x)) if n.is_f64() => Self::Float(x),
+                _ => Self::Literal(n.to_string().into()),
+            },
             serde_json::Value::String(s) => Self::Str(s.into()),
             serde_json::Value::Array(items) => {
                 Self::List(items.into_iter().map(Self::from).collect())
@@ -232,19 +242,22 @@ impl fmt::Display for Value {
             Self::Nil => f.write_str("nil"),
             Self::Bool(b) => write!(f, "{b}"),
             Self::Int(n) => write!(f, "{n}"),
-            // With its point, so that it is told from a whole number.
+            // Debug formatting keeps the decimal point of 1.0.
             Self::Float(x) => write!(f, "{x:?}"),
             Self::Str(s) => write!(f, "{s:?}"),
             Self::Keyword(s) => write!(f, ":{s}"),
-            Self::List(items) => {
-                f.write_str("[")?;
+            Self::Literal(s) => f.write_str(s),
+            Self::List(items) | Self::Set(items) => {
+                let (open, close) =
+                    if matches!(self, Self::Set(_)) { ("#{", "}") } else { ("[", "]") };
+                f.write_str(open)?;
                 for (i, item) in items.iter().enumerate() {
                     if i > 0 {
                         f.write_str(" ")?;
                     }
                     write!(f, "{item}")?;
                 }
-                f.write_str("]")
+                f.write_str(close)
             }
             Self::Map(pairs) => {
                 f.write_str("{")?;
@@ -286,7 +299,6 @@ mod tests {
     }
 
     proptest! {
-        /// Equality, order and hashes agree, also of maps whose pairs are in another order.
         #[test]
         fn equality_order_and_hashes_agree(one in value(), other in value(), turn in 0_usize..4) {
             let hash = |value: &Value| FxBuildHasher.hash_one(value);

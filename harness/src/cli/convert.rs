@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use deposed_history::{Format, History, ReadOptions, edn, elle, jsonl};
+use deposed_history::{Format, History, ReadOptions, edn, jsonl};
 use flate2::write::GzEncoder;
 
 use super::output::{note, stderr_events};
@@ -42,7 +42,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     let write: fn(&mut dyn Write, &History) -> io::Result<()> = match args.to {
         Format::Jsonl => |out, history| jsonl::write(out, history),
         Format::Edn => |out, history| edn::write(out, history),
-        Format::Json => |out, history| elle::write(out, history),
+        Format::Json => |out, history| jsonl::write_array(out, history),
         Format::Log => {
             return Err(Failure::usage(anyhow!("logs are only read; write jsonl, edn or json")));
         }

@@ -6,7 +6,6 @@ use deposed_core::{Client, ClientError, Invocation, OpSet};
 use deposed_history::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::json;
 use super::operation::{Operation, split_key};
 use super::shapes::{SHAPES, check_reply, parse};
 
@@ -53,7 +52,7 @@ async fn step(client: &mut dyn Client, op: &Invocation, expected: &str) -> Resul
     let repeatable = op.name.ends_with("read") || matches!(&*op.name, "watch" | "dequeue");
     loop {
         let value = client.invoke(op).await.map_err(|error| format!("failed: {error}"))?;
-        let shown = json::from_value(&value);
+        let shown = serde_json::json!(value);
         let value =
             check_reply(op, Some(value)).map_err(|why| format!("returned {shown}, but {why}"))?;
         if matches!(Operation::parse(op), Ok(Operation::Cas { .. }))

@@ -6,7 +6,6 @@
 
 mod etcd;
 mod exercise;
-mod json;
 mod operation;
 mod redis;
 mod shapes;

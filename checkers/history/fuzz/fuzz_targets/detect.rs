@@ -1,4 +1,4 @@
-//! Any bytes, compressed or not, in the format they look like.
+//! Fuzzes format detection and decompression.
 
 #![no_main]
 

@@ -1,12 +1,12 @@
-//! EDN. What is read must come back when it is written and read again.
+//! Fuzzes the EDN reader and writer.
 
 #![no_main]
 
-mod again;
+mod round_trip;
 
 use deposed_history::{Format, edn};
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|bytes: &[u8]| again::check(bytes, Format::Edn, |out, history| {
+fuzz_target!(|bytes: &[u8]| round_trip::check(bytes, Format::Edn, |out, history| {
     edn::write(out, history)
 }));

@@ -1,12 +1,12 @@
-//! JSON in all its shapes. What is read must come back when it is written and read again.
+//! Fuzzes the JSON reader and writer.
 
 #![no_main]
 
-mod again;
+mod round_trip;
 
 use deposed_history::{Format, jsonl};
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|bytes: &[u8]| again::check(bytes, Format::Json, |out, history| {
+fuzz_target!(|bytes: &[u8]| round_trip::check(bytes, Format::Json, |out, history| {
     jsonl::write(out, history)
 }));

@@ -1,12 +1,12 @@
-//! Jepsen's log lines. What is read must come back when it is written as EDN and read again.
+//! Fuzzes the Jepsen log reader.
 
 #![no_main]
 
-mod again;
+mod round_trip;
 
 use deposed_history::{Format, edn};
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|bytes: &[u8]| again::check(bytes, Format::Log, |out, history| {
+fuzz_target!(|bytes: &[u8]| round_trip::check(bytes, Format::Log, |out, history| {
     edn::write(out, history)
 }));

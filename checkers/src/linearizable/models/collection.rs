@@ -50,7 +50,7 @@ fn bytes(values: &[Value]) -> usize {
 fn value_bytes(value: &Value) -> usize {
     let own = match value {
         Value::Str(text) | Value::Keyword(text) => text.len(),
-        Value::List(items) => items.iter().map(value_bytes).sum(),
+        Value::List(items) | Value::Set(items) => items.iter().map(value_bytes).sum(),
         Value::Map(pairs) => pairs.iter().map(|(k, v)| value_bytes(k) + value_bytes(v)).sum(),
         _ => 0,
     };

@@ -11,7 +11,6 @@ use deposed_history::Value;
 use super::connection::Connection;
 use super::errors::definite;
 use super::messages::{Compare, Delete, KeyValue, Put, Range, RequestOp, Txn};
-use crate::client::json;
 
 /// The keys of one run.
 #[derive(Clone)]
@@ -32,7 +31,7 @@ impl Keyspace {
     }
 
     fn put_request(&self, name: &str, value: &Value, lease: i64) -> Put {
-        Put { key: self.key(name), value: json::from_value(value).to_string(), lease }
+        Put { key: self.key(name), value: serde_json::json!(value).to_string(), lease }
     }
 
     pub(super) async fn get(&mut self, name: &str) -> Result<Value, ClientError> {

@@ -10,7 +10,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 
 use super::spec::ClientSpec;
-use crate::client::json;
 use crate::client::shapes::check_reply;
 
 pub(super) const VERSION: u32 = 1;
@@ -136,7 +135,7 @@ impl Client for ProgramClient {
             return Err(ClientError::Indefinite("the program was killed after an error".into()));
         };
         self.last_id += 1;
-        let (id, value) = (self.last_id, json::from_value(&op.value));
+        let (id, value) = (self.last_id, serde_json::json!(op.value));
         let request = json!(Request { id, f: op.name.to_string(), value }).to_string();
         let line = match program.exchange(&request, self.op_timeout).await {
             Ok(line) => line,

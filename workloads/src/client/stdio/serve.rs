@@ -8,7 +8,6 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::protocol::{Hello, Request, VERSION};
-use crate::client::json;
 
 /// Serves requests from standard input with the client named `kind`, connected to `addr`.
 ///
@@ -46,7 +45,7 @@ pub async fn serve_client(
             },
         };
         send(match result {
-            Ok(value) => json!({ "id": id, "type": "ok", "value": json::from_value(&value) }),
+            Ok(value) => json!({ "id": id, "type": "ok", "value": value }),
             Err(ClientError::Protocol(error)) => json!({ "error": error }),
             Err(ClientError::Indefinite(error)) => {
                 json!({ "id": id, "type": "info", "error": error })

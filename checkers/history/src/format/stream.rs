@@ -1,0 +1,121 @@
+//! Parses a block as a stream of JSON or EDN events, resuming after syntax errors so that all of
+//! them are reported at once.
+
+use super::block::{Block, location_after};
+use super::event::{Fields, ParsedBlock};
+use crate::Diagnostic;
+use crate::diagnostic::{LISTED_MAX, Location};
+use crate::storage::arena::Arena;
+
+/// The maximum size of one event, in bytes.
+pub(super) const EVENT_BYTES_MAX: usize = 64 << 20;
+
+/// The maximum nesting depth of collections, which bounds the parsers' recursion.
+pub(super) const NESTING_MAX: usize = 64;
+
+pub(super) const TOO_DEEP: &str =
+    "values are nested more than 64 levels deep; check for an unclosed bracket";
+
+#[derive(Debug)]
+pub(super) enum SyntaxError {
+    /// The text ended in the middle of a value.
+    Incomplete,
+    /// The text is malformed at a byte offset.
+    Invalid(usize, String),
+}
+
+/// The syntax of events. Both methods start at a byte offset and return the offset they reached.
+pub(super) trait EventParser {
+    fn skip_separators(&mut self, at: usize) -> Result<usize, SyntaxError>;
+
+    fn event(
+        &mut self,
+        at: usize,
+        arena: &mut Arena,
+        fields: &mut Fields,
+    ) -> Result<usize, SyntaxError>;
+}
+
+pub(super) fn trailing_data(location: Location) -> Diagnostic {
+    Diagnostic::at(
+        location,
+        "unexpected data after the end of the list",
+        "use one file per history",
+    )
+}
+
+/// Parses `text`, which starts between two events. `close` ends the file's top-level list, if any.
+pub(super) fn parse(
+    mut parser: impl EventParser,
+    block: &Block,
+    text: &str,
+    close: Option<u8>,
+) -> ParsedBlock {
+    let bytes = text.as_bytes();
+    let mut parsed = ParsedBlock::default();
+    let (mut next, mut start, mut location) = (0, 0, block.start);
+    let mut rescanned = 0;
+    loop {
+        let skipped = parser.skip_separators(next);
+        let previous = std::mem::replace(&mut start, *skipped.as_ref().unwrap_or(&next));
+        location = location_after(location, &bytes[previous..start]);
+        let Some(&first) = bytes.get(start) else { return parsed };
+        if parsed.closed && skipped.is_ok() {
+            parsed.skip(trailing_data(location));
+            return ParsedBlock { fatal: true, ..parsed };
+        }
+        if Some(first) == close {
+            (parsed.closed, next) = (true, start + 1);
+            continue;
+        }
+        let error_at =
+            |at, message| Diagnostic::at(location_after(location, &bytes[start..at]), message, "");
+        let mut fields = Fields::default();
+        let mut error =
+            match skipped.and_then(|at| parser.event(at, &mut parsed.arena, &mut fields)) {
+                Ok(end) => {
+                    match fields.mistyped {
+                        Some((at, field)) => parsed.skip(error_at(at, field.type_error())),
+                        None => parsed.push(fields, location),
+                    }
+                    next = end;
+                    continue;
+                }
+                Err(error) => error,
+            };
+
+        // A truncated line swallows the following events, so the parser notices too late. Blame
+        // that line and parse the rest again, within a bound that keeps the total work linear.
+        let (end, continues) = match error {
+            SyntaxError::Invalid(at, _) => (bytes.len().min(at + 1), false),
+            SyntaxError::Incomplete => {
+                (bytes.len(), !block.last && bytes.len() - start <= EVENT_BYTES_MAX)
+            }
+        };
+        rescanned += end - start;
+        if !continues
+            && rescanned / LISTED_MAX <= bytes.len()
+            && let Some(line) = next_event_line(&bytes[start..end], location.1)
+        {
+            let message =
+                "the line ends before its event does; check for a missing quote or bracket";
+            error = SyntaxError::Invalid(start + line - 1, message.into());
+        }
+        let SyntaxError::Invalid(at, message) = error else {
+            return ParsedBlock { incomplete: Some(start), ..parsed };
+        };
+        parsed.skip(error_at(at, message));
+        match next_event_line(&bytes[at..], location.1.max(2)) {
+            Some(line) => next = at + line,
+            None => return ParsedBlock { fatal: !text.ends_with('\n'), ..parsed },
+        }
+    }
+}
+
+/// The offset of the first later line on which an event starts at or before `column`.
+fn next_event_line(bytes: &[u8], column: u64) -> Option<usize> {
+    memchr::memchr_iter(b'\n', bytes).map(|end| end + 1).find(|&start| {
+        let indent = bytes[start..].iter().take_while(|&&byte| byte == b' ').count();
+        (indent as u64) < column && matches!(bytes.get(start + indent), Some(b'{' | b'#'))
+    })
+}

@@ -1,0 +1,5 @@
+//! Typed views of the values that faults, monitors and lock workloads record.
+
+pub(crate) mod fault;
+pub mod fencing;
+pub(crate) mod monitor;
