@@ -15,7 +15,8 @@ pub(crate) fn check(
     let Ok(loaded) = read(bytes, &options) else { return };
     let mut written = Vec::new();
     write(&mut written, &loaded.history).expect("a Vec takes it");
-    let again = read(written.as_slice(), &ReadOptions::default()).expect("what was written can be read");
+    let again =
+        read(written.as_slice(), &ReadOptions::default()).expect("what was written can be read");
     let ops = |history: &History| history.ops().map(OpRef::to_op).collect::<Vec<Op>>();
     assert_eq!(ops(&again.history), ops(&loaded.history));
 }
