@@ -121,7 +121,7 @@ pub(crate) fn with_prefix<J: Into<Checked>>(
     let bare = analysis.undecided.iter().filter(|open| is_bare(open));
     let Some(since) = bare.map(|open| open.window.0).min() else { return analysis };
     match valid_prefix(history, since, &property, in_prefix, budget, analyze) {
-        Err(violation) => violation,
+        Err(violation) => *violation,
         Ok(valid) => {
             let known = valid.unwrap_or_else(|| {
                 format!("no prefix was found whose operations, taken alone, {property}")
@@ -142,7 +142,7 @@ fn valid_prefix(
     in_prefix: PrefixViolation,
     budget: &Budget,
     analyze: impl Fn(&History, &Budget) -> Analysis,
-) -> Result<Option<String>, Analysis> {
+) -> Result<Option<String>, Box<Analysis>> {
     let check_prefix = |part: u32, budget: &Budget| {
         let prefix = history.beginning(part);
         let result = analyze(&prefix, budget);
@@ -157,7 +157,7 @@ fn valid_prefix(
             }
             Verdict::Invalid if in_prefix == PrefixViolation::Final => {
                 let summary = format!("{}, before op {index}", result.summary);
-                Err(Analysis { summary, ..result })
+                Err(Box::new(Analysis { summary, ..result }))
             }
             _ => Ok(None),
         }
