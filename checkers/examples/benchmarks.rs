@@ -47,7 +47,7 @@ fn row(model: &'static str, name: &'static str, generate: impl Fn() -> History +
 }
 
 fn rows() -> Vec<Row> {
-    use Isolation::{Snapshot, StrictSerializable};
+    use Isolation::{ReadCommitted, Snapshot, StrictSerializable};
     let invalid = |row| Row { verdict: Verdict::Invalid, ..row };
     let register = |name, shape| row("cas-register", name, move || registers(shape, 42));
     let unique =
@@ -94,6 +94,7 @@ fn rows() -> Vec<Row> {
         store("list-append", "serializable store", StrictSerializable, strict, 1_000_000),
         store("list-append", "snapshot store", Snapshot, "snapshot-isolation", 100_000),
         invalid(store("list-append", "snapshot store", Snapshot, strict, 100_000)),
+        store("list-append", "read-committed store", ReadCommitted, "read-committed", 100_000),
         store("rw-register", "serializable store", StrictSerializable, strict, 100_000),
         replicated(StrictSerializable, "serializable"),
         replicated(Snapshot, "snapshot-isolation"),
