@@ -60,20 +60,14 @@ fn hard(calls: &[(&str, Value)], read: (&str, Value), info: bool) -> History {
 }
 
 /// Many concurrent cas operations, and a read of a value that only an unreachable cycle of cas
-/// operations writes. Later reads keep the other values relevant.
+/// operations writes. The cycle is too long for local refutation.
 fn hard_register() -> History {
     let cas = |from: i64, to: i64| ("cas", Value::List(vec![Value::Int(from), Value::Int(to)]));
     let mut calls = vec![("write", Value::Int(0)), ("write", Value::Int(0))];
     calls.extend((0..36).map(|i| cas(i % 5, (i * 3 + 1 + i / 5) % 5)));
-    calls.extend([cas(8, 7), cas(7, 8)]);
-    let history = hard(&calls, ("read", Value::Int(7)), false);
-    let mut ops: Vec<Op> = history.ops().map(|op| op.to_op()).collect();
-    for value in 0..5 {
-        for kind in [OpType::Invoke, OpType::Ok] {
-            ops.push(Op::new(kind, Process::Client(99), "read", Value::Int(value)));
-        }
-    }
-    History::from_ops(Header::default(), &ops)
+    calls.extend([cas(8, 7), cas(9, 8), cas(7, 9)]);
+    calls.extend((0..5).map(|value| ("read", Value::Int(value))));
+    hard(&calls, ("read", Value::Int(7)), false)
 }
 
 /// Adds of even numbers and a read of an odd sum.
@@ -499,8 +493,8 @@ fn an_undecided_search_reports_its_linearizable_prefix() {
     let analysis = Linearizable::new(ModelKind::CasRegister).check(&history, &budget);
     assert_eq!(reason(&analysis), "the memory budget of 8 MiB ran out");
     let undecided = &analysis.undecided[0];
-    assert_eq!(undecided.window, (141, history.len() as u32 - 1));
-    let known = "the 50 operations that returned before op 141 have a legal order";
+    assert_eq!(undecided.window, (147, history.len() as u32 - 1));
+    let known = "the 50 operations that returned before op 147 have a legal order";
     assert_eq!(undecided.known.as_deref(), Some(known));
 }
 

@@ -17,6 +17,9 @@ use crate::linearizable::search::effort::Effort;
 use crate::linearizable::subhistory::{Start, Subhistory, parse};
 use crate::linearizable::verify::verify;
 
+/// The number of optional operations above which even the quick search is slower than trying windows.
+const MANY_OPTIONAL: usize = 512;
+
 /// Checks one register.
 pub(crate) struct RegisterChecker(pub(crate) Register);
 
@@ -62,7 +65,8 @@ impl ObjectChecker for RegisterChecker {
             let (automaton, entries) = RegisterAutomaton::with_weaker(&register);
             Encoded { automaton, entries, parts: Vec::new() }
         };
-        if effort != Effort::Quick
+        let optional = register.calls.iter().filter(|call| call.is_optional()).count();
+        if (effort != Effort::Quick || optional > MANY_OPTIONAL)
             && let Some(decision) = refute_window(&self.0, scope, encode())
         {
             return decision;
