@@ -27,11 +27,6 @@ pub struct Machine {
     pub loss: Option<Loss>,
 }
 
-impl Machine {
-    /// The timeout for a machine to boot. Server firmware alone can take minutes.
-    pub const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
-}
-
 /// The state of two canary files after a power-off. Only one of them had been synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
@@ -79,4 +74,9 @@ pub trait MachineControl: Send + Sync {
 
     /// Thaws or boots the machine and waits for its SSH server. Idempotent.
     async fn release(&self) -> Result<(), MachineError>;
+
+    /// Returns the extra time that healing needs if booting the machine is slow.
+    fn boot_timeout(&self) -> Duration {
+        Duration::ZERO
+    }
 }

@@ -1,30 +1,35 @@
-//! `deposed doctor`: is this cluster fit for a run?
+//! `deposed doctor`: checks whether a cluster is ready for a run.
 
 use anyhow::anyhow;
 
 use super::{Failure, note, out};
 use crate::cluster::doctor::{State, examine, render};
 use crate::cluster::inventory::{ClusterArgs, Environment};
-use crate::exit;
+use crate::plan::{self, Consent, Plan}; use crate::{Registry, exit};
 
-/// Examine a cluster before it is trusted with a run.
+/// Check whether a cluster is ready for a run.
 ///
-/// Looks, on every node, for the way in, root, the tools faults need, the firewall, clocks and what
-/// keeps them in time, disk space, and leftovers of earlier runs; says how to mend what is not as it
-/// should be. Changes nothing.
+/// Checks SSH access, privileges, addresses, clocks, disk space and leftovers on every node. Then
+/// it installs and starts the agent, and lists which faults are available and why the others are
+/// not.
 ///
-/// Exit codes: 0 fit, 3 something must be mended first.
+/// Exit codes: 0 ready, 3 something must be fixed first.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     #[command(flatten)]
     cluster: ClusterArgs,
+
+    /// Also check this system's preconditions, without starting it. Otherwise, faults and ports
+    /// are checked as for etcd
+    #[arg(long = "for", value_name = "SYSTEM")]
+    for_system: Option<String>,
 
     /// Print the findings as JSON
     #[arg(long)]
     json: bool,
 }
 
-pub(super) fn main(args: &Args) -> Result<u8, Failure> {
+pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     if !args.cluster.name_a_cluster() {
         let advice = "name the cluster to examine, with --cluster or --nodes";
         return Err(Failure::usage(anyhow!(advice)));
@@ -33,14 +38,18 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     for line in &inventory.notes {
         note(line);
     }
+    let mut plan = Plan::new(args.for_system.as_deref().unwrap_or("etcd"), 0);
+    plan.faults.faults = vec!["none".into()];
+    plan.cluster.nodes = inventory.nodes.iter().map(|spec| spec.node.clone()).collect();
+    let system = plan::validate(plan, registry, Consent { install: true, data_loss: false })?.system;
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-    let findings = runtime.block_on(examine(&inventory));
+    let findings = runtime.block_on(examine(&inventory.nodes, system, &registry.nemeses, args.for_system.is_some()));
     if args.json {
         let text = serde_json::to_string_pretty(&findings).map_err(Failure::bug)?;
         out(&format!("{text}\n"))?;
     } else {
         out(&render(&findings))?;
     }
-    let unfit = findings.iter().any(|finding| finding.state == State::Fail);
-    Ok(if unfit { exit::INFRASTRUCTURE } else { exit::VALID })
+    let failed = findings.iter().any(|finding| finding.state == State::Fail);
+    Ok(if failed { exit::INFRASTRUCTURE } else { exit::VALID })
 }

@@ -87,7 +87,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Check(args) => check::main(&args, &registry),
         Command::Report(args) => report::main(&args),
         Command::List(args) => list::main(&args, &registry),
-        Command::Doctor(args) => doctor::main(&args),
+        Command::Doctor(args) => doctor::main(&args, &registry),
         Command::Protections(args) => protections::main(&args),
         Command::Lab(args) => lab::main(args, &registry),
         Command::Heal(args) => heal::main(&args),

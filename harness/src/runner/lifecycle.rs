@@ -287,6 +287,8 @@ impl Runner<'_> {
             heal_all(&deployment.cluster).await;
             sender.send(deployment.await_recovery().await).map_err(|_| "the run has ended".into())
         };
+        let controls = self.deployment.cluster.remotes().iter().filter_map(|r| r.machine_control());
+        let boot_time = controls.map(|control| control.boot_timeout()).max().unwrap_or_default();
         let spec = RunSpec {
             generator: generators.main,
             recovery: Some(Box::pin(recovery)),
@@ -298,7 +300,7 @@ impl Runner<'_> {
             rate: plan.load.rate,
             op_timeout: plan.limits.op_timeout,
             time_limit: plan.limits.time,
-            heal_limit: RunSpec::HEAL_LIMIT,
+            heal_limit: RunSpec::HEAL_LIMIT + boot_time,
             final_limit: RunSpec::FINAL_LIMIT,
             seed: plan.seed,
         };

@@ -1,69 +1,47 @@
-//! The doctor on real nodes.
+//! `deposed doctor` on a lab with deliberately broken nodes.
 
-use crate::sshd::{self, Sshd};
-use deposed::cluster::doctor::{self, State};
-use deposed::cluster::inventory::Inventory;
-
-/// The doctor makes a firewall chain: the test runs itself again in a network of its own.
-fn in_a_network_of_its_own(test: &str) {
-    sshd::install();
-    let status = std::process::Command::new("unshare")
-        .args([
-            "--net",
-            "/bin/sh",
-            "-c",
-            "ip link set lo up && exec \"$0\" --exact \"$1\" --nocapture",
-        ])
-        .arg(std::env::current_exe().unwrap())
-        .arg(test)
-        .env(INSIDE, "1")
-        .status()
-        .unwrap();
-    assert!(status.success());
-}
-
-/// The chains of the firewall that are not built in.
-fn chains() -> String {
-    let listed = std::process::Command::new("iptables").arg("-S").output().unwrap().stdout;
-    let listed = String::from_utf8(listed).unwrap();
-    listed.lines().filter(|line| line.starts_with("-N")).collect()
-}
-
-/// Set in the run inside.
-const INSIDE: &str = "DEPOSED_TEST_INSIDE";
+use crate::support::{PROGRAM, TestLab, exited, succeeded};
 
 #[test]
-fn a_node_is_examined_and_an_unreachable_one_says_why() {
-    if std::env::var_os(INSIDE).is_none() {
-        return in_a_network_of_its_own(
-            "doctor::a_node_is_examined_and_an_unreachable_one_says_why",
+fn doctor_explains_each_problem_on_its_own_node() {
+    let lab = TestLab::up("doctor", 3);
+    let doctor =
+        |args: &[&str], code| exited(lab.exec(&[&[PROGRAM, "doctor"], args].concat()), code);
+    let expect = |report: &str, start: &str, text: &str| {
+        let lines = report.replace("\n ", " ");
+        assert!(
+            lines.lines().any(|line| line.starts_with(start) && line.contains(text)),
+            "{start} … {text}\n{report}"
         );
-    }
-    tokio::runtime::Runtime::new().unwrap().block_on(examine());
-}
-
-async fn examine() {
-    let sshd = Sshd::start();
-    let good = sshd.spec();
-    let mut gone = good.clone();
-    gone.node.name = "n2".into();
-    gone.ssh.port = 1;
-    let inventory = Inventory { nodes: vec![good, gone], notes: Vec::new() };
-    let findings = doctor::examine(&inventory).await;
-    let of = |node: &str, check: &str| {
-        findings.iter().find(|f| &*f.node == node && f.check == check).unwrap().clone()
     };
-    assert_eq!(of("n1", "reach").state, State::Ok);
-    assert!(of("n1", "reach").said.contains("SHA256:"));
-    assert_eq!(of("n1", "root").state, State::Ok);
-    assert_eq!(of("n1", "tools").state, State::Ok);
-    assert_eq!(of("n1", "firewall").state, State::Ok);
-    assert_eq!(chains(), "", "the doctor's own chain is left");
-    assert!(of("n1", "disk").said.contains("GiB free on /"));
-    // It is this machine's own clock.
-    assert_eq!(of("n1", "clock").state, State::Ok);
-    assert_eq!(of("n2", "reach").state, State::Fail);
-    assert!(of("n2", "reach").said.contains("no SSH server listens on port 1"));
-    assert_eq!(findings.iter().filter(|f| &*f.node == "n2").count(), 1);
-    assert!(doctor::render(&findings).ends_with(" 1 to mend\n"));
+    let on = |node, script| succeeded(lab.ssh(node, script));
+    let report = doctor(&["--for", "etcd"], 0);
+    expect(&report, "n1  ok    reach", "SHA256:");
+    expect(&report, "n1  ok    clients", "can reach");
+    expect(&report, "n1  ok    faults", "partition");
+    assert_eq!(on("n1", "nft list ruleset | grep -i deposed; ls /var/lib/deposed"), "lost+found\n");
+
+    on("n1", "rm /usr/bin/apt-get; umount /sys/fs/cgroup; echo x >/var/lib/deposed/foreign");
+    on("n2", "mount -t tmpfs -o noexec none /var/lib/deposed-agent");
+    on("n3", "mv /bin/uname /tmp; echo 'echo s390x' >/bin/uname; chmod +x /bin/uname");
+    let report = doctor(&[], 3);
+    expect(&report, "n1  warn  packages", "no supported package manager");
+    expect(&report, "n1  warn  cgroups", "none are writable");
+    expect(&report, "n1  ok    faults", "kill");
+    expect(&report, "n1  warn  faults", "foreign is on the same file system");
+    expect(&report, "n2  FAIL  agent", "noexec");
+    expect(&report, "n3  FAIL  agent", "s390x");
+
+    on("n3", "echo abc123 999999999 >/run/deposed/claim");
+    let cluster = format!("/run/deposed/labs/{}/cluster.toml", lab.name);
+    let text = std::fs::read_to_string(&cluster)
+        .unwrap()
+        .replace("\"10.73.0.1\"", "'192.0.2.1'\nssh_addr = '10.73.0.1'")
+        .replace("\"10.73.0.2\"", "'10.73.0.2'\nport = 1");
+    std::fs::write(&cluster, text).unwrap();
+    let report = doctor(&[], 3);
+    expect(&report, "n1  FAIL  address", "10.73.0.1");
+    expect(&report, "n2  FAIL  reach", "no SSH server listens on port 1");
+    expect(&report, "n3  FAIL  leftovers", "run abc123");
+    assert!(!report.contains("agent"), "a live run's agents must be left alone\n{report}");
 }

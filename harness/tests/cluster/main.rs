@@ -5,9 +5,12 @@
     reason = "tests fail by panicking, and show figures"
 )]
 
+mod bastion;
 mod doctor;
 mod lab;
+mod power;
 mod ssh;
 mod sshd;
 mod sudo;
 mod support;
+mod vm;

@@ -38,7 +38,15 @@ impl TestLab {
         let name = format!("test-{purpose}-{}", std::process::id());
         let lab = TestLab { name };
         let start = Instant::now();
-        succeeded(program(&["up", "--name", &lab.name, "--nodes", &nodes.to_string()]));
+        succeeded(program(&[
+            "up",
+            "--name",
+            &lab.name,
+            "--nodes",
+            &nodes.to_string(),
+            "--for",
+            "etcd",
+        ]));
         println!("{nodes} nodes up in {:?}", start.elapsed());
 
         lab
@@ -90,4 +98,21 @@ pub(crate) fn runs(pid: i32) -> bool {
 pub(crate) fn kill_9(pid: i32) {
     use nix::sys::signal::{Signal, kill};
     kill(nix::unistd::Pid::from_raw(pid), Signal::SIGKILL).unwrap();
+}
+
+/// Returns stdout and stderr of a command that must exit with `code`.
+#[track_caller]
+pub(crate) fn exited(output: Output, code: i32) -> String {
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    text
+}
+
+/// Asserts that each fault was proven and healed in the run stored in `dir`.
+pub(crate) fn assert_proven(dir: &std::path::Path, faults: &[&str]) {
+    let results = deposed::run_dir::RunDir::open(dir).unwrap().results().unwrap();
+    for fault in faults {
+        let counts = &results.faults[*fault];
+        assert!(counts.proven > 0 && counts.healed == counts.injected, "{fault}: {counts:?}");
+    }
 }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_checkers::Guarantees;
 use deposed_core::{
     Client, ClientError, ClientFactory, Cluster, Command, CustomFault, Endpoint, Node, NodeClock,
-    NodeState, Package, Primaries, Primary, ReadRecords, Records, Remote, Service, StoreBuild,
-    System, SystemError, SystemInfo, preflight_services, quote, run_step,
+    NodeState, Package, Primaries, Primary, Probe, ReadRecords, Records, Remote, Service,
+    StoreBuild, System, SystemError, SystemInfo, preflight_services, quote, run_step,
 };
 use deposed_history::Op;
 use futures_util::future::join_all;
@@ -61,6 +61,14 @@ pub(super) struct NodeConfig {
     pub(super) serves_clients: bool,
     pub(super) client: ClientSpec,
     pub(super) endpoint: Arc<dyn Endpoint>,
+    /// The replacement for the endpoint's probe once clients run on the node.
+    pub(super) node_probe: OnceLock<Box<dyn Probe>>,
+}
+
+impl NodeConfig {
+    fn probe(&self) -> Option<&dyn Probe> {
+        self.endpoint.probe().map(|local| self.node_probe.get().map_or(local, |probe| &**probe))
+    }
 }
 
 pub(super) struct NodeFile {
@@ -110,7 +118,7 @@ impl DescribedSystem {
     ) -> Option<Vec<Primary>> {
         let config = self.config(remote.node()).ok()?;
         let PrimaryQuery::Command(script) = config.primaries.as_ref()? else {
-            let status = config.endpoint.probe()?.status().await.ok()?;
+            let status = config.probe()?.status().await.ok()?;
             return status
                 .primary
                 .then(|| vec![Primary { node: remote.node().clone(), epoch: status.epoch }]);
@@ -254,7 +262,7 @@ impl System for DescribedSystem {
 
     async fn probe(&self, node: &Node) -> Result<(), String> {
         let config = self.config(node).map_err(|error| error.to_string())?;
-        config.endpoint.probe().ok_or("the client has no status probe")?.ready().await
+        config.probe().ok_or("the client has no status probe")?.ready().await
     }
 
     async fn version(&self, remote: &dyn Remote) -> Result<Option<String>, SystemError> {
@@ -281,9 +289,16 @@ impl System for DescribedSystem {
         &self,
         cluster: &Cluster,
     ) -> Result<Box<dyn ClientFactory>, SystemError> {
-        let serving = self.nodes.iter().filter(|config| config.serves_clients);
+        let serving =
+            self.nodes.iter().filter(|config| config.serves_clients || config.probe().is_some());
         let specs = serving.map(|config| config.client.clone()).collect();
-        Ok(Box::new(OnNodes::install(specs, cluster).await?))
+        let clients = OnNodes::install(specs, cluster).await?;
+        for config in &self.nodes {
+            if let Some(probe) = clients.probe(&config.client.node) {
+                config.node_probe.get_or_init(|| probe);
+            }
+        }
+        Ok(Box::new(clients))
     }
 }
 

@@ -1,112 +1,69 @@
-//! What was found on a node, and how it is shown.
+//! The results of `deposed doctor`, and their rendering as text.
 
-use std::fmt::Write;
 use std::sync::Arc;
 
-/// How bad it is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+use deposed_core::Node;
+
+/// The severity of a finding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// As it should be.
+    /// The check passed.
     Ok,
-    /// A run is possible, but weaker or harder to read.
+    /// A run is possible, with limitations.
     Warn,
-    /// A run would fail or mislead.
+    /// A run would be refused or would fail.
     Fail,
 }
 
-/// One point that was checked on one node.
+/// The result of one check on one node.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct Finding {
-    /// The node.
+    /// The node's name.
     pub node: Arc<str>,
-    /// What was checked: `reach`, `facts` (only if it failed), `root`, `tools`, `firewall`, `ipv6`, `time-sync`, `clock`, `disk`,
-    /// `leftovers`.
+    /// The name of the check, such as `reach` or `faults`.
     pub check: &'static str,
-    /// How bad it is.
+    /// The severity.
     pub state: State,
-    /// What was seen.
-    pub said: String,
-    /// What to do about it. Empty if there is nothing to do, or `said` says so.
-    pub mend: String,
+    /// The observation.
+    pub message: String,
+    /// The cause or a suggested fix. Empty if the message says it all.
+    pub fix: String,
 }
 
 impl Finding {
-    pub(super) fn ok(node: &Arc<str>, check: &'static str, said: impl Into<String>) -> Self {
-        Self::new(node, check, State::Ok, said, "")
+    pub(super) fn ok(node: &Node, check: &'static str, message: impl Into<String>) -> Self {
+        Self {
+            node: node.name.clone(),
+            check,
+            state: State::Ok,
+            message: message.into(),
+            fix: String::new(),
+        }
     }
 
-    pub(super) fn warn(
-        node: &Arc<str>,
-        check: &'static str,
-        said: impl Into<String>,
-        mend: impl Into<String>,
-    ) -> Self {
-        Self::new(node, check, State::Warn, said, mend)
+    pub(super) fn warn(self, fix: impl Into<String>) -> Self {
+        Self { state: State::Warn, fix: fix.into(), ..self }
     }
 
-    pub(super) fn fail(
-        node: &Arc<str>,
-        check: &'static str,
-        said: impl Into<String>,
-        mend: impl Into<String>,
-    ) -> Self {
-        Self::new(node, check, State::Fail, said, mend)
-    }
-
-    fn new(
-        node: &Arc<str>,
-        check: &'static str,
-        state: State,
-        said: impl Into<String>,
-        mend: impl Into<String>,
-    ) -> Self {
-        Self { node: Arc::clone(node), check, state, said: said.into(), mend: mend.into() }
+    pub(super) fn fail(self, fix: impl Into<String>) -> Self {
+        Self { state: State::Fail, fix: fix.into(), ..self }
     }
 }
 
-/// Findings as aligned lines, what to do beneath each, and a count at the end.
+/// Renders findings as an aligned table that ends with the totals.
 pub fn render(findings: &[Finding]) -> String {
-    let width = |length: fn(&Finding) -> usize| findings.iter().map(length).max().unwrap_or(0);
-    let (node_width, check_width) = (width(|f| f.node.chars().count()), width(|f| f.check.len()));
-    let mut text = String::new();
-    let mut counts = [0; 3];
-    for Finding { node, check, state, said, mend } in findings {
+    let width = findings.iter().map(|finding| finding.node.len()).max().unwrap_or(0);
+    let (mut text, mut counts) = (String::new(), [0; 3]);
+    for Finding { node, check, state, message, fix } in findings {
         counts[*state as usize] += 1;
-        let word = match state {
-            State::Ok => "ok",
-            State::Warn => "warn",
-            State::Fail => "FAIL",
-        };
-        let head = format!("{node:node_width$}  {word:4}  {check:check_width$}  ");
-        let _ = writeln!(text, "{head}{said}");
-        if !mend.is_empty() {
-            let _ = writeln!(text, "{:indent$}-> {mend}", "", indent = head.chars().count());
+        let head =
+            format!("{node:width$}  {:4}  {check:9}  ", ["ok", "warn", "FAIL"][*state as usize]);
+        text += &format!("{head}{message}\n");
+        if !fix.is_empty() {
+            text += &format!("{}-> {fix}\n", " ".repeat(head.len()));
         }
     }
     let [ok, warn, fail] = counts;
-    let _ = writeln!(text, "{ok} ok, {warn} to look at, {fail} to mend");
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn findings_line_up_and_are_counted() {
-        let (a, b): (Arc<str>, Arc<str>) = ("n1".into(), "node10".into());
-        let findings = [
-            Finding::ok(&a, "reach", "root@[::1]:22"),
-            Finding::warn(&a, "time-sync", "none runs", "install chrony"),
-            Finding::fail(&b, "reach", "connection refused", ""),
-        ];
-        assert_eq!(
-            render(&findings),
-            "n1      ok    reach      root@[::1]:22\n\
-             n1      warn  time-sync  none runs\n                         -> install chrony\n\
-             node10  FAIL  reach      connection refused\n\
-             1 ok, 1 to look at, 1 to mend\n"
-        );
-    }
+    text + &format!("{ok} ok, {warn} with warnings, {fail} failed\n")
 }

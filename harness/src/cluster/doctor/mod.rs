@@ -1,73 +1,99 @@
-//! Is this cluster fit for a run? Examines every node and says how to mend what is not.
+//! `deposed doctor`: checks whether a cluster is ready for a run, and suggests fixes.
 //!
-//! Nothing is changed on the nodes: the one thing that is made, a firewall chain, is removed at once.
-//! (iptables itself leaves an empty table `filter` where there was none, as it does after any use.)
+//! The agent, the faults and the system are checked by the same code that a run calls, so the two
+//! cannot disagree. The only change to a node is the installation of the agent.
 
-mod clock;
-mod facts;
+mod faults;
 mod finding;
-mod judge;
+mod host;
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use deposed_core::{Cluster, FaultContext, Node, Remote, System};
+use deposed_nemeses::Nemeses;
+use futures_util::future::join_all;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 pub use finding::{Finding, State, render};
 
-use std::sync::Arc;
+use super::connect_node;
+use super::inventory::{ClockOwner, NodeSpec};
 
-use deposed_core::{Command, Remote, RemoteError};
-use tokio::task::JoinSet;
-
-use crate::cluster::inventory::{Inventory, NodeSpec};
-use crate::cluster::ssh::SshRemote;
-use clock::Offset;
-use facts::Facts;
-
-/// Examines all nodes at once. Findings come node by node, in the order of the inventory.
-pub async fn examine(inventory: &Inventory) -> Vec<Finding> {
-    let mut under_way = JoinSet::new();
-    for (index, spec) in inventory.nodes.iter().cloned().enumerate() {
-        under_way.spawn(async move { (index, examine_node(&spec).await) });
-    }
-    let mut by_node = vec![Vec::new(); inventory.nodes.len()];
-    while let Some(done) = under_way.join_next().await {
-        match done {
-            Ok((index, findings)) => by_node[index] = findings,
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
+/// Examines all nodes and returns the findings, ordered by node. Faults and client ports are
+/// checked for `system`, and so are its own preconditions if `preflight` is set.
+pub async fn examine(
+    nodes: &[NodeSpec],
+    system: Arc<dyn System>,
+    nemeses: &Nemeses,
+    preflight: bool,
+) -> Vec<Finding> {
+    let (mut findings, mut remotes) = (Vec::new(), Vec::<Arc<dyn Remote>>::new());
+    for (spec, remote) in nodes.iter().zip(join_all(nodes.iter().map(connect_node)).await) {
+        let finding = |message| Finding::ok(&spec.node, "reach", message);
+        match remote {
+            Ok(remote) => {
+                let key = remote.fingerprint().map_or_else(String::new, |key| format!(", {key}"));
+                findings.push(finding(format!("{}{key}", spec.ssh)));
+                remotes.push(Arc::new(remote));
+            }
+            Err(error) => findings.push(finding(error.to_string()).fail("")),
         }
     }
-    by_node.concat()
-}
+    findings.extend(join_all(remotes.iter().map(|remote| host::check(&**remote))).await.concat());
+    // Starting an agent would replace the one that a live run is using.
+    let is_idle = findings.iter().all(|f| f.check != host::LEFTOVERS || f.state == State::Ok);
+    let own_clocks = nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
+    let own_clocks = own_clocks.map(|spec| spec.node.name.to_string()).collect();
+    let cx = FaultContext { cluster: Cluster::new(remotes), system, own_clocks };
 
-async fn examine_node(spec: &NodeSpec) -> Vec<Finding> {
-    let node = &spec.node.name;
-    let remote = match SshRemote::connect(spec).await {
-        Ok(remote) => remote,
-        Err(error) => return vec![unreachable(node, &error)],
-    };
-    let key = remote.fingerprint().map_or_else(String::new, |key| format!(", {key}"));
-    let reached = format!("{}{key}", spec.ssh);
-    let mut findings = vec![Finding::ok(node, "reach", reached)];
-    match look(&remote).await {
-        Ok((facts, offset)) => findings.extend(judge::judge(node, &facts, offset)),
-        Err(error) => findings.push(Finding::fail(
-            node,
-            "facts",
-            error.to_string(),
-            "run the command by hand on the node and see what it says",
-        )),
+    let clients = join_all(cx.cluster.nodes().map(|node| client_ports(node, &*cx.system)));
+    findings.extend(clients.await.into_iter().flatten());
+    if preflight {
+        findings
+            .extend(join_all(cx.cluster.remotes().iter().map(|r| preconditions(&cx, &**r))).await);
     }
+    if is_idle && !cx.cluster.remotes().is_empty() {
+        findings.extend(faults::check(&cx, nemeses).await);
+    }
+    findings.sort_by_key(|finding| nodes.iter().position(|spec| spec.node.name == finding.node));
     findings
 }
 
-async fn look(remote: &SshRemote) -> Result<(Facts, Offset), RemoteError> {
-    let facts = remote.run(Command::new(facts::SCRIPT).idempotent()).await?;
-    Ok((facts::parse(&facts), clock::measure(remote).await?))
+/// Checks that the controller can reach at least one of the system's ports on a node.
+async fn client_ports(node: &Node, system: &dyn System) -> Option<Finding> {
+    let ports: Vec<u16> =
+        system.services(node).into_iter().flat_map(|service| service.ports).collect();
+    if ports.is_empty() || !system.serves_clients(node) {
+        return None;
+    }
+    let addr = node.client_addr();
+    let attempts =
+        ports.iter().map(|port| timeout(Duration::from_secs(3), TcpStream::connect((addr, *port))));
+    // Before a store is deployed, a refused connection shows that the path is open.
+    let reachable = join_all(attempts).await.into_iter().flatten().any(|result| {
+        result
+            .err()
+            .is_none_or(|e| e.kind() == ErrorKind::ConnectionRefused && !system.info().attached)
+    });
+    let finding = |verb| {
+        Finding::ok(node, "clients", format!("this machine {verb} {addr} on ports {ports:?}"))
+    };
+    Some(match reachable {
+        true => finding("can reach"),
+        false => finding("cannot reach").warn("run with --clients on-nodes, or set `client_addr`"),
+    })
 }
 
-fn unreachable(node: &Arc<str>, error: &RemoteError) -> Finding {
-    // The reason already ends in what to do.
-    let (said, mend) = match error {
-        RemoteError::Connect { addr, reason, .. } => (format!("{addr}: {reason}"), ""),
-        RemoteError::HostKeyChanged { addr, reason, .. } => (format!("{addr}: {reason}"), ""),
-        other => (other.to_string(), "is the node up and its SSH server well?"),
-    };
-    Finding::fail(node, "reach", said, mend)
+async fn preconditions(cx: &FaultContext, remote: &dyn Remote) -> Finding {
+    let finding = |message| Finding::ok(remote.node(), "system", message);
+    match cx.system.preflight(&cx.cluster, remote).await {
+        Ok(warnings) if warnings.is_empty() => {
+            finding(format!("{} can run here", cx.system.name()))
+        }
+        Ok(warnings) => finding(warnings.join("; ")).warn(""),
+        Err(error) => finding(error.to_string()).fail(""),
+    }
 }

@@ -68,7 +68,7 @@ impl PowerControl {
     async fn power_on(&self) -> Result<String, MachineError> {
         // Tools such as virsh fail if the machine is already booting, so wait a while regardless.
         let switched = self.run("power on", &self.commands.on).await;
-        let limit = if switched.is_ok() { Machine::BOOT_TIMEOUT } else { COMMAND_TIMEOUT };
+        let limit = if switched.is_ok() { self.boot_timeout() } else { COMMAND_TIMEOUT };
         let start = Instant::now();
         loop {
             match self.boot_id().await {
@@ -108,6 +108,11 @@ impl MachineControl for PowerControl {
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    fn boot_timeout(&self) -> Duration {
+        // A server's firmware alone can take minutes.
+        Duration::from_secs(600)
     }
 
     async fn renew(&self, _: Duration) -> Result<(), MachineError> {

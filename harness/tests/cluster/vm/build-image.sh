@@ -60,7 +60,7 @@ echo 'table inet site { chain input { type filter hook input priority 0; tcp dpo
 chroot root systemctl --quiet enable configure-node nftables
 # Every process is expensive under emulation.
 chroot root systemctl --quiet mask systemd-udevd systemd-udev-trigger getty.target timers.target \
-    e2scrub_reap ldconfig
+    e2scrub_reap ldconfig systemd-logind systemd-udevd-control.socket systemd-udevd-kernel.socket
 
 cp root/boot/vmlinuz-* kernel
 mkfs.ext4 -q -E lazy_itable_init=0 -d root disk 3G

@@ -7,17 +7,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
-    Client, ClientError, ClientFactory, Cluster, Command, LineChannel, Node, Remote, SystemError,
-    quote,
+    Client, ClientError, ClientFactory, Cluster, Command, LineChannel, Node, NodeStatus, Probe,
+    Remote, SystemError, quote,
 };
 use futures_util::future::try_join_all;
+use serde::de::DeserializeOwned;
+use tokio::sync::Mutex;
 
 use super::process_tree::{MARKER, new_marker, signal_script};
-use super::protocol::{Program, handshake};
+use super::protocol::{Hello, PROBE_READY, PROBE_STATUS, Program, handshake};
 use super::spec::{ClientSource, ClientSpec};
 
 /// The path of this executable's copy on a node.
 const EXECUTABLE: &str = "/var/lib/deposed-agent/client";
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 const HELPER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The client factory for `--clients on-nodes`.
@@ -39,6 +42,69 @@ impl OnNodes {
             }
         });
         Ok(Self { clients: try_join_all(installs).await? })
+    }
+
+    /// Returns a probe that runs on `node`, whose ports the controller may be unable to reach.
+    pub fn probe(&self, node: &Node) -> Option<Box<dyn Probe>> {
+        let (spec, remote) = self.clients.iter().find(|(spec, _)| spec.node.name == node.name)?;
+        Some(Box::new(NodeProbe {
+            spec: spec.clone(),
+            remote: remote.clone(),
+            channel: Arc::default(),
+        }))
+    }
+}
+
+#[derive(Clone)]
+struct NodeProbe {
+    spec: ClientSpec,
+    remote: Arc<dyn Remote>,
+    channel: Arc<Mutex<Option<Box<dyn LineChannel>>>>,
+}
+
+impl NodeProbe {
+    async fn request<T: DeserializeOwned>(&self, request: &'static str) -> Result<T, String> {
+        let Self { spec, remote, channel } = self.clone();
+        let mut slot = channel.lock_owned().await;
+        // The task finishes connecting even if the caller gives up, so that the next call is fast.
+        let exchange = tokio::spawn(async move {
+            let channel = match slot.take() {
+                Some(channel) => channel,
+                None => {
+                    let channel = remote.open_channel(&command_and_log(&spec).0).await?;
+                    channel.ask(&Hello::line(&spec, 0), PROBE_TIMEOUT).await?;
+                    channel
+                }
+            };
+            channel.ask(request, PROBE_TIMEOUT).await.inspect(|_| *slot = Some(channel))
+        });
+        let line = exchange.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+        serde_json::from_str(&line).map_err(|error| error.to_string())?
+    }
+}
+
+#[async_trait]
+impl Probe for NodeProbe {
+    async fn ready(&self) -> Result<(), String> {
+        self.request(PROBE_READY).await
+    }
+
+    async fn status(&self) -> Result<NodeStatus, String> {
+        self.request(PROBE_STATUS).await.map(|(primary, epoch)| NodeStatus { primary, epoch })
+    }
+}
+
+/// Returns the shell command that starts a client on its node, and the quoted path of its log.
+fn command_and_log(spec: &ClientSpec) -> (String, String) {
+    match &spec.source {
+        ClientSource::BuiltIn { kind, addr } => {
+            let (kind, addr) = (quote(kind.name), quote(&addr.to_string()));
+            let timeout_ms = spec.built_in_timeout().as_millis();
+            (format!("{EXECUTABLE} client {kind} {addr} {timeout_ms}"), "/dev/null".into())
+        }
+        ClientSource::Program { on_node, log, .. } => {
+            (on_node.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "), quote(log))
+        }
     }
 }
 
@@ -72,16 +138,7 @@ impl ClientFactory for OnNodes {
         let failed = |why| ClientError::Definite(format!("start a client on {}: {why}", node.name));
         let found = self.clients.iter().find(|(spec, _)| spec.node.name == node.name);
         let (spec, remote) = found.ok_or_else(|| failed("it serves no clients".to_owned()))?;
-        let (command, log) = match &spec.source {
-            ClientSource::BuiltIn { kind, addr } => {
-                let (kind, addr) = (quote(kind.name), quote(&addr.to_string()));
-                let timeout_ms = spec.built_in_timeout().as_millis();
-                (format!("{EXECUTABLE} client {kind} {addr} {timeout_ms}"), "/dev/null".into())
-            }
-            ClientSource::Program { on_node, log, .. } => {
-                (on_node.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "), quote(log))
-            }
-        };
+        let (command, log) = command_and_log(spec);
         let marker = new_marker();
         let script = format!("exec env {MARKER}={marker} {command} 2>>{log}");
         let channel = remote.open_channel(&script).await.map_err(|e| failed(e.to_string()))?;

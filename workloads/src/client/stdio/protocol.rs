@@ -42,6 +42,17 @@ pub(super) struct Hello {
     pub(super) settings: BTreeMap<String, String>,
 }
 
+impl Hello {
+    pub(super) fn line(spec: &ClientSpec, process: u32) -> String {
+        let ClientSpec { node, nodes, settings, .. } = spec.clone();
+        json!(Self { hello: VERSION, node, nodes, process, settings }).to_string()
+    }
+}
+
+/// Requests for a built-in client's [`deposed_core::Probe`]. They are never sent to other programs.
+pub(super) const PROBE_READY: &str = "ready";
+pub(super) const PROBE_STATUS: &str = "status";
+
 #[derive(Deserialize)]
 struct HelloReply {
     hello: u32,
@@ -85,9 +96,8 @@ pub(super) async fn handshake(
     spec: &ClientSpec,
     process: u32,
 ) -> Result<Box<dyn Client>, ClientError> {
-    let ClientSpec { node, nodes, settings, supports, op_timeout, .. } = spec.clone();
-    let hello = json!(Hello { hello: VERSION, node, nodes, process, settings });
-    let line = match program.exchange(&hello.to_string(), HELLO_TIMEOUT).await {
+    let ClientSpec { supports, op_timeout, .. } = spec.clone();
+    let line = match program.exchange(&Hello::line(spec, process), HELLO_TIMEOUT).await {
         Ok(line) => line,
         // Not a protocol error: a program may exit because its node is down.
         Err(why) => {

@@ -7,7 +7,7 @@ use deposed_core::{Client, ClientError, ClientKind, EndpointConfig, Invocation};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
-use super::protocol::{Hello, Request, VERSION};
+use super::protocol::{Hello, PROBE_READY, PROBE_STATUS, Request, VERSION};
 
 /// Serves requests from standard input with the client named `kind`, connected to `addr`.
 ///
@@ -35,6 +35,16 @@ pub async fn serve_client(
     // Connect lazily, so that a node that is down fails operations instead of ending the program.
     let mut client: Option<Box<dyn Client>> = None;
     while let Some(line) = lines.next_line().await? {
+        if let Some(probe) = endpoint.probe()
+            && [PROBE_READY, PROBE_STATUS].contains(&&*line)
+        {
+            send(match &*line {
+                PROBE_READY => json!(probe.ready().await),
+                _ => json!(probe.status().await.map(|status| (status.primary, status.epoch))),
+            })
+            .await?;
+            continue;
+        }
         let Request { id, f, value } = serde_json::from_str(&line)?;
         let op = Invocation::new(f, value.into());
         let result = match &mut client {

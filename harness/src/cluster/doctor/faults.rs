@@ -1,0 +1,52 @@
+//! Starts the agent on each node and determines which faults are available there.
+
+use std::collections::BTreeMap;
+
+use deposed_core::FaultContext;
+use deposed_nemeses::{Nemeses, SharedState};
+use futures_util::future::join_all;
+
+use super::finding::Finding;
+
+/// The faults without which a run with default flags is refused.
+const ESSENTIAL: [&str; 3] = ["partition", "kill", "pause"];
+
+pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Finding> {
+    let shared = SharedState::default();
+    let agents =
+        join_all(cx.cluster.remotes().iter().map(|remote| shared.agents.start(remote))).await;
+    let mut faults = Vec::new();
+    for kind in nemeses.kinds() {
+        faults.push((&*kind.name, nemeses.prepare(&kind.name, cx, &shared).await.is_ok()));
+    }
+    let mut findings = Vec::new();
+    for (node, agent) in cx.cluster.nodes().zip(agents) {
+        if let Err(error) = agent {
+            findings.push(
+                Finding::ok(node, "agent", format!("no fault is available: {error}")).fail(""),
+            );
+            continue;
+        }
+        findings.push(Finding::ok(node, "agent", "started"));
+        let mut by_reason = BTreeMap::<Option<String>, Vec<&str>>::new();
+        for &(name, works_everywhere) in &faults {
+            let error = match works_everywhere {
+                true => None,
+                false => nemeses.prepare(&format!("{name}:{}", node.name), cx, &shared).await.err(),
+            };
+            by_reason.entry(error.map(|error| error.to_string())).or_default().push(name);
+        }
+        findings.extend(by_reason.into_iter().map(|(reason, names)| {
+            let finding =
+                |label| Finding::ok(node, "faults", format!("{label}: {}", names.join(" ")));
+            match reason {
+                None => finding("available"),
+                Some(reason) if names.iter().any(|name| ESSENTIAL.contains(name)) => {
+                    finding("unavailable").fail(reason)
+                }
+                Some(reason) => finding("unavailable").warn(reason),
+            }
+        }));
+    }
+    findings
+}

@@ -1,0 +1,99 @@
+//! Checks of a node's operating system: privileges, tools, addresses, cgroups, clock and disk.
+
+use deposed_core::{ClockReading, Command, Node, Remote};
+
+use super::finding::Finding;
+
+/// The check for active faults and for another run's lock.
+pub(super) const LEFTOVERS: &str = "leftovers";
+
+/// Prints one `KEY VALUE` fact per line.
+const SCRIPT: &str = r#"
+echo "uid $(id -u)"
+for tool in setsid flock awk find ip ss; do command -v $tool >/dev/null || echo "missing $tool"; done
+command -v apt-get >/dev/null && echo "packages apt"
+ip -o addr | awk '{ sub("/.*", "", $4); print "address", $4 }'
+awk '$4 ~ /^rw/ && ($3 == "cgroup2" || $3 == "cgroup" && $4 ~ /pids/) { print "cgroups", $2 }' /proc/mounts
+cat /proc/[0-9]*/comm | sort -u | awk '/^(chronyd|ntpd|systemd-timesyn)$/ { print "timesync", $0 }'
+df -Pm / /var/lib /tmp | awk 'NR > 1 { print "free", $4 }'
+for record in /run/deposed/faults/*.json /var/lib/deposed-agent/faults/*.json; do
+    [ -e "$record" ] && echo "fault $(basename "$record" .json)"
+done
+read -r run expiry </run/deposed/claim && [ "$(cut -d. -f1 /proc/uptime)" -lt "$expiry" ] && echo "run $run"
+true"#;
+
+pub(super) async fn check(remote: &dyn Remote) -> Vec<Finding> {
+    let facts = remote.run(Command::new(SCRIPT).idempotent()).await;
+    match (facts, ClockReading::take(remote).await) {
+        (Ok(facts), Ok(clock)) => evaluate(remote.node(), &facts, clock),
+        // Whether another run is using the node is then unknown as well.
+        (Err(error), _) | (_, Err(error)) => {
+            vec![Finding::ok(remote.node(), LEFTOVERS, error.to_string()).fail("")]
+        }
+    }
+}
+
+fn evaluate(node: &Node, facts: &str, clock: ClockReading) -> Vec<Finding> {
+    let values =
+        |key| facts.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix(' '));
+    let list = |key| values(key).collect::<Vec<_>>().join(", ");
+    let finding = |check, message: &str| Finding::ok(node, check, message);
+    let (offset_ms, error_ms) = (clock.offset_ns as f64 / 1e6, clock.error.as_secs_f64() * 1e3);
+    let offset =
+        finding("clock", &format!("{offset_ms:+.1} ± {error_ms:.1} ms from this machine's"));
+    let free_mib: u64 = values("free").filter_map(|mib| mib.parse().ok()).min().unwrap_or(0);
+    let disk = finding("disk", &format!("at least {free_mib} MiB free in /, /var/lib and /tmp"));
+    vec![
+        match &*list("uid") {
+            "0" => finding("root", "commands run as root"),
+            uid => finding("root", &format!("commands run as uid {uid}"))
+                .fail("log in as root, or allow the user to use sudo"),
+        },
+        match &*list("missing") {
+            "" => finding("tools", "all present"),
+            missing => finding("tools", &format!("not found: {missing}"))
+                .fail("install util-linux, findutils, iproute2 and an awk"),
+        },
+        match values("address").any(|addr| addr.parse() == Ok(node.addr)) {
+            true => finding("address", &format!("peers use {}", node.addr)),
+            false => {
+                finding("address", &format!("the node does not have {}", node.addr)).fail(format!(
+                    "set `addr` to one of its own addresses ({}), and put a translated one in \
+                 `ssh_addr` and `client_addr`",
+                    list("address")
+                ))
+            }
+        },
+        match &*list("packages") {
+            "" => finding("packages", "no supported package manager (apt)")
+                .warn("install the store's programs yourself before the run"),
+            manager => finding("packages", manager),
+        },
+        match &*list("cgroups") {
+            "" => finding("cgroups", "none are writable, so faults may miss daemonized processes")
+                .warn("mount cgroup2 at /sys/fs/cgroup"),
+            mounts => finding("cgroups", mounts),
+        },
+        match &*list("timesync") {
+            "" => finding("time-sync", "no daemon, so log timestamps may drift")
+                .warn("install chrony"),
+            daemons => finding("time-sync", &daemons.replace("timesyn", "timesyncd")),
+        },
+        match offset_ms.abs() - error_ms {
+            ..100.0 => offset,
+            _ => offset.warn("synchronize both clocks, so that logs line up with the history"),
+        },
+        match free_mib {
+            ..100 => disk.fail("free some space"),
+            100..1024 => disk.warn("a long run can write gigabytes of logs and data"),
+            _ => disk,
+        },
+        match (&*list("run"), &*list("fault")) {
+            ("", "") => finding(LEFTOVERS, "none"),
+            ("", faults) => finding(LEFTOVERS, &format!("active faults: {faults}"))
+                .fail("run `deposed heal` on this cluster"),
+            (run, _) => finding(LEFTOVERS, &format!("run {run} is using the node"))
+                .fail("wait for it to finish; a killed run's lock expires within 20 s"),
+        },
+    ]
+}

@@ -1,0 +1,32 @@
+//! Power commands that only appear to work. Real power cycles are in [`crate::vm`].
+
+use std::time::Duration;
+
+use deposed::cluster::inventory::{PowerCommands, Proxy};
+use deposed::cluster::machine_control;
+use deposed_core::Hold;
+
+use crate::sshd::Sshd;
+
+#[tokio::test]
+async fn node_that_was_only_unreachable_does_not_count_as_power_cycled() {
+    let sshd = Sshd::start();
+    let mut spec = sshd.spec();
+    let (dir, port) = (sshd.path("").display().to_string(), sshd.port);
+    let relay = format!("bash -c 'exec 3<>/dev/tcp/127.0.0.1/{port}; cat <&3 & cat >&3'");
+    spec.ssh.proxy = Some(Proxy::Command(format!("[ -e {dir}n1.off ] || {relay}")));
+    let (off, on) = (format!("touch {dir}$DEPOSED_NODE.off"), format!("mv {dir}n1.off {dir}on"));
+    spec.power = Some(PowerCommands { off, on });
+    let control = machine_control(&spec).unwrap();
+
+    control.hold(Hold::Off, Duration::ZERO, None).await.unwrap();
+    // A new controller, like `deposed heal`, knows nothing of the outage.
+    machine_control(&spec).unwrap().release().await.unwrap();
+    assert!(sshd.path("on").exists());
+    let error = control.release().await.unwrap_err().to_string();
+    assert!(error.contains("boot id is unchanged"), "{error}");
+
+    spec.power.as_mut().unwrap().off = "echo no such domain >&2; false".into();
+    let failed = machine_control(&spec).unwrap().hold(Hold::Off, Duration::ZERO, None).await;
+    assert!(failed.unwrap_err().to_string().contains("no such domain"));
+}
