@@ -91,9 +91,10 @@ impl NodeFault for MachineFault {
             ));
         }
         ensure!(count == 0, "host pids {:?} are still alive", machine.processes.keys());
-        let loss = machine
-            .loss
-            .ok_or_else(|| FaultError::Contradicted("the effect on the disk is unknown".into()))?;
+        // Only a lab can inspect the disk. Power commands verify the boot id when they heal.
+        let Some(loss) = machine.loss else {
+            return Ok(observed("off, no answer over SSH", json!({})));
+        };
         ensure!(loss.synced, "a synced file was lost");
         ensure!(loss.lost > 0, "an unsynced file survived");
         let summary = format!(

@@ -5,7 +5,8 @@ use anyhow::anyhow;
 use super::{Failure, note, out};
 use crate::cluster::doctor::{State, examine, render};
 use crate::cluster::inventory::{ClusterArgs, Environment};
-use crate::plan::{self, Consent, Plan}; use crate::{Registry, exit};
+use crate::plan::{self, Consent, Plan};
+use crate::{Registry, exit};
 
 /// Check whether a cluster is ready for a run.
 ///
@@ -41,9 +42,15 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let mut plan = Plan::new(args.for_system.as_deref().unwrap_or("etcd"), 0);
     plan.faults.faults = vec!["none".into()];
     plan.cluster.nodes = inventory.nodes.iter().map(|spec| spec.node.clone()).collect();
-    let system = plan::validate(plan, registry, Consent { install: true, data_loss: false })?.system;
+    let system =
+        plan::validate(plan, registry, Consent { install: true, data_loss: false })?.system;
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-    let findings = runtime.block_on(examine(&inventory.nodes, system, &registry.nemeses, args.for_system.is_some()));
+    let findings = runtime.block_on(examine(
+        &inventory.nodes,
+        system,
+        &registry.nemeses,
+        args.for_system.is_some(),
+    ));
     if args.json {
         let text = serde_json::to_string_pretty(&findings).map_err(Failure::bug)?;
         out(&format!("{text}\n"))?;

@@ -57,7 +57,6 @@ async fn every_part_of_the_evidence_is_required() {
     let loss = Loss { synced: true, unsynced: 1000, lost: 900 };
     for (switches, loss, expected) in [
         (Some(1), Some(loss), "still alive"),
-        (None, None, "is unknown"),
         (None, Some(Loss { synced: false, ..loss }), "a synced file was lost"),
         (None, Some(Loss { lost: 0, ..loss }), "an unsynced file survived"),
     ] {
