@@ -18,6 +18,9 @@ use crate::{Registry, exit};
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     #[command(flatten)]
+    trial: super::doctor_system::SystemArgs,
+
+    #[command(flatten)]
     cluster: ClusterArgs,
 
     /// Also check this system's preconditions, without starting it. Otherwise, faults and ports
@@ -31,6 +34,9 @@ pub(super) struct Args {
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
+    if args.trial.system.is_some() {
+        return super::doctor_system::main(&args.trial, &args.cluster, args.json, registry);
+    }
     if !args.cluster.name_a_cluster() {
         let advice = "name the cluster to examine, with --cluster or --nodes";
         return Err(Failure::usage(anyhow!(advice)));

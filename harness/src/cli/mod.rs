@@ -5,9 +5,11 @@ mod client;
 mod completions;
 mod convert;
 mod doctor;
+mod doctor_system;
 mod heal;
 mod lab;
 mod list;
+mod new;
 mod output;
 mod plan_args;
 mod protections;
@@ -51,6 +53,7 @@ enum Command {
     Check(check::Args),
     Report(report::Args),
     List(list::Args),
+    New(new::Args),
     Doctor(doctor::Args),
     Protections(protections::Args),
     Lab(lab::Args),
@@ -87,6 +90,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Check(args) => check::main(&args, &registry),
         Command::Report(args) => report::main(&args),
         Command::List(args) => list::main(&args, &registry),
+        Command::New(args) => new::main(&args),
         Command::Doctor(args) => doctor::main(&args, &registry),
         Command::Protections(args) => protections::main(&args),
         Command::Lab(args) => lab::main(args, &registry),

@@ -1,6 +1,7 @@
 //! Executes a [`Test`](crate::plan::Test) on a cluster and writes its run directory.
 
 mod audit_logs;
+mod conformance;
 mod deployment;
 mod heal;
 mod lab;
@@ -9,6 +10,7 @@ mod logs;
 mod monitor;
 mod node_lock;
 
+pub use conformance::{ConformanceCheck, check_conformance};
 pub use deployment::connect;
 pub use heal::heal;
 pub use lab::{lab_requirements, start_lab};

@@ -14,6 +14,7 @@ mod interruptions;
 mod lab;
 mod library;
 mod machines;
+mod onboarding;
 mod processes;
 mod recording;
 mod sandbox;

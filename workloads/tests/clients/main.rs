@@ -8,4 +8,5 @@ mod etcd;
 mod local_remote;
 mod stdio;
 mod support;
+mod system;
 mod workloads;

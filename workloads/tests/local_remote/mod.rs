@@ -47,6 +47,8 @@ impl Remote for LocalRemote {
     async fn upload(&self, bytes: &[u8], to: &str, mode: u32) -> Result<(), RemoteError> {
         use std::os::unix::fs::PermissionsExt;
         std::fs::create_dir_all(Path::new(to).parent().expect("a parent")).expect("made");
+        // Like the rename in a real upload, this replaces a symbolic link instead of following it.
+        let _ = std::fs::remove_file(to);
         std::fs::write(to, bytes).expect("written");
         std::fs::set_permissions(to, std::fs::Permissions::from_mode(mode)).expect("set");
         Ok(())

@@ -17,8 +17,9 @@ from_conda() {
     [ -n "$conda" ] || return 1
     command -v micromamba >/dev/null || note "conda-forge: micromamba is not installed" || return
     # Conda packages embed their prefix, which has to be the path on the nodes.
-    micromamba create -q -y -p "$dir" --relocate-prefix "$node_dir" --override-channels -c conda-forge \
-        "$conda=$version" >"$work/log" 2>&1 || note "conda-forge:" $(tail -n 4 "$work/log") || return
+    micromamba create -y -p "$dir" --relocate-prefix "$node_dir" --override-channels -c conda-forge \
+        "$conda=$version" >"$work/log" 2>&1 ||
+        note "conda-forge:" "$(grep -m 1 -o "$conda .*does not exist" "$work/log" || tail -n 1 "$work/log")" || return
     found=$(ls "$dir/conda-meta" | sed -n "s/^$conda-\([0-9][^-]*\)-[^-]*\.json$/\1/p") origin=conda-forge
     # These records contain dates, which would make the checksum differ between fetches.
     rm -rf "$dir/conda-meta"

@@ -1,0 +1,79 @@
+//! `deposed doctor SYSTEM`: starts a store and tries its client.
+
+use deposed_lab::MAX_NODES;
+
+use super::values::pair;
+use super::{lab, note, out, signals, sudo};
+use crate::cluster::inventory::{ClusterArgs, Environment};
+use crate::event::{Event, Events};
+use crate::interrupt::Interrupt;
+use crate::plan::{self, Consent, Plan};
+use crate::{Failure, Registry, exit, runner};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SystemArgs {
+    /// Instead of examining a cluster, start this system (a name or a system.toml) and try every
+    /// operation of its client, without faults. Uses a temporary lab unless a cluster is named
+    pub(super) system: Option<String>,
+    /// Set an option of the system
+    #[arg(long, requires = "system", value_name = "NAME=VALUE", value_parser = pair::<'=', String>)]
+    set: Vec<(String, String)>,
+    /// Number of nodes in the temporary lab [default: the system's, or 5]
+    #[arg(long, requires = "system", value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
+    lab_nodes: Option<u8>,
+    /// Fail if packages are missing, instead of installing them
+    #[arg(long, requires = "system")]
+    no_install: bool,
+    /// Allow emptying data directories that deposed did not create
+    #[arg(long, requires = "system")]
+    allow_data_loss: bool,
+}
+
+pub(super) fn main(
+    args: &SystemArgs,
+    cluster: &ClusterArgs,
+    json: bool,
+    registry: &Registry,
+) -> Result<u8, Failure> {
+    let mut plan = Plan::new(args.system.as_deref().unwrap_or_default(), 0);
+    plan.system.set.extend(args.set.clone());
+    plan.faults.faults = vec!["none".into()];
+    let mut nodes = Vec::new();
+    if cluster.name_a_cluster() {
+        nodes = cluster.inventory(&Environment::here()).map_err(Failure::usage)?.nodes;
+        plan.cluster.origin = cluster.origin();
+        plan.cluster.nodes = nodes.iter().map(|spec| spec.node.clone()).collect();
+    } else if let Some(count) = args.lab_nodes {
+        plan.cluster = plan::embedded_lab(count);
+    }
+    let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
+    let test = plan::resolve(plan, registry, consent)?;
+    let _lab;
+    if nodes.is_empty() {
+        sudo::ensure_root()?;
+        lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
+        (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len())?;
+    }
+    let interrupt = Interrupt::new();
+    let events = Events::new(|event| {
+        if let Event::Warned { warning } = event {
+            note(&warning);
+        }
+    });
+    let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
+    let checks = runtime.block_on(async {
+        signals::listen(&interrupt, "the next run removes what is left".into())
+            .map_err(Failure::infrastructure)?;
+        runner::check_conformance(&test, &nodes, &events, &interrupt).await
+    })?;
+    if json {
+        out(&(serde_json::to_string_pretty(&checks).map_err(Failure::bug)? + "\n"))?;
+    } else {
+        for check in &checks {
+            let status = if check.passed { "ok" } else { "FAIL" };
+            let line = format!("{status:<5} {:<14} {}", check.step, check.detail);
+            out(&format!("{}\n", line.trim_end()))?;
+        }
+    }
+    Ok(if checks.iter().all(|check| check.passed) { exit::VALID } else { exit::INFRASTRUCTURE })
+}

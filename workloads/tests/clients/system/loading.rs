@@ -1,0 +1,133 @@
+//! Parsing, rendering and validation.
+
+use deposed_core::{Node, System, SystemSource};
+use deposed_workloads::{
+    SystemOptions, bundled_systems, describe_source, find_system, load_source,
+};
+
+use super::fixture::{Fixture, IDLE};
+
+fn ipv6_nodes(count: u16) -> Vec<Node> {
+    (1..=count).map(|i| Node::new(format!("n{i}"), [0xfd00, 0, 0, 0, 0, 0, 0, i].into())).collect()
+}
+
+fn source(text: &str) -> SystemSource {
+    SystemSource { label: "s.toml".into(), text: text.into(), dir: None }
+}
+
+#[test]
+fn all_errors_are_reported_together_with_their_positions() {
+    let text = "schema = 1\nname = 's'\n\
+        [options.mode]\ndefault = 'x'\nvalues = ['x', 'y']\n\
+        [service]\nstart = '{% if false %}{{ nodee.addr }}{% endif %}'\n\
+        data = 'lib'\n\
+        ready = { port = 'client', within = '1s' }\n\
+        ports = { other = 70000, third = '{{ node.index }}' }\n\
+        [logs]\nfiles = ['{{ data }}/{{ options.mod }}']\ncrash = ['a(']\n\
+        [primaries]\nclient = true\n\
+        [client]\nrun = ['sh']\nrole = 'front'";
+    let set =
+        [("mode", "z"), ("speed", "1")].map(|(name, value)| (name.into(), value.into())).into();
+    let options = SystemOptions { set, ..SystemOptions::default() };
+    let error = load_source(&source(text), &ipv6_nodes(2), &options).err().unwrap().to_string();
+    let expected = [
+        "s: option `mode` must be x or y, not `z`",
+        "s has no option `speed`; it has mode",
+        "s.toml:7:9: service.start: unknown variable `nodee`; use data, log, node, nodes, options, others, peers, ports, program, run_id, services, store",
+        "s.toml:8:8: service.data: `lib` is not a plain absolute path",
+        "s.toml:9:9: service.ready: `client` is not listed in `ports`",
+        "s.toml:10:19: service.ports.other: `70000` is not a port",
+        "s.toml:10:34: service.ports.third: `0` is not a port (on n1)",
+        "s.toml:12:10: logs: `options.mod` is undefined",
+        "s.toml:13:10: logs.crash: error: unclosed group",
+        "s.toml:14:1: primaries: `client = true` needs a built-in client with a status probe; use `run`",
+        "s.toml:16:1: client: a client program needs the top-level list `supports`",
+        "s.toml:18:8: role: `front` is not defined in [roles]",
+    ];
+    assert_eq!(error.lines().collect::<Vec<_>>(), expected);
+
+    for (from, to, expected) in [
+        ("data =", "dta =", "8:1: service.dta: unknown field `dta`"),
+        ("'1s'", "'1'", "9:37: service.ready.within"),
+        ("schema = 1", "schema = 3", "only schema 1 and 2"),
+        ("'s'", "'..'", "2:8: name"),
+    ] {
+        let error = describe_source(&source(&text.replace(from, to))).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn the_documented_example_loads() {
+    let blocks = include_str!("../../../../harness/docs/system-toml.md").split("```toml\n").skip(1);
+    let text: String = blocks.map(|block| block.split_once("```").unwrap().0).collect();
+    let nodes = ipv6_nodes(4);
+    let system = load_source(&source(&text), &nodes, &SystemOptions::default()).unwrap();
+    assert_eq!(system.info().secrets, ["change me"]);
+    assert!(!system.serves_clients(&nodes[0]) && system.serves_clients(&nodes[1]));
+    let steps = |index: usize| system.dry_run(&nodes[index]).join("\n");
+    for step in [
+        "install curl",
+        "/usr/local/bin/mystored",
+        "create /var/lib/deposed/mystore/server",
+        "--new-cluster",
+        "create-table",
+    ] {
+        assert!(steps(1).contains(step), "{step} is not in {}", steps(1));
+    }
+    assert!(steps(2).contains("--join") && !steps(2).contains("create-table"));
+}
+
+#[test]
+fn bundled_systems_load_and_support_their_default_workload() {
+    for source in
+        bundled_systems().into_iter().chain([find_system("systems/attach/etcd.toml").unwrap()])
+    {
+        let defaults = describe_source(&source).unwrap().info.defaults;
+        let nodes = ipv6_nodes(defaults.nodes.unwrap_or(5) as u16);
+        let system = load_source(&source, &nodes, &SystemOptions::default()).unwrap();
+        let workloads = deposed_workloads::workloads();
+        let workload =
+            workloads.iter().find(|w| Some(w.name()) == defaults.workload.as_deref()).unwrap();
+        assert!(
+            workload.requires().iter().all(|op| system.supports().contains(&op[..])),
+            "{}",
+            source.label
+        );
+    }
+    assert!(
+        find_system("etdc").unwrap_err().to_string().contains("unknown system `etdc`: use etcd, ")
+    );
+}
+
+#[test]
+fn secrets_are_recognized_and_stay_out_of_fault_scripts() {
+    let mut f = Fixture::new(1);
+    f.options.set.insert("db_password".into(), "secret-1".into());
+    let system = f
+        .load(
+            r#"options.db_password.default = ""
+        options.license = { default = "secret-2", secret = true }
+        options.token = { default = "zxid", values = ["zxid"] }
+        options.bypass.default = "no"
+        client.settings = { api_key = "secret-3", token = "{{ options.token }}" }
+        service = { start = "db {{ options.db_password }}", ready.run = "true" }
+        faults.f = { inject = "db {{ options.license }}", verify = "true" }"#,
+        )
+        .unwrap();
+    assert_eq!(system.info().secrets, ["secret-1", "secret-2", "secret-3"]);
+    let start = system.services(&f.nodes[0])[0].start_script();
+    assert!(!format!("{start} {:?}", system.custom_faults()).contains("secret-"));
+}
+
+#[test]
+fn an_attached_system_cannot_install_or_start_anything() {
+    let f = Fixture::new(1);
+    for (keys, expected) in [
+        (IDLE, "`unit` excludes start"),
+        ("ready.run = 'true'\n[install]\npackages = ['a']", "cannot have [install]"),
+    ] {
+        let error = f.load(&format!("[service]\nunit = 'a'\n{keys}")).err().unwrap();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}

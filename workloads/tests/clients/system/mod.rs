@@ -1,0 +1,7 @@
+//! Tests of `system.toml` with services that are a few lines of shell. They need root.
+
+mod builds;
+mod fixture;
+mod loading;
+mod ownership;
+mod services;

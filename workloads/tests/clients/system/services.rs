@@ -1,0 +1,192 @@
+//! Starting, tracking and stopping services.
+
+use deposed_core::{Command, Primary, System, quote};
+
+use super::fixture::{Fixture, IDLE};
+
+fn running(start: &str) -> String {
+    format!("[service]\ndata = '@/data'\nready.run = 'true'\nstart = '''{start} '''\n")
+}
+
+/// Restarts a service in a mount namespace after `mounts`, and checks that its two children are
+/// found and killed after the main process has died. Returns the service's cgroup.
+async fn track(mounts: &str, children: &str) -> Option<String> {
+    let f = Fixture::new(1);
+    f.sh("echo 'echo $$ >>pids; exec sleep 600' >child").await;
+    let (_, service) = f
+        .start(&(running(&format!("{children}; exec sleep 600")) + "bootstrap = 'exec sleep 600'"))
+        .await;
+    let start = quote(&format!("{mounts}; {}", service.start_script()));
+    f.sh(&format!("{}; unshare -m sh -c {start}", service.stop_script())).await;
+    f.await_output("wc -l <data/pids", "2").await;
+    f.await_output(&format!("{} | wc -l", service.list_script()), "3").await;
+    let set = service.processes(f.remote()).await.unwrap();
+    let children = f.sh(&format!("kill -9 {}; sort data/pids", set.processes[0].pid)).await;
+    f.await_output(&format!("{} | cut -d ' ' -f 1 | sort", service.list_script()), &children).await;
+    f.teardown().await;
+    for pid in children.lines() {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
+        assert!(!status.is_ok_and(|status| !status.contains("State:\tZ")), "{pid} is alive");
+    }
+    set.cgroup
+}
+
+#[tokio::test]
+async fn a_cgroup_tracks_daemons_that_leave_no_other_trace() {
+    // The second mount table selects cgroup v1 on machines that have both versions.
+    for mounts in [":", "grep -q 'cgroup .*pids' /proc/mounts && umount -a -t cgroup2"] {
+        let cgroup = track(mounts, "sh @/child & setsid -f env -i sh @/child").await.unwrap();
+        assert!(!std::path::Path::new(&cgroup).exists());
+    }
+}
+
+#[tokio::test]
+async fn without_cgroups_daemons_are_tracked_by_their_environment() {
+    assert_eq!(
+        track("umount -a -t cgroup,cgroup2", "sh @/child & setsid -f sh @/child").await,
+        None
+    );
+}
+
+#[tokio::test]
+async fn concurrent_starts_yield_one_process_with_default_signals() {
+    let f = Fixture::new(1);
+    let (_, service) = f
+        .start(
+            &(running("grep SigIgn /proc/$$/status; exec sleep 600")
+                + "bootstrap = 'exec sleep 600'"),
+        )
+        .await;
+    let (stop, start) = (service.stop_script(), service.start_script());
+    f.sh(&format!("{stop}; trap '' HUP TERM; for i in 1 2 3 4; do {start} & done; wait")).await;
+    // Signals 1 to 28; the C library reserves some higher ones.
+    f.await_output("grep -o '.......$' log0/*", "0000000").await;
+    f.await_output(&format!("{} | wc -l", service.list_script()), "1").await;
+}
+
+#[tokio::test]
+async fn a_process_that_reuses_the_pid_is_not_a_member() {
+    let f = Fixture::new(1);
+    let (system, service) = f.start(&running("exec sleep 600")).await;
+    let mut other = tokio::process::Command::new("setsid")
+        .args(["sleep", "600"])
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let record = format!("/run/deposed/services/{}/*/*/main", system.name());
+    f.sh(&format!(
+        "{}; sed -i 's/^[0-9]* [0-9]*/{} 1/' {record}",
+        service.stop_script(),
+        other.id().unwrap()
+    ))
+    .await;
+    assert_eq!(f.processes(&service).await, []);
+    f.teardown().await;
+    assert!(other.try_wait().unwrap().is_none());
+}
+
+#[tokio::test]
+async fn services_follow_their_roles_and_order() {
+    let f = Fixture::new(2);
+    f.start(
+        r#"roles.last = "node == nodes | last"
+        init = { role = "last", run = "echo init{{ node.index }} >>@/events" }
+        [services.z]
+        data = "@/z{{ node.index }}"
+        sequential = true
+        start = "sleep 0.{{ 4 - 4 * node.index }}; echo z{{ node.index }} >>@/events; exec sleep 600"
+        stop = "echo stop-z{{ node.index }} >>@/events; false"
+        ready.run = "grep z{{ node.index }} @/events"
+        [services.a]
+        role = "last"
+        data = "@/a"
+        start = "echo a{{ node.index }} >>@/events; exec sleep 600"
+        stop = "echo stop-a >>@/events"
+        ready.run = "grep a @/events""#,
+    )
+    .await;
+    f.teardown().await;
+    f.teardown().await;
+    assert_eq!(f.sh("echo $(cat events)").await, "z0 z1 a1 init1 stop-z0 stop-a stop-z1");
+}
+
+#[tokio::test]
+async fn bootstrap_restart_and_rejoin_are_distinct() {
+    let f = Fixture::new(1);
+    let (system, service) = f
+        .start(
+            r#"[services.db]
+        data = "@/data"
+        user = "nobody"
+        files = [{ to = "{{ data }}/conf", content = "" }]
+        bootstrap = "touch state; echo bootstrap $(id -un) *; exec sleep 600"
+        start = "echo restart *; exec sleep 600"
+        rejoin = "echo rejoin *; exec sleep 600"
+        ready.run = "true"
+        [faults.reset]
+        inject = "deposed_service db stop; deposed_service db wipe"
+        verify = "! deposed_service db running"
+        heal = "deposed_service db start"
+        verify_healed = "deposed_service db running""#,
+        )
+        .await;
+    let last_line = "tail -n 1 log0/db.log";
+    f.await_output(last_line, "bootstrap nobody conf state").await;
+    f.sh(&format!("{}; {}", service.stop_script(), service.start_script())).await;
+    f.await_output(last_line, "restart conf state").await;
+
+    let fault = system.custom_faults()[0].scripts[&*f.nodes[0].name].clone();
+    f.remote().run(Command::new(&fault.verify)).await.unwrap_err();
+    f.sh(
+        &[fault.inject, fault.verify, fault.heal.unwrap(), fault.verify_healed.unwrap()].join("\n")
+    )
+    .await;
+    f.await_output(last_line, "rejoin conf").await;
+}
+
+#[tokio::test]
+async fn a_service_that_is_not_ready_is_explained() {
+    let f = Fixture::new(1);
+    for (keys, expected) in [
+        ("start = 'echo bad flag'\nready.run = 'false'", ["it exited", "bad flag"]),
+        (
+            "start = 'sleep 600'\nports.a = 1\nready = { port = 'a', within = '1ms' }",
+            ["gave up", "nothing listens on port 1"],
+        ),
+    ] {
+        let system = f.load(&format!("[service]\ndata = '@/data'\n{keys}")).unwrap();
+        let error = system.setup(&f.cluster).await.unwrap_err().to_string();
+        assert!(expected.iter().all(|part| error.contains(part)), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn option_values_reach_the_shell_as_data() {
+    let value = "it's $(echo x) `echo y` \"*\"; z";
+    for schema in [1, 2] {
+        let mut f = Fixture::new(1);
+        f.schema = schema;
+        f.options.set.insert("v".into(), value.into());
+        let body = |start| {
+            format!(
+                "options.v.default = ''\n{}",
+                running(start).replace("@/data", "@/{{ options.v }}")
+            )
+        };
+        f.start(&body("printf '%s|' {{ options.v }} \"${PWD##*/}\"; exec sleep 600")).await;
+        f.await_output("cat log0/*", &format!("{value}|{value}|")).await;
+        let error = f.load(&body("su -c 'ls {{ data }}'")).err().unwrap();
+        assert!(error.to_string().contains("inside quotes"), "{error}");
+        f.teardown().await;
+        assert_eq!(f.sh("ls").await, "log0");
+    }
+}
+
+#[tokio::test]
+async fn primaries_are_merged_and_a_silent_node_is_ignored() {
+    let f = Fixture::new(3);
+    let run = "case {{ node.index }} in 0) exec sleep 60;; 1) echo {{ node.addr }} 7;; 2) echo {{ nodes[1].name }} 6;; esac";
+    let system = f.load(&format!("primaries.run = '{run}'\n[service]\n{IDLE}")).unwrap();
+    let primaries = system.primaries().unwrap().primaries(&f.cluster).await.unwrap();
+    assert_eq!(primaries, [Primary { node: f.nodes[1].clone(), epoch: Some(7) }]);
+}
