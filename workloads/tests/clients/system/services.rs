@@ -17,7 +17,9 @@ async fn track(mounts: &str, children: &str) -> Option<String> {
         .start(&(running(&format!("{children}; exec sleep 600")) + "bootstrap = 'exec sleep 600'"))
         .await;
     let start = quote(&format!("{mounts}; {}", service.start_script()));
-    f.sh(&format!("{}; unshare -m sh -c {start}", service.stop_script())).await;
+    // The restart cannot remove a cgroup that the new mount table hides.
+    let old = service.processes(f.remote()).await.unwrap().cgroup.unwrap();
+    f.sh(&format!("{}; rmdir {old}; unshare -m sh -c {start}", service.stop_script())).await;
     f.await_output("wc -l <data/pids", "2").await;
     f.await_output(&format!("{} | wc -l", service.list_script()), "3").await;
     let set = service.processes(f.remote()).await.unwrap();
