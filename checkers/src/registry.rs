@@ -204,7 +204,7 @@ pub static MODELS: &[NamedModel] = &[
     NamedModel {
         name: "counter-bounds",
         about: "a counter: reads between what must and what may have been added",
-        make: |options| by_key(options, CounterBounds),
+        make: |options| by_key(options, CounterBounds::new(&options.guarantees)),
     },
     NamedModel {
         name: "unique-ids",

@@ -429,7 +429,7 @@ fn long_histories() -> Vec<(Box<dyn Checker>, History)> {
     vec![
         (Box::new(UniqueIds), history_of(ids)),
         (Box::new(TotalQueue::default()), history_of(added("enqueue").chain(taken))),
-        (Box::new(CounterBounds), history_of(counted)),
+        (Box::new(CounterBounds::default()), history_of(counted)),
         (Box::new(SetFull::default()), history_of(sets.flatten())),
         (Box::new(Bank::default()), history_of((0..100_000).map(|_| read()))),
         (Box::new(LeaseExpiry { late_max_ns: 0 }), history_of(leases)),

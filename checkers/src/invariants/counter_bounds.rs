@@ -11,11 +11,16 @@ use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::reservation::ReservedVec;
-use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
+use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Guarantees, Occurrences, Undecided};
 
 /// Checks `add` (a possibly negative amount, or a list of amounts added atomically) and `read`.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct CounterBounds;
+pub struct CounterBounds {
+    /// Whether durability is waived, so that any read may be too low.
+    permits_loss: bool,
+    /// Whether linearizable reads are waived, so that all reads but the last may be too low.
+    permits_staleness: bool,
+}
 
 /// An event of the sweep over the history.
 #[derive(Debug, Clone, Copy)]
@@ -59,6 +64,18 @@ impl Checker for CounterBounds {
 }
 
 impl CounterBounds {
+    /// Creates a checker that permits the missed increments which the guarantees waive.
+    pub fn new(guarantees: &Guarantees) -> Self {
+        Self { permits_loss: !guarantees.durability, permits_staleness: !guarantees.linearizable_reads }
+    }
+
+    /// Names the waived guarantee that permits an out-of-bounds read, if there is one.
+    fn waiver(&self, read: &Read, is_last: bool) -> Option<&'static str> {
+        let stale = (self.permits_staleness && !is_last).then_some("linearizable_reads");
+        let waiver = self.permits_loss.then_some("durability").or(stale);
+        waiver.filter(|_| (0..read.lower).contains(&read.value))
+    }
+
     fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
         let Collected { mut steps, mut reads, mut malformed_reads, malformed_add, inexact } =
             collect(history, budget)?;
@@ -73,7 +90,13 @@ impl CounterBounds {
         let mut anomalies: Vec<Anomaly> =
             listed.map(|&(invoke, complete)| not_a_number(history, invoke, complete)).collect();
         budget.check()?;
+        let (last, mut permitted) = (reads.last().map(|read| read.invoke), Occurrences::default());
         for read in reads.iter().filter(|r| r.value < r.lower || r.value > r.upper) {
+            if let Some(waiver) = self.waiver(read, Some(read.invoke) == last) {
+                permitted.count += 1;
+                permitted.waived = Some(waiver.into());
+                continue;
+            }
             count += 1;
             if anomalies.len() < LISTED_MAX {
                 anomalies.push(out_of_bounds(history, read));
@@ -94,11 +117,14 @@ impl CounterBounds {
                 format!("op {index} reads a number that is not whole, or has more than 64 bits");
             undecided.push(Undecided::since(history, invoke, reason));
         }
-        let summary = format!("{} reads, {count} out of bounds", reads.len());
-        let analysis = Analysis {
+        let summary = format!("{} reads, {} out of bounds", reads.len(), count + permitted.count);
+        let mut analysis = Analysis {
             anomaly_count: count,
             ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
         };
+        if permitted.count > 0 {
+            analysis.figures.permitted.insert("counter-out-of-bounds".into(), permitted);
+        }
         Ok(analysis.verified(history, budget, |anomaly| verify::counter(history, anomaly)))
     }
 }

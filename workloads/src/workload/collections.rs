@@ -7,7 +7,7 @@ use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
 
 use super::definition::{Definition, read_percent};
-use super::final_reads::{Expected, track_key, with_final_reads};
+use super::final_reads::{Expected, with_final_reads};
 
 const SET_READS: WorkloadOption = read_percent(10);
 const COUNTER_READS: WorkloadOption = read_percent(50);
@@ -44,7 +44,7 @@ pub(super) const COUNTER: Definition = Definition {
     requires: &["counter-add", "counter-read"],
     properties: &[],
     generators: counter,
-    checkers: |_| vec![Box::new(CounterBounds)],
+    checkers: |guarantees| vec![Box::new(CounterBounds::new(guarantees))],
 };
 
 fn set(options: &WorkloadOptions) -> Generators {
@@ -82,7 +82,16 @@ fn counter(options: &WorkloadOptions) -> Generators {
         }
         Some(Invocation::new("counter-add", rng.random_range(1..=5_i64).into()).recorded_as("add"))
     });
-    with_final_reads(main, track_key, move |_| read())
+    with_final_reads(main, track_sum, move |_| read())
+}
+
+/// Expects the sum of the acknowledged increments, as the only element.
+fn track_sum(expected: &mut Expected, event: &Op) {
+    let elements = expected.entry(Value::Nil).or_default();
+    if let ("add", OpType::Ok, Some(amount)) = (&*event.f, event.kind, event.value.as_int()) {
+        let sum = elements.pop_first().and_then(|sum| sum.as_int()).unwrap_or(0);
+        elements.insert((sum + amount).into());
+    }
 }
 
 /// Expects every element that was acknowledged and not dequeued. An element is noted when it is

@@ -103,10 +103,8 @@ impl Generator for FinalReads {
                 read.elements.remove(result);
                 return self.waiting.push_front(read);
             }
-            let seen = result.get("values").unwrap_or(result).as_list().unwrap_or_default();
-            let seen: BTreeSet<&Value> = seen.iter().collect();
             let waited = cx.time - *read.first_ok.get_or_insert(cx.time);
-            if waited >= MAX_LAG_NS || read.elements.iter().all(|element| seen.contains(element)) {
+            if waited >= MAX_LAG_NS || includes(result, &read.elements) {
                 return;
             }
         }
@@ -114,4 +112,14 @@ impl Generator for FinalReads {
             self.waiting.push_back(KeyRead { due: cx.time + RETRY_NS, ..read });
         }
     }
+}
+
+/// Whether a log or set contains all the expected elements, or a counter has reached its sum.
+fn includes(result: &Value, expected: &BTreeSet<Value>) -> bool {
+    if let Value::Int(_) = result {
+        return expected.iter().all(|sum| sum <= result);
+    }
+    let seen = result.get("values").unwrap_or(result).as_list().unwrap_or_default();
+    let seen: BTreeSet<&Value> = seen.iter().collect();
+    expected.iter().all(|element| seen.contains(element))
 }

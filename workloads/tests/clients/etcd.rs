@@ -7,14 +7,14 @@ use deposed_checkers::Verdict;
 use deposed_core::{Client, ClientError, Invocation};
 use deposed_history::fencing::STALE_TOKEN;
 use deposed_workloads::client::{ClientSource, ClientSpec, KINDS, exercise};
+use deposed_lab::packages::{Install, Requirement, ensure};
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::local_remote::free_ports;
 use crate::support::{check, connect, invoke, op, run, spec};
 
-const INSTALL: &str = "command -v etcd && command -v etcdctl && command -v openssl || {
-    apt-get update && apt-get install -y -o DPkg::Lock::Timeout=300 etcd-server etcd-client openssl; }";
+const PACKAGES: [(&str, &str); 3] = [("etcd", "etcd-server"), ("etcdctl", "etcd-client"), ("openssl", "openssl")];
 const CERTIFICATES: &str = "
     new='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
     $new -subj /CN=ca -keyout ca.key -out ca.pem
@@ -28,16 +28,15 @@ struct Etcd {
     dir: tempfile::TempDir,
 }
 
-fn shell(script: &str) -> String {
+fn shell(script: &str) {
     let output = Command::new("sh").args(["-ec", script]).output().unwrap();
     assert!(output.status.success(), "{script}: {output:?}");
-    String::from_utf8(output.stdout).unwrap()
 }
 
 impl Etcd {
     async fn start() -> Self {
-        static INSTALLED: std::sync::OnceLock<String> = std::sync::OnceLock::new();
-        INSTALLED.get_or_init(|| shell(INSTALL));
+        let needed = PACKAGES.map(|(program, package)| Requirement::new(program, package));
+        ensure(&needed, Install::Yes, None, &mut |_| {}).unwrap();
         let (dir, [port, peer]) = (tempfile::tempdir().unwrap(), free_ports());
         shell(&format!("cd {}{CERTIFICATES}", dir.path().display()));
         let arguments = format!(

@@ -111,6 +111,27 @@ async fn register_has_a_reader_on_each_node_that_follows_the_writers() {
 }
 
 #[test]
+fn waivers_permit_only_the_matching_counter_errors() {
+    use Verdict::{Invalid, Valid};
+    // The store reports `factor` times the sum in its first `wrong_reads` reads.
+    for (factor, wrong_reads, verdicts) in [
+        (0, 20, [Invalid, Valid, Valid]),
+        (0, 1000, [Invalid, Invalid, Valid]),
+        (2, 1000, [Invalid; 3]),
+    ] {
+        let (mut sum, mut reads) = (0, 0);
+        let ops = run("counter", 20, |op| {
+            sum += op.value.as_int().unwrap_or(0);
+            reads += usize::from(op.value.is_nil());
+            let reported = if reads <= wrong_reads { factor * sum } else { sum };
+            Ok(op.value.as_int().unwrap_or(reported).into())
+        });
+        let waivers = ["durability=true", "linearizable_reads=false", "durability=false"];
+        assert_eq!(waivers.map(|waiver| check("counter", &ops, &[waiver]).verdict), verdicts);
+    }
+}
+
+#[test]
 fn a_suspended_holder_outlasts_its_lease() {
     let (mut token, mut suspended, mut late_writes) = (0, BTreeSet::new(), 0);
     run("lock", 600, |op| {

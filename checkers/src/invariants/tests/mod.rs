@@ -58,7 +58,7 @@ fn an_empty_history_proves_nothing() {
     let checkers: [&dyn Checker; 5] = [
         &SetFull::default(),
         &TotalQueue::default(),
-        &CounterBounds,
+        &CounterBounds::default(),
         &UniqueIds,
         &Availability { goal: 0.5 },
     ];
@@ -245,7 +245,7 @@ fn counter_bounds_handle_failed_batched_and_negative_adds() {
     ] {
         let events =
             [base.clone(), call(2, "read", OK, Value::Nil, value.into()).to_vec()].concat();
-        assert_eq!(check(&CounterBounds, &events).verdict, verdict, "read {value}");
+        assert_eq!(check(&CounterBounds::default(), &events).verdict, verdict, "read {value}");
     }
 }
 
@@ -266,9 +266,9 @@ fn unknown_functions_leave_open_what_they_may_explain() {
         |checker: &dyn Checker, calls: &[[Event; 2]]| check(checker, &calls.concat()).verdict;
     let increment = call("increment", 5.into(), 5.into());
     let read = |value: Value| call("read", Value::Nil, value);
-    assert_eq!(verdict(&CounterBounds, &[increment.clone(), read(5.into())]), Verdict::Unknown);
-    assert_eq!(verdict(&CounterBounds, &[increment.clone(), read(0.into())]), Verdict::Valid);
-    assert_eq!(verdict(&CounterBounds, &[read(5.into()), increment]), Verdict::Invalid);
+    assert_eq!(verdict(&CounterBounds::default(), &[increment.clone(), read(5.into())]), Verdict::Unknown);
+    assert_eq!(verdict(&CounterBounds::default(), &[increment.clone(), read(0.into())]), Verdict::Valid);
+    assert_eq!(verdict(&CounterBounds::default(), &[read(5.into()), increment]), Verdict::Invalid);
     let (add, remove) = (call("add", 1.into(), 1.into()), call("remove", 1.into(), 1.into()));
     let removed = [add, remove, read(ints(&[]))];
     assert_eq!(verdict(&SetFull::default(), &removed), Verdict::Unknown);
@@ -283,9 +283,9 @@ fn only_violations_before_an_unknown_operation_are_reported() {
         call(0, "increment", OK, 5.into(), 5.into()),
         call(0, "read", OK, Value::Nil, 5.into()),
     ];
-    let both = check(&CounterBounds, &events.concat());
+    let both = check(&CounterBounds::default(), &events.concat());
     assert_eq!((both.anomaly_count, &both.anomalies[0].witness[..]), (1, &[0][..]), "{both:#?}");
-    let later = check(&CounterBounds, &events[1..].concat());
+    let later = check(&CounterBounds::default(), &events[1..].concat());
     assert_eq!(later.verdict, Verdict::Unknown, "{later:#?}");
 }
 
@@ -298,7 +298,7 @@ fn a_read_concurrent_with_a_malformed_add_is_undecided() {
         (0, OK, "read", "foo".into()),
         (1, OK, "add", "x".into()),
     ];
-    let analysis = check(&CounterBounds, &events);
+    let analysis = check(&CounterBounds::default(), &events);
     let reasons: Vec<&str> = analysis.undecided.iter().map(|open| &*open.reason).collect();
     assert_eq!(reasons, ["op 1: expected an integer amount, found \"x\""]);
 }
@@ -324,7 +324,7 @@ fn malformed_operations_leave_later_anomalies_undecided() {
     };
     let (one, malformed) = (call("add", 1.into(), 1.into()), call("add", "x".into(), "x".into()));
     let open = |reason: &str| (Verdict::Unknown, reason.to_owned());
-    let (bounds, set) = (&CounterBounds, &SetFull::default());
+    let (bounds, set) = (&CounterBounds::default(), &SetFull::default());
     let (seven, malformed_read) = (read(7.into()), read("x".into()));
     let added = open("op 2: expected an integer amount, found \"x\"");
     assert_eq!(analyze(bounds, &[one.clone(), malformed.clone(), seven.clone()]), added);
@@ -375,8 +375,8 @@ fn a_history_in_which_anything_succeeded_is_not_vacuous() {
         (set, "add", 1.into(), 1.into(), Some(unread)),
         (set, "read", nil(), ints(&[]), Some(unread)),
         (&TotalQueue::default(), "dequeue", nil(), nil(), Some("no enqueue succeeded")),
-        (&CounterBounds, "add", 1.into(), 1.into(), Some("no read succeeded")),
-        (&CounterBounds, "read", nil(), 0.into(), None),
+        (&CounterBounds::default(), "add", 1.into(), 1.into(), Some("no read succeeded")),
+        (&CounterBounds::default(), "read", nil(), 0.into(), None),
         (&UniqueIds, "generate", nil(), 1.into(), None),
         (&LeaseExpiry { late_max_ns: 0 }, "put-leased", lease(), lease(), Some(unended)),
     ];
