@@ -66,7 +66,10 @@ impl Checker for CounterBounds {
 impl CounterBounds {
     /// Creates a checker that permits the missed increments which the guarantees waive.
     pub fn new(guarantees: &Guarantees) -> Self {
-        Self { permits_loss: !guarantees.durability, permits_staleness: !guarantees.linearizable_reads }
+        Self {
+            permits_loss: !guarantees.durability,
+            permits_staleness: !guarantees.linearizable_reads,
+        }
     }
 
     /// Names the waived guarantee that permits an out-of-bounds read, if there is one.

@@ -6,15 +6,16 @@ use std::time::Duration;
 use deposed_checkers::Verdict;
 use deposed_core::{Client, ClientError, Invocation};
 use deposed_history::fencing::STALE_TOKEN;
-use deposed_workloads::client::{ClientSource, ClientSpec, KINDS, exercise};
 use deposed_lab::packages::{Install, Requirement, ensure};
+use deposed_workloads::client::{ClientSource, ClientSpec, KINDS, exercise};
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::local_remote::free_ports;
 use crate::support::{check, connect, invoke, op, run, spec};
 
-const PACKAGES: [(&str, &str); 3] = [("etcd", "etcd-server"), ("etcdctl", "etcd-client"), ("openssl", "openssl")];
+const PACKAGES: [(&str, &str); 3] =
+    [("etcd", "etcd-server"), ("etcdctl", "etcd-client"), ("openssl", "openssl")];
 const CERTIFICATES: &str = "
     new='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
     $new -subj /CN=ca -keyout ca.key -out ca.pem

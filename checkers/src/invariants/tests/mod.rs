@@ -266,8 +266,14 @@ fn unknown_functions_leave_open_what_they_may_explain() {
         |checker: &dyn Checker, calls: &[[Event; 2]]| check(checker, &calls.concat()).verdict;
     let increment = call("increment", 5.into(), 5.into());
     let read = |value: Value| call("read", Value::Nil, value);
-    assert_eq!(verdict(&CounterBounds::default(), &[increment.clone(), read(5.into())]), Verdict::Unknown);
-    assert_eq!(verdict(&CounterBounds::default(), &[increment.clone(), read(0.into())]), Verdict::Valid);
+    assert_eq!(
+        verdict(&CounterBounds::default(), &[increment.clone(), read(5.into())]),
+        Verdict::Unknown
+    );
+    assert_eq!(
+        verdict(&CounterBounds::default(), &[increment.clone(), read(0.into())]),
+        Verdict::Valid
+    );
     assert_eq!(verdict(&CounterBounds::default(), &[read(5.into()), increment]), Verdict::Invalid);
     let (add, remove) = (call("add", 1.into(), 1.into()), call("remove", 1.into(), 1.into()));
     let removed = [add, remove, read(ints(&[]))];
