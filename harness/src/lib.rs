@@ -8,6 +8,7 @@
 //! whole command line. `examples/own_store.rs` is a complete program.
 
 pub mod analysis;
+mod child;
 pub mod cli;
 pub mod cluster;
 pub mod event;
@@ -17,11 +18,11 @@ pub mod interpreter;
 pub mod interrupt;
 mod panic;
 pub mod plan;
-pub mod protections;
 pub mod redact;
 mod registry;
 pub mod run_dir;
 pub mod runner;
+mod suite;
 
 pub use async_trait::async_trait;
 pub use cli::main;

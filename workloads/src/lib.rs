@@ -5,11 +5,11 @@
 //! stores.
 
 pub mod client;
-mod protections;
+mod suites;
 mod system;
 mod workload;
 
 pub use client::serve_client;
-pub use protections::{Expected, Protection, protections};
+pub use suites::SUITES;
 pub use system::*;
 pub use workload::{workload, workloads};

@@ -9,6 +9,7 @@ mod around;
 mod call_text;
 mod compressed_time;
 mod counts;
+pub mod dashboard;
 mod exposures;
 mod fault_text;
 mod glossary;
@@ -23,7 +24,6 @@ mod phrase;
 mod picture;
 
 mod plot;
-mod protections;
 mod report;
 mod results;
 mod run;
@@ -35,7 +35,6 @@ pub use counts::{Counts, Tally};
 use deposed_core::plan::{self, Plan};
 pub use measures::spread;
 pub use picture::Picture;
-pub use protections::{Cell, Outcome, ProtectionTable, RunLink};
 pub use report::Report;
 pub use results::{RESULTS_SCHEMA, Results, RunName};
 pub use run::{

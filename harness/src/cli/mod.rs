@@ -12,13 +12,14 @@ mod list;
 mod new;
 mod output;
 mod plan_args;
-mod protections;
 mod report;
 mod run;
 mod run_log;
+mod runs;
 mod screen;
 mod signals;
 mod sudo;
+mod suite;
 mod values;
 
 use std::path::Path;
@@ -55,7 +56,12 @@ enum Command {
     List(list::Args),
     New(new::Args),
     Doctor(doctor::Args),
-    Protections(protections::Args),
+    Suite(suite::Args),
+    Protections(suite::protections::Args),
+    /// Rebuild the dashboard of all suites from their run directories.
+    Dashboard(ResultsArgs),
+    Runs(runs::ListArgs),
+    Prune(runs::PruneArgs),
     Lab(lab::Args),
     Heal(heal::Args),
     Convert(convert::Args),
@@ -92,7 +98,11 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::List(args) => list::main(&args, &registry),
         Command::New(args) => new::main(&args),
         Command::Doctor(args) => doctor::main(&args, &registry),
-        Command::Protections(args) => protections::main(&args),
+        Command::Suite(args) => suite::main(&args, &registry),
+        Command::Protections(args) => suite::protections::main(&args, &registry),
+        Command::Dashboard(args) => suite::dashboard(&args),
+        Command::Runs(args) => runs::list(&args),
+        Command::Prune(args) => runs::prune(&args),
         Command::Lab(args) => lab::main(args, &registry),
         Command::Heal(args) => heal::main(&args),
         Command::Convert(args) => convert::main(&args),

@@ -112,8 +112,15 @@ impl RunDir {
         {
             return Ok(dir);
         }
-        let mut found = Self::all(results);
-        found.retain(|dir| dir.0.to_string_lossy().ends_with(wanted));
+        let (mut found, others): (Vec<_>, Vec<_>) = Self::all(results)
+            .into_iter()
+            .partition(|dir| dir.0.to_string_lossy().ends_with(wanted));
+        if found.is_empty() {
+            // The directories of a suite's runs are not named after their ids.
+            found.extend(
+                others.into_iter().rfind(|dir| dir.plan().is_ok_and(|plan| plan.id == wanted)),
+            );
+        }
         let expected = "expected a run directory, a run id, or `latest`";
         Err(Failure::nothing_selected(match found.len() {
             1 => return Ok(found.remove(0)),
@@ -128,6 +135,9 @@ impl RunDir {
 
     /// The shortest argument that names this run on the command line: its id, or else its path.
     pub fn handle(&self, id: &str) -> String {
+        if !self.0.to_string_lossy().ends_with(id) {
+            return self.0.display().to_string();
+        }
         let results = std::env::var_os(RESULTS_VARIABLE).unwrap_or_else(|| RESULTS.into());
         match Self::find(Path::new(&results), id) {
             Ok(found) if Some(&found) == Self::open(&self.0).as_ref() => id.to_owned(),
@@ -219,7 +229,7 @@ impl RunDir {
 }
 
 /// Atomically points the link `latest` in `dir` at `target`.
-fn link_latest(dir: &Path, target: &Path) -> Result<(), Failure> {
+pub(crate) fn link_latest(dir: &Path, target: &Path) -> Result<(), Failure> {
     let (link, temporary) =
         (dir.join("latest"), dir.join(format!(".latest.{}", std::process::id())));
     let _ = fs::remove_file(&temporary);
@@ -228,7 +238,7 @@ fn link_latest(dir: &Path, target: &Path) -> Result<(), Failure> {
         .map_err(io_failure("link", &link))
 }
 
-fn io_failure(action: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
+pub(crate) fn io_failure(action: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
     move |error| {
         Failure::infrastructure(anyhow!("{action} {}: {error}{}", path.display(), advice(&error)))
     }

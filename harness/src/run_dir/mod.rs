@@ -9,7 +9,7 @@ mod read;
 mod record;
 
 pub use atomic_write::write_atomically;
-pub(crate) use layout::advice;
 pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, Status};
+pub(crate) use layout::{advice, io_failure, link_latest};
 pub use read::{read_json, read_plan, read_schedule};
 pub use record::{CollectedLog, RunRecord};

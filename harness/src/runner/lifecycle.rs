@@ -28,7 +28,7 @@ use crate::run_dir::{RunDir, RunRecord, Status};
 use crate::{Failure, exit};
 
 /// The cause of the interrupt that the online checker raises.
-const FAIL_FAST: &str = "--fail-fast";
+pub(crate) const FAIL_FAST: &str = "--fail-fast";
 
 /// The condition under which the system is left running after a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

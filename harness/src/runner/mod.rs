@@ -14,4 +14,5 @@ pub use conformance::{ConformanceCheck, check_conformance};
 pub use deployment::connect;
 pub use heal::heal;
 pub use lab::{lab_requirements, start_lab};
+pub(crate) use lifecycle::FAIL_FAST;
 pub use lifecycle::{Keep, RunResult, heal_advice, run};

@@ -70,19 +70,3 @@ fn acknowledged_writes_are_lost_over_a_partition_of_a_master() {
     let report = std::fs::read_to_string(sandbox.latest().join("report.md")).unwrap();
     assert!(report.contains("durability is waived"), "{report}");
 }
-
-#[test]
-fn protections_are_measured_and_compared_with_what_is_expected() {
-    let sandbox = Sandbox::new();
-    sandbox
-        .run("protections --only locks-token-pause --only mistake-last-token --seconds 8")
-        .exits(0)
-        .prints(&["held", "broke", "stale-token-accepted", "all as expected"]);
-    let tables = sandbox.results().join("protections");
-    let table = std::fs::read_dir(tables).unwrap().next().unwrap().unwrap().path();
-    let page = std::fs::read_to_string(table.join("protections.html")).unwrap();
-    let link = page.split("href=\"").find(|part| part.starts_with("locks-token-pause/")).unwrap();
-    let report = table.join(link.split('"').next().unwrap());
-    assert!(report.is_file(), "{}", report.display());
-    sandbox.run("protections --only nosuchcell").exits(4).prints(&["nosuchcell", "--list"]);
-}

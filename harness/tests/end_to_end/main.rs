@@ -18,5 +18,6 @@ mod onboarding;
 mod processes;
 mod recording;
 mod sandbox;
+mod suites;
 mod trust;
 mod waiting;

@@ -1,0 +1,118 @@
+//! The latest night as JUnit XML, as OpenMetrics text and as a chat message.
+
+use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
+
+use super::night::{RunSummary, Status};
+use super::triage::{State, Triage};
+
+/// Chat services truncate or reject long messages.
+const CHANGES_MAX: usize = 25;
+
+impl Triage<'_> {
+    /// Renders one test case per cell. Known issues are skipped cases; missing results are errors.
+    pub fn junit(&self) -> String {
+        let mut suite = TestSuite::new(self.latest.suite.as_str());
+        for cell in &self.latest.cells {
+            let mut status = match cell.status {
+                Status::Passed => TestCaseStatus::success(),
+                Status::Known => TestCaseStatus::skipped(),
+                Status::Failed | Status::Missed => {
+                    TestCaseStatus::non_success(NonSuccessKind::Failure)
+                }
+                Status::Unknown | Status::NotRun | Status::Error => {
+                    TestCaseStatus::non_success(NonSuccessKind::Error)
+                }
+            };
+            status.set_type(cell.status.as_str()).set_message(cell.detail.as_str());
+            let mut case = TestCase::new(cell.name.as_str(), status);
+            case.set_classname(format!("{}.{}", self.latest.suite, cell.subject.system));
+            case.add_properties(self.latest.local_link(cell).map(|link| ("report", link)));
+            if let Some(run) = cell.runs.last() {
+                case.add_property(("seed", &*run.seed.to_string()))
+                    .set_system_out(run.reason.as_str());
+            }
+            suite.add_test_case(case);
+        }
+        let mut report = quick_junit::Report::new("deposed");
+        report.set_timestamp(self.latest.started).add_test_suite(suite);
+        report.to_string().expect("writing to memory cannot fail")
+    }
+
+    /// Renders gauges in the subset of OpenMetrics that Prometheus's text format shares.
+    pub fn metrics(&self) -> String {
+        let (night, mut text) = (self.latest, String::new());
+        let quote =
+            |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        let mut gauge = |name: &str, help: &str, label: Option<&str>, samples: Vec<(&str, f64)>| {
+            text += &format!("# HELP deposed_{name} {help}\n# TYPE deposed_{name} gauge\n");
+            for (key, value) in samples {
+                let label =
+                    label.map(|label| format!(",{label}=\"{}\"", quote(key))).unwrap_or_default();
+                text += &format!(
+                    "deposed_{name}{{suite=\"{}\"{label}}} {value}\n",
+                    quote(&night.suite)
+                );
+            }
+        };
+        let started = vec![("", night.started.timestamp() as f64)];
+        gauge("suite_start_timestamp_seconds", "Start of the latest execution.", None, started);
+        gauge(
+            "suite_success",
+            "Whether all cells are green.",
+            None,
+            vec![("", night.status().is_green().into())],
+        );
+        let cells = Status::ALL.map(|status| (status.as_str(), night.count(status) as f64));
+        gauge("suite_cells", "Cells by status.", Some("status"), cells.into());
+        let findings =
+            [State::New, State::Regressed, State::SeenBefore, State::Gone].map(|state| {
+                (state.as_str(), self.findings.iter().filter(|f| f.state == state).count() as f64)
+            });
+        gauge("suite_findings", "Findings by state.", Some("state"), findings.into());
+        let green = night.cells.iter().map(|cell| (&*cell.name, cell.status.is_green().into()));
+        gauge("cell_success", "Whether the cell is green.", Some("cell"), green.collect());
+        let mut per_cell = |name, help, value: fn(&RunSummary) -> Option<f64>| {
+            let samples = night
+                .cells
+                .iter()
+                .filter_map(|cell| Some((&*cell.name, value(cell.runs.last()?)?)));
+            gauge(name, help, Some("cell"), samples.collect());
+        };
+        per_cell(
+            "cell_availability_ratio",
+            "Fraction of the run in which writes were served.",
+            |run| run.availability,
+        );
+        per_cell("cell_failover_seconds", "Longest failover.", |run| run.failover_seconds);
+        per_cell("cell_lost_writes", "Acknowledged writes that were lost.", |run| {
+            Some(run.lost_writes? as f64)
+        });
+        text + "# EOF\n"
+    }
+
+    /// Describes the changes since the previous night, escaped for Slack, if there are any.
+    pub fn notification(&self) -> Option<String> {
+        let findings = self.findings.iter().filter(|finding| finding.changed);
+        let mut lines: Vec<_> =
+            findings.map(|f| format!("{}: {}", f.state.as_str(), f.sentence())).collect();
+        // An intermittent known issue is not news.
+        let cells = self
+            .changed_cells()
+            .filter(|(cell, before)| !(cell.status.is_green() && before.is_green()));
+        lines.extend(cells.map(|(cell, _)| {
+            format!("{} is now {}: {}", cell.name, cell.status.as_str(), cell.detail)
+        }));
+        if lines.len() > CHANGES_MAX {
+            let more = lines.split_off(CHANGES_MAX).len();
+            lines.push(format!("and {more} more"));
+        }
+        let text = format!(
+            "deposed {} ({} UTC)\n• {}",
+            self.headline(),
+            self.latest.date(),
+            lines.join("\n• ")
+        );
+        (!lines.is_empty())
+            .then(|| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"))
+    }
+}

@@ -1,0 +1,79 @@
+//! Runs a deposed command in a child process. One process can host only one lab, so every command
+//! that makes several runs goes through here.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde::{Deserialize, Serialize};
+
+use crate::interrupt::Urgency;
+
+/// The time that a child gets to react to a signal before the next, stronger one is sent.
+pub(crate) const GRACE: Duration = Duration::from_secs(60);
+
+/// The path of this program. It is read once, because it gains a suffix if the file is replaced.
+pub(crate) static PROGRAM: LazyLock<PathBuf> =
+    LazyLock::new(|| std::env::current_exe().unwrap_or_else(|_| "/proc/self/exe".into()));
+
+/// The way in which a child process ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Exit {
+    /// It exited by itself with this code.
+    Code(u8),
+    /// A signal from elsewhere killed it.
+    Killed,
+    /// It exceeded its timeout.
+    TimedOut,
+    /// The parent was interrupted and stopped it.
+    Stopped,
+}
+
+/// Runs deposed with `args`, appends its output to `log`, and waits for it.
+///
+/// After `timeout`, or as `urgency` rises, the child is asked to stop, then to only heal, and is
+/// finally killed. It is also asked to stop if this process dies.
+pub(crate) fn run(
+    args: &[impl AsRef<OsStr>],
+    log: &Path,
+    timeout: Duration,
+    urgency: impl Fn() -> Urgency,
+) -> io::Result<Exit> {
+    let log = File::options().create(true).append(true).open(log)?;
+    let mut command = Command::new(&*PROGRAM);
+    command.args(args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    // In our process group, the child would get Ctrl-C from both the terminal and us.
+    command.process_group(0);
+    // SAFETY: the closure makes one system call and does not allocate.
+    #[expect(unsafe_code, reason = "the parent-death signal must be set between fork and exec")]
+    unsafe {
+        command.pre_exec(|| match libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM) {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        });
+    }
+    let mut child = command.spawn()?;
+    let (mut deadline, mut signals, mut cause) = (Instant::now() + timeout, 0, None);
+    loop {
+        if let Some(status) = child.try_wait()? {
+            let own = status.code().map_or(Exit::Killed, |code| Exit::Code(code as u8));
+            return Ok(cause.unwrap_or(own));
+        }
+        let interrupted = urgency() as u32 > signals;
+        if interrupted || Instant::now() >= deadline {
+            cause.get_or_insert(if interrupted { Exit::Stopped } else { Exit::TimedOut });
+            let signal = if signals < 2 { Signal::SIGTERM } else { Signal::SIGKILL };
+            kill(Pid::from_raw(child.id() as i32), signal)?;
+            (deadline, signals) = (Instant::now() + GRACE.min(timeout), signals + 1);
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}

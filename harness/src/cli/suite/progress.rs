@@ -1,0 +1,78 @@
+//! Shows a suite's progress by watching its directory, which works for every executor.
+
+use std::thread;
+use std::time::Duration;
+
+use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
+
+use crate::cli::note;
+use crate::suite::dir::SuiteDir;
+use crate::suite::manifest::Cell;
+
+/// A line for each finished cell and, on a terminal, a bar with the remaining time.
+pub(super) struct Progress<'a> {
+    dir: &'a SuiteDir,
+    bar: ProgressBar,
+}
+
+impl<'a> Progress<'a> {
+    pub(super) fn new(dir: &'a SuiteDir) -> Self {
+        let style = ProgressStyle::with_template(" {bar:24} {pos}/{len} {wide_msg}")
+            .expect("the template is valid");
+        Self {
+            dir,
+            bar: ProgressBar::new(dir.manifest.own_cells().count() as u64).with_style(style),
+        }
+    }
+
+    pub(super) fn note(&self, line: &str) {
+        self.bar.suspend(|| note(&line.replace(char::is_control, " ")));
+    }
+
+    /// Runs `work` on another thread and reports on the cells until it returns.
+    pub(super) fn show_while<T: Send>(&self, jobs: usize, work: impl FnOnce() -> T + Send) -> T {
+        let (dir, bar) = (self.dir, &self.bar);
+        let (mut pending, total) = (dir.pending(), dir.manifest.own_cells().count());
+        bar.set_position((total - pending.len()) as u64);
+        self.note(&format!("running {} of {total} cells in {}", pending.len(), dir.path.display()));
+        let estimate = |cells: &[&Cell]| cells.iter().map(|cell| cell.estimate()).sum::<Duration>();
+        let planned = estimate(&pending);
+        let mut expected_end = planned / jobs as u32;
+        thread::scope(|scope| {
+            let (work, mut ended) = (scope.spawn(work), false);
+            while !ended {
+                thread::sleep(Duration::from_millis(500));
+                ended = work.is_finished();
+                let (mut running, before) = (Vec::new(), pending.len());
+                pending.retain(|cell| {
+                    if dir.is_running(cell) {
+                        running.push(cell.name.as_str());
+                        return true;
+                    }
+                    let state = dir.evaluate(cell);
+                    if state.finished {
+                        bar.inc(1);
+                        self.note(&format!(
+                            "{}/{total} {} {}: {}",
+                            bar.position(),
+                            state.status.as_str(),
+                            cell.name,
+                            state.detail
+                        ));
+                    }
+                    !state.finished
+                });
+                if pending.len() < before {
+                    // Extrapolate, counting the cells of the other jobs as half done.
+                    let in_progress = estimate(&pending[..running.len().saturating_sub(1)]) / 2;
+                    let done = planned - estimate(&pending) + in_progress;
+                    expected_end = bar.elapsed().mul_f64(planned.div_duration_f64(done));
+                }
+                let left = HumanDuration(expected_end.saturating_sub(bar.elapsed()));
+                bar.set_message(format!("about {left} left  {}", running.join(" ")));
+            }
+            bar.finish_and_clear();
+            work.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+}

@@ -1,0 +1,163 @@
+//! Plans a suite with the parser of `deposed run`, and selects and lists its cells.
+
+use std::num::NonZeroU16;
+use std::path::PathBuf;
+
+use anyhow::anyhow;
+use clap::Parser;
+use deposed_core::plan::ClusterPlan;
+use deposed_report::dashboard::text_table;
+
+use crate::cli::out;
+use crate::cli::plan_args::PlanArgs;
+use crate::cli::runs::{Format, print_json};
+use crate::cluster::inventory::{ClusterArgs, Environment};
+use crate::plan::{self, Consent, Plan};
+use crate::run_dir::RESULTS;
+use crate::suite::file::SuiteFile;
+use crate::suite::manifest::Manifest;
+use crate::{Failure, Registry, exit};
+
+/// The flags that decide which cells are planned, and whether they are valid.
+#[derive(Debug, clap::Args)]
+pub(super) struct SelectArgs {
+    /// Only cells with this word in their name, system or labels; `breaks` selects those that must find an anomaly, `holds` the others
+    #[arg(long, value_name = "WORD", value_delimiter = ',')]
+    only: Vec<String>,
+    /// Only every Nth cell, starting with the Ith; combine the results with `deposed suite merge`
+    #[arg(long, value_name = "I/N", value_parser = shard)]
+    pub(super) shard: Option<(usize, usize)>,
+    /// Number of random seeds for the cells that do not set their own
+    #[arg(long, value_name = "N")]
+    pub(super) seeds: Option<NonZeroU16>,
+    /// File of findings that are reported but do not fail the suite [default: the suite's]
+    #[arg(long, value_name = "FILE")]
+    known_issues: Option<PathBuf>,
+    /// Run on this cluster instead of in labs. Repeat it for a pool; each runs one cell at a time
+    #[arg(long, value_name = "FILE", env = "DEPOSED_CLUSTER")]
+    pub(super) cluster: Vec<PathBuf>,
+    /// Allow deleting or corrupting data directories that deposed did not create
+    #[arg(long)]
+    pub(super) allow_data_loss: bool,
+}
+
+/// The arguments of `deposed run` that a suite file may set. Consent and clusters are not among them.
+#[derive(Parser)]
+#[command(no_binary_name = true, disable_help_flag = true)]
+struct CellArgs {
+    system: String,
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=i64::from(deposed_lab::MAX_NODES)))]
+    lab_nodes: Option<u8>,
+    #[command(flatten)]
+    overrides: PlanArgs,
+}
+
+impl SelectArgs {
+    /// Validates every cell against every cluster, and returns the selected ones.
+    pub(super) fn plan(
+        &self,
+        mut file: SuiteFile,
+        registry: &Registry,
+    ) -> Result<Manifest, Failure> {
+        file.defaults
+            .extend(self.seeds.map(|count| ("seeds".into(), i64::from(count.get()).into())));
+        if let Some(path) = &self.known_issues {
+            file.known_issues = Some(std::path::absolute(path).map_err(Failure::usage)?);
+        }
+        let mut clusters = Vec::new();
+        for path in &self.cluster {
+            let args = ClusterArgs { cluster: Some(path.clone()), ..ClusterArgs::default() };
+            let inventory = args.inventory(&Environment::here()).map_err(Failure::usage)?;
+            let nodes = inventory.nodes.into_iter().map(|spec| spec.node).collect();
+            clusters.push(ClusterPlan { origin: args.origin(), nodes, ..ClusterPlan::default() });
+        }
+        let mut manifest = file.plan(&|args| {
+            self.validate(args, &clusters, registry).map_err(|error| error.to_string())
+        })?;
+        let unmatched =
+            self.only.iter().find(|word| !manifest.cells.iter().any(|cell| cell.matches(word)));
+        if let Some(word) = unmatched {
+            return Err(Failure::nothing_selected(anyhow!(
+                "no cell matches --only {word}: `deposed suite list` shows the cells"
+            )));
+        }
+        manifest
+            .cells
+            .retain(|cell| self.only.is_empty() || self.only.iter().any(|word| cell.matches(word)));
+        manifest.shard = self.shard;
+        if manifest.own_cells().next().is_none() {
+            return Err(Failure::nothing_selected(anyhow!(
+                "nothing to run: {} has {} cells",
+                file.name,
+                manifest.cells.len()
+            )));
+        }
+        Ok(manifest)
+    }
+
+    fn validate(
+        &self,
+        args: &[String],
+        clusters: &[ClusterPlan],
+        registry: &Registry,
+    ) -> Result<Plan, Failure> {
+        let args = CellArgs::try_parse_from(args).map_err(|error| {
+            let text = error
+                .to_string()
+                .replace("error: ", "")
+                .replace("argument", "key")
+                .replace("'--", "'");
+            let lines = text.lines().map(str::trim).take_while(|line| !line.starts_with("Usage"));
+            let lines: Vec<_> = lines
+                .filter(|line| !line.is_empty() && !line.starts_with("tip: to pass"))
+                .collect();
+            Failure::usage(anyhow!(lines.join("; ")))
+        })?;
+        let mut plan = Plan::new(args.system, 0);
+        args.overrides.apply(&mut plan, RESULTS.as_ref())?;
+        let consent = Consent { install: true, data_loss: self.allow_data_loss };
+        let on = |cluster: &ClusterPlan| {
+            plan::validate(Plan { cluster: cluster.clone(), ..plan.clone() }, registry, consent)
+        };
+        for cluster in clusters.iter().skip(1) {
+            on(cluster)?;
+        }
+        let lab = args.lab_nodes.map(plan::embedded_lab).unwrap_or_default();
+        Ok(on(clusters.first().unwrap_or(&lab))?.plan)
+    }
+
+    pub(super) fn list(
+        &self,
+        file: SuiteFile,
+        format: Format,
+        registry: &Registry,
+    ) -> Result<u8, Failure> {
+        let manifest = self.plan(file, registry)?;
+        let cells: Vec<_> = manifest.own_cells().collect();
+        if format == Format::Json {
+            return print_json(&cells);
+        }
+        let mut rows = vec![["cell", "expected", "deposed run"].map(String::from).to_vec()];
+        rows.extend(
+            cells
+                .iter()
+                .map(|cell| vec![cell.name.clone(), cell.expect.describe(), cell.args.join(" ")]),
+        );
+        let minutes = cells.iter().map(|cell| cell.estimate().as_secs()).sum::<u64>().div_ceil(60);
+        out(&format!(
+            "{}\n {} cells, about {minutes} min with one job\n",
+            text_table(&rows),
+            cells.len()
+        ))?;
+        Ok(exit::VALID)
+    }
+}
+
+fn shard(text: &str) -> Result<(usize, usize), &'static str> {
+    let parsed = text
+        .split_once('/')
+        .and_then(|(number, count)| number.parse().ok().zip(count.parse().ok()));
+    parsed
+        .filter(|(number, count)| (1..=*count).contains(number))
+        .ok_or("expected I/N with I from 1 to N, such as 2/4")
+}

@@ -1,0 +1,258 @@
+//! The directory of one execution of a suite: `results/suites/<name>/<UTC time>-<id>/`.
+//!
+//! Attempt `N` at a cell has its output in `cells/<cell>/N.log`, its run directory in `N/`, and,
+//! once it has ended, its record in `N.json`.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::anyhow;
+use deposed_report::dashboard::{CellResult, Night, Status};
+use serde::Serialize;
+
+use super::attempt::{Attempt, summarize};
+use super::expectation::Evaluation;
+use super::manifest::{Cell, Manifest, slug};
+use crate::child::Exit;
+use crate::run_dir::{io_failure, link_latest, read_json, write_atomically};
+use crate::{Failure, exit};
+
+/// The directory below the results directory that holds all suites.
+pub(crate) const SUITES_DIR: &str = "suites";
+const MANIFEST: &str = "suite.json";
+
+/// One execution of a suite on disk.
+#[derive(Debug)]
+pub(crate) struct SuiteDir {
+    pub(crate) path: PathBuf,
+    pub(crate) manifest: Manifest,
+}
+
+impl SuiteDir {
+    /// Writes the manifest into a new directory below `results`.
+    pub(crate) fn create(results: &Path, manifest: Manifest) -> Result<Self, Failure> {
+        let parent = results.join(SUITES_DIR).join(slug(&manifest.name));
+        let name =
+            format!("{}-{}", manifest.started.format("%Y-%m-%dT%H-%M-%SZ"), slug(&manifest.id));
+        let path = parent.join(&name);
+        fs::create_dir_all(&path).map_err(io_failure("create", &path))?;
+        write_json(&path.join(MANIFEST), &manifest)?;
+        link_latest(&parent, name.as_ref())?;
+        Self::open(&path)
+    }
+
+    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
+        let manifest = read_json(&path.join(MANIFEST))?;
+        Ok(Self { manifest, path: path.canonicalize().map_err(io_failure("open", path))? })
+    }
+
+    /// Finds the executions at or below `root`, oldest first. Unreadable ones are passed to `warn`.
+    pub(crate) fn all(root: &Path, warn: &dyn Fn(&str)) -> Vec<Self> {
+        if root.join(MANIFEST).is_file() {
+            return Self::open(root)
+                .inspect_err(|error| warn(&format!("skipped: {error}")))
+                .into_iter()
+                .collect();
+        }
+        let entries = fs::read_dir(root).into_iter().flatten().flatten();
+        let dirs = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        // CI artifacts turn the link `latest` into a copy.
+        let dirs = dirs.filter(|entry| entry.file_name() != "latest");
+        let mut all: Vec<_> = dirs.flat_map(|entry| Self::all(&entry.path(), warn)).collect();
+        all.sort_by_key(|dir| dir.manifest.started);
+        all
+    }
+
+    /// Copies shards into one execution below `results`. Cells of missing shards are not run.
+    pub(crate) fn merge(results: &Path, shards: &[Self]) -> Result<Self, Failure> {
+        let Some(first) =
+            shards.iter().map(|shard| &shard.manifest).min_by_key(|manifest| manifest.started)
+        else {
+            return Err(Failure::nothing_selected(anyhow!(
+                "found no results of `deposed suite run --shard` there"
+            )));
+        };
+        let outline = |manifest: &Manifest| {
+            let cells = manifest
+                .cells
+                .iter()
+                .map(|c| (c.number, c.name.clone(), c.subject.clone(), c.expect.clone()));
+            (
+                manifest.name.clone(),
+                manifest.shard.map(|(_, count)| count),
+                cells.collect::<Vec<_>>(),
+            )
+        };
+        for (index, Self { path, manifest }) in shards.iter().enumerate() {
+            let repeated =
+                shards[..index].iter().any(|other| other.manifest.shard == manifest.shard);
+            if repeated || outline(manifest) != outline(first) {
+                let problem =
+                    if repeated { "repeats a shard" } else { "is a shard of a different suite" };
+                return Err(Failure::usage(anyhow!(
+                    "{} {problem}: pass each shard of one execution once",
+                    path.display()
+                )));
+            }
+        }
+        let merged = Self::create(
+            results,
+            Manifest { id: format!("{}-merged", first.id), shard: None, ..first.clone() },
+        )?;
+        for shard in shards {
+            for cell in shard.manifest.own_cells() {
+                let (from, to) = (shard.cell_dir(cell), merged.cell_dir(cell));
+                // A repeated merge only adds the cells that were missing.
+                if from.exists() && !to.exists() {
+                    let partial = to.with_extension("partial");
+                    copy_tree(&from, &partial)
+                        .and_then(|()| fs::rename(&partial, &to))
+                        .map_err(io_failure("copy", &from))?;
+                }
+            }
+        }
+        Ok(merged)
+    }
+
+    /// Locks the execution against a second coordinator until the file is closed.
+    pub(crate) fn lock(&self) -> Result<File, Failure> {
+        let busy = || Failure::infrastructure(anyhow!("{} is still running", self.path.display()));
+        try_lock(&self.path.join(".lock"))?.ok_or_else(busy)
+    }
+
+    pub(super) fn cell_dir(&self, cell: &Cell) -> PathBuf {
+        self.path.join(format!("cells/{:03}-{}", cell.number, slug(&cell.name)))
+    }
+
+    /// The run directories of the attempts that were started.
+    pub(super) fn run_dirs(&self, cell: &Cell) -> Vec<PathBuf> {
+        let dir = self.cell_dir(cell);
+        let started = |run: &PathBuf| {
+            run.with_extension("log").exists() || run.with_extension("json").exists()
+        };
+        (1..).map(|number| dir.join(number.to_string())).take_while(started).collect()
+    }
+
+    fn attempts(&self, cell: &Cell) -> Vec<Attempt> {
+        let read = |run_dir: &PathBuf| {
+            let mut attempt: Attempt =
+                read_json(&run_dir.with_extension("json")).unwrap_or_default();
+            attempt.run = summarize(run_dir).map(|(_, summary)| summary).or(attempt.run);
+            attempt
+        };
+        self.run_dirs(cell).iter().map(read).collect()
+    }
+
+    /// Whether the cell's latest attempt has not been recorded as ended.
+    pub(crate) fn is_running(&self, cell: &Cell) -> bool {
+        self.run_dirs(cell).last().is_some_and(|run| !run.with_extension("json").exists())
+    }
+
+    pub(crate) fn evaluate(&self, cell: &Cell) -> Evaluation {
+        self.evaluate_attempts(cell, &self.attempts(cell))
+    }
+
+    fn evaluate_attempts(&self, cell: &Cell, attempts: &[Attempt]) -> Evaluation {
+        cell.expect.evaluate(attempts, self.manifest.retries, |anomaly, run| {
+            self.manifest
+                .known_issues
+                .iter()
+                .any(|issue| issue.covers(&cell.subject, anomaly, run.version.as_deref()))
+        })
+    }
+
+    /// The cells that need another attempt.
+    pub(crate) fn pending(&self) -> Vec<&Cell> {
+        self.manifest.own_cells().filter(|cell| !self.evaluate(cell).finished).collect()
+    }
+
+    /// The exit code for the worst cell.
+    pub(crate) fn exit_code(&self) -> u8 {
+        let is_bug = |attempt: Attempt| attempt.exit == Some(Exit::Code(exit::BUG));
+        match self.night().status() {
+            Status::Passed | Status::Known => exit::VALID,
+            Status::Failed | Status::Missed => exit::INVALID,
+            Status::Unknown | Status::NotRun => exit::UNKNOWN,
+            Status::Error
+                if self.manifest.own_cells().flat_map(|cell| self.attempts(cell)).any(is_bug) =>
+            {
+                exit::BUG
+            }
+            Status::Error => exit::INFRASTRUCTURE,
+        }
+    }
+
+    /// Collects the results of all cells.
+    pub(crate) fn night(&self) -> Night {
+        let Manifest { name, started, known_issues, .. } = &self.manifest;
+        let path =
+            format!("{SUITES_DIR}/{name}/{}", self.path.file_name().unwrap_or_default().display());
+        let result = |cell: &Cell| {
+            let attempts = self.attempts(cell);
+            let Evaluation { status, detail, unexpected, .. } =
+                self.evaluate_attempts(cell, &attempts);
+            let last = self.cell_dir(cell).join(attempts.len().to_string());
+            let file = [last.join("report.html"), last.with_extension("log")]
+                .into_iter()
+                .find(|file| file.exists());
+            let link = file.and_then(|file| {
+                Some(format!("{path}/{}", file.strip_prefix(&self.path).ok()?.display()))
+            });
+            let Cell { name, about, labels, subject, .. } = cell.clone();
+            CellResult {
+                name,
+                about,
+                labels,
+                subject,
+                status,
+                detail,
+                unexpected,
+                link,
+                attempts: attempts.len(),
+                runs: attempts.into_iter().filter_map(|attempt| attempt.run).collect(),
+            }
+        };
+        let cells = self.manifest.own_cells().map(result).collect();
+        Night {
+            suite: name.clone(),
+            path,
+            started: *started,
+            cells,
+            known_issues: known_issues.clone(),
+        }
+    }
+}
+
+/// Takes an exclusive lock on a file, or returns `None` if it is held.
+pub(super) fn try_lock(path: &Path) -> Result<Option<File>, Failure> {
+    let file = File::create(path).map_err(io_failure("create", path))?;
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(error)) => Err(io_failure("lock", path)(error)),
+    }
+}
+
+pub(super) fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    write_atomically(path, |file| file.write_all(text.as_bytes()))
+        .map_err(io_failure("write", path))
+}
+
+pub(super) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
+    write(path, &(serde_json::to_string_pretty(value).map_err(Failure::bug)? + "\n"))
+}
+
+fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (kind, target) = (entry.file_type()?, to.join(entry.file_name()));
+        if kind.is_dir() {
+            copy_tree(&entry.path(), &target)?;
+        } else if kind.is_file() {
+            fs::copy(entry.path(), target)?;
+        }
+    }
+    Ok(())
+}

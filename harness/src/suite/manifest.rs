@@ -1,0 +1,94 @@
+//! `suite.json`: the planned cells of one execution of a suite.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use deposed_report::dashboard::{KnownIssue, Subject};
+use serde::{Deserialize, Serialize};
+
+use super::expectation::Expectation;
+
+/// The plan of one execution. It never changes once it is written.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    pub(crate) name: String,
+    pub(crate) id: String,
+    pub(crate) started: DateTime<Utc>,
+    #[serde(with = "humantime_serde")]
+    pub(crate) budget: Option<Duration>,
+    /// The number of infrastructure failures after which a cell is still tried again.
+    pub(crate) retries: u32,
+    pub(crate) known_issues: Vec<KnownIssue>,
+    /// The 1-based number of this shard, and the number of shards.
+    pub(crate) shard: Option<(usize, usize)>,
+    /// The cells of all shards, so that a merge notices a missing shard.
+    pub(crate) cells: Vec<Cell>,
+}
+
+impl Manifest {
+    /// The cells of this shard.
+    pub(crate) fn own_cells(&self) -> impl Iterator<Item = &Cell> {
+        let (number, count) = self.shard.unwrap_or((1, 1));
+        self.cells.iter().skip(number - 1).step_by(count)
+    }
+}
+
+/// One configuration with one seed, and the result expected of it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Cell {
+    /// The 1-based position in the expanded suite file.
+    pub(crate) number: usize,
+    pub(crate) name: String,
+    pub(crate) about: String,
+    pub(crate) labels: Vec<(String, String)>,
+    pub(crate) subject: Subject,
+    /// The arguments of `deposed run`. `${NAME}` is not yet expanded, so they hold no secrets.
+    pub(crate) args: Vec<String>,
+    pub(crate) seed: u64,
+    pub(crate) expect: Expectation,
+    /// The duration of the workload.
+    #[serde(with = "humantime_serde")]
+    pub(crate) time: Duration,
+    /// The time after which an attempt counts as hung.
+    #[serde(with = "humantime_serde")]
+    pub(crate) timeout: Duration,
+}
+
+impl Cell {
+    /// The expected duration of one attempt, including setup and checking.
+    pub(crate) fn estimate(&self) -> Duration {
+        self.time + Duration::from_secs(15)
+    }
+
+    /// Whether `--only WORD` selects the cell.
+    pub(crate) fn matches(&self, word: &str) -> bool {
+        word == if self.expect.finds.is_empty() { "holds" } else { "breaks" }
+            || word == self.subject.system
+            || self.name.contains(word)
+            || self.labels.iter().any(|(_, value)| value.contains(word))
+    }
+}
+
+/// Replaces each `${NAME}` with the value of that environment variable.
+pub(super) fn expand_variables(args: &[String]) -> Result<Vec<String>, String> {
+    let expand = |arg: &String| {
+        let mut parts = arg.split("${");
+        let mut text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (name, rest) = part.split_once('}').ok_or("`${` has no closing brace")?;
+            text += &std::env::var(name)
+                .map_err(|_| format!("the environment variable {name} is not set"))?;
+            text += rest;
+        }
+        Ok(text)
+    };
+    args.iter().map(expand).collect()
+}
+
+/// Reduces a name to characters that are safe in paths and URLs.
+pub(crate) fn slug(name: &str) -> String {
+    name.chars()
+        .take(100)
+        .map(|c| if c.is_ascii_alphanumeric() || c == '_' { c } else { '-' })
+        .collect()
+}

@@ -1,0 +1,198 @@
+//! Makes attempts at cells until they are finished, each attempt in its own process.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::anyhow;
+use chrono::{DateTime, Utc};
+use deposed_report::Ending;
+use serde::{Deserialize, Serialize};
+
+use super::attempt::{Attempt, summarize};
+use super::dir::{SuiteDir, try_lock, write_json};
+use super::manifest::{Cell, expand_variables};
+use crate::child::{self, Exit, GRACE};
+use crate::interrupt::{Interrupt, Urgency};
+use crate::run_dir::{RunDir, io_failure};
+use crate::{Failure, exit};
+
+/// The settings of one invocation. They include the user's consent, so they are not in the manifest.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// The pool of cluster files. If it is empty, each attempt starts a lab.
+    pub(crate) clusters: Vec<PathBuf>,
+    /// Flags added to every run.
+    pub(crate) run_flags: Vec<String>,
+    /// The end of the time budget.
+    pub(crate) deadline: Option<DateTime<Utc>>,
+    pub(crate) min_free_bytes: u64,
+}
+
+/// The context in which cells are executed.
+pub(crate) struct Worker<'a> {
+    pub(crate) dir: &'a SuiteDir,
+    pub(crate) settings: &'a Settings,
+    pub(crate) interrupt: &'a Interrupt,
+    pub(crate) warn: &'a (dyn Fn(&str) + Sync),
+}
+
+impl Worker<'_> {
+    /// Runs the pending cells on this machine, `jobs` at a time.
+    pub(crate) fn run_locally(&self, jobs: usize) {
+        let (pending, next) = (self.dir.pending(), AtomicUsize::new(0));
+        thread::scope(|scope| {
+            for _ in 0..jobs {
+                scope.spawn(|| {
+                    while let Some(cell) = pending.get(next.fetch_add(1, Ordering::Relaxed)) {
+                        if let Err(error) = self.run_cell(cell) {
+                            (self.warn)(&format!("{}: {error}", cell.name));
+                        }
+                    }
+                });
+            }
+        });
+    }
+
+    /// Makes attempts until the cell is finished or the suite has to stop.
+    pub(crate) fn run_cell(&self, cell: &Cell) -> Result<(), Failure> {
+        if !self.may_start(cell) {
+            return Ok(());
+        }
+        let cell_dir = self.dir.cell_dir(cell);
+        fs::create_dir_all(&cell_dir).map_err(io_failure("create", &cell_dir))?;
+        // Slurm requeues the job of an unreachable machine, where the old worker may still be running.
+        let Some(_lock) = self.wait_for(|| try_lock(&cell_dir.join(".lock")))? else {
+            return Ok(());
+        };
+        if let Some(orphan) = self.dir.run_dirs(cell).last().filter(|_| self.dir.is_running(cell)) {
+            // The run of a killed worker heals and checks before it exits.
+            let end = Instant::now() + 2 * GRACE;
+            let has_exited = || RunDir::open(orphan).is_none_or(|run| run.lock().is_ok());
+            self.wait_for(|| Ok((has_exited() || Instant::now() > end).then_some(())))?;
+            self.record(cell, orphan, None)?;
+        }
+        let mut failed_clusters = Vec::new();
+        loop {
+            let state = self.dir.evaluate(cell);
+            if state.finished {
+                return Ok(());
+            }
+            let backoff = Instant::now() + Duration::from_secs(5) * state.failures.min(5).pow(2);
+            self.wait_for(|| Ok((Instant::now() >= backoff).then_some(())))?;
+            let cluster = self.lease_cluster(&failed_clusters)?;
+            if !self.may_start(cell) || cluster.is_none() != self.settings.clusters.is_empty() {
+                return Ok(());
+            }
+            let run_dir = cell_dir.join((self.dir.run_dirs(cell).len() + 1).to_string());
+            // The stride keeps the trials of cells with consecutive seeds apart.
+            let seed = cell.seed.wrapping_add(1000 * u64::from(state.trials));
+            let mut args = vec!["run".to_owned()];
+            args.extend(
+                expand_variables(&cell.args).map_err(|error| Failure::usage(anyhow!(error)))?,
+            );
+            args.extend([format!("--seed={seed}"), format!("--run-dir={}", run_dir.display())]);
+            args.extend(cluster.iter().map(|(file, _)| format!("--cluster={}", file.display())));
+            args.extend(self.settings.run_flags.iter().cloned());
+            let exit = self.spawn(cell, &args, &run_dir)?;
+            self.record(cell, &run_dir, Some(exit))?;
+            if !matches!(exit, Exit::Code(..=exit::UNKNOWN)) {
+                failed_clusters.extend(cluster.map(|(file, _)| file));
+            }
+        }
+    }
+
+    fn spawn(&self, cell: &Cell, args: &[String], run_dir: &Path) -> Result<Exit, Failure> {
+        child::run(args, &run_dir.with_extension("log"), cell.timeout, || self.urgency())
+            .map_err(io_failure("start deposed for", run_dir))
+    }
+
+    /// Writes the record of an attempt that has ended.
+    fn record(&self, cell: &Cell, run_dir: &Path, exit: Option<Exit>) -> Result<(), Failure> {
+        let run = RunDir::open(run_dir);
+        let error = match run.as_ref().and_then(|run| run.record().ok()).map(|record| record.ending)
+        {
+            Some(
+                Ending::Infrastructure { reason }
+                | Ending::Client { reason }
+                | Ending::Bug { reason },
+            ) => reason,
+            _ if matches!(exit, Some(Exit::Code(..=exit::UNKNOWN))) => String::new(),
+            _ => {
+                let log = fs::read_to_string(run_dir.with_extension("log")).unwrap_or_default();
+                let message = log.lines().rev().find_map(|line| line.strip_prefix("deposed: "));
+                message.unwrap_or("the run failed: see its log").into()
+            }
+        };
+        // The history of a run that was killed may still show a violation.
+        if run.is_some_and(|run| run.history().exists()) && summarize(run_dir).is_none() {
+            if self.urgency() != Urgency::None {
+                return Ok(());
+            }
+            self.spawn(cell, &["check".into(), run_dir.display().to_string()], run_dir)?;
+        }
+        let (error, run) =
+            (error.chars().take(300).collect(), summarize(run_dir).map(|(_, summary)| summary));
+        write_json(&run_dir.with_extension("json"), &Attempt { exit, error, run })
+    }
+
+    /// Waits for a free cluster, avoiding those on which the cell has failed unless that is all of them.
+    fn lease_cluster(&self, failed: &[&PathBuf]) -> Result<Option<(&PathBuf, File)>, Failure> {
+        let pool = &self.settings.clusters;
+        if pool.is_empty() {
+            return Ok(None);
+        }
+        let all_failed = pool.iter().all(|file| failed.contains(&file));
+        self.wait_for(|| {
+            for (index, file) in
+                pool.iter().enumerate().filter(|(_, file)| all_failed || !failed.contains(file))
+            {
+                if let Some(lock) = try_lock(&self.dir.path.join(format!(".cluster-{index}.lock")))?
+                {
+                    return Ok(Some((file, lock)));
+                }
+            }
+            Ok(None)
+        })
+    }
+
+    /// Polls until there is a value, or returns `None` if the suite has to stop.
+    fn wait_for<T>(
+        &self,
+        poll: impl Fn() -> Result<Option<T>, Failure>,
+    ) -> Result<Option<T>, Failure> {
+        while self.urgency() == Urgency::None {
+            if let Some(value) = poll()? {
+                return Ok(Some(value));
+            }
+            thread::sleep(Duration::from_millis(200));
+        }
+        Ok(None)
+    }
+
+    /// Whether the suite is still going, and an attempt at the cell fits into the time budget.
+    pub(super) fn may_start(&self, cell: &Cell) -> bool {
+        self.urgency() == Urgency::None && self.has_time_for(cell.estimate())
+    }
+
+    pub(crate) fn has_time_for(&self, duration: Duration) -> bool {
+        self.settings.deadline.is_none_or(|deadline| Utc::now() + duration < deadline)
+    }
+
+    /// The urgency of stopping, because of a signal, the time budget or the disk.
+    pub(super) fn urgency(&self) -> Urgency {
+        let disk = nix::sys::statvfs::statvfs(&self.dir.path);
+        let free = disk
+            .map_or(u64::MAX, |disk| disk.blocks_available().saturating_mul(disk.fragment_size()));
+        if free < self.settings.min_free_bytes && self.interrupt.by().is_none() {
+            self.interrupt.raise("a nearly full disk (see `deposed prune` and --min-free)");
+        }
+        self.interrupt.urgency().max(if self.has_time_for(Duration::ZERO) {
+            Urgency::None
+        } else {
+            Urgency::Stop
+        })
+    }
+}

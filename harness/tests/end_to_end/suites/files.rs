@@ -1,0 +1,79 @@
+//! Validation of suite files, including the bundled and documented ones.
+
+use crate::sandbox::{Finished, Sandbox};
+
+#[test]
+fn the_bundled_suites_are_valid() {
+    let sandbox = Sandbox::new();
+    for (name, _) in deposed_workloads::SUITES {
+        sandbox.run(&format!("suite list {name}")).exits(0);
+    }
+    sandbox.run("protections --only nosuchcell").exits(4).prints(&["nosuchcell", "suite list"]);
+}
+
+#[test]
+fn the_documented_examples_are_valid() {
+    let sandbox = Sandbox::new();
+    let guide = include_str!("../../../docs/nightly.md");
+    let example = |name| {
+        std::fs::read_to_string(format!("{}/examples/nightly/{name}", env!("CARGO_MANIFEST_DIR")))
+            .unwrap()
+    };
+    for name in ["suite.toml", "known-issues.toml"] {
+        assert!(guide.contains(&example(name)), "the guide differs from {name}");
+        sandbox.write(name, &example(name));
+    }
+    let listed = sandbox.run("suite list suite.toml --output json").exits(0);
+    let cells: Vec<serde_json::Value> = serde_json::from_str(&listed.text).unwrap();
+    assert_eq!((cells.len(), &cells[3]["name"]), (13, &"etcd/3.4.16/register/kill,pause#2".into()));
+
+    let text =
+        [guide, &example("deposed-nightly.service"), &example("github-workflow.yml")].concat();
+    let command =
+        regex::Regex::new(r"(?m)(?:^|run: |bin/)(deposed (?:suite|runs|prune)[^#\n]*)").unwrap();
+    for found in command.captures_iter(&text.replace("${{ matrix.shard }}", "1")) {
+        deposed::cli::command().try_get_matches_from(found[1].split_whitespace()).unwrap();
+    }
+}
+
+#[test]
+fn all_errors_are_reported_before_anything_starts() {
+    let sandbox = Sandbox::new();
+    sandbox.write_suite(
+        "known-issues = 'nowhere.toml'
+        cells = [
+            { name = 'twice' }, { name = 'twice' }, { worklaod = 'lock' }, { faults = 'meteor' },
+            { matrix.set.reads = ['any', 'psychic'] }, { exclude = [{ faults = 'kill' }] },
+            { expect.within = 2 }, { allow-data-loss = true }, { set.port = '${NOT_SET}' },
+        ]",
+    );
+    sandbox.run("suite run s.toml").exits(64).prints(&[
+        "nowhere.toml",
+        "two cells are named twice",
+        "entry 3: unexpected key 'worklaod'",
+        "meteor",
+        "psychic",
+        "matches no combination",
+        "need `finds`",
+        "unexpected key 'allow-data-loss'",
+        "NOT_SET",
+    ]);
+    assert!(!sandbox.results().exists());
+}
+
+#[test]
+fn secrets_come_from_the_environment_and_are_not_stored() {
+    let sandbox = Sandbox::new();
+    let standby = include_str!("../../../../workloads/systems/standby.toml");
+    sandbox.write(
+        "store.toml",
+        &format!("{standby}\n[options.password]\nabout = 'unused'\ndefault = ''\n"),
+    );
+    sandbox.write_suite("cells = [{ system = 'store.toml', set.password = 'hunter22' }]");
+    sandbox.run("suite list s.toml").exits(64).prints(&["do not store secrets"]);
+    sandbox.write_suite("cells = [{ system = 'store.toml', set.password = '${PASSWORD}' }]");
+    Finished::of(sandbox.deposed("suite run s.toml").env("PASSWORD", "hunter22").output().unwrap())
+        .exits(0);
+    Finished::of(sandbox.command("grep".as_ref(), "-r hunter22 results").output().unwrap())
+        .exits(1);
+}

@@ -1,0 +1,79 @@
+//! The local executor: resumption, limits, failing cells, cluster pools and shards.
+
+use super::CANARY;
+use crate::lab::DetachedLab;
+use crate::sandbox::Sandbox;
+
+#[test]
+fn a_killed_suite_resumes_without_repeating_finished_cells() {
+    let sandbox = Sandbox::new();
+    sandbox.write_suite("cells = [{ name = 'a' }, { name = 'b', time = '5s' }]");
+    let mut suite = sandbox.start_until(sandbox.deposed("suite run s.toml"), "002-b");
+    sandbox.run("suite run s.toml --resume").exits(3).prints(&["still running"]);
+    suite.kill().unwrap();
+    suite.wait().unwrap();
+    sandbox.run("suite run s.toml --resume").exits(0);
+    assert_eq!(sandbox.cells(), ["a passed 1", "b passed 2"]);
+}
+
+#[test]
+fn a_suite_without_time_or_space_is_not_green() {
+    let sandbox = Sandbox::new();
+    sandbox.write_suite("cells = [{ name = 'a' }]");
+    sandbox.run("suite run s.toml --budget 1s").exits(2).prints(&["time budget", "1 not-run"]);
+    sandbox
+        .run("suite run s.toml --min-free 99999T")
+        .exits(3)
+        .prints(&["nearly full disk", "1 not-run"]);
+    assert!(std::fs::read_to_string(sandbox.night("junit.xml")).unwrap().contains("errors=\"1\""));
+}
+
+#[test]
+fn a_hung_cell_does_not_stop_the_others_and_a_passing_canary_fails_the_suite() {
+    let sandbox = Sandbox::new();
+    sandbox.write_suite(
+        "retries = 0
+        cells = [{ name = 'hung', time = '1h', timeout = '3s' }, { name = 'canary', expect.finds = ['stale-read'] }]",
+    );
+    sandbox
+        .run("suite run s.toml")
+        .exits(1)
+        .prints(&["exceeded its timeout", "did not find stale-read"]);
+    assert_eq!(sandbox.cells(), ["hung error 1", "canary missed 1"]);
+}
+
+#[test]
+fn a_cluster_runs_one_cell_at_a_time_and_a_retry_avoids_a_broken_one() {
+    let sandbox = Sandbox::new();
+    let lab = DetachedLab::new(&sandbox, "pool", 1);
+    let working = sandbox
+        .run(&format!("lab exec --name {} -- printenv DEPOSED_CLUSTER", lab.name))
+        .exits(0)
+        .text;
+    let text = std::fs::read_to_string(working.trim()).unwrap();
+    sandbox.write("broken.toml", &text.replace(&deposed_lab::node_v4(1).to_string(), "127.0.0.1"));
+    sandbox.write_suite("retries = 1\ncells = [{ seeds = 2 }]");
+    lab.run(&format!("suite run s.toml --cluster broken.toml --cluster {working}")).exits(0);
+    assert!(sandbox.cells().iter().any(|cell| cell.ends_with("passed 2")));
+}
+
+#[test]
+fn shards_merge_into_one_night_and_a_missing_shard_shows() {
+    let sandbox = Sandbox::new();
+    sandbox.write_suite(&format!("cells = [{{ name = 'a' }}, {CANARY}]"));
+    sandbox.run("suite run s.toml --shard 1/2 --results shards/1").exits(0);
+    sandbox.run("suite merge shards").exits(2);
+    assert_eq!(sandbox.cells(), ["a passed 1", "canary not-run 0"]);
+    sandbox.run("suite run s.toml --shard 2/2 --results shards/2").exits(0);
+    sandbox.run("suite merge shards shards/1").exits(64).prints(&["repeats a shard"]);
+    sandbox.run("suite merge shards").exits(0).prints(&["2 passed"]);
+    assert_eq!(sandbox.run("runs --workload register").text.lines().count(), 2);
+}
+
+#[test]
+fn protections_hold_and_break_as_expected() {
+    Sandbox::new()
+        .run("protections --only locks-token-pause --only mistake-last-token --seconds 8 --jobs 2")
+        .exits(0)
+        .prints(&["held", "broke as expected", "stale-token-accepted", "2 passed"]);
+}

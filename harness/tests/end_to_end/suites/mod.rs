@@ -1,0 +1,61 @@
+//! Suites: their files, their executors, and triage across nights.
+
+mod files;
+mod local;
+mod nights;
+mod slurm;
+
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use deposed_lab::packages::{self, Install, Requirement};
+use serde_json::Value;
+
+use crate::sandbox::Sandbox;
+
+/// A cell that must find the defect that it switches on.
+const CANARY: &str = "{ name = 'canary', workload = 'lock', set.mistake = 'shared-token', expect.finds = ['duplicate-token'], expect.within = 3 }";
+
+impl Sandbox {
+    /// Writes `s.toml`, whose cells default to the shortest useful run.
+    fn write_suite(&self, text: &str) {
+        let defaults =
+            "system = 'standby', lab-nodes = 1, faults = 'none', time = '2s', rate = 100";
+        self.write("s.toml", &format!("defaults = {{ {defaults} }}\n{text}"));
+    }
+
+    /// The path of a file in the suite's latest execution.
+    fn night(&self, file: &str) -> PathBuf {
+        self.results().join("suites/s/latest").join(file)
+    }
+
+    /// Describes each cell of the latest execution as `NAME STATUS ATTEMPTS`.
+    fn cells(&self) -> Vec<String> {
+        let night: Value =
+            serde_json::from_slice(&std::fs::read(self.night("summary.json")).unwrap()).unwrap();
+        let describe = |cell: &Value| {
+            format!("{} {} {}", cell["name"], cell["status"], cell["attempts"]).replace('"', "")
+        };
+        night["cells"].as_array().unwrap().iter().map(describe).collect()
+    }
+
+    /// Starts a suite and waits until a cell is recording its first attempt.
+    fn start_until(&self, mut suite: Command, cell: &str) -> Child {
+        let child = suite.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let history = self.night(&format!("cells/{cell}/1/history.jsonl"));
+        crate::waiting::within(Duration::from_secs(180), cell, || {
+            history.metadata().is_ok_and(|file| file.len() > 2000)
+        });
+        child
+    }
+}
+
+/// Installs the packages whose programs are missing.
+fn install(programs_and_packages: &[(&str, &str)]) {
+    let requirements: Vec<_> = programs_and_packages
+        .iter()
+        .map(|&(program, package)| Requirement::new(program, package))
+        .collect();
+    packages::ensure(&requirements, Install::Yes, None, &mut |_| {}).unwrap();
+}

@@ -1,0 +1,107 @@
+//! Consecutive executions of one suite: triage, notifications, metrics and retention.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::mpsc::{Receiver, channel};
+
+use serde_json::{Deserializer, Value};
+
+use super::install;
+use crate::sandbox::{Finished, Sandbox};
+
+/// Serves a webhook on the loopback interface. Returns its URL and the messages that it receives.
+fn webhook() -> (String, Receiver<String>) {
+    let (listener, (sender, messages)) = (TcpListener::bind("127.0.0.1:0").unwrap(), channel());
+    let url = format!("http://{}/hook", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mut request = BufReader::new(&stream);
+            (&mut request).lines().find(|line| line.as_ref().unwrap().is_empty());
+            let body: Value =
+                Deserializer::from_reader(request).into_iter().next().unwrap().unwrap();
+            sender.send(body["text"].as_str().unwrap().to_owned()).unwrap();
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+                .unwrap();
+        }
+    });
+    (url, messages)
+}
+
+#[test]
+fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning() {
+    let sandbox = Sandbox::new();
+    let (url, messages) = webhook();
+    let received = || messages.try_iter().collect::<Vec<_>>();
+    let night = |mistake: &str, flags: &str| {
+        sandbox.write_suite(&format!(r#"cells = [{{ name = 'a"\<b>', workload = 'lock', time = '3s', set.mistake = '{mistake}' }}]"#));
+        let mut suite = sandbox.deposed(&format!("suite run s.toml {flags}"));
+        suite.envs([
+            ("DEPOSED_WEBHOOK", &*url),
+            ("GITHUB_STEP_SUMMARY", "step.md"),
+            ("NO_PROXY", "127.0.0.1"),
+        ]);
+        Finished::of(suite.output().unwrap())
+    };
+    let summary = || fs::read_to_string(sandbox.night("summary.md")).unwrap();
+
+    night("none", "").exits(0);
+    assert_eq!(received(), [""; 0]);
+    night("shared-token", "").exits(1);
+    assert!(summary().contains("**new**: duplicate-token"), "{}", summary());
+    assert!(
+        matches!(&received()[..], [text] if text.contains("new: duplicate-token") && text.contains("&lt;b&gt;"))
+    );
+    night("shared-token", "").exits(1).prints(&["2 of 2 runs"]);
+    assert!(summary().contains("**seen before**: duplicate-token"), "{}", summary());
+    assert_eq!(received(), [""; 0]);
+
+    sandbox.write("known.toml", "[[issues]]\nsystem = 'standby'\nanomalies = ['duplicate-token']\nlink = 'BUG-7'\nreason = 'planted'");
+    night("shared-token", "--known-issues known.toml --webhook http://127.0.0.1:1")
+        .exits(0)
+        .prints(&["1 known", "BUG-7", "the webhook failed"]);
+    night("shared-token", "--resume").exits(0);
+    assert!(matches!(&received()[..], [text] if text.contains("is now known")));
+    assert!(fs::read_to_string(sandbox.dir.path().join("step.md")).unwrap().contains("BUG-7"));
+
+    install(&[("promtool", "prometheus")]);
+    let metrics = File::open(sandbox.night("metrics.prom")).unwrap();
+    Finished::of(
+        sandbox.command("promtool".as_ref(), "check metrics").stdin(metrics).output().unwrap(),
+    )
+    .exits(0);
+
+    let ids = |flags: &str| {
+        let runs: Vec<Value> =
+            serde_json::from_str(&sandbox.run(&format!("runs --output json {flags}")).text)
+                .unwrap();
+        runs.iter().map(|run| run["id"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    let evidence = ids("--verdict invalid --anomaly duplicate-token");
+    fs::create_dir(sandbox.results().join("notes")).unwrap();
+    let foreign = [
+        sandbox.write("results/notes/status", "mine"),
+        sandbox.write("results/notes/plan.json", "{}"),
+    ];
+    sandbox.run("prune --older-than 1d --max-size 1G --yes").exits(0);
+    sandbox
+        .run("prune --max-size 1K")
+        .exits(0)
+        .prints(&["evidence of a finding", "nothing was deleted"]);
+    let pin = sandbox.write("results/suites/.keep", "");
+    sandbox.run("prune --max-size 1K --yes").exits(0);
+    assert_eq!(ids("").len(), 4);
+    fs::remove_file(pin).unwrap();
+    sandbox.run("prune --older-than 1s --yes").exits(0);
+    assert_eq!(ids(""), [&*evidence[0], &evidence[2]]);
+    assert!(foreign.iter().all(|file| file.exists()));
+    sandbox.run(&format!("check {}", evidence[2])).exits(1);
+
+    sandbox.run("dashboard").exits(0);
+    let page = fs::read_to_string(sandbox.results().join("dashboard.html")).unwrap();
+    assert!(page.contains("3 of 3 runs") && page.contains("/report.html"), "{page}");
+    for link in page.split("href=\"./").skip(1).filter_map(|rest| rest.split('"').next()) {
+        assert!(sandbox.results().join(link).is_file(), "{link}");
+    }
+}
