@@ -4,13 +4,17 @@
 //! a [`ClientKind`] and list that in [`KINDS`]. The operations are documented in
 //! `harness/docs/client-protocol.md`.
 
+mod driver;
 mod etcd;
 mod exercise;
+mod nats;
 mod operation;
 mod redis;
 mod shapes;
+mod sql;
 mod standby;
 mod stdio;
+mod zookeeper;
 
 use deposed_core::ClientKind;
 
@@ -19,4 +23,12 @@ pub use operation::{MicroOp, Operation};
 pub use stdio::{ClientSource, ClientSpec, OnNodes, serve_client};
 
 /// The built-in clients.
-pub static KINDS: &[ClientKind] = &[etcd::KIND, redis::KIND, standby::KIND];
+pub static KINDS: &[ClientKind] = &[
+    etcd::KIND,
+    sql::mysql::KIND,
+    nats::KIND,
+    sql::postgres::KIND,
+    redis::KIND,
+    standby::KIND,
+    zookeeper::KIND,
+];

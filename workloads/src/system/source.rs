@@ -7,8 +7,13 @@ use deposed_core::SystemSource;
 /// The bundled systems, by name.
 static BUNDLED: &[(&str, &str)] = &[
     ("etcd", include_str!("../../systems/etcd.toml")),
+    ("galera", include_str!("../../systems/galera.toml")),
+    ("nats", include_str!("../../systems/nats.toml")),
+    ("patroni", include_str!("../../systems/patroni.toml")),
+    ("postgres", include_str!("../../systems/postgres.toml")),
     ("redis-sentinel", include_str!("../../systems/redis-sentinel.toml")),
     ("standby", include_str!("../../systems/standby.toml")),
+    ("zookeeper", include_str!("../../systems/zookeeper.toml")),
 ];
 
 /// A reason why a system cannot be used. No node has been touched.

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::connection::{Connection, query};
 use super::errors::classify;
 use super::sentinel::{Master, Sentinels};
+use crate::client::driver::nodes;
 use crate::client::operation::Operation;
 
 /// The interval at which a client asks its Sentinel whether the master has changed.
@@ -36,14 +37,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
 };
 
 fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, String> {
-    let parse = |text: &str| {
-        let node =
-            text.split_once('=').and_then(|(name, addr)| Some((name.into(), addr.parse().ok()?)));
-        node.ok_or_else(|| format!("setting `nodes`: `{text}` is not NAME=ADDRESS:PORT"))
-    };
-    let mut nodes: Vec<(String, SocketAddr)> =
-        config.required::<String>("nodes")?.split(',').map(parse).collect::<Result<_, _>>()?;
-    nodes.sort_by_key(|(_, addr)| *addr != config.addr);
+    let nodes = nodes(&config)?;
     Ok(Arc::new(RedisEndpoint {
         sentinels: Sentinels { nodes, master_name: config.required("master")? },
         server: SocketAddr::new(config.addr.ip(), config.required("port")?),

@@ -1,0 +1,196 @@
+//! Deadlines, reconnection and error classification for clients built on a third-party driver.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_core::{Client, ClientError, Endpoint, EndpointConfig, Invocation, Probe};
+use deposed_history::Value;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::operation::Operation;
+
+/// The time allowed for a status query.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The delay after a connection failure, so that a node that is down does not flood the history.
+const FAILURE_DELAY: Duration = Duration::from_millis(100);
+
+/// A factory of connections for the clients of one node.
+#[async_trait]
+pub(super) trait Driver: Probe {
+    async fn open(&self) -> Result<Box<dyn Connection>, Failure>;
+}
+
+/// An open connection to a store.
+#[async_trait]
+pub(super) trait Connection: Send {
+    /// Whether the next operation should use this connection rather than a new one.
+    fn is_usable(&self) -> bool;
+
+    /// Performs an operation and returns the result for [`Operation::complete`].
+    async fn perform(
+        &mut self,
+        op: &Invocation,
+        attempt: &mut Attempt,
+    ) -> Result<Value, ClientError>;
+}
+
+/// The failure of one request. Each client converts its driver's errors with `From`.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    /// The store refused or aborted the request, and the connection is intact.
+    #[error("{0}")]
+    Rejected(String),
+    /// The outcome of the request and the state of the connection are unknown.
+    #[error("{0}")]
+    Unknown(String),
+}
+
+impl Failure {
+    pub(super) fn new(rejected: bool, message: impl Display) -> Self {
+        let variant = if rejected { Self::Rejected } else { Self::Unknown };
+        variant(message.to_string())
+    }
+}
+
+/// The requests of one operation, which share a deadline.
+pub(super) struct Attempt {
+    deadline: Instant,
+    /// Whether the connection must be discarded afterwards.
+    pub(super) broken: bool,
+}
+
+impl Attempt {
+    fn new(timeout: Duration) -> Self {
+        Self { deadline: Instant::now() + timeout, broken: false }
+    }
+
+    /// Awaits a request that can make the operation take effect.
+    pub(super) async fn mutate<T, E: Into<Failure>>(
+        &mut self,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, ClientError> {
+        let reason = match timeout_at(self.deadline, request).await.map(|r| r.map_err(E::into)) {
+            Ok(Ok(reply)) => return Ok(reply),
+            Ok(Err(Failure::Rejected(reason))) => return Err(ClientError::Definite(reason)),
+            Ok(Err(Failure::Unknown(reason))) => reason,
+            Err(_) => "timed out".into(),
+        };
+        self.broken = true;
+        Err(ClientError::Indefinite(reason))
+    }
+
+    /// Awaits a request that cannot make the operation take effect, so any failure is definite.
+    pub(super) async fn query<T, E: Into<Failure>>(
+        &mut self,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, ClientError> {
+        self.mutate(request).await.map_err(|error| ClientError::Definite(error.to_string()))
+    }
+}
+
+/// Awaits a status query for at most [`PROBE_TIMEOUT`].
+pub(super) async fn probe<T>(query: impl Future<Output = Result<T, Failure>>) -> Result<T, String> {
+    Attempt::new(PROBE_TIMEOUT).query(query).await.map_err(|error| error.to_string())
+}
+
+/// Parses the setting `nodes`, `NAME=ADDRESS:PORT,...`, and puts this endpoint's node first.
+pub(super) fn nodes(config: &EndpointConfig) -> Result<Vec<(String, SocketAddr)>, String> {
+    let parse = |text: &str| {
+        let node =
+            text.split_once('=').and_then(|(node, addr)| Some((node.into(), addr.parse().ok()?)));
+        node.ok_or_else(|| format!("setting `nodes`: `{text}` is not NAME=ADDRESS:PORT"))
+    };
+    let mut nodes: Vec<(String, SocketAddr)> = config
+        .required::<String>("nodes")?
+        .split_terminator(',')
+        .map(parse)
+        .collect::<Result<_, _>>()?;
+    nodes.sort_by_key(|(_, addr)| *addr != config.addr);
+    Ok(nodes)
+}
+
+/// Decodes a stored integer. Anything else stays a string, so that a checker sees it.
+pub(super) fn decode(stored: impl AsRef<[u8]>) -> Value {
+    let text = String::from_utf8_lossy(stored.as_ref());
+    text.parse::<i64>().map_or_else(|_| Value::from(&*text), Value::from)
+}
+
+/// An endpoint whose clients reconnect between operations, but never repeat a request.
+#[derive(Clone)]
+pub(super) struct DriverEndpoint {
+    driver: Arc<dyn Driver>,
+    timeout: Duration,
+}
+
+impl DriverEndpoint {
+    pub(super) fn shared(
+        driver: impl Driver + 'static,
+        config: &EndpointConfig,
+    ) -> Arc<dyn Endpoint> {
+        Arc::new(Self { driver: Arc::new(driver), timeout: config.timeout })
+    }
+}
+
+#[async_trait]
+impl Endpoint for DriverEndpoint {
+    async fn connect(&self, _process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let connection = Attempt::new(self.timeout).query(self.driver.open()).await?;
+        Ok(Box::new(DriverClient { endpoint: self.clone(), connection: Some(connection) }))
+    }
+
+    fn probe(&self) -> Option<&dyn Probe> {
+        Some(&*self.driver)
+    }
+}
+
+struct DriverClient {
+    endpoint: DriverEndpoint,
+    connection: Option<Box<dyn Connection>>,
+}
+
+impl DriverClient {
+    async fn perform(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        let mut attempt = Attempt::new(self.endpoint.timeout);
+        let mut connection = match self.connection.take().filter(|open| open.is_usable()) {
+            Some(connection) => connection,
+            None => attempt.query(self.endpoint.driver.open()).await?,
+        };
+        let result = connection.perform(op, &mut attempt).await;
+        self.connection = (!attempt.broken).then_some(connection);
+        result
+    }
+}
+
+#[async_trait]
+impl Client for DriverClient {
+    async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
+        let result = self.perform(op).await;
+        if self.connection.is_none() {
+            sleep(FAILURE_DELAY).await;
+        }
+        Ok(Operation::complete(op, result?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_write_fails_definitely_only_if_the_store_rejected_it() {
+        let failing = |rejected| ready(Err::<(), _>(Failure::new(rejected, "no")));
+        let mut attempt = Attempt::new(Duration::ZERO);
+        assert_eq!(attempt.mutate(failing(true)).await, Err(ClientError::Definite("no".into())));
+        assert!(!attempt.broken);
+        assert_eq!(attempt.query(failing(false)).await, Err(ClientError::Definite("no".into())));
+        assert!(attempt.broken);
+        assert_eq!(attempt.mutate(failing(false)).await, Err(ClientError::Indefinite("no".into())));
+        let silent = attempt.mutate(pending::<Result<(), Failure>>()).await;
+        assert_eq!(silent, Err(ClientError::Indefinite("timed out".into())));
+    }
+}
