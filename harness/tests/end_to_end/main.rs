@@ -18,6 +18,10 @@ mod onboarding;
 mod processes;
 mod recording;
 mod sandbox;
+<<<<<<< HEAD
 mod suites;
+=======
+mod stores;
+>>>>>>> 0b8102f (stores: tests and documentation)
 mod trust;
 mod waiting;

@@ -7,7 +7,9 @@ shift 3
 umask 022
 cache=${node_dir%/*}
 mkdir -p "$cache" 2>/dev/null && [ -w "$cache" ] || cache=${XDG_CACHE_HOME:-$HOME/.cache}/deposed/stores
-mkdir -p "$cache" && dir=$(realpath "$cache")/${node_dir##*/} && exec 9<"$cache" && flock 9 || exit 1
+mkdir -p "$cache" && dir=$(realpath "$cache")/${node_dir##*/} || exit 1
+# A version that is cached need not wait for the download of another.
+[ -s "$dir.origin" ] && [ -d "$dir" ] || { exec 9<"$cache" && flock 9; } || exit 1
 work=$(mktemp -d) || exit 1
 trap 'rm -rf "$work"' EXIT
 

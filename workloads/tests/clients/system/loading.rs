@@ -80,9 +80,10 @@ fn the_documented_example_loads() {
 
 #[test]
 fn bundled_systems_load_and_support_their_default_workload() {
-    for source in
-        bundled_systems().into_iter().chain([find_system("systems/attach/etcd.toml").unwrap()])
-    {
+    for source in bundled_systems().into_iter().chain(
+        ["etcd", "postgres"]
+            .map(|name| find_system(&format!("systems/attach/{name}.toml")).unwrap()),
+    ) {
         let defaults = describe_source(&source).unwrap().info.defaults;
         let nodes = ipv6_nodes(defaults.nodes.unwrap_or(5) as u16);
         let system = load_source(&source, &nodes, &SystemOptions::default()).unwrap();

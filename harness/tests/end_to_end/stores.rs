@@ -1,0 +1,74 @@
+//! One short run of each bundled third-party store. `suites/track-record.toml` has the long ones.
+
+use std::process::Command;
+
+use crate::sandbox::Sandbox;
+
+#[test]
+fn postgres_has_snapshot_isolation_at_repeatable_read() {
+    let sandbox = Sandbox::new();
+    sandbox
+        .run("run postgres --set isolation=repeatable-read --faults none --time 4s --rate max")
+        .exits(0);
+    sandbox.run("check latest --consistency serializable").exits(1).prints(&["G2-item"]);
+}
+
+#[test]
+fn the_postgres_client_works_with_tls_and_a_password() {
+    let sandbox = Sandbox::new();
+    let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem \
+                   -subj /CN=db -addext subjectAltName=DNS:db -addext basicConstraints=CA:FALSE";
+    let openssl =
+        Command::new("openssl").args(request.split(' ')).current_dir(&sandbox.dir).output();
+    assert!(openssl.unwrap().status.success());
+    let pem = ["key.pem", "cert.pem"]
+        .map(|name| std::fs::read_to_string(sandbox.dir.path().join(name)).unwrap())
+        .concat();
+    let key_file = format!(
+        "[[service.files]]\nto = '{{{{ data }}}}/tls.pem'\nmode = '0600'\ncontent = '''{pem}'''\n[logs]"
+    );
+    let mut system = include_str!("../../../workloads/systems/postgres.toml").to_owned();
+    for (old, new) in [
+        ("host postgres deposed all trust", "hostssl postgres deposed all scram-sha-256"),
+        ("CREATE USER deposed", "CREATE USER deposed PASSWORD $$sesame$$"),
+        ("-k ''", "-k '' -c ssl=on -c ssl_cert_file=../tls.pem -c ssl_key_file=../tls.pem"),
+        ("[logs]", &key_file),
+        (
+            "table = \"kv\"",
+            "table = 'deposed_{{ run_id }}'\npassword = 'sesame'\nca_file = 'cert.pem'\nserver_name = 'db'",
+        ),
+    ] {
+        assert!(system.contains(old), "{old}");
+        system = system.replace(old, new);
+    }
+    sandbox.write("tls.toml", &system);
+    sandbox.run("doctor tls.toml").exits(0).prints(&["bank-transfer"]);
+}
+
+#[test]
+fn patroni_keeps_its_commits_in_a_switchover() {
+    let sandbox = Sandbox::new();
+    sandbox.run("run patroni --set synchronous_mode_strict=true --faults switchover --time 10s --rate 20").exits(0);
+    sandbox.assert_proven_and_healed(&["switchover"]);
+}
+
+#[test]
+fn zookeeper_fences_a_suspended_lock_holder() {
+    let sandbox = Sandbox::new();
+    sandbox.run("run zookeeper --workload lock -o suspend-one-in=2 --concurrency 30 --faults none --time 8s").exits(0);
+    let history = std::fs::read_to_string(sandbox.latest().join("history.jsonl")).unwrap();
+    assert!(history.contains("stale-token"));
+}
+
+#[test]
+fn nats_returns_what_was_published() {
+    Sandbox::new().run("run nats --faults none --time 2s").exits(0);
+}
+
+#[test]
+fn galera_loses_updates_at_repeatable_read() {
+    Sandbox::new()
+        .run("run galera --lab-nodes 2 --workload rw-register --set isolation=repeatable-read --faults none --time 3s --rate max")
+        .exits(1)
+        .prints(&["lost-update"]);
+}
