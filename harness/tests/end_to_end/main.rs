@@ -18,10 +18,7 @@ mod onboarding;
 mod processes;
 mod recording;
 mod sandbox;
-<<<<<<< HEAD
-mod suites;
-=======
 mod stores;
->>>>>>> 0b8102f (stores: tests and documentation)
+mod suites;
 mod trust;
 mod waiting;
