@@ -1,44 +1,33 @@
-//! How to tell it: runs and analyses as HTML, Markdown, JUnit, JSON and lines for a terminal.
+//! Reports on runs, as HTML, Markdown, JUnit, JSON and terminal lines.
 //!
-//! Values in, bytes out: a [`Run`] gives a [`Report`], and every format is one of its methods. The
-//! same run always gives the same bytes. Nothing here reads a file, a clock or the network, and
-//! nothing a store, a log or a value contains can become markup.
+//! A [`Run`] gives a [`Report`], and every format is one of its methods. A [`Comparison`] sets two
+//! groups of runs side by side. Data flows through four stages:
+//!
+//! 1. `summary` derives the verdict, findings, failovers and metrics.
+//! 2. `plot` draws them as SVG.
+//! 3. `document` arranges text and plots in a model that is independent of the output format.
+//! 4. `render` writes the formats and escapes all text.
+//!
+//! [`dashboard`] reports on suites over time.
+//!
+//! The crate reads no file, clock or network, so the same run always gives the same bytes.
 
-mod advice;
-mod around;
-mod call_text;
-mod compressed_time;
-mod counts;
 pub mod dashboard;
-mod exposures;
-mod fault_text;
-mod glossary;
-mod html;
-mod junit;
-mod lanes;
-mod log_lines;
-mod markdown;
-mod measures;
-mod offsets;
-mod phrase;
-mod picture;
-
+mod document;
+mod input;
 mod plot;
-mod report;
-mod results;
-mod run;
-mod strength;
-mod terminal;
-mod witness;
+mod render;
+mod summary;
+mod text;
 
-pub use counts::{Counts, Tally};
-use deposed_core::plan::{self, Plan};
-pub use measures::spread;
-pub use picture::Picture;
-pub use report::Report;
-pub use results::{RESULTS_SCHEMA, Results, RunName};
-pub use run::{
-    COVERAGE, Check, Ending, File, Interest, LogExcerpt, LogLine, Run, window_of_interest,
-};
-pub use strength::{Grade, Measure, Strength};
-pub use terminal::{Line, check_line};
+pub use input::{COVERAGE, Check, Ending, Interest, LogExcerpt, LogLine, Run, ShrinkSummary};
+pub use render::OutputFile;
+pub use render::picture::Picture;
+pub use render::terminal::{Line, check_line};
+pub use summary::Report;
+pub use summary::comparison::{ComparedRun, Comparison};
+pub use summary::counts::{Counts, Tally};
+pub use summary::findings::window_of_interest;
+pub use summary::metrics::Metrics;
+pub use summary::results::{RESULTS_SCHEMA, Results, RunName};
+pub use summary::strength::{Grade, Measure, Strength};

@@ -1,10 +1,12 @@
 //! Derives a verdict from a run directory, with no access to the cluster or to any other file.
 
 mod check;
+mod compare;
 mod coverage;
 mod logs;
 mod offline;
 pub(crate) mod online;
 
 pub use check::{load_history, run_checker};
+pub use compare::compare;
 pub use offline::{Analyzed, analyze};

@@ -1,18 +1,18 @@
 //! Checks a finished run and writes its results and reports.
 
-use std::path::Path;
-
 use anyhow::anyhow;
 use deposed_checkers::{Checker, Stats};
 use deposed_core::plan::Plan;
 use deposed_history::{History, ReadOptions, episodes};
-use deposed_report::{Check, Ending, File, Line, LogExcerpt, Report, Run, window_of_interest};
+use deposed_report::{
+    Check, Ending, Line, LogExcerpt, Report, Run, ShrinkSummary, window_of_interest,
+};
 
 use super::check::{load_history, run_checker};
 use super::coverage::Coverage;
 use super::logs;
 use crate::event::Events;
-use crate::run_dir::{RunDir, RunRecord, Status};
+use crate::run_dir::{RunDir, RunRecord, Status, read_json};
 use crate::{Failure, Registry};
 
 /// A checked run: all inputs of its reports.
@@ -28,7 +28,7 @@ pub struct Analyzed {
     pub checks: Vec<Check>,
     ending: Ending,
     logs: Vec<LogExcerpt>,
-    files: Vec<File>,
+    shrink: Option<ShrinkSummary>,
 }
 
 /// Checks a run against `plan`, normally [`RunDir::plan`]. Writes nothing. If `only` is not empty,
@@ -94,8 +94,8 @@ pub fn analyze(
     if let Some(window) = window_of_interest(&history, &checks) {
         logs.extend(logs::excerpts_around(dir.path(), &record.logs, &plan, window));
     }
-    let files = list_files(dir.path(), dir.path());
-    Ok(Analyzed { dir: dir.clone(), plan, history, checks, ending: record.ending, logs, files })
+    let shrink = read_shrink(dir, events);
+    Ok(Analyzed { dir: dir.clone(), plan, history, checks, ending: record.ending, logs, shrink })
 }
 
 impl Analyzed {
@@ -115,41 +115,29 @@ impl Analyzed {
             checks: results.checks,
             ending: results.ending,
             logs: results.logs,
-            files: list_files(dir.path(), dir.path()),
+            shrink: read_shrink(dir, events),
         })
     }
 
     /// Builds the report, which has the verdict.
     pub fn report(&self) -> Report<'_> {
-        let Self { plan, ending, history, checks, logs, files, .. } = self;
-        Report::new(Run { plan, ending, history, checks, logs, files })
+        let Self { plan, ending, history, checks, logs, shrink, .. } = self;
+        Report::new(Run { plan, ending, history, checks, logs, shrink: shrink.as_ref() })
     }
 
     /// Writes the results and reports into the run directory, and returns the terminal summary.
     pub fn write(&self) -> Result<Vec<Line>, Failure> {
         let (dir, report) = (&self.dir, self.report());
-        dir.write("results.json", report.results_json().as_bytes())?;
-        dir.write("report.html", report.html().as_bytes())?;
-        dir.write("report.md", report.markdown().as_bytes())?;
-        dir.write("junit.xml", report.junit("report.html").as_bytes())?;
+        for file in report.files() {
+            dir.write(&file.name, file.text.as_bytes())?;
+        }
         dir.set_status(Status::Analysed)?;
         Ok(report.closing(&dir.file("report.html").to_string_lossy(), &dir.handle(&self.plan.id)))
     }
 }
 
-/// Lists the files below `dir` for the report's appendix, except the outputs of the analysis.
-fn list_files(root: &Path, dir: &Path) -> Vec<File> {
-    const OUTPUTS: [&str; 5] = [".", "results.json", "report", "junit.xml", "status"];
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-        let (absolute, Ok(metadata)) = (entry.path(), entry.metadata()) else { continue };
-        let path = absolute.strip_prefix(root).unwrap_or(&absolute).display().to_string();
-        if metadata.is_dir() {
-            files.extend(list_files(root, &absolute));
-        } else if !OUTPUTS.iter().any(|prefix| path.starts_with(prefix)) {
-            files.push(File { path, bytes: metadata.len() });
-        }
-    }
-    files.sort_by(|a, b| a.path.cmp(&b.path));
-    files
+/// Reads the result of `deposed shrink`, if there is one.
+fn read_shrink(dir: &RunDir, events: &Events) -> Option<ShrinkSummary> {
+    let path = Some(dir.file("shrink.json")).filter(|path| path.exists())?;
+    read_json(&path).inspect_err(|error| events.warn(error.to_string())).ok()
 }

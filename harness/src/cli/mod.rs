@@ -2,6 +2,7 @@
 
 mod check;
 mod client;
+mod compare;
 mod completions;
 mod convert;
 mod doctor;
@@ -53,6 +54,7 @@ enum Command {
     Run(Box<run::Args>),
     Check(check::Args),
     Report(report::Args),
+    Compare(compare::Args),
     List(list::Args),
     New(new::Args),
     Doctor(doctor::Args),
@@ -95,6 +97,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Run(args) => run::main(&args, &registry),
         Command::Check(args) => check::main(&args, &registry),
         Command::Report(args) => report::main(&args),
+        Command::Compare(args) => compare::main(&args),
         Command::List(args) => list::main(&args, &registry),
         Command::New(args) => new::main(&args),
         Command::Doctor(args) => doctor::main(&args, &registry),

@@ -27,6 +27,9 @@ fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_director
     let before = std::fs::read(dir.join("report.html")).unwrap();
     sandbox.run("report latest").exits(0);
     assert_eq!(std::fs::read(dir.join("report.html")).unwrap(), before);
+    // A run can be compared with a directory of runs, but not with an empty one.
+    sandbox.run("compare latest etcd").exits(0).prints(&["Failover time", "comparison.html"]);
+    sandbox.run("compare latest comparisons").exits(4);
 }
 
 #[test]

@@ -1,82 +1,67 @@
-//! The frame that all pictures of a run share: one width, one time axis, the faults as bands.
+//! The time axis and fault shading that all plots of a whole run share.
 
-use deposed_history::Episode;
-use maud::{Markup, html};
+use super::canvas::{Anchor, Canvas, Rect, shorten};
+use crate::summary::Report;
+use crate::summary::interval::Interval;
+use crate::text;
 
-use super::bands::bands;
-use super::scale::{Linear, px, ticks};
+pub(super) const WIDTH: f64 = 900.0;
+/// The horizontal extent of the plotting area.
+pub(super) const LEFT: f64 = 104.0;
+pub(super) const RIGHT: f64 = 884.0;
+pub(super) const TOP: f64 = 10.0;
 
-/// Width of every picture of the run; the page scales it.
-pub(crate) const WIDTH: f64 = 960.0;
-/// Where the plotting area begins, right of its labels, and ends.
-pub(crate) const LEFT: f64 = 112.0;
-pub(crate) const RIGHT: f64 = 944.0;
-/// Room for the labels of the time axis.
-const AXIS_HEIGHT: f64 = 26.0;
-
-/// A picture's area and its time axis.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Frame {
-    pub(crate) top: f64,
-    pub(crate) bottom: f64,
-    /// Seconds to pixels.
-    pub(crate) x: Linear,
+/// A canvas whose horizontal axis is the time of the run.
+pub(super) struct Frame {
+    pub(super) canvas: Canvas,
+    pub(super) bottom: f64,
+    end: u64,
 }
 
 impl Frame {
-    /// A frame for a run of `span_ns`, with an area of the given height.
-    pub(crate) fn new(span_ns: u64, height: f64) -> Self {
-        let seconds = (span_ns as f64 / 1e9).max(0.001);
-        let top = 10.0;
-        Self { top, bottom: top + height, x: Linear { from: (0.0, seconds), to: (LEFT, RIGHT) } }
-    }
-
-    /// The place of a moment of the run.
-    pub(crate) fn at(&self, ns: u64) -> f64 {
-        self.x.at(ns as f64 / 1e9).clamp(LEFT, RIGHT)
-    }
-
-    /// The whole picture: bands behind, the time axis, and what is drawn inside. `title` is for
-    /// those who cannot see it.
-    pub(crate) fn svg(&self, title: &str, episodes: &[Episode], inside: &Markup) -> Markup {
-        let height = self.bottom + AXIS_HEIGHT;
-        html! {
-            svg.plot viewBox={ "0 0 " (px(WIDTH)) " " (px(height)) } role="img" {
-                title { (title) }
-                (bands(self, episodes))
-                (inside)
-                (self.time_axis())
-            }
+    /// Draws the axis below a plotting area of the given height, and shades the faults.
+    pub(super) fn new(report: &Report<'_>, title: &str, height: f64) -> Self {
+        let (bottom, end) = (TOP + height, report.timeline.end);
+        let mut frame = Self { canvas: Canvas::new(title, WIDTH, bottom + 26.0), bottom, end };
+        for fault in Interval::union(report.faults.iter().map(Interval::of_fault)) {
+            frame.canvas.rect("band", frame.bar(fault, TOP, height), "");
         }
+        frame.canvas.line("axis", (LEFT, bottom), (RIGHT, bottom));
+        for ns in (0..=end).step_by(round_step(end as f64 / 12.0) as usize) {
+            let (x, label) = (frame.x(ns), format!("{} s", ns as f64 / 1e9));
+            frame.canvas.line("axis", (x, bottom), (x, bottom + 4.0));
+            frame.canvas.label("soft", (x, bottom + 15.5), Anchor::Middle, &label);
+        }
+        frame
     }
 
-    fn time_axis(&self) -> Markup {
-        let seconds = self.x.from.1;
-        html! {
-            line.axis x1=(px(LEFT)) x2=(px(RIGHT)) y1=(px(self.bottom)) y2=(px(self.bottom)) {}
-            @for tick in ticks(seconds, 10).into_iter().filter(|&tick| tick <= seconds * 1.0001) {
-                @let x = px(self.x.at(tick));
-                line.axis x1=(x) x2=(x) y1=(px(self.bottom)) y2=(px(self.bottom + 4.0)) {}
-                text.tick x=(x) y=(px(self.bottom + 18.0)) text-anchor="middle" {
-                    (tick_text(tick)) " s"
-                }
-            }
-        }
+    pub(super) fn x(&self, ns: u64) -> f64 {
+        LEFT + (RIGHT - LEFT) * ns.min(self.end) as f64 / self.end as f64
     }
 
-    /// Horizontal lines and labels at the ticks of a vertical axis.
-    pub(crate) fn value_axis(&self, labels: &[(f64, String)]) -> Markup {
-        html! {
-            @for (y, label) in labels {
-                line.grid x1=(px(LEFT)) x2=(px(RIGHT)) y1=(px(*y)) y2=(px(*y)) {}
-                text.tick x=(px(LEFT - 8.0)) y=(px(y + 4.0)) text-anchor="end" { (label) }
-            }
-        }
+    /// Returns the vertical position of a fraction of the plotting area's height.
+    pub(super) fn y(&self, fraction: f64) -> f64 {
+        self.bottom - (self.bottom - TOP) * fraction
+    }
+
+    pub(super) fn bar(&self, time: Interval, top: f64, height: f64) -> Rect {
+        Rect { left: self.x(time.from), right: self.x(time.to), top, bottom: top + height }
+    }
+
+    /// Draws a horizontal grid line with a label in the left margin.
+    pub(super) fn row(&mut self, class: &str, y: f64, label: &str) {
+        self.canvas.line("grid", (LEFT, y), (RIGHT, y));
+        self.canvas.label(class, (LEFT - 8.0, y), Anchor::End, &shorten(class, label, LEFT - 10.0));
+    }
+
+    /// Describes an interval for a tooltip.
+    pub(super) fn period(&self, time: Interval) -> String {
+        format!("{} to {}", text::timestamp(time.from), text::timestamp(time.to.min(self.end)))
     }
 }
 
-/// A tick without superfluous digits.
-pub(crate) fn tick_text(tick: f64) -> String {
-    let text = format!("{tick:.3}");
-    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+/// Rounds up to 1, 2 or 5 times a power of ten, and to at least 1.
+pub(super) fn round_step(least: f64) -> f64 {
+    let power = 10f64.powi(least.max(1.0).log10() as i32);
+    power * [1.0, 2.0, 5.0].into_iter().find(|factor| factor * power >= least).unwrap_or(10.0)
 }

@@ -1,0 +1,148 @@
+//! The supporting sections of a report: performance, checks, limits and collapsed appendices.
+
+use chrono::DateTime;
+use deposed_checkers::Verdict;
+use deposed_history::Episode;
+
+use super::model::{Block, Style, Text};
+use crate::input::{Check, Interest};
+use crate::plot::{clock, performance::Performance};
+use crate::summary::{Report, glossary, settings};
+use crate::text::{self, count, fault, sentence};
+
+const LOG_LINES_MAX: usize = 60;
+
+const LIMITS: [&str; 4] = [
+    "A run can show that a defect exists, but not that none does. The seed fixes the operations \
+     and faults, not their interleaving, so a repeat may end differently.",
+    "Operations are timed by one monotonic clock on the controller. One that times out is \
+     indeterminate: it may take effect later or never, and is never counted as lost.",
+    "Leaders are polled, so their terms can lag by a second or two, and a paused leader is not \
+     shown. No anomaly is derived from these polls.",
+    "RTO is the longest time around a failover in which no node served a write, and availability \
+     is the share of seconds in which one did. Both count writes that were later lost, and both \
+     depend on the clients' rate and timeout.",
+];
+
+pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
+    let section = |title: &str, blocks| Block::Section(title.into(), blocks);
+    let collapsed = |title: &str, blocks| Block::Collapsed(title.into(), blocks);
+    let checks = Block::table(
+        ["Check", "Verdict", "Result", "Property"],
+        report.run.checks.iter().map(check),
+    );
+    let undecided = Block::list(report.undecided().iter().map(|part| sentence(part)));
+    let strength = format!("Strength of the evidence: {}", report.strength.grade.as_str());
+    let measures = (report.strength.measures.iter())
+        .filter(|_| report.verdict() == Verdict::Valid)
+        .map(|measure| [&*measure.name, &measure.figure, measure.grade.as_str()]);
+    vec![
+        section(&strength, vec![Block::table(["Measure", "Value", "Grade"], measures)]),
+        section("Throughput, latency and availability", plots(report)),
+        section("Checks", vec![checks, collapsed("Undecided parts", vec![undecided])]),
+        section("Limits of this report", vec![Block::list(LIMITS.map(Into::into))]),
+        collapsed("Faults and their evidence", vec![faults(report)]),
+        collapsed("Measured durations", vec![durations(report)]),
+        collapsed("Operation counts", vec![operations(report)]),
+        collapsed("Node logs", logs(report)),
+        collapsed("Plan and machines", plan(report)),
+    ]
+}
+
+fn check(Check { analysis, .. }: &Check) -> [Text; 4] {
+    [
+        Text::new(Style::Strong, &analysis.checker),
+        Text::new(Style::Colored(analysis.verdict), analysis.verdict.as_str()),
+        text::cut(&analysis.summary, 400).into(),
+        Text::new(Style::Soft, glossary::property(&analysis.checker)),
+    ]
+}
+
+fn plots(report: &Report<'_>) -> Vec<Block> {
+    if report.counts.total.total() == 0 {
+        return Vec::new();
+    }
+    let performance = Performance::new(report);
+    let mut blocks = vec![
+        Block::Figure("throughput".into(), performance.throughput()),
+        Block::Figure("latency".into(), performance.latency()),
+        Block::Figure("availability".into(), performance.availability()),
+    ];
+    blocks.extend(clock::draw(report).map(|plot| Block::Figure("clocks".into(), plot)));
+    blocks.push(Block::Note("Shading marks the times at which a fault was active.".into()));
+    blocks
+}
+
+fn faults(report: &Report<'_>) -> Block {
+    let mut all: Vec<_> = report.faults.iter().chain(&report.skipped_faults).collect();
+    all.sort_by_key(|episode| episode.begin.time);
+    let row = |episode: &Episode| {
+        let deviation = episode.deviation().map_or(String::new(), |text| format!(" ({text})"));
+        [
+            format!("#{} {}{deviation}", episode.id, fault::name(episode)),
+            text::timestamp(episode.begin.time),
+            episode.healed.map_or("–".into(), |healed| text::timestamp(healed.time)),
+            fault::evidence(episode.evidence.as_ref()),
+            fault::evidence(episode.healing.as_ref()),
+        ]
+    };
+    Block::table(
+        ["Fault", "From", "To", "Evidence of effect", "Evidence of healing"],
+        all.into_iter().map(row),
+    )
+}
+
+fn durations(report: &Report<'_>) -> Block {
+    let all = report.analyses().flat_map(|analysis| {
+        let permitted = analysis.figures.permitted.iter().map(|(name, all)| (name, &all.sizes));
+        analysis.figures.measures.iter().chain(permitted)
+    });
+    let rows = all.filter(|(_, d)| d.count > 0).map(|(name, d)| {
+        let [min, median, max] = [d.min_ns, d.p50_ns, d.max_ns].map(text::signed_duration);
+        [name.clone(), glossary::measure(name).into(), count(d.count), min, median, max]
+    });
+    Block::table(["Measure", "Meaning", "Count", "Minimum", "Median", "Maximum"], rows)
+}
+
+fn operations(report: &Report<'_>) -> Block {
+    let tallies = report.counts.by_f.iter().chain(&report.counts.by_node);
+    let rows = tallies.map(|(name, t)| [name.clone(), count(t.ok), count(t.fail), count(t.info)]);
+    Block::table(["Function or node", "Ok", "Failed", "Indeterminate"], rows)
+}
+
+fn logs(report: &Report<'_>) -> Vec<Block> {
+    let mut lines: Vec<_> = (report.run.logs.iter())
+        .flat_map(|log| log.lines.iter().enumerate().map(move |(i, line)| (i, log, line)))
+        .collect();
+    // Crashes take precedence, and the files share the remaining room.
+    lines.sort_by_key(|(i, log, _)| (log.interest == Interest::Near, *i));
+    lines.truncate(LOG_LINES_MAX);
+    lines.sort_by_key(|(_, log, line)| (line.wall_ns, &log.file, line.number));
+    let lines = lines.into_iter().map(|(_, log, line)| {
+        let time =
+            line.wall_ns.map(|ns| DateTime::from_timestamp_nanos(ns).format("%T%.3f ").to_string());
+        format!(
+            "{}{}:{}  {}",
+            time.unwrap_or_default(),
+            log.file,
+            line.number,
+            text::cut(&line.text, 240)
+        )
+    });
+    let note = "Crash reports and some lines near the first witness, in UTC by each node's own \
+                clock. The run directory has the complete logs.";
+    vec![Block::Note(note.into()), Block::Listing(lines.collect())]
+}
+
+fn plan(report: &Report<'_>) -> Vec<Block> {
+    let plan = report.run.plan;
+    let hosts = plan.environment.iter().flat_map(|environment| &environment.nodes);
+    let hosts = hosts.map(|(name, host)| {
+        let packages = host.packages.iter().map(|(name, version)| format!("{name} {version}"));
+        [name.clone(), host.os.clone(), host.kernel.clone(), Vec::from_iter(packages).join(", ")]
+    });
+    vec![
+        Block::table(["Setting", "Value"], settings::all(plan).into_iter().map(|(k, v)| [k, v])),
+        Block::table(["Node", "System", "Kernel", "Packages"], hosts),
+    ]
+}

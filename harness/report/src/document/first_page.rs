@@ -1,0 +1,234 @@
+//! The first page: what broke, how badly, under which fault, how reliably, and what prevents it.
+
+use deposed_checkers::Verdict;
+
+use super::model::{Block, Style, Text, Tile};
+use crate::plot;
+use crate::summary::findings::{Finding, NEARBY, Status};
+use crate::summary::timeline::FailoverCost;
+use crate::summary::{Report, glossary, settings};
+use crate::text::{self, count, counted, duration, fault, percent, sentence};
+
+/// The number of failovers listed on the first page.
+const FAILOVERS_MAX: usize = 4;
+
+pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
+    let gaps = Block::List(report.gaps().into_iter().map(text::with_full_stop).collect());
+    vec![
+        Block::Tiles(tiles(report)),
+        Block::Facts(facts(report)),
+        Block::Section("Failover timeline".into(), timeline(report)),
+        Block::Section("Missing evidence".into(), vec![gaps]),
+    ]
+}
+
+fn tiles(report: &Report<'_>) -> Vec<Tile> {
+    let (metrics, mut tiles) = (&report.metrics, Vec::new());
+    let mut add = |label: &str, value, detail, alarming| {
+        tiles.push(Tile { label: label.into(), value, detail, alarming });
+    };
+    if let Some(finding) = report.main_finding().filter(|finding| !finding.is_loss()) {
+        let detail = format!("in {}", counted(report.counts.total.total(), "operation"));
+        add(finding.name, count(finding.count), detail, true);
+        if let Some(lengths) = finding.analysis.figures.measures.get(finding.name) {
+            let median = format!("median {}", text::signed_duration(lengths.p50_ns));
+            add("Longest", text::signed_duration(lengths.max_ns), median, true);
+        }
+    }
+    if let Some(lost) = metrics.lost_writes {
+        let all = metrics.acknowledged_writes;
+        let share = percent(lost as f64 / all.max(1) as f64);
+        add("Writes lost", count(lost), format!("{share} of {}", count(all)), lost > 0);
+    }
+    if metrics.dual_leader_ns > 0 {
+        let windows = counted(report.timeline.dual_leaders.len() as u64, "window");
+        add("Two leaders", duration(metrics.dual_leader_ns), format!("in {windows}"), true);
+    }
+    if report.timeline.polled {
+        let worst =
+            metrics.failover_ns.iter().max().map(|&ns| format!("worst RTO {}", duration(ns)));
+        add(
+            "Failovers",
+            report.timeline.failovers.len().to_string(),
+            worst.unwrap_or_default(),
+            false,
+        );
+    }
+    if let Some(availability) = metrics.availability {
+        let detail = format!("of {} under load", duration(report.timeline.load_end));
+        add("Write availability", percent(availability), detail, false);
+    }
+    if let Some((median, p99)) = metrics.latency_p50_ns.zip(metrics.latency_p99_ns) {
+        add("Median latency", duration(median), format!("p99 {}", duration(p99)), false);
+    }
+    tiles
+}
+
+fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
+    let (plan, shrink, mut facts) = (report.run.plan, report.run.shrink, Vec::new());
+    if report.verdict() != Verdict::Invalid {
+        facts.push(("Result", report.headline().into()));
+    }
+    if let Some(finding) = report.main_finding() {
+        facts.push(("What broke", what_broke(report, finding).into()));
+        facts.push(("Under which fault", circumstances(report, finding).into()));
+        facts.push((
+            "How reliably",
+            shrink.map_or_else(
+                || {
+                    Text::from("This is one run. ")
+                        .and(Style::Code, format!("deposed shrink {}", plan.id))
+                        .plain(" finds a minimal schedule and measures its reproduction rate.")
+                },
+                |shrink| sentence(&shrink.summary).into(),
+            ),
+        ));
+        facts.push(("Vendor's position", vendor_position(report, finding)));
+        facts.extend(protection(finding).map(|protection| ("What prevents it", protection)));
+    }
+    facts.extend(report.ending().map(|ending| ("Ending", sentence(&ending).into())));
+    let options = settings::behavioral_options(&plan.system.options).join(", ");
+    facts.push((
+        "Configuration",
+        Text::from(settings::test_description(plan) + " ")
+            .and(Style::Soft, text::cut(&options, 300)),
+    ));
+    facts.push(("Reproduce", Text::new(Style::Code, settings::command(plan))));
+    if let Some(command) = shrink.and_then(|shrink| shrink.command.as_ref()) {
+        facts.push(("Minimal plan", Text::new(Style::Code, command)));
+    }
+    facts
+}
+
+fn what_broke(report: &Report<'_>, main: &Finding<'_>) -> String {
+    let meaning = glossary::anomaly(main.name).map(|entry| entry.meaning.to_owned());
+    let mut sentences = Vec::from_iter(meaning);
+    if let Some(example) = main.examples.first().filter(|_| !main.is_loss()) {
+        sentences
+            .push(text::with_full_stop(&format!("Example: {}", text::cut(&example.summary, 200))));
+    }
+    let others = report.findings[1..].iter().filter(|other| other.status == Status::Violation);
+    let others: Vec<_> = others.map(Finding::phrase).collect();
+    if !others.is_empty() {
+        sentences.push(format!("Also: {}.", text::cut(&text::list(&others), 200)));
+    }
+    if report.verdict() == Verdict::Invalid {
+        sentences.extend(report.waived().into_iter().take(1));
+    }
+    sentences.join(" ")
+}
+
+fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
+    let (nearby, all) = (finding.nearby_faults(&report.faults), report.faults.len() as u64);
+    match nearby.first() {
+        _ if all == 0 => "None: no fault was injected.".into(),
+        _ if finding.precedes(&report.faults) => {
+            "None is needed: it occurred before the first fault.".into()
+        }
+        _ if finding.times.is_empty() => {
+            "Unknown: the evidence comes from logs. See the timeline.".into()
+        }
+        None => format!("No fault was active within {} of a witness.", duration(NEARBY)),
+        Some(first) => format!(
+            "It occurred during or near {}{} of {}, first {} at {}.",
+            if (finding.times.len() as u64) < finding.count && (nearby.len() as u64) < all {
+                "at least "
+            } else {
+                ""
+            },
+            nearby.len(),
+            counted(all, "injection"),
+            fault::name(first),
+            duration(first.begin.time),
+        ),
+    }
+}
+
+/// Cites the system description's summary of the documentation. It is not a quotation.
+fn vendor_position(report: &Report<'_>, finding: &Finding<'_>) -> Text {
+    let Some(claim) = report.run.plan.claims(&finding.analysis.checker).next() else {
+        return "Unknown: the system description cites no documentation for this check.".into();
+    };
+    Text::from(format!("The documentation, paraphrased: {} ", text::with_full_stop(&claim.quote)))
+        .and(Style::Source, &claim.source)
+}
+
+fn protection(finding: &Finding<'_>) -> Option<Text> {
+    let protection = glossary::anomaly(finding.name)?.protection;
+    let advice = Text::from(protection.advice);
+    Some(match protection.cell {
+        None => advice,
+        Some(cell) => advice
+            .plain(" Demonstration: ")
+            .and(Style::Code, format!("deposed protections --only {cell}")),
+    })
+}
+
+fn timeline(report: &Report<'_>) -> Vec<Block> {
+    let timeline = &report.timeline;
+    if report.counts.total.total() == 0 {
+        return Vec::new();
+    }
+    let mut blocks = vec![Block::Figure("timeline".into(), plot::timeline::draw(report))];
+    if !timeline.polled {
+        blocks.push(Block::Note(
+            "The system does not report its leaders, so failovers are not counted.".into(),
+        ));
+    }
+    let all: Vec<_> = (1..).zip(&timeline.failovers).collect();
+    let mut worst = all.clone();
+    worst.sort_by_key(|(_, f)| std::cmp::Reverse((f.lost.len(), f.outage.map(|o| o.length()))));
+    worst.truncate(FAILOVERS_MAX);
+    worst.sort_by_key(|(number, _)| *number);
+    blocks.push(failover_table(report, &worst));
+    if all.len() > worst.len() {
+        blocks.push(Block::Note(format!("These are the costliest of {} failovers.", all.len())));
+        blocks.push(Block::Collapsed("All failovers".into(), vec![failover_table(report, &all)]));
+    }
+    let others = timeline.lost.len() - all.iter().map(|(_, f)| f.lost.len()).sum::<usize>();
+    if others > 0 {
+        blocks.push(Block::Note(
+            counted(others as u64, "lost write") + " cannot be attributed to a failover.",
+        ));
+    }
+    blocks
+}
+
+fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> Block {
+    let row = |&(number, failover): &(usize, &FailoverCost)| {
+        let outage = match failover.outage {
+            None => Text::new(Style::Soft, "load had ended"),
+            Some(outage) if outage.to == report.timeline.load_end => {
+                format!("at least {}", duration(outage.length())).into()
+            }
+            Some(outage) => duration(outage.length()).into(),
+        };
+        let lost = match failover.lost.first().zip(failover.lost.last()) {
+            Some((first, last)) => {
+                Text::new(Style::Colored(Verdict::Invalid), count(failover.lost.len() as u64))
+                    .plain(format!(" over {}", duration(last - first)))
+            }
+            None if report.metrics.lost_writes.is_some() => "0".into(),
+            None => Text::new(Style::Soft, "not measured"),
+        };
+        [
+            number.to_string().into(),
+            duration(failover.change.time).into(),
+            format!("{} → {}", failover.change.from.node, failover.change.to.node).into(),
+            failover.fault.map_or("none".into(), |i| fault::name(&report.faults[i])).into(),
+            outage,
+            lost,
+        ]
+    };
+    Block::table(
+        [
+            "Failover",
+            "At",
+            "Leader",
+            "Preceding fault",
+            "No write served (RTO)",
+            "Writes lost (RPO)",
+        ],
+        failovers.iter().map(row),
+    )
+}

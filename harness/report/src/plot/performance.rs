@@ -1,0 +1,147 @@
+//! Throughput, latency and per-node availability over the time of a run.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use deposed_history::{Call, Outcome};
+
+use super::canvas::{Canvas, point};
+use super::frame::{Frame, LEFT, TOP, round_step};
+use crate::summary::Report;
+use crate::summary::counts::Tally;
+use crate::summary::interval::{Interval, SECOND};
+use crate::summary::metrics::percentile;
+use crate::summary::service::is_served;
+use crate::text::{self, operation::outcome_name};
+
+const OUTCOMES: [(&str, &str); 3] = [("ok", "ok"), ("fail", "failed"), ("info", "indeterminate")];
+
+/// The completed operations of a run, grouped into time buckets of equal width.
+pub(crate) struct Performance<'r> {
+    report: &'r Report<'r>,
+    width: u64,
+    buckets: BTreeMap<u64, Vec<(Call, Interval)>>,
+}
+
+impl<'r> Performance<'r> {
+    pub(crate) fn new(report: &'r Report<'r>) -> Self {
+        let (history, end) = (report.run.history, report.timeline.end);
+        let width = (round_step(end as f64 / 150.0) as u64).max(SECOND / 2);
+        let mut buckets: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for op in history.calls().iter().filter(|op| op.complete().is_some()) {
+            let time = Interval::of_operation(history, op);
+            if time.to < end {
+                buckets.entry(time.to / width).or_default().push((*op, time));
+            }
+        }
+        Self { report, width, buckets }
+    }
+
+    fn interval(&self, bucket: u64) -> Interval {
+        Interval { from: bucket * self.width, to: (bucket + 1) * self.width }
+    }
+
+    /// Draws completions per second, stacked by outcome.
+    pub(crate) fn throughput(&self) -> Canvas {
+        let mut frame = Frame::new(self.report, "Operations completed per second", 90.0);
+        let rate = |count: u64| count as f64 * 1e9 / self.width as f64;
+        let peak = self.buckets.values().map(|ops| rate(ops.len() as u64)).fold(1.0, f64::max);
+        let step = round_step(peak / 4.0);
+        let max = (peak / step).ceil() * step;
+        for tick in (0..=max as u64).step_by(step as usize) {
+            frame.row("soft", frame.y(tick as f64 / max), &format!("{} ops/s", text::count(tick)));
+        }
+        for (&bucket, ops) in &self.buckets {
+            let mut tally = Tally::default();
+            ops.iter().for_each(|(op, _)| tally.add(op.outcome()));
+            let mut top = frame.bottom;
+            for ((class, _), count) in OUTCOMES.into_iter().zip([tally.ok, tally.fail, tally.info])
+            {
+                if count > 0 {
+                    let height = frame.bottom - frame.y(rate(count) / max);
+                    top -= height;
+                    frame.canvas.rect(class, frame.bar(self.interval(bucket), top, height), "");
+                }
+            }
+        }
+        frame.canvas.legend(LEFT, OUTCOMES);
+        frame.canvas
+    }
+
+    /// Draws each operation's latency on a logarithmic axis, with the median of the successful ones.
+    pub(crate) fn latency(&self) -> Canvas {
+        let mut frame = Frame::new(self.report, "Latency", 120.0);
+        let log = |ns: u64| (ns.max(1_000) as f64).log10();
+        let ops = || self.buckets.values().flatten();
+        let low = log(ops().map(|(_, time)| time.length()).min().unwrap_or(0)).floor();
+        let high = log(ops().map(|(_, time)| time.length()).max().unwrap_or(0)).floor() + 1.0;
+        let height = |ns| (log(ns) - low) / (high - low);
+        for ns in (low as u32..=high as u32).map(|power| 10u64.saturating_pow(power)) {
+            frame.row("soft", frame.y(height(ns)), &text::duration(ns));
+        }
+        for outcome in [Outcome::Ok, Outcome::Fail, Outcome::Info] {
+            // Snapping to a grid bounds the number of dots.
+            let dots: BTreeSet<_> = (ops().filter(|(op, _)| op.outcome() == outcome))
+                .map(|(_, time)| {
+                    (frame.x(time.to) as u32 & !1, frame.y(height(time.length())) as u32 & !1)
+                })
+                .collect();
+            let data: String = dots.iter().map(|(x, y)| format!("M{x},{y}h0")).collect();
+            frame.canvas.path(&format!("dots {}", outcome_name(outcome)), &data);
+        }
+        let (mut data, mut next) = (String::new(), None);
+        for (&bucket, ops) in &self.buckets {
+            let ok = ops.iter().filter(|(op, _)| op.outcome() == Outcome::Ok);
+            let mut latencies: Vec<_> = ok.map(|(_, time)| time.length()).collect();
+            latencies.sort_unstable();
+            if let Some(median) = percentile(&latencies, 50) {
+                data += if next.replace(bucket + 1) == Some(bucket) { "L" } else { "M" };
+                data += &point((
+                    frame.x(bucket * self.width + self.width / 2),
+                    frame.y(height(median)),
+                ));
+            }
+        }
+        frame.canvas.path("curve", &data);
+        frame.canvas.legend(LEFT, OUTCOMES.into_iter().chain([("ink", "median latency")]));
+        frame.canvas
+    }
+
+    /// Draws a strip for each node that shows whether its clients were served.
+    pub(crate) fn availability(&self) -> Canvas {
+        let history = self.report.run.history;
+        // For each node and bucket: whether any operation was served, and whether any was not.
+        let mut nodes: BTreeMap<&str, BTreeMap<u64, (bool, bool)>> = BTreeMap::new();
+        for (op, time) in self.buckets.values().flatten() {
+            let cells = nodes.entry(history.op(op.invoke).node().unwrap_or("all")).or_default();
+            for waiting in time.from / self.width + 1..time.to / self.width {
+                cells.entry(waiting).or_default().1 = true;
+            }
+            let (served, unserved) = cells.entry(time.to / self.width).or_default();
+            *if is_served(history, op) { served } else { unserved } = true;
+        }
+        let mut frame =
+            Frame::new(self.report, "Availability by node", 17.0 * nodes.len().min(20) as f64);
+        for (row, (node, cells)) in (0..20).zip(nodes) {
+            let top = TOP + 17.0 * f64::from(row);
+            frame.row("soft", top + 7.0, node);
+            for same in Vec::from_iter(cells).chunk_by(|a, b| a.0 + 1 == b.0 && a.1 == b.1) {
+                let (first, state) = same[0];
+                let class = match state {
+                    (true, false) => "ok",
+                    (true, true) => "outage",
+                    (false, _) => "lost",
+                };
+                let time = Interval {
+                    to: (first + same.len() as u64) * self.width,
+                    ..self.interval(first)
+                };
+                frame.canvas.rect(class, frame.bar(time, top + 1.0, 12.0), "");
+            }
+        }
+        frame.canvas.legend(
+            LEFT,
+            [("ok", "all of the node's clients served"), ("outage", "some"), ("lost", "none")],
+        );
+        frame.canvas
+    }
+}

@@ -1,0 +1,159 @@
+//! The failover timeline: faults, each node's terms as leader, and lost or fenced writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use deposed_history::Effect;
+
+use super::canvas::{Anchor, Canvas, Rect};
+use super::frame::{Frame, LEFT, TOP};
+use crate::summary::Report;
+use crate::summary::interval::Interval;
+use crate::summary::timeline::Timeline;
+use crate::text::{self, fault};
+
+const ROW: f64 = 24.0;
+const BAR: f64 = 18.0;
+
+/// Draws the timeline of a run.
+pub(crate) fn draw(report: &Report<'_>) -> Canvas {
+    let timeline = &report.timeline;
+    let kinds: BTreeSet<&str> = report.faults.iter().map(|fault| &*fault.fault).collect();
+    let writes = || timeline.lost.values().chain(timeline.fenced.values());
+    let mut seen = BTreeSet::new();
+    let nodes: Vec<&str> = (report.run.plan.cluster.nodes.iter().map(|node| &*node.name))
+        .chain(timeline.terms.iter().map(|term| &*term.node))
+        .chain(writes().map(|write| &*write.node))
+        .filter(|node| seen.insert(*node))
+        .take(30)
+        .collect();
+    let witnessed = report.main_finding().filter(|f| !f.is_loss() && !f.times.is_empty());
+    let (has_dual, has_failovers) =
+        (!timeline.dual_leaders.is_empty(), !timeline.failovers.is_empty());
+    let node_height = if writes().next().is_some() { ROW + 26.0 } else { ROW + 4.0 };
+    let nodes_height = node_height * nodes.len() as f64;
+    let rows = kinds.len()
+        + usize::from(has_dual)
+        + usize::from(has_failovers)
+        + usize::from(witnessed.is_some());
+    let mut frame = Frame::new(report, "Failover timeline", ROW * rows as f64 + nodes_height + 4.0);
+
+    let mut top = TOP;
+    for kind in kinds {
+        fault_row(&mut frame, report, kind, top);
+        top += ROW;
+    }
+    if has_dual {
+        for &window in &timeline.dual_leaders {
+            let area = frame.bar(window, top + ROW - 3.0, nodes_height - 1.0);
+            frame.canvas.rect("dual", area, &frame.period(window));
+            let (at, length) = ((area.center().0, top + 11.0), text::duration(window.length()));
+            if !frame.canvas.label(
+                "bold bad",
+                at,
+                Anchor::Middle,
+                &format!("two leaders for {length}"),
+            ) {
+                frame.canvas.label("bold bad", at, Anchor::Middle, &length);
+            }
+        }
+        top += ROW;
+    }
+    for node in nodes {
+        node_row(&mut frame, timeline, node, top + 2.0);
+        top += node_height;
+    }
+    if has_failovers {
+        failover_row(&mut frame, timeline, top);
+        top += ROW;
+    }
+    if let Some(finding) = witnessed {
+        frame.row("soft", top + BAR / 2.0, "anomalies");
+        for &time in &finding.times {
+            let dot = Rect::around((frame.x(time), top + BAR / 2.0), 10.0, 10.0);
+            frame.canvas.rect("round lost", dot, &text::timestamp(time));
+        }
+    }
+    let legend = [
+        (!report.faults.is_empty(), "fault", "fault"),
+        (report.faults.iter().any(|f| f.effect() != Effect::Proven), "unproven", "unproven fault"),
+        (!timeline.terms.is_empty(), "leader", "claims to lead"),
+        (has_dual, "dual", "two leaders serve"),
+        (!timeline.lost.is_empty(), "lost", "acknowledged, then lost"),
+        (!timeline.fenced.is_empty(), "fenced", "fenced write"),
+        (!report.metrics.failover_ns.is_empty(), "outage", "no write served"),
+        (witnessed.is_some(), "round lost", witnessed.map_or("", |finding| finding.name)),
+    ];
+    frame.canvas.legend(
+        LEFT,
+        legend.into_iter().filter_map(|(used, class, meaning)| used.then_some((class, meaning))),
+    );
+    frame.canvas
+}
+
+fn fault_row(frame: &mut Frame, report: &Report<'_>, kind: &str, top: f64) {
+    frame.row("soft", top + BAR / 2.0, kind);
+    for episode in report.faults.iter().filter(|episode| episode.fault == kind) {
+        let time = Interval::of_fault(episode);
+        let (bar, name) = (frame.bar(time, top, BAR), fault::name(episode));
+        let class = if episode.effect() == Effect::Proven { "fault" } else { "unproven" };
+        frame.canvas.rect(class, bar, &format!("{name}, {}", frame.period(time)));
+        frame.canvas.label_inside("", bar, &[&fault::nodes(episode), &format!("#{}", episode.id)]);
+    }
+}
+
+fn node_row(frame: &mut Frame, timeline: &Timeline, node: &str, top: f64) {
+    frame.row("bold", top + BAR / 2.0, node);
+    for term in timeline.terms.iter().filter(|term| term.node == node) {
+        let bar = frame.bar(term.time, top, BAR);
+        let epochs = Vec::from_iter(term.epochs.iter().map(u64::to_string)).join(", ");
+        let short = if epochs.is_empty() { "leader".into() } else { format!("epoch {epochs}") };
+        let long = if epochs.is_empty() { short.clone() } else { format!("leader, {short}") };
+        frame.canvas.rect("leader", bar, &format!("{long}, {}", frame.period(term.time)));
+        frame.canvas.label_inside("inverse", bar, &[&long, &short, &epochs]);
+    }
+    let y = top + BAR + 8.0;
+    let mut labels = Vec::new();
+    for (class, style, writes) in
+        [("fenced", "good", &timeline.fenced), ("lost", "bold bad", &timeline.lost)]
+    {
+        // One mark per pixel bounds the size. Marks that are close together share a label.
+        let mut pixels: BTreeMap<u32, u64> = BTreeMap::new();
+        for write in writes.values().filter(|write| write.node == node) {
+            *pixels.entry(frame.x(write.time) as u32).or_default() += 1;
+        }
+        let mark = |x: u32| Rect::around((x.into(), y), 2.0, 12.0);
+        for burst in Vec::from_iter(pixels).chunk_by(|a, b| b.0 - a.0 < 70) {
+            burst.iter().for_each(|&(x, _)| frame.canvas.rect(class, mark(x), ""));
+            let area = Rect { left: mark(burst[0].0).left, ..mark(burst[burst.len() - 1].0) };
+            frame.canvas.reserve(area);
+            let count = text::count(burst.iter().map(|(_, count)| count).sum());
+            labels.push((style, area, format!("{count} {class}")));
+        }
+    }
+    for (style, area, label) in labels.into_iter().rev() {
+        label_beside(&mut frame.canvas, style, area, &label);
+    }
+}
+
+fn failover_row(frame: &mut Frame, timeline: &Timeline, top: f64) {
+    frame.row("soft", top + BAR / 2.0, "failovers");
+    for outage in timeline.failovers.iter().filter_map(|failover| failover.outage) {
+        frame.canvas.rect("outage", frame.bar(outage, top, BAR), &frame.period(outage));
+    }
+    for (number, failover) in (1..).zip(&timeline.failovers) {
+        frame.canvas.badge("ink", (frame.x(failover.change.time), top + BAR / 2.0), number);
+    }
+    for outage in timeline.failovers.iter().filter_map(|failover| failover.outage) {
+        let (bar, label) = (frame.bar(outage, top, BAR), text::duration(outage.length()));
+        if !frame.canvas.label_inside("on-fill", bar, &[&label]) {
+            label_beside(&mut frame.canvas, "halo", bar, &label);
+        }
+    }
+}
+
+fn label_beside(canvas: &mut Canvas, class: &str, area: Rect, label: &str) {
+    let y = area.center().1;
+    if !canvas.label(class, (area.right + 5.0, y), Anchor::Start, label) {
+        canvas.label(class, (area.left - 5.0, y), Anchor::End, label);
+    }
+}

@@ -1,0 +1,118 @@
+//! Plain-text output for a terminal. The caller adds color.
+
+use std::fmt;
+
+use deposed_checkers::Verdict;
+
+use crate::document::{self, model::Block};
+use crate::input::Check;
+use crate::summary::Report;
+use crate::summary::comparison::Comparison;
+use crate::summary::findings::Status;
+use crate::summary::witness::Witness;
+use crate::text::{self, clean, sentence, with_full_stop};
+
+/// A line with a label in its left column.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Line {
+    /// The label, such as `check` or `INVALID`. Empty if the line continues the previous one.
+    pub label: String,
+    /// The content.
+    pub text: String,
+    /// The verdict whose color the line should have.
+    pub verdict: Option<Verdict>,
+}
+
+impl Line {
+    /// Creates a line, replacing any control characters in its text.
+    pub fn new(label: &str, text: impl Into<String>, verdict: Option<Verdict>) -> Self {
+        Self { label: label.into(), text: clean(&text.into()), verdict }
+    }
+}
+
+impl fmt::Display for Line {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, " {:<9} {}", self.label, self.text)
+    }
+}
+
+/// Formats a checker's name, verdict, summary and running time.
+pub fn check_line(Check { analysis, elapsed_ms }: &Check) -> Line {
+    let (verdict, time) = (label(analysis.verdict), text::duration_ms(*elapsed_ms));
+    let text = format!("{:<14} {verdict:<8} {:<38} {time:>7}", analysis.checker, analysis.summary);
+    Line::new("check", text, Some(analysis.verdict))
+}
+
+impl Report<'_> {
+    /// Returns the last lines of a run. `report` is the path of the HTML report, and `run` the
+    /// argument that names the run in commands.
+    pub fn closing(&self, report: &str, run: &str) -> Vec<Line> {
+        let again = format!("deposed check {run}      reproduce: deposed run --plan {run}");
+        let mut lines = self.verdict_lines();
+        lines.extend([Line::new("report", report, None), Line::new("again", again, None)]);
+        lines
+    }
+
+    /// Returns the verdict with one example of each kind of violation, and all missing evidence.
+    pub fn verdict_lines(&self) -> Vec<Line> {
+        let (verdict, headline) = (self.verdict(), self.headline());
+        let line = |text: String| Line::new(label(verdict), text, Some(verdict));
+        let mut lines = Vec::new();
+        for finding in self.findings.iter().filter(|finding| finding.status == Status::Violation) {
+            let failovers = self.failover_sentence().filter(|_| lines.is_empty());
+            let impact = [sentence(&self.impact(finding))].into_iter().chain(failovers);
+            lines.push(line(Vec::from_iter(impact).join(" ")));
+            if let Some(example) = finding.examples.first() {
+                let summary = format!("{}: {}", finding.analysis.checker, example.summary);
+                let lateness = Witness::new(self.run.history, example).and_then(|w| w.lateness());
+                lines.extend(
+                    [summary].into_iter().chain(lateness).map(|text| Line::new("", text, None)),
+                );
+            }
+        }
+        let mut remarks = self.waived();
+        remarks.extend(self.gaps().into_iter().map(with_full_stop));
+        if lines.is_empty() {
+            remarks.retain(|remark| !headline.contains(&sentence(remark)));
+            lines.push(line(headline));
+        }
+        lines.extend(remarks.into_iter().map(|remark| Line::new("also", remark, None)));
+        lines
+    }
+}
+
+impl Comparison<'_> {
+    /// Returns the title and the main tables, with aligned columns.
+    pub fn terminal(&self) -> String {
+        let document = document::comparison::document(self, &[]);
+        let mut out = clean(&document.title) + "\n";
+        for block in document.blocks.into_iter().filter(|block| !block.is_empty()) {
+            let Block::Table(head, body) = block else { continue };
+            let mut rows = vec![head];
+            for row in body {
+                rows.push(
+                    row.iter().map(|cell| cell.0.iter().map(|(_, t)| clean(t)).collect()).collect(),
+                );
+            }
+            let width = |i: usize| {
+                rows.iter().filter_map(|row| Some(row.get(i)?.chars().count())).fold(0, usize::max)
+            };
+            for row in &rows {
+                let cells = row
+                    .iter()
+                    .enumerate()
+                    .map(|(i, cell)| format!(" {cell:0$} ", width(i).min(200)));
+                out += &format!("\n{}", String::from_iter(cells).trim_end());
+            }
+            out.push('\n');
+        }
+        out
+    }
+}
+
+const fn label(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Invalid => "INVALID",
+        other => other.as_str(),
+    }
+}

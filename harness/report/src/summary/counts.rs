@@ -1,0 +1,96 @@
+//! Operation counts by outcome, function and node, and the concurrency that a run reached.
+
+use std::collections::BTreeMap;
+
+use deposed_history::{Effect, Episode, History, OpType, Outcome};
+use serde::{Deserialize, Serialize};
+
+use super::interval::Interval;
+
+/// Operation counts by outcome.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tally {
+    /// Operations that took effect.
+    pub ok: u64,
+    /// Operations that certainly did not take effect.
+    pub fail: u64,
+    /// Indeterminate operations.
+    pub info: u64,
+}
+
+impl Tally {
+    /// Returns the sum over all outcomes.
+    pub const fn total(&self) -> u64 {
+        self.ok + self.fail + self.info
+    }
+
+    pub(crate) fn add(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Ok => self.ok += 1,
+            Outcome::Fail => self.fail += 1,
+            Outcome::Info => self.info += 1,
+        }
+    }
+}
+
+/// The operation counts of a history.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Counts {
+    /// All operations.
+    #[serde(alias = "calls")]
+    pub total: Tally,
+    /// Operations by function.
+    pub by_f: BTreeMap<String, Tally>,
+    /// Operations by the node to which the client was assigned.
+    pub by_node: BTreeMap<String, Tally>,
+    /// Successful operations that were invoked while a proven fault was active.
+    pub ok_under_fault: u64,
+    /// The mean number of pending operations, over the time in which any was pending.
+    pub concurrency_mean: f64,
+    /// The largest number of pending operations.
+    pub concurrency_max: u64,
+    /// The time of the last event, in nanoseconds since the start of the run.
+    pub span_ns: u64,
+}
+
+impl Counts {
+    pub(super) fn new(history: &History, faults: &[Episode]) -> Self {
+        let span_ns = history.ops().map(|op| op.time()).max().unwrap_or(0);
+        let (concurrency_mean, concurrency_max) = concurrency(history);
+        let mut counts = Self { span_ns, concurrency_mean, concurrency_max, ..Self::default() };
+        let proven = faults.iter().filter(|fault| fault.effect() == Effect::Proven);
+        let proven = Interval::union(proven.map(|fault| Interval {
+            from: fault.applied.unwrap_or(fault.begin).time,
+            to: fault.heal.map_or(u64::MAX, |heal| heal.time),
+        }));
+        for op in history.calls() {
+            let (invoke, outcome) = (history.op(op.invoke), op.outcome());
+            counts.total.add(outcome);
+            counts.by_f.entry(invoke.f().into()).or_default().add(outcome);
+            if let Some(node) = invoke.node() {
+                counts.by_node.entry(node.into()).or_default().add(outcome);
+            }
+            let next = proven.get(proven.partition_point(|fault| fault.to <= invoke.time()));
+            let under_fault = next.is_some_and(|fault| fault.from <= invoke.time());
+            counts.ok_under_fault += u64::from(outcome == Outcome::Ok && under_fault);
+        }
+        counts
+    }
+}
+
+/// Returns the mean and maximum number of operations for which clients were waiting.
+fn concurrency(history: &History) -> (f64, u64) {
+    let (mut pending, mut max, mut last) = (0u64, 0, 0);
+    let (mut busy_ns, mut pending_ns) = (0.0, 0.0);
+    for op in history.ops().filter(|op| op.process().client().is_some()) {
+        if pending > 0 {
+            let elapsed = op.time().saturating_sub(last) as f64;
+            busy_ns += elapsed;
+            pending_ns += elapsed * pending as f64;
+        }
+        last = last.max(op.time());
+        pending = if op.kind() == OpType::Invoke { pending + 1 } else { pending.saturating_sub(1) };
+        max = max.max(pending);
+    }
+    (if busy_ns > 0.0 { crate::text::round(pending_ns / busy_ns, 3) } else { max as f64 }, max)
+}

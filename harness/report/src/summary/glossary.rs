@@ -1,0 +1,282 @@
+//! Explanations of anomalies and checkers, and the protection that addresses each anomaly.
+
+/// The explanation of one kind of anomaly.
+pub(crate) struct Entry {
+    /// A noun phrase, with `{s}` in place of the plural ending. Empty if the name is the best noun.
+    noun: &'static str,
+    pub(crate) meaning: &'static str,
+    pub(crate) protection: Protection,
+}
+
+/// A mechanism that prevents a class of anomalies.
+pub(crate) struct Protection {
+    pub(crate) advice: &'static str,
+    /// The cell of `deposed protections` that demonstrates the mechanism.
+    pub(crate) cell: Option<&'static str>,
+}
+
+const fn measured(cell: &'static str, advice: &'static str) -> Protection {
+    Protection { advice, cell: Some(cell) }
+}
+
+const fn advice(advice: &'static str) -> Protection {
+    Protection { advice, cell: None }
+}
+
+const QUORUM: Protection = measured(
+    "log-quorum-partition",
+    "Acknowledge a write only once it is on disk at a quorum or a synchronous standby, and promote \
+     only a node that has it. A deposed leader then cannot commit. A shorter failover timeout \
+     narrows the window but does not close it.",
+);
+const FENCING: Protection = measured(
+    "volume-token-pause",
+    "Send a fencing token with every write, and have the resource reject any token below the \
+     highest it has seen. If the resource cannot check tokens, revoke the old holder's access. A \
+     lease alone depends on bounded pauses and clock error.",
+);
+const FRESH_READS: Protection = measured(
+    "reads-lease-partition",
+    "Confirm each read with a quorum, or serve reads only under a lease that expires before a new \
+     leader can commit. A lease is safe only while clock error stays within its margin.",
+);
+const MONOTONIC_LEASE: Protection = measured(
+    "locks-lease-clock-boottime",
+    "Time leases on a monotonic clock that includes suspension, count from the request instead of \
+     the reply, and keep a safety margin.",
+);
+const DURABLE_TOKENS: Protection = measured(
+    "volume-token-two-grants",
+    "Issue a new, greater token for every grant, from a replicated counter that survives restarts.",
+);
+const IDEMPOTENCE: Protection = measured(
+    "external-idempotent-pause",
+    "Give every write a unique id, and have the receiver ignore ids that it has applied.",
+);
+const READ_COMMITTED: Protection = advice(
+    "Use read committed or a stronger level. At such a level, this is a defect in the store.",
+);
+const SNAPSHOT: Protection = advice(
+    "Use snapshot isolation or a stronger level, or lock the rows that are read. Across a \
+     failover, this also needs synchronous replication.",
+);
+const SERIALIZABLE: Protection = advice(
+    "Use serializable isolation and retry aborted transactions, or lock the rows that a decision \
+     depends on. Snapshot isolation permits this anomaly.",
+);
+const DEFECT: Protection = advice(
+    "No failover mechanism addresses this. Rule out the client, then report it to the vendor with \
+     the run directory.",
+);
+
+/// Explains an anomaly, if its name is known.
+pub(crate) fn anomaly(name: &str) -> Option<Entry> {
+    let (noun, meaning, protection) = match name {
+        "lost-acked-write" | "lost-element" => (
+            "lost write{s}",
+            "The store acknowledged writes that were missing after recovery.",
+            QUORUM,
+        ),
+        "dual-leader" => {
+            ("split-brain period{s}", "Two nodes acted as leader at the same time.", QUORUM)
+        }
+        "dual-leader-effect" => (
+            "operation{s} served by a deposed leader",
+            "The old leader kept serving clients after its successor had taken over.",
+            QUORUM,
+        ),
+        "stale-read" | "stale-element" | "stale-read-under-lease" => (
+            "stale read{s}",
+            "A read missed a write that had been acknowledged before the read began.",
+            FRESH_READS,
+        ),
+        "not-linearizable" => (
+            "non-linearizable result{s}",
+            "No order of the operations on a single copy of the data explains their results.",
+            QUORUM,
+        ),
+        "mutual-exclusion" | "lease-overlap" | "held-twice" => (
+            "overlapping lock grant{s}",
+            "A lock was granted while another client still held it.",
+            FENCING,
+        ),
+        "stale-token-accepted" | "token-regression" => (
+            "write{s} accepted with a stale token",
+            "A resource accepted a former holder's write after one from its successor.",
+            FENCING,
+        ),
+        "stale-token-after-newer-grant" => (
+            "write{s} accepted from a former lock holder",
+            "A resource accepted a token after a newer one was granted, but before seeing that one.",
+            advice("Validate the token against the lock service, atomically with the write."),
+        ),
+        "use-after-release" => (
+            "write{s} under a released lock",
+            "A resource accepted a write from a client that had released the lock.",
+            FENCING,
+        ),
+        "lost-notification" => (
+            "renewal{s} of an ended lease",
+            "A client was told that it still held a lock that it had lost.",
+            FENCING,
+        ),
+        "duplicate-token" | "token-grant-order" | "unissued-token" => (
+            "invalid fencing token{s}",
+            "Tokens do not reflect the order of grants, so they cannot exclude a former holder.",
+            DURABLE_TOKENS,
+        ),
+        "overclaimed-lease" => (
+            "use{s} of an expired lease",
+            "A client considered its lease valid after it had certainly expired.",
+            MONOTONIC_LEASE,
+        ),
+        "lease-outlived" => (
+            "lease{s} that expired late",
+            "A lease outlasted its term, so a dead holder can block all other clients.",
+            MONOTONIC_LEASE,
+        ),
+        "lease-cut-short" => (
+            "lease{s} that expired early",
+            "A lease ended while its holder was still entitled to rely on it.",
+            MONOTONIC_LEASE,
+        ),
+        "duplicate-apply" | "duplicate-elements" => {
+            ("duplicated write{s}", "One write took effect more than once.", IDEMPOTENCE)
+        }
+        "duplicate-id" => ("duplicate id{s}", "Two clients received the same id.", QUORUM),
+        "counter-out-of-bounds" => (
+            "impossible counter value{s}",
+            "Increments were lost, applied twice, or missed by a read.",
+            QUORUM,
+        ),
+        "read-of-unwritten-value" | "unexpected-element" | "future-read" => (
+            "read{s} of an unwritten value",
+            "A read returned a value that no client can have written by then.",
+            DEFECT,
+        ),
+        "crash" => (
+            "crash report{s} in the logs",
+            "A node crashed, and no injected fault excuses the crash.",
+            DEFECT,
+        ),
+        "incompatible-order" => {
+            ("", "Two reads of one list disagree about its earlier elements.", QUORUM)
+        }
+        "G0" => (
+            "write cycle{s} (G0)",
+            "Transactions overwrote each other in both directions.",
+            READ_COMMITTED,
+        ),
+        "G1a" | "dirty-update" => {
+            ("", "A transaction used data from a transaction that aborted.", READ_COMMITTED)
+        }
+        "G1b" => (
+            "intermediate read{s} (G1b)",
+            "A transaction read an intermediate write of another.",
+            READ_COMMITTED,
+        ),
+        "G1c" => (
+            "",
+            "Transactions saw each other's writes, so none of them can have come first.",
+            READ_COMMITTED,
+        ),
+        "lost-update" => (
+            "lost update{s}",
+            "Two clients updated the same version of a value, and both succeeded.",
+            SNAPSHOT,
+        ),
+        "G-single" | "G-single-item" | "wrong-total" => (
+            "",
+            "A transaction saw some effects of another and missed the rest (read skew).",
+            SNAPSHOT,
+        ),
+        "G-nonadjacent" | "G-nonadjacent-item" | "long-fork" => {
+            ("", "Readers saw the same writes in incompatible orders.", SNAPSHOT)
+        }
+        "G2" | "G2-item" | "write-skew" => (
+            "",
+            "Transactions each missed a write of another and all committed (write skew). This can \
+             break any invariant that spans several rows.",
+            SERIALIZABLE,
+        ),
+        _ if name.ends_with("-realtime") || name.ends_with("-process") => (
+            "",
+            "Transactions took effect in an order that contradicts the order in which they ran.",
+            FRESH_READS,
+        ),
+        _ => return None,
+    };
+    Some(Entry { noun, meaning, protection })
+}
+
+/// Returns the noun phrase for `count` occurrences of an anomaly.
+pub(super) fn noun(name: &str, count: u64) -> String {
+    match anomaly(name).filter(|entry| !entry.noun.is_empty()) {
+        Some(entry) => entry.noun.replace("{s}", if count == 1 { "" } else { "s" }),
+        None => format!("{name} {}", if count == 1 { "anomaly" } else { "anomalies" }),
+    }
+}
+
+/// Describes the property that a checker tests, with its limits. Empty for an unknown checker.
+pub(crate) fn property(checker: &str) -> &'static str {
+    match checker {
+        "stats" => "Every kind of operation succeeded, and every fault took effect.",
+        "coverage" => "The run tested enough, and all evidence was collected.",
+        "log-patterns" => "No collected log reports a crash.",
+        "linearizable" => {
+            "Each key behaves like a single copy. Relations between keys are not checked."
+        }
+        "list-append" | "rw-register" => {
+            "Transactions satisfy the declared consistency level. Predicate reads are not checked."
+        }
+        "bank" => "Every read sees the same total. Errors that preserve it go unnoticed.",
+        "long-fork" => "All readers see writes in the same order.",
+        "staleness" => "Measures how far reads lag behind acknowledged writes.",
+        "set-full" => "Acknowledged elements stay in the set.",
+        "total-queue" => "Acknowledged messages are delivered. Their order is not checked.",
+        "counter-bounds" => {
+            "Every read lies between the certain and the possible sum of increments."
+        }
+        "lease-expiry" => "Leased keys expire on time. A failover may restart a lease.",
+        "unique-ids" => "No id is issued twice.",
+        "watch" => "Watchers receive the same changes in the same order.",
+        "availability" => "Enough operations succeeded.",
+        "fencing" => {
+            "Leaders and lock holders are exclusive, tokens increase, and writes survive, unless waived."
+        }
+        _ => "",
+    }
+}
+
+/// Describes a duration that a checker measures. Empty for an unknown name.
+pub(crate) fn measure(name: &str) -> &'static str {
+    match name {
+        "two_leaders_window" | "dual-leader" => "Two nodes served as leader",
+        "two_leaders_believed_window" => "Two nodes considered themselves leader",
+        "acknowledged_then_refused_window" => "A leader acknowledged writes that were then fenced",
+        "lost_acknowledgements_window" => "A leader acknowledged writes that were then lost",
+        "read_lag" | "stale-read" | "stale-read-under-lease" => {
+            "Age of the write that a read missed"
+        }
+        "lease_outlived" => "A key existed beyond its lease",
+        "takeover_to_first_refusal" => "From a takeover to the first fenced write",
+        "takeover_to_step_down" => "From a takeover until the old leader stepped down",
+        "lease_handover_margin" => "From the end of a lease to the next grant",
+        "stale-token-after-newer-grant" => "From a grant to a write with an older token",
+        "dual-leader-effect" => "From a takeover to a reply of the old leader",
+        "overclaimed-lease" => "A lease was used beyond its end",
+        "mutual-exclusion" | "lease-overlap" => "Two clients held one lock",
+        "lost-notification" => "From the end of a grant to its renewal",
+        _ => "",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_fencing_anomaly_is_explained() {
+        for name in deposed_checkers::FENCING_NAMES {
+            assert!(super::anomaly(name).is_some(), "{name}");
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The one-line statements of a run's result.
+
+use deposed_checkers::Verdict;
+
+use super::Report;
+use super::findings::{Finding, Status};
+use super::interval::Interval;
+use super::settings;
+use super::strength::Grade;
+use crate::input::Ending;
+use crate::text::{self, counted, sentence};
+
+impl Report<'_> {
+    /// Returns the result in the system's terms, such as `patroni 3.0.2: 457 of 2,271 acknowledged
+    /// writes lost when the leader was partitioned`.
+    pub fn title(&self) -> String {
+        let result = match self.main_finding() {
+            Some(finding) => self.impact(finding),
+            None if self.verdict() == Verdict::Valid => {
+                format!("no violation found {}", self.scope())
+            }
+            None => self.unknown_reason(),
+        };
+        format!("{}: {}", settings::system_label(self.run.plan), text::cut(&result, 200))
+    }
+
+    /// Returns the reason for the verdict. Unless there is a violation, waived anomalies lead.
+    pub fn headline(&self) -> String {
+        let mut parts = self.waived();
+        match self.verdict() {
+            Verdict::Invalid => {
+                let first = self.main_finding().and_then(|finding| finding.examples.first());
+                return sentence(first.map_or("a violation was found", |first| &first.summary));
+            }
+            Verdict::Unknown => parts.push(sentence(&self.unknown_reason())),
+            Verdict::Valid => {
+                let other = if parts.is_empty() { "" } else { " other" };
+                parts.push(format!("No{other} violation found {}.", self.scope()));
+                if self.strength.grade == Grade::Weak {
+                    parts.push("The evidence is weak.".into());
+                }
+                let permitted: Vec<_> = (self.findings.iter())
+                    .filter(|finding| finding.status == Status::Permitted)
+                    .map(|finding| format!("{} {}", text::count(finding.count), finding.name))
+                    .collect();
+                if !permitted.is_empty() {
+                    parts.push(format!("Permitted anomalies: {}.", text::list(&permitted)));
+                }
+            }
+        }
+        parts.extend(self.failover_sentence());
+        text::clean(&parts.join(" "))
+    }
+
+    /// Describes the size of a finding and the faults around it.
+    pub(crate) fn impact(&self, finding: &Finding<'_>) -> String {
+        let nearby = finding.nearby_faults(&self.faults);
+        let mut impact = finding.phrase();
+        if finding.precedes(&self.faults) {
+            impact += " without any fault";
+        } else if !nearby.is_empty() {
+            let active = finding.is_loss()
+                || nearby.iter().any(|fault| {
+                    finding.times.iter().any(|&time| Interval::of_fault(fault).distance(time) == 0)
+                });
+            impact += &format!(" {}", text::fault::circumstance(&nearby, active));
+        }
+        if let Status::Waived(guarantee) = finding.status {
+            impact += &format!("; {guarantee} is waived");
+        }
+        impact
+    }
+
+    /// Returns a sentence for each kind of anomaly that occurred but is waived.
+    pub(crate) fn waived(&self) -> Vec<String> {
+        self.analyses().flat_map(|a| a.figures.waived()).map(|phrase| sentence(&phrase)).collect()
+    }
+
+    /// States the number of failovers, if leadership was recorded.
+    pub(crate) fn failover_sentence(&self) -> Option<String> {
+        let count = self.timeline.failovers.len() as u64;
+        self.timeline.polled.then(|| counted(count, "failover") + ".")
+    }
+
+    /// Describes an abnormal ending.
+    pub(crate) fn ending(&self) -> Option<String> {
+        Some(match self.run.ending {
+            Ending::Normal => return None,
+            Ending::Interrupted { by } => format!("the run was interrupted by {by}"),
+            Ending::Client { reason } | Ending::Infrastructure { reason } => {
+                format!("the run failed, not the store: {reason}")
+            }
+            Ending::Bug { reason } => format!("a bug in deposed ended the run: {reason}"),
+            Ending::Unknown => "the end of the run was not recorded".into(),
+        })
+    }
+
+    /// Describes each part of the history that a checker left undecided, other than the gaps.
+    pub(crate) fn undecided(&self) -> Vec<String> {
+        let (gaps, mut parts) = (self.gaps(), Vec::new());
+        for analysis in self.analyses() {
+            for part in analysis.undecided.iter().filter(|part| !gaps.contains(&&*part.reason)) {
+                let key = part.key.as_ref().map_or(String::new(), |key| format!(" on key {key}"));
+                let known = part.known.as_ref().map_or(String::new(), |known| format!("; {known}"));
+                parts.push(format!(
+                    "not decided by {}{key}: {}{known}",
+                    analysis.checker, part.reason
+                ));
+            }
+        }
+        parts
+    }
+
+    fn unknown_reason(&self) -> String {
+        (self.ending().filter(|_| self.run_failed()))
+            .or_else(|| self.gaps().first().map(ToString::to_string))
+            .or_else(|| self.undecided().into_iter().next())
+            .unwrap_or_else(|| "no checker decided this history".into())
+    }
+
+    fn scope(&self) -> String {
+        let faults = match self.coverage.values().map(|fault| fault.proven).sum() {
+            0 if self.run.plan.fault_specs().is_empty() => "without faults".into(),
+            0 => "with no fault proven".into(),
+            proven => format!("under {}", counted(proven, "proven fault")),
+        };
+        format!("in {} {faults}", counted(self.counts.total.ok, "successful operation"))
+    }
+}

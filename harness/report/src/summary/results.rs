@@ -1,0 +1,102 @@
+//! The schema of `results.json`.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, Utc};
+use deposed_checkers::Verdict;
+use deposed_history::Coverage;
+use serde::{Deserialize, Serialize};
+
+use super::Report;
+use super::counts::Counts;
+use super::metrics::Metrics;
+use super::strength::Strength;
+use crate::input::{Check, Ending, LogExcerpt};
+
+/// The schema version of `results.json` that this build writes.
+pub const RESULTS_SCHEMA: u32 = 2;
+
+/// The content of `results.json`. With the plan and the history, it suffices to render the reports.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Results {
+    /// The schema version. Version 1 has no `title` and no `metrics`.
+    pub schema: u32,
+    /// The identity of the run.
+    pub run: RunName,
+    /// The overall verdict.
+    pub verdict: Verdict,
+    /// The result in the system's terms: [`Report::title`].
+    #[serde(default)]
+    pub title: String,
+    /// The reason for the verdict: [`Report::headline`].
+    pub reason: String,
+    /// The number of times that the primary changed. Zero if leadership could not be observed.
+    #[serde(default)]
+    pub failovers: u64,
+    /// The reasons why the run did not test enough to be `valid`.
+    #[serde(default)]
+    pub gaps: Vec<String>,
+    /// The way in which the run ended.
+    pub ending: Ending,
+    /// The figures by which runs are compared.
+    #[serde(default)]
+    pub metrics: Metrics,
+    /// The operation counts.
+    pub counts: Counts,
+    /// The injection counts by fault.
+    pub faults: BTreeMap<String, Coverage>,
+    /// The thoroughness of the run.
+    pub strength: Strength,
+    /// The result of each checker.
+    pub checks: Vec<Check>,
+    /// Excerpts from the nodes' logs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub logs: Vec<LogExcerpt>,
+}
+
+/// The fields of the plan that identify a run.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct RunName {
+    /// The run's id.
+    pub id: String,
+    /// The time at which the plan was resolved.
+    pub created: DateTime<Utc>,
+    /// The random seed.
+    pub seed: u64,
+    /// The system's name.
+    pub system: String,
+    /// The version of the store, if known.
+    pub version: Option<String>,
+    /// The workload and faults, such as `register+partition`.
+    pub cell: String,
+}
+
+impl Report<'_> {
+    /// Returns the content of `results.json`.
+    pub fn results(&self) -> Results {
+        let plan = self.run.plan;
+        Results {
+            schema: RESULTS_SCHEMA,
+            run: RunName {
+                id: plan.id.clone(),
+                created: plan.created,
+                seed: plan.seed,
+                system: plan.system.name.clone(),
+                version: plan.system_version().map(str::to_owned),
+                cell: plan.cell(),
+            },
+            verdict: self.verdict(),
+            title: self.title(),
+            reason: self.headline(),
+            failovers: self.timeline.failovers.len() as u64,
+            gaps: self.gaps().into_iter().map(Into::into).collect(),
+            ending: self.run.ending.clone(),
+            metrics: self.metrics.clone(),
+            counts: self.counts.clone(),
+            faults: self.coverage.clone(),
+            strength: self.strength.clone(),
+            checks: self.run.checks.to_vec(),
+            logs: self.run.logs.to_vec(),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Availability and latency as the clients experienced them while the load was running.
+
+use deposed_history::fencing::{LogEvent, STALE_TOKEN};
+use deposed_history::{Call, History, Outcome, PRECONDITION, Process, ValueRef};
+
+use super::interval::{Interval, SECOND};
+use crate::input::Run;
+
+/// Measurements of the load phase, which excludes recovery and the final reads.
+#[derive(Debug)]
+pub(super) struct Service {
+    /// The end of the load phase.
+    pub(super) end: u64,
+    /// The intervals between served writes, which together cover the load phase.
+    pub(super) write_gaps: Vec<Interval>,
+    /// The latencies of successful operations in nanoseconds, ascending.
+    pub(super) latencies: Vec<u64>,
+    pub(super) availability: Option<f64>,
+    /// Whether any operation succeeded in the final phase.
+    pub(super) has_final_reads: bool,
+}
+
+impl Service {
+    pub(super) fn new(run: &Run<'_>) -> Self {
+        let (history, marker) = (run.history, LogEvent::FinalPhase.to_op());
+        let final_phase = (history.ops())
+            .find(|op| op.process() == Process::Log && op.f() == &*marker.f)
+            .map_or(u32::MAX, |op| op.position());
+        let ops = history.calls();
+        let (load, finals) = ops.split_at(ops.partition_point(|op| op.invoke < final_phase));
+        let last = load.iter().map(|op| Interval::of_operation(history, op).to).max();
+        let end = last.unwrap_or(0).min(run.plan.limits.time.as_nanos() as u64);
+
+        // A second counts only if it shows something: a pending write, or an unserved operation.
+        let mut seconds: Vec<Option<bool>> = vec![None; end.div_ceil(SECOND) as usize];
+        let (mut writes, mut latencies) = (vec![0, end], Vec::new());
+        for op in load {
+            let time = Interval::of_operation(history, op);
+            let (write, served) = (is_write(history, op), is_served(history, op));
+            let (first, last) = ((time.from / SECOND) as usize, (time.to / SECOND) as usize);
+            if write || !served {
+                for (second, up) in seconds.iter_mut().enumerate().take(last + 1).skip(first) {
+                    *up.get_or_insert(false) |= served && second == last;
+                }
+            }
+            writes.extend((write && served && time.to < end).then_some(time.to));
+            latencies.extend((op.outcome() == Outcome::Ok).then_some(time.length()));
+        }
+        writes.sort_unstable();
+        latencies.sort_unstable();
+        let observed = seconds.iter().flatten().count();
+        let up = seconds.iter().filter(|up| **up == Some(true)).count();
+        Self {
+            end,
+            write_gaps: writes.windows(2).map(|w| Interval { from: w[0], to: w[1] }).collect(),
+            latencies,
+            availability: (observed > 0).then(|| up as f64 / observed as f64),
+            has_final_reads: finals.iter().any(|op| op.outcome() == Outcome::Ok),
+        }
+    }
+}
+
+/// Returns whether the store processed an operation. A correct rejection is service too.
+pub(crate) fn is_served(history: &History, op: &Call) -> bool {
+    let error = || history.op(op.complete()?).error().as_str();
+    match op.outcome() {
+        Outcome::Ok => true,
+        Outcome::Fail => matches!(error(), Some(PRECONDITION | STALE_TOKEN | "locked")),
+        Outcome::Info => false,
+    }
+}
+
+fn is_write(history: &History, op: &Call) -> bool {
+    let invoke = history.op(op.invoke);
+    let writes = |step: ValueRef<'_>| step.as_list().and_then(|s| s.get(0)?.as_str()) != Some("r");
+    match invoke.f() {
+        "txn" => invoke.value().as_list().is_some_and(|steps| steps.iter().any(writes)),
+        f => !f.contains("read") && !matches!(f, "get" | "watch"),
+    }
+}

@@ -1,0 +1,96 @@
+//! Descriptions of a plan: its settings, and the command that repeats it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use deposed_core::plan::Plan;
+
+use crate::text;
+
+/// Names the system, its version and the options that the user set.
+pub(crate) fn system_label(plan: &Plan) -> String {
+    let version = plan.system_version().map_or(String::new(), |version| format!(" {version}"));
+    let name = format!("{}{version}", plan.system.name);
+    text::cut(&[vec![name], behavioral_options(&plan.system.set)].concat().join(", "), 90)
+}
+
+/// Formats options as `NAME=VALUE`, leaving out ports, paths and empty values.
+pub(crate) fn behavioral_options(options: &BTreeMap<String, String>) -> Vec<String> {
+    (options.iter())
+        .filter(|(name, _)| name.rsplit(['-', '_']).next() != Some("port"))
+        .filter(|(_, value)| !value.is_empty() && !value.starts_with('/'))
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect()
+}
+
+/// Lists every setting that can affect the results, apart from the seed.
+pub(crate) fn all(plan: &Plan) -> BTreeMap<String, String> {
+    let time = |time: Duration| text::duration(time.as_nanos() as u64);
+    let (system, load) = (&plan.system, plan.load);
+    let fixed = [
+        ("system", Some(system.name.clone())),
+        ("version", plan.system_version().map(Into::into)),
+        ("workload", Some(plan.workload.name.clone())),
+        ("faults", Some(faults(plan))),
+        ("fault interval", plan.faults.interval.map(time)),
+        ("fault duration", plan.faults.duration.map(time)),
+        ("cluster", Some(plan.cluster.origin.clone())),
+        ("nodes", Some(plan.cluster.nodes.len().to_string())),
+        ("clients", Some(load.concurrency.to_string())),
+        ("clients on nodes", Some(load.on_nodes.to_string())),
+        ("rate", Some(load.rate.map_or("unlimited".into(), |rate| format!("{rate}/s")))),
+        ("time", Some(time(plan.limits.time))),
+        ("operation timeout", Some(time(plan.limits.op_timeout))),
+    ];
+    let mut all: BTreeMap<_, _> =
+        fixed.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
+    all.extend(system.options.iter().map(|(k, v)| (format!("option {k}"), v.clone())));
+    all.extend(plan.workload.options.iter().map(|(k, v)| (format!("workload {k}"), v.to_string())));
+    for (name, value) in serde_json::json!(system.guarantees).as_object().into_iter().flatten() {
+        all.insert(format!("guarantee {name}"), value.to_string().replace('"', ""));
+    }
+    all
+}
+
+fn faults(plan: &Plan) -> String {
+    let specs = plan.fault_specs();
+    if specs.is_empty() { "none".into() } else { specs.join(", ") }
+}
+
+/// Describes the cluster, the load and the faults.
+pub(crate) fn test_description(plan: &Plan) -> String {
+    format!(
+        "{}; {} workload with {} for {}; faults: {}.",
+        text::counted(plan.cluster.nodes.len() as u64, "node"),
+        plan.workload.name,
+        text::counted(plan.load.concurrency as u64, "client"),
+        text::duration(plan.limits.time.as_nanos() as u64),
+        faults(plan),
+    )
+}
+
+/// Returns the original command with its seed and without its output directory. A run that was
+/// not defined by flags alone is repeated from its plan.
+pub(crate) fn command(plan: &Plan) -> String {
+    let is_flag = |word: &str, flag| word.split('=').next() == Some(flag);
+    let mut arguments = plan.argv.iter().skip(1);
+    if plan.argv.get(1).is_none_or(|c| c != "run") || plan.argv.iter().any(|w| is_flag(w, "--plan"))
+    {
+        return format!("deposed run --plan {}", plan.id);
+    }
+    let mut words = vec!["deposed".to_owned()];
+    while let Some(word) = arguments.next() {
+        if ["--run-dir", "--results", "--seed"].iter().any(|flag| is_flag(word, flag)) {
+            if !word.contains('=') {
+                arguments.next();
+            }
+        } else if !word.is_empty()
+            && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_=,:.".contains(c))
+        {
+            words.push(word.clone());
+        } else {
+            words.push(deposed_core::quote(word));
+        }
+    }
+    format!("{} --seed {}", words.join(" "), plan.seed)
+}

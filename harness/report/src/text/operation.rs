@@ -1,0 +1,128 @@
+//! Descriptions of client operations, such as `write 5`, `read → 4` and `cas [3 4] → ?`.
+
+use deposed_checkers::transactions::txn_text;
+use deposed_history::{Call, History, Outcome, Process, ValueRef};
+
+use super::cut;
+
+/// The number of elements shown of a list or map.
+const ELEMENTS_MAX: usize = 5;
+const CHARS_MAX: usize = 140;
+
+/// Returns `process 3`, `nemesis` or `log`.
+pub(crate) fn process_name(process: Process) -> String {
+    process.client().map_or_else(|| process.to_string(), |id| format!("process {id}"))
+}
+
+/// Returns `ok`, `fail` or `info`.
+pub(crate) const fn outcome_name(outcome: Outcome) -> &'static str {
+    match outcome {
+        Outcome::Ok => "ok",
+        Outcome::Fail => "fail",
+        Outcome::Info => "info",
+    }
+}
+
+/// Splits an event's value into its key, if the history has keys, and its payload.
+pub(crate) fn split(history: &History, position: u32) -> (Option<ValueRef<'_>>, ValueRef<'_>) {
+    let value = history.op(position).value();
+    if history.header().keyed
+        && let Some(pair) = value.as_list()
+        && let (2, Some(key), Some(payload)) = (pair.len(), pair.get(0), pair.get(1))
+    {
+        return (Some(key), payload);
+    }
+    (None, value)
+}
+
+/// Returns a field of an operation's reply.
+pub(crate) fn reply_field<'h>(history: &'h History, op: &Call, name: &str) -> Option<ValueRef<'h>> {
+    split(history, op.complete()?).1.as_map()?.get(name)
+}
+
+/// Returns the key of an operation, or all keys of a transaction.
+pub(crate) fn keys(history: &History, op: &Call) -> Vec<String> {
+    let (key, payload) = split(history, op.invoke);
+    match payload.as_list().filter(|_| history.op(op.invoke).f() == "txn") {
+        Some(steps) => steps.iter().filter_map(|step| step.as_list()?.get(1)).map(brief).collect(),
+        None => key.into_iter().map(brief).collect(),
+    }
+}
+
+/// Describes an operation and its result on one line.
+pub(crate) fn describe(history: &History, op: &Call, with_key: bool) -> String {
+    let f = history.op(op.invoke).f();
+    let (key, argument) = split(history, op.invoke);
+    let reply = op.complete().filter(|_| op.outcome() == Outcome::Ok);
+    let reply = reply.map(|position| split(history, position).1);
+    let mut words = vec![f.to_owned()];
+    words.extend(key.filter(|_| with_key).map(brief));
+    match reply {
+        _ if f == "txn" => words = vec![txn_text(reply.unwrap_or(argument))],
+        // A reply to a write repeats its id and adds to it.
+        Some(reply) if argument.as_map().is_some() && reply.as_map().is_some() => {
+            words.push(brief(reply));
+        }
+        _ => {
+            words.extend((!argument.is_nil()).then(|| brief(argument)));
+            let informative = reply.filter(|reply| *reply != argument || f.starts_with("read"));
+            words.extend(informative.map(|reply| format!("→ {}", brief(reply))));
+        }
+    }
+    let suffix = match op.outcome() {
+        Outcome::Ok => "",
+        Outcome::Fail => " → failed",
+        Outcome::Info => " → ?",
+    };
+    cut(&words.join(" "), CHARS_MAX) + suffix
+}
+
+/// Returns the error of a failed or indeterminate operation.
+pub(crate) fn error(history: &History, op: &Call) -> Option<String> {
+    let error = history.op(op.complete()?).error();
+    (!error.is_nil()).then(|| brief(error))
+}
+
+/// Formats a value without quotes, and abbreviates large collections.
+fn brief(value: ValueRef<'_>) -> String {
+    let text = if let Some(list) = value.as_list() {
+        match list.len() {
+            0..=ELEMENTS_MAX => format!("[{}]", Vec::from_iter(list.iter().map(brief)).join(" ")),
+            length => format!("[{length} elements]"),
+        }
+    } else if let Some(map) = value.as_map() {
+        let mut fields: Vec<_> = map
+            .iter()
+            .take(ELEMENTS_MAX)
+            .map(|(k, v)| format!("{} {}", brief(k), brief(v)))
+            .collect();
+        fields.extend(map.iter().nth(ELEMENTS_MAX).map(|_| "…".into()));
+        fields.join(", ")
+    } else {
+        value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    };
+    cut(&text, CHARS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_history::{Header, Op, OpType, Value};
+
+    use super::*;
+
+    #[test]
+    fn descriptions_show_the_argument_and_the_result() {
+        for (f, argument, kind, reply, expected) in [
+            ("read", Value::Nil, OpType::Ok, Value::Int(4), "read k → 4"),
+            ("read", Value::Nil, OpType::Ok, Value::Nil, "read k → nil"),
+            ("write", Value::Int(5), OpType::Ok, Value::Int(5), "write k 5"),
+            ("write", Value::Int(5), OpType::Info, Value::Int(5), "write k 5 → ?"),
+            ("cas", Value::pair(3, 4), OpType::Fail, Value::Nil, "cas k [3 4] → failed"),
+        ] {
+            let ops = [(OpType::Invoke, argument), (kind, reply)]
+                .map(|(kind, value)| Op::new(kind, Process::Client(0), f, Value::pair("k", value)));
+            let history = History::from_ops(Header { keyed: true, ..Header::default() }, &ops);
+            assert_eq!(describe(&history, &history.calls()[0], true), expected);
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Pairing and aggregation of compared runs.
+
+use deposed_report::{ComparedRun, Comparison};
+
+use crate::samples::{self, Sample, failover};
+
+pub(crate) fn compared(sample: &Sample) -> ComparedRun {
+    ComparedRun { plan: sample.plan.clone(), results: sample.report().results() }
+}
+
+fn assert_rows(a: &[ComparedRun], b: &[ComparedRun], rows: &[&str]) {
+    let files = Comparison::new(a, b).files(&[]);
+    let markdown = samples::find(&files, "comparison.md").replace(['*', '`'], "");
+    for row in rows {
+        assert!(markdown.contains(row), "{row} is not in\n{markdown}");
+    }
+}
+
+#[test]
+fn every_figure_names_the_runs_behind_it() {
+    let mut a = vec![compared(&failover(false, &[])); 2];
+    a[1].results.metrics.availability = Some(0.9);
+    a[1].results.metrics.failover_ns.clear();
+    let rows = [
+        "# store 3.0: synchronous false (A) against true (B)",
+        "| Option synchronous | false | true |",
+        "| Writes lost | 41.7% (100 of 240 in 2 runs) | 0% (0 of 70 in 1 run) |",
+        "| Failover time | 100 ms (in 1 run) | 3.1 s (in 1 run) |",
+        "| Write availability | 95% (90% to 100% in 2 runs) | 70% (in 1 run) |",
+        "| Anomaly lost-acked-write | 100 (in 2 runs) | 0 (in 1 run) |",
+    ];
+    assert_rows(&a, &[compared(&failover(true, &[]))], &rows);
+}
+
+#[test]
+fn suites_are_compared_test_by_test() {
+    let a = [failover(false, &[]), failover(true, &[]), samples::stale_read(0)]
+        .each_ref()
+        .map(compared);
+    let mut b = a[..2].to_vec();
+    b.iter_mut().for_each(|run| run.plan.system.version = Some("4.0".into()));
+    let rows = [
+        "synchronous=false | 1 → 1 | invalid → invalid | 41.7% → 41.7% |",
+        "synchronous=true | 1 → 1 | valid → valid | 0% → 0% |",
+        "| store register+partition:primaries | 1 → 0 | invalid → – | – |",
+        "| version | 3.0 | 4.0 |",
+    ];
+    assert_rows(&a, &b, &rows);
+}

@@ -1,0 +1,135 @@
+//! The figures and statements of a report, in every format.
+
+use deposed_checkers::Verdict;
+use deposed_report::{Ending, Picture, Results, ShrinkSummary};
+
+use crate::samples::{self, MS, Sample, failover};
+
+/// Returns the text of every format, the terminal's first.
+fn formats(sample: &Sample) -> Vec<String> {
+    let report = sample.report();
+    let terminal = report.verdict_lines().iter().map(|line| format!("{line}\n")).collect();
+    let files = report.files().into_iter().filter(|file| !file.name.ends_with(".svg"));
+    [terminal].into_iter().chain(files.map(|file| file.text)).collect()
+}
+
+#[test]
+fn the_first_page_is_as_reviewed() {
+    let markdown = failover(false, &[]).file("report.md");
+    let page = markdown.split("\n## Witness").next().unwrap();
+    assert!(page == include_str!("first_page.md"), "the page is now:\n{page}");
+}
+
+#[test]
+fn metrics_match_the_script() {
+    let lossy = failover(false, &[]).report().results().metrics;
+    assert_eq!((lossy.lost_writes, lossy.acknowledged_writes), (Some(50), 120));
+    assert_eq!((lossy.availability, lossy.failover_ns), (Some(1.0), vec![100 * MS]));
+    assert_eq!(lossy.dual_leader_ns, (6_900 - 5_010) * MS);
+    assert_eq!(lossy.violations["lost-acked-write"], 50);
+
+    let safe = failover(true, &[]).report().results();
+    assert_eq!((safe.verdict, safe.failovers, safe.counts.ok_under_fault), (Verdict::Valid, 1, 30));
+    assert_eq!(
+        (safe.metrics.availability, safe.metrics.failover_ns),
+        (Some(0.7), vec![3_100 * MS])
+    );
+    assert_eq!((safe.metrics.lost_writes, safe.metrics.latency_p99_ns), (Some(0), Some(10 * MS)));
+    assert_eq!(samples::stale_read(0).report().results().metrics.lost_writes, None);
+}
+
+#[test]
+fn waived_losses_lead_every_format() {
+    let sample = failover(false, &["durability=false", "lease=false"]);
+    let (report, lead) = (sample.report(), "50 acknowledged writes lost; durability is waived");
+    assert_eq!(report.verdict(), Verdict::Valid);
+    assert!(report.headline().starts_with(lead), "{}", report.headline());
+    assert!(report.title().ends_with("lost when the leader was partitioned; durability is waived"));
+    for text in formats(&sample) {
+        assert!(text.contains(lead) && text.contains("1 failover."), "{text}");
+    }
+}
+
+#[test]
+fn every_gap_appears_in_every_format() {
+    let gaps: Vec<_> = (1..=40).map(|i| format!("n{i} never served a client")).collect();
+    for sample in [failover(true, &[]), failover(false, &[]), samples::empty()] {
+        for text in formats(&sample.with_gaps(&gaps)) {
+            assert!(gaps.iter().all(|gap| text.contains(gap)), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_short_run_looks_weak_and_a_failed_run_is_not_valid() {
+    let mut sample = failover(true, &[]);
+    assert!(formats(&sample).iter().all(|text| text.contains("The evidence is weak.")));
+    sample.ending = Ending::Infrastructure { reason: "n3 went away".into() };
+    assert_eq!(sample.report().verdict(), Verdict::Unknown);
+    assert!(formats(&sample).iter().all(|text| text.contains("n3 went away")));
+}
+
+#[test]
+fn the_result_of_shrinking_is_shown() {
+    let (summary, command) = ("One fault reproduces it in 4 of 5 runs", "deposed run --plan min");
+    let shrink = Some(ShrinkSummary { summary: summary.into(), command: Some(command.into()) });
+    let page = Sample { shrink, ..failover(false, &[]) }.file("report.md");
+    assert!(page.contains(summary) && page.contains(command));
+}
+
+#[test]
+fn output_is_repeatable_and_results_can_be_read_back() {
+    let sample = failover(false, &[]);
+    assert_eq!(sample.report().files(), failover(false, &[]).report().files());
+    let results: Results = serde_json::from_str(&sample.file("results.json")).unwrap();
+    assert_eq!(results, sample.report().results());
+}
+
+#[test]
+fn markdown_refers_to_self_contained_diagrams() {
+    let files = samples::crowded().report().files();
+    let markdown = samples::find(&files, "report.md");
+    assert!(markdown.contains("report-clocks.svg"));
+    assert_eq!(markdown.matches("report-witness-").count(), 9, "one for each kind");
+    for image in markdown.lines().filter(|line| line.starts_with("![")) {
+        let svg = samples::find(&files, image.split(['(', ')']).nth(1).unwrap());
+        assert!(svg.starts_with("<svg") && svg.contains("<style>") && !svg.contains("var("));
+    }
+}
+
+#[test]
+fn hostile_text_is_neither_markup_nor_control_characters() {
+    let sample = samples::hostile();
+    let is_control = |c: char| c.is_control() && c != '\n' || c == '\u{202e}';
+    assert!(!formats(&sample)[0].contains(is_control));
+    for file in sample.report().files().iter().filter(|file| file.name != "results.json") {
+        assert!(!file.text.contains(is_control), "{}", file.name);
+        let outside_code: String = file.text.split("``").step_by(2).collect();
+        assert!(!outside_code.contains("<img"), "{}", file.name);
+    }
+}
+
+#[test]
+fn a_long_history_is_reduced_to_the_window_around_its_witness() {
+    let page = samples::stale_read(10_000).file("report.html");
+    assert!(page.len() < 4_000_000, "{} bytes", page.len());
+    assert!(page.contains("of 10,003 operations within"));
+    assert!(page.contains("\"read → n3\"") && page.contains("\"write 0\\u003c"));
+    assert!(!page.contains("\"write 9999\\u003c"));
+}
+
+#[test]
+fn a_picture_marks_the_contradiction_and_counts_what_it_leaves_out() {
+    let sample = samples::stale_read(97);
+    assert_eq!(sample.report().title(), "store 3.0: stale reads on 1 key without any fault");
+    let mut anomaly = sample.checks[0].analysis.anomalies[0].clone();
+    let picture = Picture::new(&sample.history, &anomaly);
+    for part in ["T3: read → n3", "operation ok offending", "curve contradictory"] {
+        assert!(picture.svg().contains(part), "{part}");
+    }
+    assert!(picture.dot().contains("must come before\", color=red3"), "{}", picture.dot());
+    anomaly.witness = (0..200).step_by(2).collect();
+    assert!(Picture::new(&sample.history, &anomaly).svg().contains("76 further operations"));
+    (anomaly.witness, anomaly.edges) = (vec![9_999], vec![]);
+    assert!(Picture::new(&sample.history, &anomaly).svg().contains("stale-read"));
+}

@@ -1,0 +1,8 @@
+//! Tests of reports on scripted histories, with the real checkers and a real browser.
+#![allow(clippy::unwrap_used)]
+
+mod browser;
+mod chromium;
+mod comparison;
+mod content;
+mod samples;

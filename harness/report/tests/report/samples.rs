@@ -1,0 +1,228 @@
+//! Scripted runs whose figures are known exactly. All times are in milliseconds.
+
+use std::time::Duration;
+
+use deposed_checkers::{
+    Analysis, Budget, Checker, Fencing, Guarantees, Linearizable, ModelKind, Undecided,
+};
+use deposed_core::Node;
+use deposed_core::plan::{Claim, Plan};
+use deposed_history::{Header, History, LogEvent, Op, OpType, Process};
+use deposed_report::{
+    COVERAGE, Check, Ending, Interest, LogExcerpt, LogLine, OutputFile, Report, Run, ShrinkSummary,
+};
+use serde_json::{Value, json};
+
+pub(crate) const MS: u64 = 1_000_000;
+pub(crate) const HOSTILE: &str =
+    "</script><img src=http://127.0.0.1:9/ onerror=alert(1)><!--\"'`|*]]>\u{202e}\0\x1b[31m";
+
+pub(crate) struct Sample {
+    pub(crate) plan: Plan,
+    pub(crate) ending: Ending,
+    pub(crate) history: History,
+    pub(crate) checks: Vec<Check>,
+    pub(crate) logs: Vec<LogExcerpt>,
+    pub(crate) shrink: Option<ShrinkSummary>,
+}
+
+impl Sample {
+    pub(crate) fn report(&self) -> Report<'_> {
+        let Self { plan, ending, history, checks, logs, shrink } = self;
+        Report::new(Run { plan, ending, history, checks, logs, shrink: shrink.as_ref() })
+    }
+
+    pub(crate) fn file(&self, name: &str) -> String {
+        find(&self.report().files(), name).into()
+    }
+
+    pub(crate) fn with_gaps(mut self, reasons: &[String]) -> Self {
+        let gap = |reason: &String| Undecided {
+            key: None,
+            window: (0, 0),
+            reason: reason.clone(),
+            known: None,
+        };
+        let analysis =
+            Analysis::from_findings(COVERAGE, "", vec![], reasons.iter().map(gap).collect());
+        self.checks.push(Check { analysis, elapsed_ms: 1 });
+        self
+    }
+}
+
+pub(crate) fn find<'f>(files: &'f [OutputFile], name: &str) -> &'f str {
+    &files.iter().find(|file| file.name == name).expect(name).text
+}
+
+#[derive(Default)]
+struct Script(Vec<Op>);
+
+impl Script {
+    /// Adds a successful operation that takes 10 ms.
+    fn operation(&mut self, at: u64, process: u32, node: &str, f: &str, values: [Value; 2]) {
+        for ((kind, at), value) in
+            [(OpType::Invoke, at), (OpType::Ok, at + 10)].into_iter().zip(values)
+        {
+            let op = Op::new(kind, Process::Client(process), f, value.into());
+            self.0.push(Op { time: at * MS, node: Some(node.into()), ..op });
+        }
+    }
+
+    fn nemesis(&mut self, at: u64, kind: OpType, f: &str, value: Value) {
+        self.0.push(Op { time: at * MS, ..Op::new(kind, Process::Nemesis, f, value.into()) });
+    }
+
+    fn leaders(&mut self, at: u64, leaders: &[(&str, u64)]) {
+        let leaders = leaders.iter().map(|(node, epoch)| json!({ "node": node, "epoch": epoch }));
+        self.nemesis(at, OpType::Info, "leaders", leaders.collect());
+    }
+
+    fn fault(&mut self, name: &str, from: u64, to: u64, node: &str, figures: &Value) {
+        for (action, at) in [("inject", from), ("heal", to)] {
+            let mut event = json!({ "id": from, "lane": name, "action": action, "nodes": [node] });
+            event["choice"] = json!({ "target": "primaries" });
+            self.nemesis(at, OpType::Invoke, name, event.clone());
+            event["effect"] = "proven".into();
+            event["summary"] = format!("seen on {node}").into();
+            event["figures"][node] = figures.clone();
+            self.nemesis(at, OpType::Info, name, event);
+        }
+    }
+
+    fn check(mut self, workload: &str, seconds: u64, checker: &dyn Checker) -> Sample {
+        self.0.sort_by_key(|op| op.time);
+        self.0.iter_mut().zip(0..).for_each(|(op, index)| op.index = index);
+        let history = History::from_ops(Header { keyed: true, ..Header::default() }, &self.0);
+        let checks =
+            vec![Check { analysis: checker.check(&history, &Budget::unlimited()), elapsed_ms: 1 }];
+        let mut plan = Plan { id: "7f3a".into(), deposed: "1.0".into(), ..Plan::new("store", 42) };
+        plan.argv =
+            ["/opt/deposed", "run", "--run-dir", "/srv/x", "my store"].map(Into::into).into();
+        plan.system.name = "store".into();
+        plan.system.version = Some("3.0".into());
+        let (quote, source) = ("Commits are durable".into(), "https://example.com/docs".into());
+        plan.system.claims = vec![Claim { checker: None, quote, source }];
+        plan.workload.name = workload.into();
+        plan.faults.faults = vec!["partition:primaries".into()];
+        plan.cluster.nodes =
+            (1..=3).map(|i| Node::new(format!("n{i}"), [10, 0, 0, i].into())).collect();
+        plan.load.concurrency = 3;
+        plan.limits.time = Duration::from_secs(seconds);
+        Sample { plan, ending: Ending::Normal, history, checks, logs: vec![], shrink: None }
+    }
+}
+
+/// A leader is partitioned at 2 s and replaced at 5 s. Unless replication is synchronous, it
+/// acknowledges ten writes a second until 7 s, and all 50 are lost.
+pub(crate) fn failover(synchronous: bool, guarantees: &[&str]) -> Sample {
+    let mut script = Script::default();
+    script.fault("partition", 2_000, 8_000, "n1", &Value::Null);
+    script.leaders(0, &[("n1", 1)]);
+    script.leaders(5_000, &[("n1", 1), ("n2", 2)]);
+    script.leaders(7_000, &[("n2", 2)]);
+    let mut kept = Vec::new();
+    for (epoch, node, times) in [(1, "n1", 0..7_000), (2, "n2", 5_000..10_000)] {
+        for at in times.step_by(100) {
+            let id = format!("{node}-{at}");
+            let reply = json!(["log", { "id": id, "node": node, "epoch": epoch }]);
+            script.operation(
+                at,
+                epoch,
+                node,
+                "append",
+                [json!(["log", { "id": id, "value": 1 }]), reply],
+            );
+            if epoch == 2 || at < 2_000 {
+                kept.push(id);
+            } else if synchronous {
+                let reply = script.0.last_mut().unwrap();
+                (reply.kind, reply.value) = (OpType::Fail, json!(["log", { "id": id }]).into());
+            }
+        }
+    }
+    script.0.push(Op { time: 11_000 * MS, ..LogEvent::FinalPhase.to_op() });
+    script.operation(
+        11_001,
+        0,
+        "n2",
+        "read",
+        [json!(["log", null]), json!(["log", { "values": kept }])],
+    );
+    let mut declared = Guarantees::default();
+    guarantees.iter().for_each(|guarantee| declared.apply(guarantee).unwrap());
+    let mut sample = script.check("failover-log", 10, &Fencing::new(&declared));
+    sample.plan.system.set.insert("synchronous".into(), synchronous.to_string());
+    sample.plan.system.options = sample.plan.system.set.clone();
+    sample
+}
+
+/// A stale read at 3 s, of a key on a node that are both called `name`, followed by `filler` writes.
+fn stale_read_script(name: &str, filler: u64) -> Script {
+    let mut script = Script::default();
+    let write = |key: &str, value: &str| [json!([key, value]), json!([key, value])];
+    script.operation(1_000, 0, "n1", "write", write(name, name));
+    script.operation(2_000, 1, "n2", "write", write(name, "new"));
+    script.operation(3_000, 2, name, "read", [json!([name, null]), json!([name, name])]);
+    // The filler is long, and grows sixfold when it is escaped.
+    for i in 0..filler {
+        script.operation(4_000 + 20 * i, 0, "n1", "write", write("other", &format!("{i:<<120}")));
+    }
+    script
+}
+
+fn registers() -> Linearizable {
+    Linearizable::new(ModelKind::CasRegister).keyed(true)
+}
+
+pub(crate) fn stale_read(filler: u64) -> Sample {
+    stale_read_script("n3", filler).check("register", 5 + filler / 50, &registers())
+}
+
+pub(crate) fn empty() -> Sample {
+    let ending = Ending::Infrastructure { reason: "n3 refused the connection".into() };
+    Sample { ending, ..Script::default().check("register", 10, &registers()) }
+}
+
+/// A stale read in which every string from outside tries to be markup.
+pub(crate) fn hostile() -> Sample {
+    let mut script = stale_read_script(HOSTILE, 7);
+    script.fault(HOSTILE, 1_500, 3_500, HOSTILE, &Value::Null);
+    script.leaders(0, &[(HOSTILE, 1)]);
+    script.leaders(1_800, &[("n2", 2)]);
+    let mut sample = script.check(HOSTILE, 5, &registers()).with_gaps(&[HOSTILE.into()]);
+    let text = || HOSTILE.to_owned();
+    (sample.plan.id, sample.plan.system.name) = (text(), text());
+    sample.plan.argv.push(text());
+    sample.plan.system.claims =
+        vec![Claim { checker: None, quote: text(), source: "javascript:alert(1)".into() }];
+    sample.checks[0].analysis.anomalies[0].name = text();
+    let lines = vec![LogLine { number: 1, wall_ns: None, text: text() }];
+    sample.logs = vec![LogExcerpt {
+        node: text(),
+        file: text(),
+        interest: Interest::Near,
+        lines,
+        omitted: 0,
+    }];
+    Sample { ending: Ending::Bug { reason: text() }, ..sample }
+}
+
+/// Many short faults, failovers and kinds of anomaly.
+pub(crate) fn crowded() -> Sample {
+    let mut script = stale_read_script("n3", 300);
+    let readings = json!({ "readings_ago_ms_ns_ns": [[0, -30_000 * MS as i64, 5]] });
+    for i in 0..60 {
+        let (at, node) = (i as u64 * 170, ["n1", "n2", "database-3.eu-west.example.com"][i % 3]);
+        script.fault(["clock", "disk-power-loss"][i % 2], at, at + 300, node, &readings);
+        script.leaders(at + 50, &[(node, at)]);
+    }
+    let mut sample = script.check("register", 10, &registers());
+    let anomalies = &mut sample.checks[0].analysis.anomalies;
+    for i in 0..40 {
+        anomalies.push(deposed_checkers::Anomaly {
+            name: format!("kind-{}", i % 8),
+            ..anomalies[0].clone()
+        });
+    }
+    sample
+}

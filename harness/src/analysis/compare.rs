@@ -1,0 +1,76 @@
+//! Loads two sets of runs and writes their comparison.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow};
+use deposed_report::{ComparedRun, Comparison, RESULTS_SCHEMA};
+
+use super::offline::Analyzed;
+use crate::Failure;
+use crate::event::Events;
+use crate::run_dir::RunDir;
+
+/// Compares two sides, each a comma-separated list of runs and directories of runs. Writes the
+/// pages to `out`, or below `results`, and returns the terminal summary and the HTML page's path.
+///
+/// # Errors
+/// If a side has no checked run, or a file cannot be read or written.
+pub fn compare(
+    results: &Path,
+    sides: [&str; 2],
+    out: Option<&Path>,
+    events: &Events,
+) -> Result<(String, PathBuf), Failure> {
+    let (a_dirs, a) = load(results, sides[0], events)?;
+    let (b_dirs, b) = load(results, sides[1], events)?;
+    let comparison = Comparison::new(&a, &b);
+    let mut examples = Vec::new();
+    if comparison.is_direct() && a_dirs[0].history().exists() && b_dirs[0].history().exists() {
+        examples = vec![Analyzed::load(&a_dirs[0], events)?, Analyzed::load(&b_dirs[0], events)?];
+    }
+    let ids = format!("{}-{}", a[0].plan.id, b[0].plan.id).replace('/', "_");
+    let out = out.map_or_else(|| results.join("comparisons").join(ids), Into::into);
+    for file in comparison.files(&Vec::from_iter(examples.iter().map(Analyzed::report))) {
+        fs::create_dir_all(&out)
+            .and_then(|()| fs::write(out.join(&file.name), file.text))
+            .with_context(|| format!("cannot write to {}; choose another --out", out.display()))
+            .map_err(Failure::usage)?;
+    }
+    Ok((comparison.terminal(), out.join("comparison.html")))
+}
+
+/// Loads the checked runs of one side, of which there is at least one.
+fn load(
+    results: &Path,
+    side: &str,
+    events: &Events,
+) -> Result<(Vec<RunDir>, Vec<ComparedRun>), Failure> {
+    let names = if Path::new(side).exists() { vec![side] } else { side.split(',').collect() };
+    let (mut dirs, mut runs) = (Vec::new(), Vec::new());
+    for name in names.into_iter().filter(|name| !name.is_empty()) {
+        let group = [name.into(), results.join(name)].into_iter().find(|path| path.is_dir());
+        let found = match group.filter(|path| RunDir::open(path).is_none()) {
+            Some(group) => RunDir::all(&group),
+            None => vec![RunDir::find(results, name)?],
+        };
+        for dir in found {
+            if !dir.file("results.json").exists() {
+                events.warn(format!("{} has no results and is left out", dir.path().display()));
+            } else if !dirs.contains(&dir) {
+                let mut results = dir.results()?;
+                if results.schema < RESULTS_SCHEMA {
+                    results = Analyzed::load(&dir, events)?.report().results();
+                }
+                runs.push(ComparedRun { plan: dir.plan()?, results });
+                dirs.push(dir);
+            }
+        }
+    }
+    if runs.is_empty() {
+        return Err(Failure::nothing_selected(anyhow!(
+            "{side:?} has no checked run: expected a run, a suite, or a directory of runs"
+        )));
+    }
+    Ok((dirs, runs))
+}
