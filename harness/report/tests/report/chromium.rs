@@ -144,6 +144,15 @@ impl Chromium {
         }
     }
 
+    /// Clicks a link and waits for its page to load.
+    pub(crate) fn follow(&mut self, selector: &str) {
+        self.loaded = false;
+        self.eval(&format!("setTimeout(() => document.querySelector('{selector}').click())"));
+        while !self.loaded {
+            self.receive();
+        }
+    }
+
     /// Selects the next option of a drop-down list with the keyboard.
     pub(crate) fn next_option(&mut self, selector: &str) {
         self.eval(&format!("document.querySelector('{selector}').focus()"));

@@ -5,4 +5,5 @@ mod browser;
 mod chromium;
 mod comparison;
 mod content;
+mod dashboard;
 mod samples;

@@ -1,0 +1,75 @@
+//! The suite dashboard in a browser.
+
+use deposed_report::dashboard::{
+    CellResult, KnownIssue, Night, RunSummary, Status, Subject, Triage, dashboard,
+};
+use serde_json::json;
+
+use crate::chromium::Chromium;
+
+const HOSTILE: &str = "\"'></script></title><img src=http://x.invalid onerror=alert(1)>";
+
+fn cell(name: &str, status: Status, anomaly: Option<&str>) -> CellResult {
+    let run = RunSummary {
+        version: Some(HOSTILE.into()),
+        reason: HOSTILE.into(),
+        complete: true,
+        violations: anomaly.iter().map(|&name| (name.into(), 1)).collect(),
+        availability: Some(0.75),
+        ..RunSummary::default()
+    };
+    CellResult {
+        name: name.into(),
+        about: HOSTILE.into(),
+        detail: HOSTILE.into(),
+        subject: Subject { system: name.into(), ..Subject::default() },
+        status,
+        unexpected: run.violations.keys().cloned().collect(),
+        link: Some(format!("{}.html", status.as_str())),
+        runs: vec![run],
+        ..CellResult::default()
+    }
+}
+
+#[test]
+fn the_dashboard_filters_links_to_reports_and_escapes_text() {
+    let issue = KnownIssue {
+        system: HOSTILE.into(),
+        anomalies: vec!["crash".into()],
+        link: "javascript:alert(1)".into(),
+        reason: HOSTILE.into(),
+        ..KnownIssue::default()
+    };
+    let night = |path: &str, alpha, beta| Night {
+        suite: "s".into(),
+        path: path.into(),
+        cells: vec![cell(HOSTILE, Status::Known, Some("crash")), alpha, cell("beta", beta, None)],
+        known_issues: vec![issue.clone()],
+        ..Night::default()
+    };
+    let nights = [
+        night("1", cell("alpha", Status::Passed, None), Status::Passed),
+        night("2", cell("alpha", Status::Failed, Some("stale-read")), Status::NotRun),
+    ];
+    let mut browser = Chromium::start();
+    browser.open(&dashboard(&[Triage::new(&nights).unwrap()]));
+    assert_eq!(browser.text("h1"), "1 new or regressed finding; 2 cells need attention");
+    assert_eq!(browser.text("#findings .badge"), "new");
+    assert_eq!(browser.text(".grid .name"), HOSTILE);
+    assert_eq!(browser.text("td.trend").trim(), "75%");
+    assert_eq!(browser.eval("document.querySelectorAll('img, [href^=javascript]').length"), 0);
+
+    let visible = "[...document.querySelectorAll('.grid .name')].filter(e => e.checkVisibility()).map(e => e.innerText)";
+    browser.click("#attention");
+    assert_eq!(browser.eval(visible), json!(["alpha", "beta"]));
+    browser.click("#filter");
+    browser.call("Input.insertText", json!({ "text": "ALPHA" }));
+    assert_eq!(browser.eval(visible), json!(["alpha"]));
+
+    let page = browser.eval("location.pathname");
+    let report = std::path::Path::new(page.as_str().unwrap()).with_file_name("failed.html");
+    std::fs::write(report, "<h1>The report</h1>").unwrap();
+    browser.follow(".grid .failed");
+    assert_eq!(browser.text("h1"), "The report");
+    assert_eq!(browser.incidents, [""; 0]);
+}
