@@ -23,6 +23,7 @@ mod registry;
 pub mod run_dir;
 pub mod runner;
 mod suite;
+pub mod shrink;
 
 pub use async_trait::async_trait;
 pub use cli::main;

@@ -68,7 +68,7 @@ impl Agents {
 async fn install(remote: &dyn Remote) -> Result<()> {
     let node = &remote.node().name;
     let script = format!(
-        r#"uname -m; [ ! -x {PATH} ] || echo installed
+        r#"uname -m; [ ! -e {PATH} ] || echo installed
         for old in /var/lib/deposed-agent/agent-*; do
             [ "$old" = {PATH} ] || readlink /proc/[0-9]*/exe | grep -qxF "$old" || rm -f "$old"
         done"#

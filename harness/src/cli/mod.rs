@@ -18,6 +18,7 @@ mod run;
 mod run_log;
 mod runs;
 mod screen;
+mod shrink;
 mod signals;
 mod sudo;
 mod suite;
@@ -53,6 +54,7 @@ struct Cli {
 enum Command {
     Run(Box<run::Args>),
     Check(check::Args),
+    Shrink(shrink::Args),
     Report(report::Args),
     Compare(compare::Args),
     List(list::Args),
@@ -96,6 +98,7 @@ pub fn main(registry: Registry) -> ExitCode {
     let done = match cli.command {
         Command::Run(args) => run::main(&args, &registry),
         Command::Check(args) => check::main(&args, &registry),
+        Command::Shrink(args) => shrink::main(args),
         Command::Report(args) => report::main(&args),
         Command::Compare(args) => compare::main(&args),
         Command::List(args) => list::main(&args, &registry),

@@ -143,7 +143,9 @@ impl PlanArgs {
             *faults = FaultPlan { schedule: Some(schedule), ..FaultPlan::default() };
         }
 
-        required.faults.extend(self.require);
+        for (fault, count) in self.require {
+            required.faults.insert(deposed_nemeses::Nemeses::canonical_name(&fault).into(), count);
+        }
         required.failovers = self.min_failovers.or(required.failovers);
         plan.extra_checkers.extend(self.checker);
         plan.fail_fast |= self.fail_fast;

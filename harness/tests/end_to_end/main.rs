@@ -20,5 +20,6 @@ mod recording;
 mod sandbox;
 mod stores;
 mod suites;
+mod shrinking;
 mod trust;
 mod waiting;

@@ -145,7 +145,7 @@ impl NodeFault for Damage {
         }
         let observation = node.undo().await?;
         let (parent, name) = node.data.rsplit_once('/').unwrap_or_default();
-        let backup = quote(&format!("{parent}/.deposed-aside-{name}"));
+        let backup = quote(&format!("{parent}/.deposed-backup-{name}"));
         ensure!(
             node.sh(format!("ls -d {backup}; true")).await?.is_empty(),
             "the backup {backup} still exists"
