@@ -22,8 +22,8 @@ pub mod redact;
 mod registry;
 pub mod run_dir;
 pub mod runner;
-mod suite;
 pub mod shrink;
+mod suite;
 
 pub use async_trait::async_trait;
 pub use cli::main;
