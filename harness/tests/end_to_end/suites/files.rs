@@ -77,3 +77,16 @@ fn secrets_come_from_the_environment_and_are_not_stored() {
     Finished::of(sandbox.command("grep".as_ref(), "-r hunter22 results").output().unwrap())
         .exits(1);
 }
+
+/// A misspelled name under `absent` could never fail.
+#[test]
+fn the_protections_suite_names_existing_anomalies() {
+    let listed = Sandbox::new().run("suite list protections --output json").exits(0);
+    for cell in serde_json::from_str::<Vec<serde_json::Value>>(&listed.text).unwrap() {
+        let lists = ["finds", "allow", "absent"].map(|key| cell["expect"][key].as_array());
+        let names: Vec<_> =
+            lists.into_iter().flatten().flatten().flat_map(|name| name.as_str()).collect();
+        let exist = names.iter().all(|name| deposed::checkers::FENCING_NAMES.contains(name));
+        assert!(exist && !names.is_empty(), "{cell}");
+    }
+}
