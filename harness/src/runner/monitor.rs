@@ -53,13 +53,15 @@ impl Monitor {
         let services = self.0.system.services(remote.node());
         // Setup has just seen every service running.
         let mut states = vec![(true, Instant::now()); services.len()];
+        let mut poll_time = Duration::ZERO;
         loop {
-            sleep(LIVENESS_INTERVAL).await;
+            // On a slow node, polling must not take the CPU from the store.
+            sleep((poll_time * 6).clamp(LIVENESS_INTERVAL, LIVENESS_INTERVAL * 15)).await;
             for (service, (was_running, since)) in services.iter().zip(&mut states) {
                 let asked = Instant::now();
                 // A node that stays unreachable is reported by the recovery check.
                 let Ok(found) = service.processes(remote).await else { continue };
-                let running = !found.processes.is_empty();
+                poll_time = asked.elapsed(); let running = !found.processes.is_empty();
                 if running != *was_running {
                     let (node, within_ns) =
                         (remote.node().name.to_string(), since.elapsed().as_nanos() as u64);

@@ -48,6 +48,10 @@ impl Guests {
             power.on = 'echo cont >$DEPOSED_NODE.in'
             "#,
         );
+        // Guests read the host's TSC, and would miscalibrate it while the host is busy.
+        let cpu = fs::read_to_string("/proc/cpuinfo").unwrap();
+        let bogomips = cpu.lines().find_map(|line| line.strip_prefix("bogomips\t: ")).unwrap();
+        let tsc = format!("tsc_early_khz={:.0}", bogomips.parse::<f64>().unwrap() * 500.0);
         let emulators = (1..=3).map(|i| {
             cluster += &format!("[[nodes]]\nname = 'n{i}'\naddr = '10.74.0.{i}'\n");
             let args = format!(
@@ -59,7 +63,7 @@ impl Guests {
             );
             let mut qemu = Command::new("setpriv");
             qemu.args(args.split_whitespace()).current_dir(&dir).stdin(Stdio::null());
-            qemu.args(["-append", &format!("{KERNEL_ARGS} systemd.hostname=n{i}")]).spawn().unwrap()
+            qemu.args(["-append", &format!("{KERNEL_ARGS} {tsc} systemd.hostname=n{i}")]).spawn().unwrap()
         });
         let emulators = emulators.collect();
         fs::write(dir.join("cluster.toml"), cluster).unwrap();

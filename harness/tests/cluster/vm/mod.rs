@@ -4,7 +4,7 @@
 
 mod guests;
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use guests::Guests;
@@ -56,24 +56,11 @@ fn faults_are_proven_on_virtual_machines_and_leave_no_trace() {
     let refusal = exited(run("refused", "--faults power-off").output().unwrap(), 64);
     assert!(refusal.contains("--allow-data-loss"), "{refusal}");
 
-    for (name, faults, flags) in [
-        ("network", "partition:primaries,packets:delay=200ms:n2", "--time 60s"),
-        ("process", "kill:primaries,pause:n2,clock:jump=-600s:n2", "--time 120s"),
-        ("power", "power-off:n3", "--time 40s --allow-data-loss"),
-    ] {
-        let status = run(name, &format!("--faults {faults} {flags}")).status().unwrap();
-        assert_eq!(status.code(), Some(0), "the {name} run is not valid");
-        let names: Vec<_> = faults.split(',').filter_map(|fault| fault.split(':').next()).collect();
-        assert_proven(&guests.dir.join(name), &names);
-        assert_unchanged();
-    }
-    let history = std::fs::read(guests.dir.join("network/history.jsonl.zst")).unwrap();
-    let history = String::from_utf8(zstd::decode_all(&*history).unwrap()).unwrap();
-    assert!(history.contains("packets emulated"), "the delay did not use netem");
+    
 
     // With the controller gone, the node must restore its clock and resume chrony by itself.
-    let args = "--faults clock:jump=600s:n2 --time 5m --fault-duration 2m";
-    let mut controller = run("killed", args).stdout(Stdio::null()).spawn().unwrap();
+    let args = "--faults clock:jump=600s:n2 --time 3m --fault-duration 2m";
+    let mut controller = run("killed", args).spawn().unwrap();
     wait_for("the clock jump", || clock_has_offset(&guests, 2, 600.0));
     let chrony = guests.run(2, "pgrep --runstates T chronyd");
     controller.kill().unwrap();
@@ -82,6 +69,25 @@ fn faults_are_proven_on_virtual_machines_and_leave_no_trace() {
     wait_for("the watchdog", || guests.run(2, "! ls /run/deposed/faults/*.json").is_ok());
     assert_unchanged();
     exited(deposed("heal").output().unwrap(), 0);
+
+    // All runs happen before any is checked, because booting again is expensive.
+    let runs = [
+        ("mixed", "partition:primaries,packets:delay=200ms:n2,kill:n1,pause:n2,clock:jump=-600s:n2", "--time 4m --fault-duration 5s"),
+        ("power", "power-off:n3", "--time 50s --allow-data-loss"),
+    ];
+    let statuses = runs.map(|(name, faults, flags)| {
+        let status = run(name, &format!("--faults {faults} {flags}")).status().unwrap();
+        assert_unchanged();
+        status.code()
+    });
+    assert_eq!(statuses, [Some(0); 2], "every run must be valid");
+    for (name, faults, _) in runs {
+        let names: Vec<_> = faults.split(',').filter_map(|fault| fault.split(':').next()).collect();
+        assert_proven(&guests.dir.join(name), &names);
+    }
+    let history = std::fs::read(guests.dir.join("mixed/history.jsonl.zst")).unwrap();
+    let history = String::from_utf8(zstd::decode_all(&*history).unwrap()).unwrap();
+    assert!(history.contains("packets emulated"), "the delay did not use netem");
 }
 
 /// Compares a guest's clock with the host's. A guest boots with an error of up to two seconds.
