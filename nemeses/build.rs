@@ -1,8 +1,8 @@
-//! Builds the agent for nodes: a static program, for the machine the controller is built for, which
-//! is carried inside this crate.
+//! Builds the agent as a static executable for the controller's architecture, to be embedded in
+//! this crate.
 //!
-//! It has a target folder of its own, so that neither cargo waits for the other, and it
-//! needs no network: what it depends on, this crate depends on too.
+//! The nested build has its own target directory, to avoid cargo's lock. It can run offline because
+//! this crate depends on everything that the agent needs.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -17,23 +17,23 @@ fn main() {
     let (out, target) = (PathBuf::from(variable("OUT_DIR")), variable("TARGET"));
     // OUT_DIR is `<profile>/build/<package>/out`, and differs between `cargo build` and
     // `cargo clippy`. One directory per profile lets them share the compiled agent.
-    let folder = out.ancestors().nth(3).unwrap_or(&out).join("agent-target");
+    let dir = out.ancestors().nth(3).unwrap_or(&out).join("agent-target");
     let built = Command::new(variable("CARGO"))
         .args(["build", "--offline", "--locked", "--quiet", "--profile", "agent"])
         .args(["--package", "deposed-agent", "--bin", "deposed-agent", "--target", &target])
         .arg("--target-dir")
-        .arg(&folder)
+        .arg(&dir)
         .current_dir(workspace)
-        // With a target named, these flags are not for the build scripts and macros it needs.
+        // With an explicit --target, these flags do not apply to build scripts and macros.
         .env("CARGO_ENCODED_RUSTFLAGS", "-Ctarget-feature=+crt-static")
-        // clippy, and whatever else wraps the compiler, has no business here.
+        // The agent must be compiled even when the outer command is clippy.
         .env_remove("RUSTC_WRAPPER")
         .env_remove("RUSTC_WORKSPACE_WRAPPER")
         .env_remove("CARGO_BUILD_TARGET")
         .status()
         .expect("cargo runs");
     assert!(built.success(), "the agent for nodes was not built: see above");
-    let program = folder.join(&target).join("agent").join("deposed-agent");
+    let program = dir.join(&target).join("agent").join("deposed-agent");
     std::fs::copy(&program, out.join("deposed-agent")).expect("the agent was built");
     let arch = variable("CARGO_CFG_TARGET_ARCH");
     println!("cargo:rustc-env=AGENT_ARCH={arch}");
@@ -44,7 +44,7 @@ fn variable(name: &str) -> String {
     env::var(name).unwrap_or_else(|_| panic!("cargo sets {name}"))
 }
 
-/// FNV-1a of a file: names a build, and protects against nothing but mixing two up.
+/// Returns the FNV-1a hash of a file, which identifies the build.
 fn hash(path: &Path) -> u64 {
     let bytes = std::fs::read(path).expect("the agent was built");
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {

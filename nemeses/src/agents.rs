@@ -136,7 +136,7 @@ impl Agent {
 
     async fn observe(&self, request: Request) -> Result<Observation> {
         match self.send(request).await? {
-            Reply::Seen(observation) => {
+            Reply::Observed(observation) => {
                 ensure!(observation.holds, "{}", observation.summary);
                 Ok(observation)
             }

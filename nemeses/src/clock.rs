@@ -93,7 +93,7 @@ impl Clock {
 
     /// Builds the request to set a node's system clock. It lists the boot ids of the controller and
     /// of all other nodes, so that the agent can refuse a clock that is in fact shared.
-    async fn system_clock(&self, node: &TargetNode, motion: ClockChange) -> Result<Spec> {
+    async fn system_clock(&self, node: &TargetNode, change: ClockChange) -> Result<Spec> {
         let names = node.cx.node_names();
         let read =
             |name| async move { sh(&**node.cx.remote(name)?, format!("cat {BOOT_ID}")).await };
@@ -101,7 +101,7 @@ impl Clock {
         boot_ids.remove(&node.name);
         let mut others: BTreeSet<String> = boot_ids.into_values().collect();
         others.extend(std::fs::read_to_string(BOOT_ID).map(|id| id.trim().to_owned()));
-        Ok(Spec::SystemClock(SystemClock { others, motion }))
+        Ok(Spec::SystemClock(SystemClock { others, change }))
     }
 }
 
@@ -172,14 +172,14 @@ impl NodeFault for Clock {
     }
 
     async fn inject(&self, node: &TargetNode, before: &mut Self::State) -> Result<()> {
-        let motion = change_for(node)?;
+        let change = change_for(node)?;
         if !node.cx.own_clocks.contains(&node.name) {
             return node
-                .apply(Spec::Clock(clock::Clock { processes: node.processes(), motion }))
+                .apply(Spec::Clock(clock::Clock { processes: node.processes(), change }))
                 .await;
         }
         *before = Some(ClockReading::take(&*node.remote).await?);
-        node.apply(self.system_clock(node, motion).await?).await
+        node.apply(self.system_clock(node, change).await?).await
     }
 
     async fn verify(&self, node: &TargetNode, before: &mut Self::State) -> Result<Observation> {

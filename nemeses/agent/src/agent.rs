@@ -27,10 +27,10 @@ impl Agent {
             Request::Check { spec } => spec.plan(&self.state).map(drop),
             Request::Apply { name, spec } => self.apply(name, spec),
             Request::Prove { name } => {
-                return self.prove(name).map_or_else(Reply::Failed, Reply::Seen);
+                return self.prove(name).map_or_else(Reply::Failed, Reply::Observed);
             }
             Request::Undo { name } => {
-                return self.undo(name).map_or_else(Reply::Failed, Reply::Seen);
+                return self.undo(name).map_or_else(Reply::Failed, Reply::Observed);
             }
             Request::UndoAll => Journal::lock(&self.state).and_then(|journal| journal.undo_all()),
             Request::List => {
@@ -83,7 +83,7 @@ impl Agent {
         let record = find(&journal, name)?.ok_or_else(|| {
             AgentError::new(
                 format!("observe {name}"),
-                "it is not in force here; did its lease run out?",
+                "the fault is not active; its lease may have expired",
             )
         })?;
         let mut observation = record.spec.prove(&record.undo)?;

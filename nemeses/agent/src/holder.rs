@@ -40,7 +40,7 @@ impl<'a> Holder<'a> {
         self.pid_file().register()?;
         let file = format!("faults/{}.json", self.name);
         let Record { spec, undo } = read_json(&self.state.volatile().join(&file))
-            .or_else(|| read_json(&self.state.lasting().join(&file)))
+            .or_else(|| read_json(&self.state.persistent().join(&file)))
             .ok_or_else(|| self.error("it is not in the journal"))?;
         spec.hold(&undo, &self.file("ready")).inspect_err(|error| {
             let _ = fs::write(self.file("failed"), error.to_string());

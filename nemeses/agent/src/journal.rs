@@ -51,7 +51,7 @@ impl Journal {
     /// If a record cannot be read.
     pub fn records(&self) -> Result<Vec<Record>> {
         let mut found = Vec::new();
-        for dir in [self.state.volatile(), self.state.lasting()].map(faults) {
+        for dir in [self.state.volatile(), self.state.persistent()].map(faults) {
             let read = |error: &dyn std::fmt::Display| {
                 AgentError::new(format!("read the journal {}", dir.display()), error)
             };
@@ -116,7 +116,7 @@ impl Journal {
 
     fn path(&self, record: &Record) -> PathBuf {
         let survives = record.spec.survives_reboot();
-        let dir = if survives { self.state.lasting() } else { self.state.volatile() };
+        let dir = if survives { self.state.persistent() } else { self.state.volatile() };
         faults(dir).join(format!("{}.json", record.name))
     }
 }

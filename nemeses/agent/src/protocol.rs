@@ -48,7 +48,7 @@ pub enum Reply {
     /// The request succeeded.
     Done,
     /// The result of `Prove` or `Undo`.
-    Seen(Observation),
+    Observed(Observation),
     /// The names of the active faults.
     Faults(Vec<String>),
     /// The request failed, possibly after taking partial effect.

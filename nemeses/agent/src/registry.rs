@@ -121,7 +121,7 @@ primitives! {
     /// Mounts a FUSE pass-through over the data directory.
     DiskLayer(crate::disk::Layer),
     /// Injects I/O errors or latency into that pass-through.
-    DiskTrouble(crate::disk::IoFault),
+    IoFault(crate::disk::IoFault),
 }
 
 fn mismatch() -> crate::AgentError {

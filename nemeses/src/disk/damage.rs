@@ -109,7 +109,7 @@ impl NodeFault for Damage {
         let damage = disk::Damage {
             data: node.data.clone().into(),
             // `harm` is the field's name in older schedules.
-            harm: node.parameter("harm").or_else(|_| node.parameter("corruption"))?,
+            corruption: node.parameter("harm").or_else(|_| node.parameter("corruption"))?,
             seed: node.parameter("seed")?,
             stop: node.script(Service::stop_script),
             start: node.start_script(),

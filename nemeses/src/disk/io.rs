@@ -102,7 +102,7 @@ impl NodeFault for DiskIo {
         node.agent.apply(&layer_name(node), Spec::DiskLayer(layer)).await?;
         let ready = tokio::time::timeout(READY_TIMEOUT, node.cx.system.ready(&*node.remote)).await;
         tracing::debug!(node = node.name, ?ready, "restarted on the FUSE layer");
-        node.apply(Spec::DiskTrouble(fault)).await
+        node.apply(Spec::IoFault(fault)).await
     }
 
     async fn verify(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {

@@ -99,7 +99,7 @@ fn parse_shape(text: &str) -> Result<Shape, String> {
             .ok_or_else(|| format!("expected a positive amount with a unit ({usage})"))?;
     }
     let shape = with_implied_delay(shape);
-    shape.mistake().map_or(Ok(shape), |error| Err(error.into()))
+    shape.validation_error().map_or(Ok(shape), |error| Err(error.into()))
 }
 
 fn draw_shape(rng: &mut ChaCha8Rng) -> Shape {
@@ -160,19 +160,19 @@ impl Packets {
             let ssh = |client, server| {
                 topology.ssh_port(server).filter(|_| topology.is_controller(client))
             };
-            let spared = [ssh(from, to).map(Ssh::ToPeer), ssh(to, from).map(Ssh::FromHere)]
+            let exempt = [ssh(from, to).map(Ssh::ToPeer), ssh(to, from).map(Ssh::FromHere)]
                 .into_iter()
                 .flatten()
                 .collect();
             outgoing.entry(from.clone()).or_default().push(Outgoing {
                 peers: topology.addresses(to),
                 shape,
-                spared,
+                exempt,
             });
             incoming.entry(to.clone()).or_default().push(PeerLink {
                 peers: topology.addresses(from),
                 shape,
-                spared: topology.ssh_exemptions(to, from),
+                exempt: topology.ssh_exemptions(to, from),
             });
         }
         let senders = Vec::from_iter(outgoing.keys().cloned());
@@ -331,7 +331,7 @@ mod tests {
     fn random_shapes_are_valid() {
         let mut rng = ChaCha8Rng::seed_from_u64(2);
         for _ in 0..500 {
-            assert_eq!(draw_shape(&mut rng).mistake(), None);
+            assert_eq!(draw_shape(&mut rng).validation_error(), None);
         }
     }
 }

@@ -29,6 +29,11 @@ pub struct Setting {
     pub rate: i64,
 }
 
+/// Returns this process's wall clock, in nanoseconds since 1970.
+pub fn now_ns() -> i64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_nanos() as i64)
+}
+
 impl Setting {
     /// Converts parts per million to the unit of [`Setting::rate`].
     pub fn rate_of_ppm(ppm: f64) -> i64 {
@@ -124,7 +129,7 @@ mod tests {
             assert_eq!(Cell::open(&path).unwrap().setting().unwrap(), setting);
         }
         assert_eq!(std::fs::metadata(&path).unwrap().len(), SIZE as u64);
-        assert!(Cell::create(&path).is_err(), "a cell in use is not made anew");
+        assert!(Cell::create(&path).is_err(), "a cell in use must not be replaced");
     }
 
     #[test]

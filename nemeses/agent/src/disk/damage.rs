@@ -51,7 +51,7 @@ pub struct Damage {
     /// The store's data directory.
     pub data: PathBuf,
     /// The kind of corruption.
-    pub harm: Corruption,
+    pub corruption: Corruption,
     /// The random seed that selects the file and offset.
     pub seed: u64,
     /// An idempotent script for `/bin/sh` that kills the store and returns when it is gone.
@@ -215,9 +215,9 @@ impl DamageUndo {
     }
 
     /// Backs up and corrupts the data. The store must be stopped.
-    fn damage(&self, harm: &Corruption, rng: &mut Rng) -> io::Result<()> {
+    fn damage(&self, corruption: &Corruption, rng: &mut Rng) -> io::Result<()> {
         fs::create_dir_all(&self.backup)?;
-        let pattern = match harm {
+        let pattern = match corruption {
             Corruption::Wipe => return self.wipe(),
             Corruption::Flip { files } | Corruption::Truncate { files } => files,
         };
@@ -236,7 +236,7 @@ impl DamageUndo {
         let open = File::options().read(true).write(true).open(&file)?;
         copy(&open, &self.old_file())?;
         let (used, written) = (used(&open)?, open.metadata()?.modified()?);
-        if let Corruption::Flip { .. } = harm {
+        if let Corruption::Flip { .. } = corruption {
             let offset = rng.u64(..used);
             let was = byte_at(&file, offset)?;
             let is = was ^ (1 << rng.u64(..8));
@@ -310,7 +310,7 @@ impl Primitive for Damage {
             return Err(refused(&"the agent keeps its own records there"));
         }
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
-        if self.harm == Corruption::Wipe && device(&data) != device(beside) {
+        if self.corruption == Corruption::Wipe && device(&data) != device(beside) {
             return Err(refused(&"it is a mount point; let the store use a subdirectory"));
         }
         let backup = beside.join(format!(".deposed-backup-{}", name.display()));
@@ -320,7 +320,7 @@ impl Primitive for Damage {
 
     fn apply(&self, undo: &DamageUndo) -> Result<()> {
         run_script(&undo.stop)?;
-        undo.damage(&self.harm, &mut Rng::with_seed(self.seed)).map_err(undo.failed("damage"))
+        undo.damage(&self.corruption, &mut Rng::with_seed(self.seed)).map_err(undo.failed("damage"))
     }
 
     fn prove(&self, undo: &DamageUndo) -> Result<Observation> {

@@ -50,7 +50,7 @@ impl Stopped {
 }
 
 fn any_running(processes: &[Process]) -> bool {
-    processes.iter().any(|process| process.look() == ProcessStatus::Running)
+    processes.iter().any(|process| process.status() == ProcessStatus::Running)
 }
 
 /// Sends SIGSTOP and waits, for a bounded time, until it has taken effect.

@@ -50,17 +50,17 @@ impl Primitive for Supervisor {
             SupervisorAction::Kill => Signal::SIGKILL,
             SupervisorAction::Stop => Signal::SIGSTOP,
         })?;
-        wait_until(Duration::from_secs(2), || self.process.look() != ProcessStatus::Running);
+        wait_until(Duration::from_secs(2), || self.process.status() != ProcessStatus::Running);
         Ok(())
     }
 
     fn prove(&self, _: &Self) -> Result<Observation> {
-        let (holds, state) = match self.process.look() {
+        let (holds, state) = match self.process.status() {
             ProcessStatus::Gone => (self.action == SupervisorAction::Kill, "dead"),
             ProcessStatus::Stopped { .. } => (self.action == SupervisorAction::Stop, "stopped"),
             ProcessStatus::Running => (false, "running"),
         };
-        let running = self.children.iter().filter(|p| p.look() == ProcessStatus::Running).count();
+        let running = self.children.iter().filter(|p| p.status() == ProcessStatus::Running).count();
         let summary =
             format!("supervisor {state}, {running} of {} children running", self.children.len());
         Ok(Observation {

@@ -94,7 +94,7 @@ impl Process {
     }
 
     pub(crate) fn is_stopped(self) -> bool {
-        matches!(self.look(), ProcessStatus::Stopped { .. })
+        matches!(self.status(), ProcessStatus::Stopped { .. })
     }
 
     fn send(self, signal: Signal, to_group: bool) -> Result<()> {
@@ -110,7 +110,7 @@ impl Process {
     }
 
     /// Returns the current scheduling state.
-    pub fn look(self) -> ProcessStatus {
+    pub fn status(self) -> ProcessStatus {
         if !self.lives() {
             return ProcessStatus::Gone;
         }

@@ -183,7 +183,7 @@ mod tests {
     const USUAL: Discipline =
         Discipline { tick: 10_000, freq: -1_500_000, status: 1, maxerror: 7, esterror: 3 };
 
-    /// What a clock is made to gain adds to what it gained already, to a tenth of a part per billion.
+    /// A drift multiplies the existing rate, to a tenth of a part per billion.
     #[test]
     fn rates_are_split_into_ticks_and_frequency() {
         for ppm in [0.0, 1.0, -37.5, 100.0, -500.0, 12_345.6, 99_000.0, -99_000.0] {

@@ -52,7 +52,7 @@ pub struct SystemClock {
     pub others: BTreeSet<String>,
     /// The change to apply.
     #[serde(flatten)]
-    pub motion: ClockChange,
+    pub change: ClockChange,
 }
 
 /// The undo record of a [`SystemClock`]: the state of the clock before the fault.
@@ -147,14 +147,14 @@ impl Primitive for SystemClock {
 
     const HELD: bool = true;
 
-    fn plan(&self, home: &StateDir) -> Result<Baseline> {
+    fn plan(&self, state: &StateDir) -> Result<Baseline> {
         let machine = RealMachine::exclusive(&self.others)?;
         let name = format!("wall-{}-{}", std::process::id(), now_ns());
-        let baseline = Baseline::new(&machine, home.volatile().join(name).with_extension("cell"))?;
-        if let ClockChange::Drift { rate_ppm } = self.motion {
+        let baseline = Baseline::new(&machine, state.volatile().join(name).with_extension("cell"))?;
+        if let ClockChange::Drift { rate_ppm } = self.change {
             baseline.discipline.faster(rate_ppm)?;
         }
-        let running = |daemon: &Process| daemon.look() == ProcessStatus::Running;
+        let running = |daemon: &Process| daemon.status() == ProcessStatus::Running;
         Ok(Baseline { daemons: sync::daemons().into_iter().filter(running).collect(), ..baseline })
     }
 
@@ -174,7 +174,7 @@ impl Primitive for SystemClock {
             .map_err(|e| AgentError::new(format!("open {}", undo.cell.display()), e))?;
         let base_ns = undo.read(&machine)?.at_ns;
         let mut set = |number: u64| {
-            let setting = self.motion.setting(number, base_ns);
+            let setting = self.change.setting(number, base_ns);
             let writing = |e: io::Error| AgentError::new(format!("set {}", undo.cell.display()), e);
             cell.set(setting).map_err(writing)?;
             undo.set(&machine, setting)
@@ -183,7 +183,7 @@ impl Primitive for SystemClock {
         File::create(ready).map_err(|e| AgentError::new("signal readiness", e))?;
         let start = Instant::now();
         let (mut read_at, readings) = (start, undo.readings());
-        let period = self.motion.period();
+        let period = self.change.period();
         let mut next = period.map(|period| (1, start + period));
         loop {
             let until = next.map_or(read_at, |(_, at)| at.min(read_at));
@@ -216,7 +216,7 @@ impl Primitive for SystemClock {
             std::thread::sleep(POLL_INTERVAL);
         };
         let running =
-            sync::daemons().into_iter().find(|daemon| daemon.look() == ProcessStatus::Running);
+            sync::daemons().into_iter().find(|daemon| daemon.status() == ProcessStatus::Running);
         let running = running.map(|daemon| {
             format!(
                 "{} (pid {}) is running and may correct the clock",
@@ -231,9 +231,9 @@ impl Primitive for SystemClock {
         };
         let summary = problem
             .clone()
-            .unwrap_or_else(|| format!("{}: the machine's clock {reading}{stopped}", self.motion));
+            .unwrap_or_else(|| format!("{}: the machine's clock {reading}{stopped}", self.change));
         let figures = json!({
-            "asked": self.motion,
+            "asked": self.change,
             "asked_ns": setting.offset_at(reading.at_ns),
             "offset_ns": reading.offset_ns,
             "error_ns": reading.error_ns,
@@ -261,7 +261,7 @@ impl Primitive for SystemClock {
         };
         let reading = undo.read(&machine)?;
         let paused =
-            undo.daemons.iter().find(|d| matches!(d.look(), ProcessStatus::Stopped { .. }));
+            undo.daemons.iter().find(|d| matches!(d.status(), ProcessStatus::Stopped { .. }));
         // `undo` verified the time before it resumed the daemons, which may have corrected it since.
         let wrong = undo.daemons.is_empty()
             && reading.offset_ns.unsigned_abs() > reading.error_ns + RESTORED_TOLERANCE_NS;
@@ -366,7 +366,7 @@ mod tests {
             ClockChange::Drift { rate_ppm: 50_000.0 },
             ClockChange::Scramble { max_ms: 90_000, period_ms: 10, seed: 3 },
         ];
-        for motion in motions {
+        for change in motions {
             let machine = SimulatedClock::new();
             let (before, dir) = (machine.discipline().unwrap(), tempfile::tempdir().unwrap());
             let baseline = Baseline::new(&machine, dir.path().join("wall.cell")).unwrap();
@@ -374,7 +374,7 @@ mod tests {
             machine.pass(S);
             let base_ns = baseline.read(&machine).unwrap().at_ns;
             for number in 0..5 {
-                let setting = motion.setting(number, base_ns);
+                let setting = change.setting(number, base_ns);
                 cell.set(setting).unwrap();
                 baseline.set(&machine, setting).unwrap();
                 machine.pass(S);
@@ -383,17 +383,17 @@ mod tests {
                 assert_eq!(
                     problem.is_none(),
                     has_offset,
-                    "{motion} {number}: {reading} {problem:?}"
+                    "{change} {number}: {reading} {problem:?}"
                 );
                 assert_ne!(machine.discipline().unwrap().status & libc::STA_UNSYNC, 0);
             }
             machine.sleep(3600 * S);
             machine.pass(100 * S);
             baseline.restore(&machine).unwrap();
-            assert_eq!(off_ms(&baseline, &machine), 0, "{motion}");
+            assert_eq!(off_ms(&baseline, &machine), 0, "{change}");
             assert_eq!(machine.discipline().unwrap(), before);
             let elapsed = machine.clocks().unwrap().real_ns - 1_700_000_000 * S;
-            assert_eq!((elapsed as f64 / 1e9).round() as i64 - 3700, 6, "{motion}");
+            assert_eq!((elapsed as f64 / 1e9).round() as i64 - 3700, 6, "{change}");
         }
     }
 
@@ -421,10 +421,10 @@ mod tests {
     #[test]
     fn controller_machine_is_refused() {
         let others = BTreeSet::from([guard::boot_id().unwrap()]);
-        let wall = SystemClock { others, motion: ClockChange::Jump { offset_ms: 1 } };
+        let wall = SystemClock { others, change: ClockChange::Jump { offset_ms: 1 } };
         let dir = tempfile::tempdir().unwrap();
-        let home = StateDir::new(dir.path().join("run"), dir.path().join("lib"));
-        let refused = wall.plan(&home).unwrap_err();
+        let state = StateDir::new(dir.path().join("run"), dir.path().join("lib"));
+        let refused = wall.plan(&state).unwrap_err();
         assert!(refused.reason.contains("on the same machine"), "{refused}");
     }
 }

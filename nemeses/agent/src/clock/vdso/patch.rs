@@ -113,7 +113,7 @@ pub fn check(pid: u32) -> Result<(), Error> {
     if target(&image).is_some() {
         return Err(Error::Unsupported {
             pid,
-            reason: "another clock fault is in force on it".into(),
+            reason: "another clock fault is active in it".into(),
         });
     }
     syscall_address(pid, &image)?;
@@ -155,7 +155,7 @@ pub fn patch(pid: u32, cell: &Path) -> Result<(), Error> {
         return if mapping(pid, cell)?.is_some() {
             Ok(())
         } else {
-            Err(Error::Unsupported { pid, reason: "another clock fault is in force on it".into() })
+            Err(Error::Unsupported { pid, reason: "another clock fault is active in it".into() })
         };
     }
     let syscall_address = syscall_address(pid, &image)?;

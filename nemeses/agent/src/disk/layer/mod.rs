@@ -274,7 +274,7 @@ impl Primitive for IoFault {
         Ok(Observation {
             holds: problems.is_empty(),
             summary: if problems.is_empty() { summary } else { problems.join("; ") },
-            figures: json!({ "hurt": affected, "sync_ms": took_ms }),
+            figures: json!({ "affected": affected, "sync_ms": took_ms }),
         })
     }
 

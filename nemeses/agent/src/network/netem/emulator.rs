@@ -59,7 +59,7 @@ pub struct Outgoing {
     pub shape: Shape,
     /// Exempt traffic.
     #[serde(default)]
-    pub spared: BTreeSet<Ssh>,
+    pub exempt: BTreeSet<Ssh>,
 }
 
 impl Outgoing {
@@ -84,16 +84,16 @@ pub struct NetemUndo {
 }
 
 impl Netem {
-    fn mistake(&self) -> Option<String> {
+    fn validation_error(&self) -> Option<String> {
         if self.links.is_empty() || self.links.iter().any(|link| link.peers.is_empty()) {
             return Some("every link needs a peer address".into());
         }
         self.links.iter().find_map(|link| {
-            let mistake = link.shape.mistake().or_else(|| {
+            let validation_error = link.shape.validation_error().or_else(|| {
                 let seen = link.shape.loss_pct > 0.0 || delays(&link.shape);
                 (!seen).then_some("netem does not count duplicated or corrupted packets")
             });
-            Some(format!("{}: {}", link.name(), mistake?))
+            Some(format!("{}: {}", link.name(), validation_error?))
         })
     }
 
@@ -127,7 +127,7 @@ impl Netem {
         for (at, peers) in links {
             for (peer, ssh) in peers
                 .iter()
-                .flat_map(|peer| self.links[*at].spared.iter().map(move |it| (peer, it)))
+                .flat_map(|peer| self.links[*at].exempt.iter().map(move |it| (peer, it)))
             {
                 let (protocol, after) = kind(peer);
                 let port = match ssh {
@@ -252,8 +252,8 @@ impl Primitive for Netem {
     type Undo = NetemUndo;
 
     fn plan(&self, _home: &StateDir) -> Result<NetemUndo> {
-        if let Some(mistake) = self.mistake() {
-            return Err(AgentError::new("degrade links", mistake));
+        if let Some(error) = self.validation_error() {
+            return Err(AgentError::new("degrade links", error));
         }
         let devices = self.devices()?;
         for (device, links) in &devices {
@@ -290,7 +290,7 @@ impl Primitive for Netem {
                     let leads = |peer: &IpAddr| {
                         let line = format!("dst_ip {peer}");
                         let found = filters.lines().filter(|it| it.trim() == line).count();
-                        found == link.spared.len() + 1
+                        found == link.exempt.len() + 1
                     };
                     let emulator =
                         qdiscs.iter().find(|it| it.kind == "netem" && it.handle == handle);

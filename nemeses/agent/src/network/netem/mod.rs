@@ -25,7 +25,7 @@ pub struct PeerLink {
     pub shape: Shape,
     /// Exempt traffic.
     #[serde(default)]
-    pub spared: BTreeSet<SshExemption>,
+    pub exempt: BTreeSet<SshExemption>,
 }
 
 impl PeerLink {
@@ -40,5 +40,7 @@ pub(crate) fn validation_error(links: &[PeerLink]) -> Option<String> {
     if links.is_empty() || links.iter().any(|link| link.peers.is_empty()) {
         return Some("every link needs a peer address".into());
     }
-    links.iter().find_map(|link| Some(format!("{}: {}", link.name(), link.shape.mistake()?)))
+    links
+        .iter()
+        .find_map(|link| Some(format!("{}: {}", link.name(), link.shape.validation_error()?)))
 }

@@ -29,7 +29,7 @@ pub(super) const BACKLOG_MAX: Duration = Duration::from_secs(1);
 
 impl Shape {
     /// Returns the reason why the parameters are invalid, if they are.
-    pub fn mistake(&self) -> Option<&'static str> {
+    pub fn validation_error(&self) -> Option<&'static str> {
         let percentages = [self.loss_pct, self.duplicate_pct, self.corrupt_pct, self.reorder_pct];
         let amounts = [self.delay_ms, self.jitter_ms, self.rate_kbit];
         if percentages.iter().any(|p| !(0.0..=100.0).contains(p)) {
@@ -192,11 +192,18 @@ mod tests {
 
     #[test]
     fn invalid_shapes_are_explained() {
-        let mistake = |shape: Shape| shape.mistake().unwrap_or_default();
-        assert!(mistake(Shape::default()).contains("leaves every packet alone"));
-        assert!(mistake(Shape { loss_pct: 101.0, ..Shape::default() }).contains("percentage"));
-        assert!(mistake(Shape { reorder_pct: 5.0, ..Shape::default() }).contains("give a delay"));
-        assert!(mistake(Shape { delay_ms: f64::NAN, ..Shape::default() }).contains("positive"));
-        assert_eq!(mistake(Shape { loss_pct: 30.0, ..Shape::default() }), "");
+        let validation_error = |shape: Shape| shape.validation_error().unwrap_or_default();
+        assert!(validation_error(Shape::default()).contains("leaves every packet alone"));
+        assert!(
+            validation_error(Shape { loss_pct: 101.0, ..Shape::default() }).contains("percentage")
+        );
+        assert!(
+            validation_error(Shape { reorder_pct: 5.0, ..Shape::default() })
+                .contains("give a delay")
+        );
+        assert!(
+            validation_error(Shape { delay_ms: f64::NAN, ..Shape::default() }).contains("positive")
+        );
+        assert_eq!(validation_error(Shape { loss_pct: 30.0, ..Shape::default() }), "");
     }
 }

@@ -65,8 +65,8 @@ impl Nfqueue {
         let mut text = format!("*mangle\n:{CHAIN} - [0:0]\n");
         let _ = writeln!(text, "-A {CHAIN} -m mark --mark {MARK} -j RETURN");
         for (queue, link) in self.queues(undo) {
-            let spared = link.spared.iter().map(|spare| spare.parts());
-            for (from, side, port) in spared.filter(|(from, ..)| from.is_ipv6() == v6) {
+            let exempt = link.exempt.iter().map(|spare| spare.parts());
+            for (from, side, port) in exempt.filter(|(from, ..)| from.is_ipv6() == v6) {
                 let _ = writeln!(text, "-A {CHAIN} -s {from} -p tcp --{side} {port} -j RETURN");
             }
             for peer in link.peers.iter().filter(|peer| peer.is_ipv6() == v6) {
@@ -84,9 +84,9 @@ impl Primitive for Nfqueue {
 
     const HELD: bool = true;
 
-    fn plan(&self, home: &StateDir) -> Result<NfqueueUndo> {
-        if let Some(mistake) = validation_error(&self.links) {
-            return Err(AgentError::new("degrade links", mistake));
+    fn plan(&self, state: &StateDir) -> Result<NfqueueUndo> {
+        if let Some(error) = validation_error(&self.links) {
+            return Err(AgentError::new("degrade links", error));
         }
         // The file is missing until some queue has been bound.
         let taken = fs::read_to_string("/proc/net/netfilter/nfnetlink_queue").unwrap_or_default();
@@ -99,7 +99,7 @@ impl Primitive for Nfqueue {
             .ok_or_else(|| AgentError::new("find a queue of packets", "all are in use"))?;
         Ok(NfqueueUndo {
             first_queue: free,
-            counts: home.volatile().join(format!("queue-{free}.counts")),
+            counts: state.volatile().join(format!("queue-{free}.counts")),
         })
     }
 

@@ -1,20 +1,14 @@
 //! The netem fault, in an emulated machine whose kernel supports it. Run with `--ignored`.
 
 #![cfg(target_arch = "x86_64")]
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod node;
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod virtual_machine;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::node::until;
+use crate::virtual_machine::VirtualMachine;
 use deposed_agent::netem::{Netem, Outgoing, Shape, Ssh};
 use deposed_agent::{Reply, Request, Spec};
-use node::until;
-use virtual_machine::VirtualMachine;
 
 /// Addresses behind a veth pair: two degraded peers and an unaffected one.
 const BAD: [&str; 2] = ["10.98.0.2", "fd98::2"];
@@ -38,7 +32,7 @@ struct Ping {
     answered: u32,
     /// The minimum round-trip time, in milliseconds.
     least: f64,
-    #[allow(dead_code, reason = "for whoever reads why a test failed")]
+    #[allow(dead_code, reason = "shown when an assertion fails")]
     output: String,
 }
 
@@ -57,10 +51,10 @@ fn ping(machine: &mut VirtualMachine, to: &str, count: u32) -> Ping {
 }
 
 fn links(shape: Shape) -> Netem {
-    let link = |peers: &[&str], spared: &[Ssh]| Outgoing {
+    let link = |peers: &[&str], exempt: &[Ssh]| Outgoing {
         peers: peers.iter().map(|peer| peer.parse().unwrap()).collect(),
         shape,
-        spared: spared.iter().copied().collect::<BTreeSet<Ssh>>(),
+        exempt: exempt.iter().copied().collect::<BTreeSet<Ssh>>(),
     };
     let ssh = [Ssh::ToPeer(22), Ssh::FromHere(22)];
     Netem { links: vec![link(&BAD, &ssh), link(&[ALSO_BAD], &[])] }

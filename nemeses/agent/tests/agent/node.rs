@@ -24,11 +24,11 @@ impl Node {
     /// Starts an agent through a wrapper command such as `nsenter`.
     pub(crate) fn inside(enter: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (volatile, lasting) = (dir.path().join("run"), dir.path().join("lib"));
+        let (volatile, persistent) = (dir.path().join("run"), dir.path().join("lib"));
         let program = env!("CARGO_BIN_EXE_deposed-agent");
         let mut words = enter.iter().copied().chain([program]);
         let mut command = Command::new(words.next().unwrap_or(program));
-        command.args(words).arg("--home").args([volatile, lasting]).arg("serve");
+        command.args(words).arg("--home").args([volatile, persistent]).arg("serve");
         let mut node = Self::behind(dir, &mut command);
         node.renew(Duration::from_secs(120));
         node
@@ -42,7 +42,7 @@ impl Node {
         Self { dir, agent, requests, replies }
     }
 
-    pub(crate) fn home(&self) -> StateDir {
+    pub(crate) fn state(&self) -> StateDir {
         StateDir::new(self.dir.path().join("run"), self.dir.path().join("lib"))
     }
 
@@ -84,7 +84,7 @@ impl Node {
 
     pub(crate) fn try_prove(&mut self) -> Result<Observation, AgentError> {
         match self.ask(&Request::Prove { name: "test-1".into() }) {
-            Reply::Seen(observation) => Ok(observation),
+            Reply::Observed(observation) => Ok(observation),
             Reply::Failed(failure) => Err(failure),
             other => panic!("{other:?}"),
         }
@@ -103,7 +103,7 @@ impl Node {
 
     fn seen(&mut self, request: &Request) -> Observation {
         match self.ask(request) {
-            Reply::Seen(observation) => observation,
+            Reply::Observed(observation) => observation,
             other => panic!("{other:?}"),
         }
     }
@@ -116,12 +116,12 @@ impl Node {
 
     /// Lets the lease run out now.
     pub(crate) fn end_lease(&self) {
-        Lease::new(&self.home()).end().unwrap();
+        Lease::new(&self.state()).end().unwrap();
     }
 
     /// Whether nothing is left to be undone.
     pub(crate) fn is_clean(&self) -> bool {
-        Journal::lock(&self.home()).unwrap().records().unwrap().is_empty()
+        Journal::lock(&self.state()).unwrap().records().unwrap().is_empty()
     }
 }
 
@@ -133,8 +133,8 @@ impl Drop for Node {
         }
         let _ = self.agent.wait();
         // Wait for the watchdog to exit, or it would recreate the temporary directory.
-        let _ = Lease::new(&self.home()).end();
-        let place = File::open(self.home().volatile().join("watchdog"));
+        let _ = Lease::new(&self.state()).end();
+        let place = File::open(self.state().volatile().join("watchdog"));
         let is_kept = || place.as_ref().is_ok_and(|place| place.try_lock().is_err());
         let end = Instant::now() + Duration::from_secs(3);
         while is_kept() && Instant::now() < end {
@@ -144,12 +144,12 @@ impl Drop for Node {
 }
 
 /// A network namespace, for as long as a process in it lives.
-pub(crate) struct Place {
+pub(crate) struct Namespace {
     holder: Child,
     pub(crate) pid: String,
 }
 
-impl Place {
+impl Namespace {
     pub(crate) fn new() -> Self {
         let mut child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "unshare", "--net", "sh", "-c"])
@@ -176,7 +176,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Namespace {
     fn drop(&mut self) {
         let _ = self.holder.kill();
         let _ = self.holder.wait();

@@ -1,16 +1,11 @@
 //! The nftables rules of a cut, as `nft` reads them back. Needs root.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod node;
-
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use crate::node::{Namespace, Node, until};
 use deposed_agent::{Backend, BlockAction, Cut, Flap, Port, Protocol, Spec, SshExemption};
-use node::{Node, Place, until};
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -34,7 +29,7 @@ fn cut() -> Cut {
 const HOST_TABLE: &str =
     "table inet mine { chain input { type filter hook input priority 0; accept; }; }";
 
-fn table(place: &Place) -> Vec<String> {
+fn table(place: &Namespace) -> Vec<String> {
     let text = place.sh("nft list table inet deposed");
     text.lines().map(|line| line.trim().to_owned()).filter(|line| line.len() > 1).collect()
 }
@@ -55,7 +50,7 @@ fn expected(rules: &[&str]) -> Vec<String> {
 
 #[test]
 fn nft_lists_the_expected_rules() {
-    let place = Place::new();
+    let place = Namespace::new();
     place.sh(&format!("nft '{HOST_TABLE}'"));
     let before = place.sh("nft list ruleset");
     assert!(before.contains("chain input"), "these tests need nft: {before}");
@@ -123,7 +118,7 @@ fn nft_lists_the_expected_rules() {
 
 #[test]
 fn flapping_toggles_the_jumps_and_keeps_the_rules() {
-    let place = Place::new();
+    let place = Namespace::new();
     let before = place.sh("nft list ruleset");
     let mut node = Node::inside(&place.enter());
     node.apply(Spec::Flap(Flap { cut: cut(), cut_ms: 50, pass_ms: 50 }));
@@ -138,7 +133,7 @@ fn flapping_toggles_the_jumps_and_keeps_the_rules() {
 
 #[test]
 fn leftovers_are_replaced() {
-    let place = Place::new();
+    let place = Namespace::new();
     place.sh("nft 'table inet deposed { chain cut { ip saddr 10.1.1.1 drop; }; chain input { jump cut; }; }'");
     assert_eq!(table(&place).len(), 5);
     let mut node = Node::inside(&place.enter());
@@ -150,7 +145,7 @@ fn leftovers_are_replaced() {
 
 #[test]
 fn a_deleted_table_is_detected() {
-    let place = Place::new();
+    let place = Namespace::new();
     let mut node = Node::inside(&place.enter());
     node.apply(Spec::Cut(cut()));
     place.sh("nft delete table inet deposed");

@@ -1,26 +1,21 @@
 //! Link impairments through a netfilter queue, measured with ping and TCP. Needs root.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod node;
-
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use crate::node::{Namespace, Node, until};
 use deposed_agent::Spec;
 use deposed_agent::netem::{PeerLink, Shape};
 use deposed_agent::nfqueue::Nfqueue;
-use node::{Node, Place, until};
 
 const HERE: [&str; 2] = ["10.98.0.1", "fd98::1"];
 const PEER: [&str; 2] = ["10.98.0.2", "fd98::2"];
 
 /// Two network namespaces joined by a veth pair. Faults apply to packets arriving `here`.
 struct Link {
-    here: Place,
-    there: Place,
+    here: Namespace,
+    there: Namespace,
 }
 
 /// The statistics of a ping.
@@ -34,7 +29,7 @@ struct Ping {
 
 impl Link {
     fn new() -> Self {
-        let (here, there) = (Place::new(), Place::new());
+        let (here, there) = (Namespace::new(), Namespace::new());
         let link = format!("ip link add eth0 type veth peer name eth0 netns {}", there.pid);
         here.sh(&link);
         for (place, [v4, v6]) in [(&here, HERE), (&there, PEER)] {
@@ -43,7 +38,7 @@ impl Link {
             ));
         }
         let link = Self { here, there };
-        until("the cable works", || link.ping(PEER[1], 1).answered == 1);
+        until("the link is up", || link.ping(PEER[1], 1).answered == 1);
         link
     }
 
@@ -106,7 +101,7 @@ impl Link {
 
 fn bad(shape: Shape) -> Spec {
     let peers = PEER.iter().map(|peer| peer.parse().unwrap()).collect();
-    Spec::Nfqueue(Nfqueue { links: vec![PeerLink { peers, shape, spared: [].into() }], seed: 11 })
+    Spec::Nfqueue(Nfqueue { links: vec![PeerLink { peers, shape, exempt: [].into() }], seed: 11 })
 }
 
 #[test]

@@ -1,27 +1,22 @@
 //! System clock faults, in an emulated machine. Run with `--ignored`.
 
 #![cfg(target_arch = "x86_64")]
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod node;
-mod virtual_machine;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::node::until;
+use crate::virtual_machine::VirtualMachine;
 use deposed_agent::clock::ClockChange;
 use deposed_agent::{Observation, Reply, Request, Spec, SystemClock};
-use node::until;
-use virtual_machine::VirtualMachine;
 
 /// Returns the host's boot id.
 fn here() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap().trim().to_owned()
 }
 
-fn moved(motion: ClockChange) -> Spec {
-    Spec::SystemClock(SystemClock { others: BTreeSet::from([here()]), motion })
+fn moved(change: ClockChange) -> Spec {
+    Spec::SystemClock(SystemClock { others: BTreeSet::from([here()]), change })
 }
 
 fn off_ms(observation: &Observation) -> f64 {
@@ -119,7 +114,7 @@ fn system_clock_is_changed_and_always_restored() {
     let itself = machine.sh("cat /proc/sys/kernel/random/boot_id");
     let wall = SystemClock {
         others: BTreeSet::from([itself]),
-        motion: ClockChange::Jump { offset_ms: 5000 },
+        change: ClockChange::Jump { offset_ms: 5000 },
     };
     let refused = machine.node.try_apply(Spec::SystemClock(wall)).unwrap_err();
     assert!(refused.reason.contains("runs on the same machine"), "{refused}");

@@ -1,16 +1,10 @@
 //! The freezer and resource limits on a pure cgroup v2 system, in a VM. Run with `--ignored`.
 
 #![cfg(target_arch = "x86_64")]
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod node;
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod virtual_machine;
-
+use crate::node::until;
+use crate::virtual_machine::VirtualMachine;
 use deposed_agent::{Freeze, Limit, Process, Quota, Spec};
-use node::until;
-use virtual_machine::VirtualMachine;
 
 const CPU_HOG: &str = "{ setsid sh -c 'echo $$ >/sys/fs/cgroup/store/cgroup.procs; echo $$ >/run/busy; \
                     while :; do :; done' >/dev/null 2>&1 & }";

@@ -1,17 +1,12 @@
 //! Process clock faults through the agent. Needs permission to use ptrace.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod node;
-
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
+use crate::node::{Node, until};
 use deposed_agent::clock::{Clock, ClockChange, now_ns};
 use deposed_agent::{Process, Spec};
-use node::{Node, until};
 
 const SECOND: i64 = 1_000_000_000;
 
@@ -51,8 +46,8 @@ impl Store {
         off.round() as i64
     }
 
-    fn moved(&self, motion: ClockChange) -> Spec {
-        Spec::Clock(Clock { processes: vec![self.process()], motion })
+    fn moved(&self, change: ClockChange) -> Spec {
+        Spec::Clock(Clock { processes: vec![self.process()], change })
     }
 }
 
@@ -171,7 +166,7 @@ fn watchdog_restores_the_clock() {
 fn reset_clock_fails_verification() {
     let (mut node, store) = (Node::new(), Store::perl());
     node.apply(store.moved(ClockChange::Jump { offset_ms: 9_000 }));
-    let cell = std::fs::read_dir(node.home().volatile())
+    let cell = std::fs::read_dir(node.state().volatile())
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .find(|path| path.extension().is_some_and(|extension| extension == "cell"))
@@ -187,7 +182,7 @@ fn reset_clock_fails_verification() {
 fn refusals_have_reasons() {
     let (mut node, store) = (Node::new(), Store::perl());
     let jump = ClockChange::Jump { offset_ms: 1 };
-    let mut spec = Clock { processes: vec![store.process()], motion: jump };
+    let mut spec = Clock { processes: vec![store.process()], change: jump };
     spec.processes[0].start_ticks += 1;
     let nobody = node.try_apply(Spec::Clock(spec.clone())).unwrap_err();
     assert!(nobody.reason.contains("none of them runs"), "{nobody}");

@@ -1,7 +1,5 @@
 //! The agent's journal, lease and watchdog: faults are undone whichever process dies.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -27,13 +25,13 @@ impl Node {
         Self { dir: tempfile::tempdir().unwrap() }
     }
 
-    fn home(&self) -> StateDir {
+    fn state(&self) -> StateDir {
         StateDir::new(self.dir.path().join("run"), self.dir.path().join("lib"))
     }
 
     fn program(&self, role: &str) -> Command {
         let mut program = Command::new(env!("CARGO_BIN_EXE_deposed-agent"));
-        program.arg("--home").arg(self.home().volatile()).arg(self.home().lasting()).arg(role);
+        program.arg("--home").arg(self.state().volatile()).arg(self.state().persistent()).arg(role);
         program
     }
 
@@ -46,7 +44,7 @@ impl Node {
     }
 
     fn records(&self) -> usize {
-        Journal::lock(&self.home()).unwrap().records().unwrap().len()
+        Journal::lock(&self.state()).unwrap().records().unwrap().len()
     }
 }
 
@@ -67,7 +65,7 @@ impl Connection {
         let spec = Spec::Stop(Stop { processes: vec![target.process], list: None });
         assert_eq!(self.ask(&Request::Apply { name: "pause-1".into(), spec }), Reply::Done);
         match self.ask(&Request::Prove { name: "pause-1".into() }) {
-            Reply::Seen(observation) => assert!(observation.holds, "{observation:?}"),
+            Reply::Observed(observation) => assert!(observation.holds, "{observation:?}"),
             other => panic!("{other:?}"),
         }
     }
@@ -110,7 +108,7 @@ fn until(what: &str, mut is: impl FnMut() -> bool) -> Duration {
 }
 
 fn stopped(target: &Target) -> bool {
-    matches!(target.process.look(), ProcessStatus::Stopped { .. })
+    matches!(target.process.status(), ProcessStatus::Stopped { .. })
 }
 
 #[test]
@@ -123,7 +121,7 @@ fn fault_is_applied_verified_and_undone() {
     assert_eq!(node.records(), 1);
     for _ in 0..2 {
         match connection.ask(&Request::Undo { name: "pause-1".into() }) {
-            Reply::Seen(observation) => assert!(observation.holds, "{observation:?}"),
+            Reply::Observed(observation) => assert!(observation.holds, "{observation:?}"),
             other => panic!("{other:?}"),
         }
         assert_eq!((stopped(&target), node.records()), (false, 0));
@@ -170,13 +168,13 @@ fn killed_watchdog_is_replaced() {
     let mut connection = node.connect();
     connection.renew(Duration::from_secs(60));
     connection.stop(&target);
-    let home = node.home().volatile().display().to_string();
+    let state = node.state().volatile().display().to_string();
     let watchdog = || {
         let mut all = std::fs::read_dir("/proc").unwrap().flatten();
         all.find_map(|entry| {
             let words = std::fs::read_to_string(entry.path().join("cmdline")).ok()?;
             let pid = entry.file_name().to_str()?.parse().ok()?;
-            (words.contains(&home) && words.ends_with("watchdog\0")).then(|| Process::of(pid))?
+            (words.contains(&state) && words.ends_with("watchdog\0")).then(|| Process::of(pid))?
         })
     };
     until("there is a watchdog", || watchdog().is_some());
@@ -221,14 +219,14 @@ fn invalid_requests_get_an_error() {
 
 #[test]
 fn new_agent_discards_stale_requests() {
-    let (node, held, spared) = (Node::new(), Target::new(), Target::new());
+    let (node, held, exempt) = (Node::new(), Target::new(), Target::new());
     let mut before = node.connect();
     before.renew(Duration::from_secs(60));
     before.stop(&held);
     // Simulate a frozen node, on which a request stays buffered.
     let agent = Process::of(before.agent.id()).unwrap();
     agent.signal(Signal::SIGSTOP).unwrap();
-    let spec = Spec::Stop(Stop { processes: vec![spared.process], list: None });
+    let spec = Spec::Stop(Stop { processes: vec![exempt.process], list: None });
     let late = Request::Apply { name: "pause-2".into(), spec };
     writeln!(before.requests, "{}", serde_json::to_string(&late).unwrap()).unwrap();
 
@@ -236,7 +234,7 @@ fn new_agent_discards_stale_requests() {
     connection.renew(Duration::from_secs(60));
     let _ = agent.signal(Signal::SIGCONT);
     before.agent.wait().unwrap();
-    assert!(!stopped(&spared), "the stale request was executed");
+    assert!(!stopped(&exempt), "the stale request was executed");
     assert!(stopped(&held), "the earlier fault stays active");
     assert_eq!(connection.ask(&Request::List), Reply::Faults(vec!["pause-1".into()]));
     connection.renew(Duration::ZERO);

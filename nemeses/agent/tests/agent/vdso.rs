@@ -1,7 +1,5 @@
 //! vDSO patching, checked against the time that the target reports. Needs permission to use ptrace.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};

@@ -1,19 +1,14 @@
 //! Disk faults, on a loop device in a private mount namespace. Needs root.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-#[allow(dead_code, reason = "each test uses a part of it")]
-mod node;
-
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::node::{Node, until};
 use deposed_agent::disk::{Corruption, Damage, DiskFull, IoFault, IoKind, Layer, PowerCut};
 use deposed_agent::{Process, Spec};
 use nix::sys::signal::Signal;
-use node::{Node, until};
 use tempfile::TempDir;
 
 /// A mount namespace with a disk at `data`. Commands run in a PID namespace, so that none can
@@ -201,11 +196,11 @@ fn layer_behaves_like_the_underlying_file_system() {
     let (done, expected) = (with.sh(WORK), without.sh(WORK));
     assert!(done.lines().count() > 20, "{done}");
     assert_eq!(done, expected);
-    let look = "cd data; find . -type f -exec cksum {} + | sort";
-    let before = with.sh(look);
+    let status = "cd data; find . -type f -exec cksum {} + | sort";
+    let before = with.sh(status);
     node.undo();
     assert!(!with.sh("cat /proc/mounts").contains("fuse.deposed"));
-    assert_eq!(with.sh(look), before);
+    assert_eq!(with.sh(status), before);
     assert!(with.sh("cat log").ends_with("stopped\nstarted"), "{}", with.sh("cat log"));
 }
 
@@ -224,7 +219,7 @@ fn io_fault_affects_only_the_selected_operations() {
     for (wrong, _) in &tries {
         machine.sh("cat data/file");
         let fault = IoFault { data: data.clone(), fail: vec![*wrong], fsync_ms: 0 };
-        let seen = node.apply(Spec::DiskTrouble(fault));
+        let seen = node.apply(Spec::IoFault(fault));
         assert!(seen.summary.contains(": 0 requests"), "{}", seen.summary);
         for (what, script) in &tries {
             let output = machine.sh(&format!("({script}) 2>&1"));
@@ -237,7 +232,7 @@ fn io_fault_affects_only_the_selected_operations() {
             assert!(!output.contains("error"), "{output}");
         }
     }
-    node.apply(Spec::DiskTrouble(IoFault { data, fail: vec![], fsync_ms: 400 }));
+    node.apply(Spec::IoFault(IoFault { data, fail: vec![], fsync_ms: 400 }));
     let took = || {
         let (start, output) = (Instant::now(), machine.sh("sync data/file; cat data/file"));
         (start.elapsed() >= Duration::from_millis(400), output)
@@ -256,7 +251,7 @@ fn watchdog_unmounts_a_dead_or_stopped_layer() {
         machine.sh("echo old >data/file");
         let mut node = machine.agent();
         node.apply(layer(&machine));
-        let holder = std::fs::read(node.home().volatile().join("faults/test-1.holder")).unwrap();
+        let holder = std::fs::read(node.state().volatile().join("faults/test-1.holder")).unwrap();
         let holder: Process = serde_json::from_slice(&holder).unwrap();
         holder.signal(signal).unwrap();
         if signal == Signal::SIGKILL {
@@ -275,11 +270,11 @@ fn watchdog_unmounts_a_dead_or_stopped_layer() {
 }
 
 /// Returns a corruption of a store that runs only while `file` is absent or intact.
-fn damage(machine: &Machine, harm: Corruption, seed: u64) -> Spec {
+fn damage(machine: &Machine, corruption: Corruption, seed: u64) -> Spec {
     let there = |script: &str| format!("cd {}; {script}", machine.path().display());
     Spec::Damage(Damage {
         data: machine.path().join("data/store"),
-        harm,
+        corruption,
         seed,
         stop: there("rm -f runs; echo stopped >>log"),
         start: there("echo started >>log; echo >runs"),
@@ -339,10 +334,10 @@ fn preallocated_space_is_not_corrupted() {
         "printf right | dd of=data/store/file conv=notrunc status=none; cp data/store/file copy",
     );
     for seed in 0..3 {
-        for harm in
+        for corruption in
             [Corruption::Flip { files: "*".into() }, Corruption::Truncate { files: "*".into() }]
         {
-            node.apply(damage(&machine, harm, seed));
+            node.apply(damage(&machine, corruption, seed));
             assert_ne!(machine.sh("head -c 5 data/store/file"), "right");
             machine.sh("echo >runs; truncate -s 50M data/store/file");
             node.undo();
@@ -357,7 +352,7 @@ fn preallocated_space_is_not_corrupted() {
 fn watchdog_restores_data_unless_it_was_overwritten() {
     let machine = Machine::new();
     machine.sh("mkdir data/store; echo other >data/store/other");
-    for (harm, meanwhile, left) in [
+    for (corruption, meanwhile, left) in [
         (Corruption::Flip { files: "*".into() }, "true", "other"),
         (Corruption::Flip { files: "*".into() }, "echo mine >data/store/other", "mine"),
         (Corruption::Truncate { files: "*".into() }, "true", "other"),
@@ -366,13 +361,13 @@ fn watchdog_restores_data_unless_it_was_overwritten() {
     ] {
         machine.sh("echo other >data/store/other");
         let mut node = machine.agent();
-        node.apply(damage(&machine, harm.clone(), 0));
+        node.apply(damage(&machine, corruption.clone(), 0));
         machine.sh(&format!("echo >runs; {meanwhile}"));
         node.kill_agent();
         node.end_lease();
         until("it is undone", || node.is_clean());
         let now = machine.sh("cat data/store/other; ls -A data | grep deposed");
-        assert!(now.ends_with(left), "{harm:?}, {meanwhile}: {now}");
+        assert!(now.ends_with(left), "{corruption:?}, {meanwhile}: {now}");
         assert_eq!(machine.sh("tail -n 1 log; [ -e runs ] && echo runs"), "started\nruns");
     }
 }
@@ -398,29 +393,29 @@ impl Machine {
     /// Simulates a reboot by removing the agent's processes, mounts and volatile state.
     fn reboot(&self, node: &mut Node) {
         node.kill_agent();
-        let home = node.home().volatile().display().to_string();
+        let state = node.state().volatile().display().to_string();
         let all = std::fs::read_dir("/proc").unwrap().flatten();
         for entry in all {
             let words = std::fs::read_to_string(entry.path().join("cmdline")).unwrap_or_default();
             let pid = entry.file_name().to_str().and_then(|name| name.parse().ok());
-            if let Some(process) = pid.filter(|_| words.contains(&home)).and_then(Process::of) {
+            if let Some(process) = pid.filter(|_| words.contains(&state)).and_then(Process::of) {
                 process.signal(Signal::SIGKILL).unwrap();
                 until("it is dead", || !process.lives());
             }
         }
         self.sh("while grep -q fuse.deposed /proc/mounts; do umount -l data/store; done; rm -f runs log");
-        std::fs::remove_dir_all(node.home().volatile()).unwrap();
+        std::fs::remove_dir_all(node.state().volatile()).unwrap();
     }
 
     /// Heals the node as `deposed heal` does.
     fn heal(&self, node: &Node) {
         let [program, rest @ ..] = self.enter();
-        let home = node.home();
+        let state = node.state();
         let healed = Command::new(program)
             .args(rest)
             .arg(env!("CARGO_BIN_EXE_deposed-agent"))
             .arg("--home")
-            .args([home.volatile(), home.lasting()])
+            .args([state.volatile(), state.persistent()])
             .arg("heal")
             .status();
         assert!(healed.unwrap().success());
@@ -437,7 +432,7 @@ fn heal_undoes_persistent_faults_after_a_reboot() {
     let start = format!("echo started >>{}/log", machine.path().display());
     let lay = Layer { data: data.clone(), stop: "true".into(), start };
     node.try_apply_as("layer-1", Spec::DiskLayer(lay)).unwrap();
-    node.apply(Spec::DiskTrouble(IoFault { data, fail: vec![IoKind::Write], fsync_ms: 0 }));
+    node.apply(Spec::IoFault(IoFault { data, fail: vec![IoKind::Write], fsync_ms: 0 }));
     machine.reboot(&mut node);
     assert_eq!(machine.sh("ls -A data/store"), ".deposed-probe\nfile");
     machine.heal(&node);

@@ -1,0 +1,16 @@
+//! Tests of the agent executable. They need root; the ignored ones boot an emulated machine.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod cgroup_v2;
+mod clock;
+mod cut;
+mod disk;
+mod lifecycle;
+mod netem;
+mod nfqueue;
+mod node;
+mod system_clock;
+mod vdso;
+#[cfg(target_arch = "x86_64")]
+mod virtual_machine;
