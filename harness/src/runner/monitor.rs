@@ -61,7 +61,8 @@ impl Monitor {
                 let asked = Instant::now();
                 // A node that stays unreachable is reported by the recovery check.
                 let Ok(found) = service.processes(remote).await else { continue };
-                poll_time = asked.elapsed(); let running = !found.processes.is_empty();
+                poll_time = asked.elapsed();
+                let running = !found.processes.is_empty();
                 if running != *was_running {
                     let (node, within_ns) =
                         (remote.node().name.to_string(), since.elapsed().as_nanos() as u64);

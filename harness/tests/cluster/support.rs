@@ -113,6 +113,9 @@ pub(crate) fn assert_proven(dir: &std::path::Path, faults: &[&str]) {
     let results = deposed::run_dir::RunDir::open(dir).unwrap().results().unwrap();
     for fault in faults {
         let counts = &results.faults[*fault];
-        assert!(counts.proven > 0 && counts.healed + counts.skipped == counts.injected, "{fault}: {counts:?}");
+        assert!(
+            counts.proven > 0 && counts.healed + counts.skipped == counts.injected,
+            "{fault}: {counts:?}"
+        );
     }
 }

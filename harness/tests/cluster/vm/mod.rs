@@ -56,8 +56,6 @@ fn faults_are_proven_on_virtual_machines_and_leave_no_trace() {
     let refusal = exited(run("refused", "--faults power-off").output().unwrap(), 64);
     assert!(refusal.contains("--allow-data-loss"), "{refusal}");
 
-    
-
     // With the controller gone, the node must restore its clock and resume chrony by itself.
     let args = "--faults clock:jump=600s:n2 --time 3m --fault-duration 2m";
     let mut controller = run("killed", args).spawn().unwrap();
@@ -72,7 +70,11 @@ fn faults_are_proven_on_virtual_machines_and_leave_no_trace() {
 
     // All runs happen before any is checked, because booting again is expensive.
     let runs = [
-        ("mixed", "partition:primaries,packets:delay=200ms:n2,kill:n1,pause:n2,clock:jump=-600s:n2", "--time 4m --fault-duration 5s"),
+        (
+            "mixed",
+            "partition:primaries,packets:delay=200ms:n2,kill:n1,pause:n2,clock:jump=-600s:n2",
+            "--time 4m --fault-duration 5s",
+        ),
         ("power", "power-off:n3", "--time 50s --allow-data-loss"),
     ];
     let statuses = runs.map(|(name, faults, flags)| {

@@ -218,11 +218,12 @@ impl Primitive for Clock {
         let end = Instant::now() + UNDO_TIMEOUT;
         loop {
             let patched = patched(undo);
+            for pid in &patched {
+                unless_gone(vdso::restore(*pid, &undo.cell))?;
+            }
+            // Checked last: on a busy node the scan alone can exceed the timeout.
             if patched.is_empty() || Instant::now() > end {
                 break;
-            }
-            for pid in patched {
-                unless_gone(vdso::restore(pid, &undo.cell))?;
             }
             std::thread::sleep(UNDO_INTERVAL);
         }

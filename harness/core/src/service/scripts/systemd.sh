@@ -21,6 +21,8 @@ started_by_deposed() { false; }
 # `systemctl stop` would shut the unit down gracefully, along with the units that require it. The
 # override is under /run, so it cannot outlive a reboot.
 suppress_restart() {
+    # A reload can take many seconds, and a kill gets here twice.
+    [ -e "$override" ] && [ "$(systemctl show -p Restart "$unit")" = Restart=no ] && return
     mkdir -p "${override%/*}" && : >"$records/reload" &&
         printf '[Service]\nRestart=no\nRestartForceExitStatus=\n' >"$override" && systemctl daemon-reload
 }
