@@ -1,7 +1,5 @@
 //! Reports node log lines that match the system's crash patterns.
 
-use std::collections::BTreeSet;
-
 use deposed_history::History;
 use regex::Regex;
 
@@ -39,13 +37,6 @@ pub struct LogPatterns {
 }
 
 impl LogPatterns {
-    /// Lets what was found on some nodes pass: whoever gives up because its disk fails does right.
-    pub fn forgive(&mut self, nodes: &BTreeSet<String>) {
-        let before = self.matches.len();
-        self.matches.retain(|found| !nodes.contains(&found.node));
-        self.forgiven += (before - self.matches.len()) as u64;
-    }
-
     /// Verifies that a reported line matches one of the patterns.
     fn verifies(&self, anomaly: &Anomaly) -> bool {
         let shown = |found: &&LogMatch| anomaly.sentences == [sentence(found)];
@@ -110,81 +101,13 @@ mod tests {
         let analysis = loud.check(&history, &Budget::unlimited());
         assert_eq!(analysis.verdict, Verdict::Invalid);
         assert_eq!((analysis.anomalies.len(), analysis.anomaly_count), (16, 20));
-        let mut forgiven = loud.clone();
-        forgiven.forgive(&BTreeSet::from(["n2".into()]));
-        assert_eq!(forgiven.matches.len(), 20);
-        forgiven.forgive(&BTreeSet::from(["n1".into()]));
-        let analysis = forgiven.check(&history, &Budget::unlimited());
-        assert_eq!(analysis.verdict, Verdict::Valid);
-        assert!(analysis.summary.contains("20 more excused"), "{}", analysis.summary);
-    }
 
-    /// What the checker and the definition do not agree on, given what was found on which node and who is
-    /// let pass, one after the other.
-    fn differs(found: &[usize], forgiven: [usize; 2]) -> Option<String> {
-        let name = |node: usize| format!("n{node}");
-        let matches = found.iter().map(|&node| LogMatch {
-            node: name(node),
-            file: "store.log".into(),
-            number: 1,
-            line: "panic:".into(),
-            pattern: "^panic".into(),
-        });
-        let patterns = vec!["^panic".into()];
-        let mut checker =
-            LogPatterns { patterns, matches: matches.collect(), ..Default::default() };
-        for node in forgiven {
-            checker.forgive(&BTreeSet::from([name(node)]));
+        // A line that matches none of the patterns is not a violation, even if it is passed in as one.
+        for (line, pattern) in [("all is well", "panic:"), ("fatal: x", "fatal")] {
+            let wrong =
+                LogMatch { line: line.into(), pattern: pattern.into(), ..loud.matches[0].clone() };
+            let checker = LogPatterns { matches: vec![wrong], ..loud.clone() };
+            assert_eq!(checker.check(&history, &Budget::unlimited()).verdict, Verdict::Unknown);
         }
-        let left = found.iter().filter(|node| !forgiven.contains(node)).count();
-        let passed = found.len() - left;
-        let analysis = checker.check(&History::default(), &Budget::unlimited());
-        let verdict = if left > 0 { Verdict::Invalid } else { Verdict::Valid };
-        let reported =
-            passed == 0 || analysis.summary.contains(&format!("; {passed} more excused"));
-        let of_left = |anomaly: &Anomaly| {
-            let on = |node: &usize| anomaly.summary.starts_with(&format!("n{node} "));
-            found.iter().any(|node| on(node) && !forgiven.contains(node))
-        };
-        let agrees = analysis.verdict == verdict
-            && analysis.anomaly_count == left as u64
-            && analysis.anomalies.len() == left.min(LISTED_MAX)
-            && analysis.anomalies.iter().all(of_left)
-            && analysis.summary.starts_with(&format!("{left} matches"))
-            && reported;
-        (!agrees).then(|| format!("{found:?}, {forgiven:?}: {analysis:#?}"))
-    }
-
-    /// Every way in which a few matches can be on three nodes, and many on one, whoever is let pass.
-    fn difference() -> Option<String> {
-        let few = (0..=4u32).flat_map(|length| {
-            (0..3usize.pow(length)).map(move |number| {
-                (0..length).map(|at| number / 3usize.pow(at) % 3).collect::<Vec<usize>>()
-            })
-        });
-        let all = few.chain([vec![0; LISTED_MAX + 1], vec![1; 3 * LISTED_MAX]]);
-        let mut each = all.flat_map(|found| {
-            (0..16).filter_map(move |number| differs(&found, [number / 4, number % 4]))
-        });
-        each.next().or_else(believed)
-    }
-
-    /// A line that matches no pattern is not a violation, even if it is passed in as a match.
-    fn believed() -> Option<String> {
-        let lies = [("no panic:", "^panic"), ("fatal: x", "fatal")];
-        lies.into_iter().find_map(|(line, pattern)| {
-            let (node, file) = ("n1".into(), "store.log".into());
-            let (line, pattern) = (line.into(), pattern.into());
-            let matches = vec![LogMatch { node, file, number: 1, line, pattern }];
-            let checker =
-                LogPatterns { patterns: vec!["^panic".into()], matches, ..Default::default() };
-            let analysis = checker.check(&History::default(), &Budget::unlimited());
-            (analysis.verdict != Verdict::Unknown).then(|| format!("{analysis:#?}"))
-        })
-    }
-
-    #[test]
-    fn matches_agree_with_their_definition() {
-        assert_eq!(difference(), None);
     }
 }

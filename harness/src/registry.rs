@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::anyhow;
 use deposed_checkers::{Checker, Guarantees};
 use deposed_core::{ClientKind, System, SystemSource, Workload};
-use deposed_nemeses::Nemeses;
+use deposed_nemeses::{Nemeses, NemesisKind};
 use deposed_workloads::{LoadError, SystemSummary, describe_source, find_system};
 
 use crate::Failure;
@@ -79,6 +79,12 @@ impl Registry {
     /// Adds a workload.
     pub fn with_workload(mut self, workload: impl Workload + 'static) -> Self {
         self.workloads.insert(workload.name(), Arc::new(workload));
+        self
+    }
+
+    /// Adds a fault.
+    pub fn with_nemesis(mut self, kind: NemesisKind) -> Self {
+        self.nemeses.register(kind);
         self
     }
 

@@ -57,9 +57,12 @@ impl Coverage<'_> {
                 format!("{} on {} was not verified as healed", e.fault, e.nodes.join(" "))
             }),
         );
-        gaps.extend(self.unserved_nodes(history, &leadership));
-        gaps.extend(self.missing_failover(&leadership));
-        gaps
+        // After an early end, these would only restate it.
+        if self.record.ending == Ending::Normal {
+            gaps.extend(self.unserved_nodes(history, &leadership));
+            gaps.extend(self.missing_failover(&leadership));
+        }
+        gaps.iter().map(|gap| one_line(gap)).collect()
     }
 
     /// Reports the first time that the store died or stayed down on each node, unless an injected
@@ -173,6 +176,13 @@ impl Coverage<'_> {
         };
         Some(format!("{problem}; if no failover is expected, pass --min-failovers 0"))
     }
+}
+
+/// Shortens a message that quotes a log or a traceback to its first line and the start of its last.
+fn one_line(message: &str) -> String {
+    let mut lines = message.trim().lines();
+    let first = lines.next().unwrap_or_default();
+    lines.last().map_or(first.into(), |last| format!("{first} … {:.200}", last.trim()))
 }
 
 fn early_end(ending: &Ending) -> Option<String> {

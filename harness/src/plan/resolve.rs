@@ -8,6 +8,7 @@ use deposed_checkers::Guarantees;
 use deposed_core::plan::{Claim, ClusterPlan, PLAN_SCHEMA, Plan};
 use deposed_core::{Node, RunDefaults, System, Workload, WorkloadOptions};
 use deposed_lab::{LabSpec, MAX_NODES};
+use deposed_nemeses::Nemeses;
 use deposed_workloads::{SystemOptions, fetch_store, load_source, local_store};
 
 use crate::redact::{REDACTED, Redactor};
@@ -119,6 +120,10 @@ fn apply_defaults(plan: &mut Plan, defaults: &RunDefaults) {
     plan.created = Utc::now();
     plan.deposed = env!("CARGO_PKG_VERSION").into();
     plan.environment = None;
+    let required = std::mem::take(&mut plan.required.faults).into_iter();
+    plan.required
+        .faults
+        .extend(required.map(|(name, count)| (Nemeses::canonical_name(&name).into(), count)));
     if plan.workload.name.is_empty() {
         plan.workload.name = defaults.workload.as_deref().unwrap_or(DEFAULT_WORKLOAD).into();
     }
@@ -233,5 +238,48 @@ fn fault_errors(plan: &Plan, system: &dyn System, registry: &Registry) -> Vec<St
                 })
                 .collect()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_checkers::Stats;
+    use deposed_core::ClientKind;
+    use deposed_nemeses::NemesisKind;
+
+    use super::*;
+    use crate::CheckerKind;
+
+    #[test]
+    fn a_stored_plan_resolves_to_itself() {
+        let registry = Registry::builtin();
+        for name in registry.systems.keys() {
+            let first = validate(Plan::new(name, 7), &registry, Consent::default()).unwrap().plan;
+            let stored = serde_json::from_value(serde_json::json!(first)).unwrap();
+            let second = validate(stored, &registry, Consent::default()).unwrap().plan;
+            assert_eq!(Plan { id: first.id.clone(), created: first.created, ..second }, first);
+        }
+    }
+
+    #[test]
+    fn a_plan_can_name_added_components() {
+        let builtin = Registry::builtin();
+        let Ok(RegisteredSystem::Described(etcd)) = builtin.system("etcd") else { panic!() };
+        let client = *builtin.clients.iter().find(|kind| kind.name == "etcd").unwrap();
+        let fault = builtin.nemeses.kinds()[0].clone();
+        let mut plan = Plan { extra_checkers: vec!["mine".into()], ..Plan::new("mine", 7) };
+        plan.faults.faults = vec!["mine".into()];
+        let resolves =
+            |registry: &Registry| validate(plan.clone(), registry, Consent::default()).map(drop);
+        let registry = builtin
+            .with_system_toml("mine", &etcd.text.replace("kind = \"etcd\"", "kind = \"mine\""))
+            .with_nemesis(NemesisKind { name: "mine".into(), ..fault })
+            .with_checker(CheckerKind {
+                name: "mine",
+                about: "",
+                make: |_| Box::new(Stats::default()),
+            });
+        assert!(resolves(&registry).is_err());
+        resolves(&registry.with_client(ClientKind { name: "mine", ..client })).unwrap();
     }
 }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use anyhow::anyhow;
+use deposed_core::ClientFactory;
 use deposed_workloads::client::exercise;
 use serde::Serialize;
 
+use super::clients::StartedClients;
 use super::deployment::{Deployment, all, connect, on_each};
 use super::node_lock;
 use crate::Failure;
@@ -90,9 +92,9 @@ async fn try_system(deployment: &Deployment, events: &Events) -> Steps {
         // Some stores accept writes only on the primary.
         targets.sort_by_key(|node| primaries.iter().all(|primary| primary.node != *node));
     }
-    let started = deployment.check_clients(system.clients()).await;
+    let started = StartedClients::start(Arc::new(deployment.clone()), &targets, targets.len()).await;
     let client = match started {
-        Ok(()) => system.clients().connect(&targets[0], 0).await.map_err(|error| error.to_string()),
+        Ok(clients) => clients.connect(&targets[0], 0).await.map_err(|error| error.to_string()),
         Err(error) => Err(error),
     };
     match client {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::anyhow;
 use chrono::FixedOffset;
@@ -12,18 +11,11 @@ use deposed_core::{
     Client, ClientError, ClientFactory, Cluster, Command, Node, Remote, System, SystemError, quote,
 };
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
 
 use crate::Failure;
 use crate::cluster::connect_node;
 use crate::cluster::inventory::{HostKeyPolicy, NodeSpec};
 use crate::event::Events;
-use crate::panic::catch_async_panic;
-
-/// Time limit for starting one client in the preflight.
-const CLIENT_START_LIMIT: Duration = Duration::from_secs(20);
-/// Number of attempts to start that client.
-const CLIENT_ATTEMPTS: u32 = 3;
 
 /// Connects to all nodes concurrently, and warns about host keys that were not strictly checked.
 pub async fn connect(nodes: &[NodeSpec], events: &Events) -> Result<Cluster, Failure> {
@@ -110,49 +102,6 @@ impl Deployment {
     /// The nodes that clients connect to.
     pub(super) fn client_nodes(&self) -> Vec<Node> {
         self.cluster.nodes().filter(|node| self.system.serves_clients(node)).cloned().collect()
-    }
-
-    /// Starts and closes a client against each node, so that a broken client is not mistaken for
-    /// an unavailable store.
-    pub(super) async fn check_clients(&self, clients: &dyn ClientFactory) -> Result<(), String> {
-        let check = async |node: &Node| {
-            for attempt in 1..=CLIENT_ATTEMPTS {
-                match clients.connect(node, 0).await {
-                    Ok(mut client) => {
-                        client.close().await;
-                        break;
-                    }
-                    Err(error)
-                        if attempt == CLIENT_ATTEMPTS
-                            || matches!(error, ClientError::Protocol(_)) =>
-                    {
-                        return Err(error.to_string());
-                    }
-                    Err(_) => sleep(Duration::from_millis(500)).await,
-                }
-            }
-            Ok(())
-        };
-        let nodes = self.client_nodes();
-        let results = join_all(
-            nodes.iter().map(|node| timeout(CLIENT_START_LIMIT, catch_async_panic(check(node)))),
-        )
-        .await;
-        let mut nodes_by_error: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-        for (node, result) in nodes.iter().zip(results) {
-            if let Err(error) =
-                result.unwrap_or(Err(format!("no answer within {CLIENT_START_LIMIT:?}"))).flatten()
-            {
-                nodes_by_error.entry(error).or_default().push(&node.name);
-            }
-        }
-        let errors: Vec<_> = nodes_by_error
-            .iter()
-            .map(|(error, nodes)| {
-                format!("no client could be started for {}: {error}", nodes.join(" "))
-            })
-            .collect();
-        if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
     }
 
     /// Collects software versions for the report. Anything unavailable is left empty.

@@ -13,6 +13,7 @@ use deposed_report::{Ending, Line};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
+use super::clients::StartedClients;
 use super::deployment::{Deployment, all, connect, on_each};
 use super::logs::LogCollector;
 use super::monitor::Monitor;
@@ -255,10 +256,9 @@ impl Runner<'_> {
             ..self.test.plan.clone()
         };
         self.dir.write_json("plan.json", &plan)?;
-        self.deployment
-            .check_clients(&*prepared.clients)
-            .await
-            .map_err(|reason| Ending::Client { reason })?;
+        let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
+        let clients = StartedClients::start(factory, &nodes, plan.load.concurrency).await;
+        prepared.clients = Arc::new(clients.map_err(|reason| Ending::Client { reason })?);
         for lane in &mut prepared.lanes {
             lane.baseline().await.map_err(infrastructure)?;
         }

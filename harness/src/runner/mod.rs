@@ -2,6 +2,7 @@
 
 mod audit_logs;
 mod conformance;
+mod clients;
 mod deployment;
 mod heal;
 mod lab;

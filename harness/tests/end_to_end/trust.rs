@@ -74,9 +74,10 @@ fn a_broken_client_stops_the_run_and_is_not_blamed_on_the_store() {
         .exits(2)
         .prints(&["no client could be started for n1", "NoSuchDriver"]);
     assert_eq!(fs::read_to_string(sandbox.latest().join("status")).unwrap(), "crashed\n");
-    for (defect, shown) in
-        [(r#"print "stray line\n""#, "stray line"), ("delete $reply->{value}", "expected")]
-    {
+    for (defect, shown) in [
+        (r#"print "stray line\n""#, "stray line"),
+        ("delete $reply->{value}", "has a `value` like"),
+    ] {
         run_store(&sandbox, ":", defect, "--faults none --time 1h")
             .exits(2)
             .prints(&["protocol error", shown]);

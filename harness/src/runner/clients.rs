@@ -1,0 +1,93 @@
+//! Starts the first clients before the workload does, so that a broken client is not mistaken for
+//! an unavailable store and slow start-up does not use up the run's time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use deposed_core::{Client, ClientError, ClientFactory, Node};
+use futures_util::future::join_all;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+
+use crate::panic::catch_async_panic;
+
+/// Time limit for starting one client, over all attempts.
+const START_LIMIT: Duration = Duration::from_secs(30);
+const ATTEMPTS: u32 = 3;
+
+/// A factory that hands out the clients it has already started before it creates new ones.
+pub(super) struct StartedClients {
+    factory: Arc<dyn ClientFactory>,
+    by_process: Mutex<BTreeMap<u32, Box<dyn Client>>>,
+}
+
+impl StartedClients {
+    /// Starts the client of each thread, on the node that the interpreter assigns to it. The error
+    /// names the nodes that failed and includes what the client printed.
+    pub(super) async fn start(
+        factory: Arc<dyn ClientFactory>,
+        nodes: &[Node],
+        threads: usize,
+    ) -> Result<Self, String> {
+        let mut by_process = BTreeMap::new();
+        let assigned: Vec<(u32, &Node)> = (0..).zip(nodes.iter().cycle().take(threads)).collect();
+        // One client per node at a time, so that start-up neither overloads the controller nor
+        // repeats the same error for every thread.
+        for round in assigned.chunks(nodes.len()) {
+            let started =
+                join_all(round.iter().map(|&(process, node)| start_one(&*factory, node, process)))
+                    .await;
+            let mut failed: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+            for (&(process, node), client) in round.iter().zip(started) {
+                match client {
+                    Ok(client) => drop(by_process.insert(process, client)),
+                    Err(error) => drop(failed.entry(error).or_default().insert(&node.name)),
+                }
+            }
+            if !failed.is_empty() {
+                let errors = failed.into_iter().map(|(error, nodes)| {
+                    format!(
+                        "no client could be started for {}: {error}",
+                        Vec::from_iter(nodes).join(" ")
+                    )
+                });
+                return Err(errors.collect::<Vec<_>>().join("\n"));
+            }
+        }
+        Ok(Self { factory, by_process: Mutex::new(by_process) })
+    }
+}
+
+async fn start_one(
+    factory: &dyn ClientFactory,
+    node: &Node,
+    process: u32,
+) -> Result<Box<dyn Client>, String> {
+    let attempts = async {
+        for _ in 1..ATTEMPTS {
+            match factory.connect(node, process).await {
+                Err(ClientError::Definite(_) | ClientError::Indefinite(_)) => {
+                    sleep(Duration::from_millis(500)).await
+                }
+                result => return result,
+            }
+        }
+        factory.connect(node, process).await
+    };
+    let result = timeout(START_LIMIT, catch_async_panic(attempts)).await;
+    result
+        .map_err(|_| format!("no answer within {START_LIMIT:?}"))??
+        .map_err(|error| error.to_string())
+}
+
+#[async_trait::async_trait]
+impl ClientFactory for StartedClients {
+    async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
+        let started = self.by_process.lock().await.remove(&process);
+        match started {
+            Some(client) => Ok(client),
+            None => self.factory.connect(node, process).await,
+        }
+    }
+}
