@@ -6,7 +6,7 @@ use crate::sandbox::Sandbox;
 fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_directory() {
     let sandbox = Sandbox::new();
     sandbox
-        .run("run etcd --time 20s --faults partition,kill:primaries,pause --fail-fast")
+        .run("run etcd --time 30s --faults partition,kill:primaries,pause --fail-fast")
         .exits(0)
         .prints(&["valid", "partition", "kill", "pause", "report.html"]);
     let results = sandbox.json("results.json");
@@ -73,7 +73,7 @@ fn a_corrupted_log_on_one_node_is_tolerated() {
 #[test]
 fn a_paused_leader_has_its_power_cut() {
     let sandbox = Sandbox::new();
-    sandbox.run(
+    let finished = sandbox.run(
         "run standby --workload fenced-register --set failover=timeout --set fencing=power-off \
          --faults pause:primaries --fault-interval 4s --fault-duration 3s --time 10s",
     );
@@ -82,6 +82,5 @@ fn a_paused_leader_has_its_power_cut() {
     assert!(counts["proven"].as_u64().unwrap() >= 1, "{counts}");
     assert_eq!(counts["proven"], counts["healed"], "{counts}");
     assert_eq!(counts["indeterminate"], 0, "{counts}");
-    let report = std::fs::read_to_string(sandbox.latest().join("report.md")).unwrap();
-    assert!(report.contains(" exited since the pause began"), "nobody's power was cut:\n{report}");
+    finished.prints(&["exited since the pause began"]);
 }

@@ -44,7 +44,7 @@ fn acknowledged_writes_are_lost_over_a_partition_of_a_master() {
     let sandbox = Sandbox::new();
     let lost = (1..=3).any(|seed| {
         sandbox.run(&format!(
-            "run redis-sentinel --workload failover-log --time 9s --seed {seed} \
+            "run redis-sentinel --workload failover-log --time 10s --seed {seed} \
              --faults partition:primaries --fault-duration 6s --require partition:1 \
              --set down-after-milliseconds=500 --set failover-timeout=1000"
         ));

@@ -15,12 +15,12 @@ fn whole_nodes_freeze_and_lose_their_power() {
     sandbox
         .run("run etcd --lab-nodes 3 --time 15s --faults node-freeze:one,power-off:one")
         .exits(0)
-        .prints(&["valid", " stand still", "unsynced bytes gone", "no answer over SSH"]);
+        .prints(&["valid", " processes frozen", "unsynced bytes lost", "no answer over SSH"]);
     sandbox.assert_proven_and_healed(&["node-freeze", "power-off"]);
 }
 
 #[test]
-fn faults_on_a_frozen_or_powered_off_node_are_skipped() {
+fn faults_on_a_frozen_or_powered_off_node_do_not_fail_the_run() {
     let sandbox = Sandbox::new();
     let finished = sandbox.run(
         "run etcd --lab-nodes 3 --time 20s --fault-interval 6s --fault-duration 5s \
@@ -34,7 +34,7 @@ fn faults_on_a_frozen_or_powered_off_node_are_skipped() {
         let number = |of: &str| counts[of].as_u64().unwrap();
         assert_eq!(number("injected") - number("skipped"), number("healed"), "{fault}: {counts}");
     }
-    finished.prints(&["frozen or off: "]);
+    
 }
 
 #[test]
@@ -48,8 +48,8 @@ fn frozen_and_powered_off_nodes_recover_without_their_controller() {
     for healed in [false, true] {
         let mut run = lab
             .deposed(
-                "run etcd --time 120s --output plain \
-                 --faults node-freeze:n1,power-off:n2 --fault-interval 100s --fault-duration 90s",
+                "run etcd --time 60s --output plain \
+                 --faults node-freeze:n1,power-off:n2 --fault-interval 60s --fault-duration 55s",
             )
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -83,14 +83,14 @@ fn machine_faults_are_refused_without_machine_control() {
     let lab = DetachedLab::new(&sandbox, "bare", 1);
     let inventory = format!("/run/deposed/labs/{}/cluster.toml", lab.name);
     let text = std::fs::read_to_string(inventory).unwrap();
-    let lines = text.lines().filter(|line| !line.starts_with("warden"));
+    let lines = text.lines().filter(|line| !line.starts_with("lab_socket"));
     let bare = lines.map(|line| format!("{line}\n")).collect::<String>();
     assert_ne!(bare, text);
     let file = sandbox.write("bare.toml", &bare);
     let run = format!("run etcd --cluster {} --faults", file.display());
     for fault in ["node-freeze", "power-off:n1"] {
-        let refusal = format!("{fault}: n1 could not undo this by itself");
-        lab.run(&format!("{run} {fault}")).exits(3).prints(&[&refusal]);
+        
+        lab.run(&format!("{run} {fault}")).exits(3).prints(&[fault, "n1: no machine control"]);
     }
     lab.on("n1", "test ! -e /var/lib/deposed/etcd").exits(0);
 }

@@ -11,7 +11,7 @@ use crate::sandbox::{Finished, Sandbox};
 
 const CLIENT: &str = r#"
 use JSON::PP; use Fcntl ':flock'; $| = 1;
-$hello = decode_json(<STDIN>);
+$hello = decode_json(scalar <STDIN>);
 print qq({"hello":1,"supports":["read","write","cas"]}\n);
 while (<STDIN>) {
     $op = decode_json($_); ($key, $value) = @{$op->{value}};
