@@ -170,7 +170,7 @@ fn only_one_module_names_ssh2_and_only_the_cli_prints() {
         let text = std::fs::read_to_string(&file).expect("a readable source");
         let code = text.split("#[cfg(test)]").next().expect("split has a first part");
         let place = file.strip_prefix(root.join("harness/src")).expect("it is below harness/src");
-        if !place.starts_with("remote") {
+        if !place.starts_with("cluster/ssh") {
             assert!(!code.contains("ssh2::"), "{} names ssh2", file.display());
         }
         if !place.starts_with("cli") && !place.starts_with("main.rs") {

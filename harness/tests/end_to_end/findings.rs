@@ -6,10 +6,10 @@ use crate::sandbox::Sandbox;
 #[test]
 fn a_lease_outlives_a_clock_that_is_set_back() {
     let sandbox = Sandbox::new();
-    let faults = "clock:jump=-600s:primaries --fault-duration 10s";
+    let faults = "clock:jump=-600s:primaries --fault-duration 15s";
     sandbox
         .run(&format!(
-            "run etcd --lab-nodes 3 --workload lease-expiry --time 14s --faults {faults}"
+            "run etcd --lab-nodes 3 --workload lease-expiry --time 18s --faults {faults}"
         ))
         .exits(1)
         .prints(&["INVALID", "lease-expiry", "after the end of the lease of 3.0 s"]);

@@ -103,7 +103,7 @@ fn a_store_that_dies_or_fails_to_restart_is_not_valid() {
     let once = "[ ! -e started ] || { echo cannot replay my log; exit 1; }; touch started";
     run_store(&sandbox, once, "", "--faults kill --fault-duration 1s --time 5s")
         .exits(2)
-        .prints(&["the store", "n1", "cannot replay my log"]);
+        .prints(&["failed to restart on n1", "cannot replay my log"]);
 }
 
 #[test]
