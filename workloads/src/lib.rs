@@ -13,3 +13,6 @@ pub use client::serve_client;
 pub use suites::SUITES;
 pub use system::*;
 pub use workload::{workload, workloads};
+
+/// The bundled system that stands in for a store when a command needs one and none is named.
+pub const REFERENCE_SYSTEM: &str = "etcd";

@@ -45,7 +45,8 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     for line in &inventory.notes {
         note(line);
     }
-    let mut plan = Plan::new(args.for_system.as_deref().unwrap_or("etcd"), 0);
+    let mut plan =
+        Plan::new(args.for_system.as_deref().unwrap_or(deposed_workloads::REFERENCE_SYSTEM), 0);
     plan.faults.faults = vec!["none".into()];
     plan.cluster.nodes = inventory.nodes.iter().map(|spec| spec.node.clone()).collect();
     let system =

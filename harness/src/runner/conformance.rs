@@ -92,7 +92,8 @@ async fn try_system(deployment: &Deployment, events: &Events) -> Steps {
         // Some stores accept writes only on the primary.
         targets.sort_by_key(|node| primaries.iter().all(|primary| primary.node != *node));
     }
-    let started = StartedClients::start(Arc::new(deployment.clone()), &targets, targets.len()).await;
+    let started =
+        StartedClients::start(Arc::new(deployment.clone()), &targets, targets.len()).await;
     let client = match started {
         Ok(clients) => clients.connect(&targets[0], 0).await.map_err(|error| error.to_string()),
         Err(error) => Err(error),

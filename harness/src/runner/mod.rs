@@ -1,8 +1,8 @@
 //! Executes a [`Test`](crate::plan::Test) on a cluster and writes its run directory.
 
 mod audit_logs;
-mod conformance;
 mod clients;
+mod conformance;
 mod deployment;
 mod heal;
 mod lab;

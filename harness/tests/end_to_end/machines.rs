@@ -34,7 +34,6 @@ fn faults_on_a_frozen_or_powered_off_node_do_not_fail_the_run() {
         let number = |of: &str| counts[of].as_u64().unwrap();
         assert_eq!(number("injected") - number("skipped"), number("healed"), "{fault}: {counts}");
     }
-    
 }
 
 #[test]
@@ -89,7 +88,6 @@ fn machine_faults_are_refused_without_machine_control() {
     let file = sandbox.write("bare.toml", &bare);
     let run = format!("run etcd --cluster {} --faults", file.display());
     for fault in ["node-freeze", "power-off:n1"] {
-        
         lab.run(&format!("{run} {fault}")).exits(3).prints(&[fault, "n1: no machine control"]);
     }
     lab.on("n1", "test ! -e /var/lib/deposed/etcd").exits(0);
