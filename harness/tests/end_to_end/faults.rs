@@ -48,12 +48,10 @@ fn clocks_links_and_disks_fail_and_come_back() {
 fn disks_fill_up_fail_and_slow_down() {
     let sandbox = Sandbox::new();
     let faults = "disk-full:n1,disk-error:n2,slow-disk:n3";
-    sandbox.run(&format!("run etcd --time 15s --faults {faults}")).exits(0).prints(&[
-        "valid",
-        "MiB taken, no room",
-        "input/output errors",
-        "a sync takes",
-    ]);
+    sandbox
+        .run(&format!("run etcd --time 15s --fault-interval 5s --faults {faults}"))
+        .exits(0)
+        .prints(&["valid", "MiB taken, no room", "input/output errors", "a sync takes"]);
     sandbox.assert_proven_and_healed(&["disk-full", "disk-error", "slow-disk"]);
 }
 
