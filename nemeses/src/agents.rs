@@ -21,6 +21,9 @@ const ARCH: &str = env!("AGENT_ARCH");
 /// The agent's path on a node. It is not under `/run`, which is often mounted `noexec`.
 const PATH: &str = concat!("/var/lib/deposed-agent/agent-", env!("AGENT_HASH"));
 
+/// The time limit for applying a fault, which may have to back up a large data file.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(45);
+
 type LazyAgent = Arc<OnceCell<Arc<Agent>>>;
 
 /// The agents of a cluster, each started on first use. Clones share them.
@@ -148,13 +151,15 @@ impl Agent {
     async fn send(&self, request: Request) -> Result<Reply> {
         let line = serde_json::to_string(&request)?;
         let mut slot = self.channel.lock().await;
+        let timeout =
+            if matches!(request, Request::Apply { .. }) { APPLY_TIMEOUT } else { COMMAND_TIMEOUT };
         let mut retried = false;
         loop {
             let channel = match slot.take() {
                 Some(channel) => channel,
                 None => self.remote.open_channel(&format!("exec {PATH} serve")).await?,
             };
-            match channel.ask(&line, COMMAND_TIMEOUT).await {
+            match channel.ask(&line, timeout).await {
                 Ok(text) => {
                     let reply = serde_json::from_str(&text).map_err(|_| {
                         FaultError::Unsupported(format!(

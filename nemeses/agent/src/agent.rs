@@ -57,7 +57,9 @@ impl Agent {
         if let Some(before) = find(&journal, name)? {
             journal.undo(&before)?;
         }
-        if Lease::new(&self.state).left()?.is_zero() {
+        let lease = Lease::new(&self.state);
+        let remaining = lease.left()?;
+        if remaining.is_zero() {
             let reason = "the lease of this node has run out; renew it first";
             return Err(AgentError::new(format!("apply {name}"), reason));
         }
@@ -70,6 +72,8 @@ impl Agent {
             true => Holder::new(&self.state, name).start(),
             false => Ok(()),
         });
+        // Renewals queue behind this request, so its duration must not count against the lease.
+        lease.renew(remaining)?;
         if let Err(error) = applied {
             // If this fails too, the record stays and the watchdog retries.
             journal.undo(&record)?;

@@ -130,6 +130,26 @@ fn fault_is_applied_verified_and_undone() {
 }
 
 #[test]
+fn a_slow_injection_does_not_use_up_the_lease() {
+    let node = Node::new();
+    let mut connection = node.connect();
+    connection.renew(Duration::from_secs(3));
+    let kill = deposed_agent::Kill {
+        processes: vec![],
+        suppress_restart: None,
+        stop: "sleep 3".into(),
+        start: String::new(),
+    };
+    for (name, spec) in
+        [("slow", Spec::Kill(kill)), ("next", Spec::Stop(Stop { processes: vec![], list: None }))]
+    {
+        assert_eq!(connection.ask(&Request::Apply { name: name.into(), spec }), Reply::Done);
+    }
+    assert_eq!(node.records(), 2);
+    connection.renew(Duration::ZERO);
+}
+
+#[test]
 fn nothing_is_applied_without_a_lease() {
     let (node, target) = (Node::new(), Target::new());
     let spec = Spec::Stop(Stop { processes: vec![target.process], list: None });
