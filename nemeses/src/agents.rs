@@ -21,7 +21,7 @@ const ARCH: &str = env!("AGENT_ARCH");
 /// The agent's path on a node. It is not under `/run`, which is often mounted `noexec`.
 const PATH: &str = concat!("/var/lib/deposed-agent/agent-", env!("AGENT_HASH"));
 
-/// The time limit for applying a fault, which may have to back up a large data file.
+/// The time limit for applying or undoing a fault, which may copy a large file or reload systemd.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(45);
 
 type LazyAgent = Arc<OnceCell<Arc<Agent>>>;
@@ -151,8 +151,11 @@ impl Agent {
     async fn send(&self, request: Request) -> Result<Reply> {
         let line = serde_json::to_string(&request)?;
         let mut slot = self.channel.lock().await;
-        let timeout =
-            if matches!(request, Request::Apply { .. }) { APPLY_TIMEOUT } else { COMMAND_TIMEOUT };
+        let timeout = if matches!(request, Request::Apply { .. } | Request::Undo { .. }) {
+            APPLY_TIMEOUT
+        } else {
+            COMMAND_TIMEOUT
+        };
         let mut retried = false;
         loop {
             let channel = match slot.take() {

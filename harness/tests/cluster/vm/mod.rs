@@ -1,6 +1,7 @@
 //! Whole runs in attach mode on three virtual machines, each with its own kernel, clock and systemd.
 //!
 //! Run on demand with `cargo test -p deposed --test cluster vm -- --ignored --nocapture`.
+//! `DEPOSED_VM_RUN=killed`, `mixed` or `power` selects one of its three runs.
 
 mod guests;
 
@@ -24,6 +25,9 @@ const STATE: &str = "
 #[test]
 #[ignore = "boots three emulated machines and takes about ten minutes"]
 fn faults_are_proven_on_virtual_machines_and_leave_no_trace() {
+    let only = std::env::var("DEPOSED_VM_RUN").ok();
+    assert!(matches!(only.as_deref(), None | Some("killed" | "mixed" | "power")), "{only:?}");
+    let selected = |name: &str| only.as_deref().is_none_or(|only| only == name);
     let guests = Guests::start();
     for node in 1..=3 {
         wait_for("the etcd unit", || guests.run(node, "systemctl start etcd").is_ok());
@@ -57,39 +61,44 @@ fn faults_are_proven_on_virtual_machines_and_leave_no_trace() {
     assert!(refusal.contains("--allow-data-loss"), "{refusal}");
 
     // With the controller gone, the node must restore its clock and resume chrony by itself.
-    let args = "--faults clock:jump=600s:n2 --time 3m --fault-duration 2m";
-    let mut controller = run("killed", args).spawn().unwrap();
-    wait_for("the clock jump", || clock_has_offset(&guests, 2, 600.0));
-    let chrony = guests.run(2, "pgrep --runstates T chronyd");
-    controller.kill().unwrap();
-    controller.wait().unwrap();
-    chrony.expect("chrony is paused during the fault");
-    wait_for("the watchdog", || guests.run(2, "! ls /run/deposed/faults/*.json").is_ok());
-    assert_unchanged();
-    exited(deposed("heal").output().unwrap(), 0);
+    if selected("killed") {
+        let args = "--faults clock:jump=600s:n2 --time 3m --fault-duration 2m";
+        let mut controller = run("killed", args).spawn().unwrap();
+        wait_for("the clock jump", || clock_has_offset(&guests, 2, 600.0));
+        let chrony = guests.run(2, "pgrep --runstates T chronyd");
+        controller.kill().unwrap();
+        controller.wait().unwrap();
+        chrony.expect("chrony is paused during the fault");
+        wait_for("the watchdog", || guests.run(2, "! ls /run/deposed/faults/*.json").is_ok());
+        assert_unchanged();
+        exited(deposed("heal").output().unwrap(), 0);
+    }
 
     // All runs happen before any is checked, because booting again is expensive.
-    let runs = [
+    let mut runs = vec![
         (
             "mixed",
             "partition:primaries,packets:delay=200ms:n2,kill:n1,pause:n2,clock:jump=-600s:n2",
-            "--time 4m --fault-duration 5s",
+            "--time 3m --fault-duration 5s",
         ),
         ("power", "power-off:n3", "--time 50s --allow-data-loss"),
     ];
-    let statuses = runs.map(|(name, faults, flags)| {
+    runs.retain(|(name, ..)| selected(name));
+    let statuses = runs.iter().map(|(name, faults, flags)| {
         let status = run(name, &format!("--faults {faults} {flags}")).status().unwrap();
         assert_unchanged();
         status.code()
     });
-    assert_eq!(statuses, [Some(0); 2], "every run must be valid");
+    assert_eq!(statuses.collect::<Vec<_>>(), vec![Some(0); runs.len()], "every run must be valid");
     for (name, faults, _) in runs {
         let names: Vec<_> = faults.split(',').filter_map(|fault| fault.split(':').next()).collect();
         assert_proven(&guests.dir.join(name), &names);
     }
-    let history = std::fs::read(guests.dir.join("mixed/history.jsonl.zst")).unwrap();
-    let history = String::from_utf8(zstd::decode_all(&*history).unwrap()).unwrap();
-    assert!(history.contains("packets emulated"), "the delay did not use netem");
+    if selected("mixed") {
+        let history = std::fs::read(guests.dir.join("mixed/history.jsonl.zst")).unwrap();
+        let history = String::from_utf8(zstd::decode_all(&*history).unwrap()).unwrap();
+        assert!(history.contains("packets emulated"), "the delay did not use netem");
+    }
 }
 
 /// Compares a guest's clock with the host's. A guest boots with an error of up to two seconds.
