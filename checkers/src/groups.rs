@@ -1,6 +1,6 @@
 //! Grouping of items by a small integer, using a counting sort.
 
-use crate::reservation::ReservedVec;
+use crate::budget::ReservedVec;
 use crate::{Budget, Exhausted};
 
 /// Item indices by group, ascending within each group.

@@ -38,7 +38,6 @@ pub use metrics::{Availability, Staleness, Stats};
 pub use registry::{MODELS, ModelOptions, NamedModel, checker};
 pub use transactions::{Consistency, ListAppend, LongFork, RwRegister};
 
-use budget::reservation;
 use deposed_history::History;
 
 /// Decides one property of a history.

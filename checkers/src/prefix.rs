@@ -75,7 +75,7 @@ fn analyze_known_ops(
     let Checked { analysis: whole, unknown } = analyze(history);
     let Some(unknown) = unknown.filter(|_| whole.verdict == Verdict::Invalid) else { return whole };
     let Analysis { mut undecided, anomalies, .. } = whole;
-    let mut before = analyze(&history.beginning(unknown)).analysis;
+    let mut before = analyze(&history.prefix(unknown)).analysis;
     let index = history.op(unknown).index();
     let summary = format!("{}, before op {index}", before.summary);
     let names: BTreeSet<&str> = anomalies.iter().map(|anomaly| anomaly.name.as_str()).collect();
@@ -144,7 +144,7 @@ fn valid_prefix(
     analyze: impl Fn(&History, &Budget) -> Analysis,
 ) -> Result<Option<String>, Box<Analysis>> {
     let check_prefix = |part: u32, budget: &Budget| {
-        let prefix = history.beginning(part);
+        let prefix = history.prefix(part);
         let result = analyze(&prefix, budget);
         let index = history.op(part).index();
         match result.verdict {

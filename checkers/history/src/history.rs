@@ -121,7 +121,7 @@ impl History {
     /// The first `len` events as a history that shares this one's storage. Operations that complete
     /// later are indeterminate in it.
     #[must_use]
-    pub fn beginning(&self, len: u32) -> Self {
+    pub fn prefix(&self, len: u32) -> Self {
         let begun = self.calls.partition_point(|call| call.invoke < len);
         let cut = |call: &Call| match call.complete() {
             Some(position) if position >= len => Call::open(call.invoke),
@@ -412,10 +412,10 @@ mod tests {
         let history = History::from_ops(Header::default(), &ops);
         let open = Call::open;
         let done = |invoke, at| Call::completed(invoke, at, Outcome::Ok);
-        assert_eq!(history.beginning(3).calls(), [done(0, 2), open(1)]);
-        assert_eq!(history.beginning(5).calls(), [done(0, 2), done(1, 3), open(4)]);
-        assert_eq!(history.beginning(5).ops().len(), 5);
-        assert_eq!(history.beginning(99).calls(), history.calls());
-        assert!(history.beginning(0).is_empty());
+        assert_eq!(history.prefix(3).calls(), [done(0, 2), open(1)]);
+        assert_eq!(history.prefix(5).calls(), [done(0, 2), done(1, 3), open(4)]);
+        assert_eq!(history.prefix(5).ops().len(), 5);
+        assert_eq!(history.prefix(99).calls(), history.calls());
+        assert!(history.prefix(0).is_empty());
     }
 }

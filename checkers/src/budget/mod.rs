@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-pub(crate) mod reservation;
+mod reservation;
 
 pub(crate) use reservation::{Reservation, ReservedVec};
 
@@ -34,7 +34,7 @@ struct Shared {
 const GRACE: f64 = 0.05;
 
 /// Loop iterations between two polls of the clock.
-pub(crate) const STEPS_PER_LOOK: usize = 4096;
+pub(crate) const STEPS_PER_POLL: usize = 4096;
 
 /// The limit that a check reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -145,7 +145,7 @@ impl Steps<'_> {
     /// Counts one step. Returns an error if the clock was polled and the deadline has passed.
     #[inline]
     pub(crate) fn step(&mut self) -> Result<(), Exhausted> {
-        if self.count.is_multiple_of(STEPS_PER_LOOK) {
+        if self.count.is_multiple_of(STEPS_PER_POLL) {
             self.budget.check()?;
         }
         self.count += 1;

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::ops::{Deref, DerefMut};
 
-use crate::budget::STEPS_PER_LOOK;
+use crate::budget::STEPS_PER_POLL;
 use crate::{Budget, Exhausted};
 
 /// Elements sorted between two polls of the clock (at most half a millisecond).
@@ -113,7 +113,7 @@ impl<T> ReservedVec<T> {
     /// Appends an element, polling the clock periodically.
     #[inline]
     pub(crate) fn push(&mut self, item: T) -> Result<(), Exhausted> {
-        if (self.vec.len() + 1).is_multiple_of(STEPS_PER_LOOK) {
+        if (self.vec.len() + 1).is_multiple_of(STEPS_PER_POLL) {
             self.memory.budget.check()?;
         }
         self.reserve(1)?;

@@ -6,7 +6,7 @@
 use super::scc::{self, Components};
 use super::{Rel, Rels};
 use crate::budget::ReservedVec;
-use crate::budget::STEPS_PER_LOOK;
+use crate::budget::STEPS_PER_POLL;
 use crate::groups::Groups;
 use crate::{Budget, Exhausted};
 
@@ -44,7 +44,7 @@ impl Edges {
     /// Whether construction has hit a limit. Long loops call this on every iteration.
     pub(crate) fn should_stop(&mut self) -> bool {
         self.steps += 1;
-        if self.steps >= STEPS_PER_LOOK && self.stop.is_none() {
+        if self.steps >= STEPS_PER_POLL && self.stop.is_none() {
             self.steps = 0;
             self.stop = self.budget.check().err().map(Stop::from);
         }

@@ -11,7 +11,7 @@ use super::by_value::ByValue;
 use super::{LISTED_MAX, is_f};
 use crate::analysis::introduction;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::reservation::Reservation;
+use crate::budget::Reservation;
 use crate::{Analysis, Anomaly, Budget, Checker, Distribution, Exhausted, Figures, Undecided};
 
 /// The fault that cannot cause a leader change.

@@ -23,7 +23,7 @@ use super::by_value::ByValue;
 use super::{LISTED_MAX, classify_loss, is_f, verify};
 use crate::analysis::{counted, introduction};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::reservation::Reservation;
+use crate::budget::Reservation;
 use crate::{
     Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Figures, Guarantees, Undecided,
 };

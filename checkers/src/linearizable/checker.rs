@@ -8,7 +8,7 @@ use super::object::{Object, Objects, Scope, split, without_key};
 use super::reductions::Reductions;
 use super::register::checker::RegisterChecker;
 use super::register::versions::without_versions;
-use super::search::effort::hard_ones_last;
+use super::search::effort::easy_keys_first;
 use super::search_checker::{LockChecker, SearchChecker};
 use super::shortcuts::counter_bounds;
 use super::shortcuts::grow_only;
@@ -147,7 +147,7 @@ impl Linearizable {
         };
         let is_hard =
             |decision: &Decision| matches!(decision, Decision::Undecided { retry: true, .. });
-        let decision = hard_ones_last(budget.threads, objects.len(), decide, is_hard);
+        let decision = easy_keys_first(budget.threads, objects.len(), decide, is_hard);
         Ok(Decisions { objects, decision, keyless })
     }
 }

@@ -110,8 +110,8 @@ pub(crate) fn decide_prefix<M: Reductions>(
             (calls, end) = (&calls[..at], call.invoke);
         }
     }
-    let beginning = history.beginning(end);
-    match checker.decide(Scope { history: &beginning, calls, ..scope }, effort) {
+    let prefix = history.prefix(end);
+    match checker.decide(Scope { history: &prefix, calls, ..scope }, effort) {
         Decision::Linearizable(_) => {
             Decision::Undecided { reached: end + 1, why: Reason::Message(why), retry: false }
         }

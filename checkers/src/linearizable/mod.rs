@@ -34,9 +34,9 @@ mod witness;
 
 pub(crate) use checker::vacuous;
 pub(crate) use object::{Object, Objects, split, without_key};
-pub(crate) use register::read_lag::{Between, Lagging, Least};
+pub(crate) use register::read_lag::{LagBounds, LagSearch, MinimumLag};
 pub(crate) use register::versions::without_versions;
-pub(crate) use search::effort::{Effort, hard_ones_last};
+pub(crate) use search::effort::{Effort, easy_keys_first};
 pub(crate) use search::limits::GaveUp;
 
 pub use checker::{Linearizable, ModelKind};

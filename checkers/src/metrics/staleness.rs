@@ -9,11 +9,11 @@
 use deposed_history::History;
 
 use crate::linearizable::{
-    Between, Effort, GaveUp, Lagging, Least, Object, Objects, hard_ones_last, split, vacuous,
+    LagBounds, Effort, GaveUp, LagSearch, MinimumLag, Object, Objects, easy_keys_first, split, vacuous,
     without_key, without_versions,
 };
 use crate::prefix::{PrefixViolation, with_prefix};
-use crate::reservation::Reservation;
+use crate::budget::Reservation;
 use crate::{Analysis, Budget, Checker, Distribution, Exhausted, Figures, Undecided};
 
 /// Measures how far reads lag. It reports no violations; the linearizability checker does that.
@@ -70,7 +70,7 @@ impl Staleness {
                 let measure =
                     |at: usize, effort| measure(history, &objects[at], keyed, effort, budget);
                 let measured =
-                    hard_ones_last(budget.threads, objects.len(), measure, Measured::is_hard);
+                    easy_keys_first(budget.threads, objects.len(), measure, Measured::is_hard);
                 for (object, measured) in objects.iter().zip(measured) {
                     found.add(history, object, measured);
                 }
@@ -89,7 +89,7 @@ struct Measured {
     reads: u64,
     /// For each stale read, the nanoseconds from its value being overwritten to its invocation.
     lags: Vec<u64>,
-    least: Result<Least, Unknown>,
+    least: Result<MinimumLag, Unknown>,
 }
 
 /// The reason why a register's bound is unknown.
@@ -97,7 +97,7 @@ enum Unknown {
     /// An operation is not a register operation.
     Malformed(String),
     /// The budget or the effort was not enough.
-    GivenUp(Between),
+    GivenUp(LagBounds),
 }
 
 impl Measured {
@@ -107,12 +107,12 @@ impl Measured {
 
     fn exhausted(exhausted: Exhausted) -> Self {
         let why = GaveUp::Budget(exhausted);
-        Self::nothing(Unknown::GivenUp(Between { low: 0, high: None, why }))
+        Self::nothing(Unknown::GivenUp(LagBounds { low: 0, high: None, why }))
     }
 
     /// Whether more effort may help.
     const fn is_hard(&self) -> bool {
-        matches!(self.least, Err(Unknown::GivenUp(Between { why: GaveUp::Nodes, .. })))
+        matches!(self.least, Err(Unknown::GivenUp(LagBounds { why: GaveUp::Nodes, .. })))
     }
 }
 
@@ -124,8 +124,8 @@ fn measure(
     effort: Effort,
     budget: &Budget,
 ) -> Measured {
-    let register = Lagging::new(history, &object.calls, keyed, budget);
-    let measure = |register: &Lagging| {
+    let register = LagSearch::new(history, &object.calls, keyed, budget);
+    let measure = |register: &LagSearch| {
         Ok(Measured {
             reads: register.reads_count() as u64,
             lags: register.certain_lags(budget)?,
@@ -163,15 +163,15 @@ impl Totals {
         let lags = measured.lags.into_iter();
         self.lags.extend(lags.map(|ns| i64::try_from(ns).unwrap_or(i64::MAX)));
         let (reason, known) = match measured.least {
-            Ok(Least::None) => {
+            Ok(MinimumLag::None) => {
                 self.unexplained += 1;
                 let why =
                     "no lag explains what was read: a check of linearizability says what is wrong";
                 (why.to_owned(), None)
             }
-            Ok(Least::Lag(lag)) => return self.bound = self.bound.max(lag),
+            Ok(MinimumLag::Lag(lag)) => return self.bound = self.bound.max(lag),
             Err(Unknown::Malformed(why)) => (why, None),
-            Err(Unknown::GivenUp(Between { low, high, why })) => {
+            Err(Unknown::GivenUp(LagBounds { low, high, why })) => {
                 self.bound = self.bound.max(low);
                 let enough = high.map(|high| format!(", and {} are enough", ms(high)));
                 let enough = enough.unwrap_or_default();

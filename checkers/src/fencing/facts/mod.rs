@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use crate::groups::Groups;
-use crate::reservation::ReservedVec;
+use crate::budget::ReservedVec;
 use crate::{Budget, Exhausted};
 
 /// The sentinel for an absent position or index. It compares greater than any other.

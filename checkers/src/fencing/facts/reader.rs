@@ -14,7 +14,7 @@ use super::{
     ServiceEntry, Snapshot, Span, Write, WriteState,
 };
 use crate::budget::Steps;
-use crate::reservation::ReservedVec;
+use crate::budget::ReservedVec;
 use crate::{Budget, Exhausted, Guarantees};
 
 /// The number of malformed events that are listed.

@@ -18,7 +18,7 @@ use crate::linearizable::search::limits::GaveUp;
 use crate::{Budget, Exhausted};
 
 /// A register history with wall-clock times.
-pub(crate) struct Lagging {
+pub(crate) struct LagSearch {
     register: Compact,
     /// Indexed by operation.
     spans: Vec<Span>,
@@ -48,7 +48,7 @@ struct Writers {
 
 /// The smallest lag that explains a history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Least {
+pub(crate) enum MinimumLag {
     /// The lag in nanoseconds.
     Lag(u64),
     /// No lag makes the history linearizable.
@@ -57,13 +57,13 @@ pub(crate) enum Least {
 
 /// Bounds on the smallest lag, in nanoseconds, when the search gave up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Between {
+pub(crate) struct LagBounds {
     pub(crate) low: u64,
     pub(crate) high: Option<u64>,
     pub(crate) why: GaveUp,
 }
 
-impl Lagging {
+impl LagSearch {
     /// Parses the operations at the indices `calls`. The inner error is the first malformed one.
     pub(crate) fn new(
         history: &History,
@@ -143,22 +143,22 @@ impl Lagging {
     ///
     /// # Errors
     /// Returns the known bounds if the budget or the effort runs out.
-    pub(crate) fn least(&self, effort: Effort, budget: &Budget) -> Result<Least, Between> {
-        let give_up = |low, high| move |why| Between { low, high, why };
+    pub(crate) fn least(&self, effort: Effort, budget: &Budget) -> Result<MinimumLag, LagBounds> {
+        let give_up = |low, high| move |why| LagBounds { low, high, why };
         let zones = |lag| Ok(!matches!(self.zones(lag, budget)?.0, Zone::Violation(_)));
         // With this lag, every read may precede all other operations.
         let most = self.reads().map(|(_, read)| read.inv).max().unwrap_or(0);
         if !zones(most).map_err(give_up(0, None))? {
-            return Ok(Least::None);
+            return Ok(MinimumLag::None);
         }
         let low = if zones(0).map_err(give_up(0, None))? {
             0
         } else {
-            bisect(0, most, u64::MAX, zones).map_err(|at| Between { high: None, ..at })?
+            bisect(0, most, u64::MAX, zones).map_err(|at| LagBounds { high: None, ..at })?
         };
         let is_enough = |lag| self.is_linearizable(lag, effort, budget);
         if is_enough(low).map_err(give_up(low, None))? {
-            return Ok(Least::Lag(low));
+            return Ok(MinimumLag::Lag(low));
         }
         Self::gallop(low, most, is_enough)
     }
@@ -169,18 +169,18 @@ impl Lagging {
         mut low: u64,
         most: u64,
         is_enough: impl Fn(u64) -> Result<bool, GaveUp>,
-    ) -> Result<Least, Between> {
+    ) -> Result<MinimumLag, LagBounds> {
         let mut gallop = (most - low) / FIRST_STEP + 1;
         while low < most {
             let high = low.saturating_add(gallop).min(most);
             match is_enough(high) {
-                Ok(true) => return bisect(low, high, PRECISION, is_enough).map(Least::Lag),
+                Ok(true) => return bisect(low, high, PRECISION, is_enough).map(MinimumLag::Lag),
                 Ok(false) => low = high,
-                Err(why) => return Err(Between { low: low + 1, high: None, why }),
+                Err(why) => return Err(LagBounds { low: low + 1, high: None, why }),
             }
             gallop = gallop.saturating_mul(2);
         }
-        Ok(Least::None)
+        Ok(MinimumLag::None)
     }
 
     /// Whether the history is linearizable when reads may lag by `lag`.
@@ -278,13 +278,13 @@ fn bisect(
     mut high: u64,
     parts: u64,
     holds: impl Fn(u64) -> Result<bool, GaveUp>,
-) -> Result<u64, Between> {
+) -> Result<u64, LagBounds> {
     while high - low > 1 + low / parts {
         let middle = low + (high - low) / 2;
         match holds(middle) {
             Ok(true) => high = middle,
             Ok(false) => low = middle,
-            Err(why) => return Err(Between { low: low + 1, high: Some(high), why }),
+            Err(why) => return Err(LagBounds { low: low + 1, high: Some(high), why }),
         }
     }
     Ok(high)

@@ -18,7 +18,7 @@ pub(crate) enum Effort {
 
 /// Runs `decide` on `count` objects with [`Effort::Quick`], then reruns the hard ones with
 /// [`Effort::Full`].
-pub(crate) fn hard_ones_last<T: Send>(
+pub(crate) fn easy_keys_first<T: Send>(
     threads: usize,
     count: usize,
     decide: impl Fn(usize, Effort) -> T + Send + Sync,

@@ -224,13 +224,13 @@ mod tests {
             complete: None,
             process: Process::Client(invoke),
         };
-        let judge = |count| {
+        let check = |count| {
             let txns: Vec<RawTxn<'_>> = (0..count).map(txn).collect();
             let order = OrderKind::Data;
             let budget = &Budget::unlimited();
             is_explained(&txns, &[], Workload::Register, Isolation::Serial, order, budget)
         };
-        assert!(matches!(judge(TXNS_MAX as u32), Ok(true)));
-        assert!(matches!(judge(TXNS_MAX as u32 + 1), Err(Unfinished::TooMany)));
+        assert!(matches!(check(TXNS_MAX as u32), Ok(true)));
+        assert!(matches!(check(TXNS_MAX as u32 + 1), Err(Unfinished::TooMany)));
     }
 }
