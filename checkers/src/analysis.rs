@@ -58,23 +58,6 @@ pub enum EdgeKind {
     DeadEnd,
 }
 
-impl EdgeKind {
-    /// Returns a short label that reads as `FROM label TO`.
-    pub const fn words(self) -> &'static str {
-        match self {
-            Self::RealTime => "was over before",
-            Self::Process => "same process, before",
-            Self::WriteRead => "was seen by",
-            Self::WriteWrite => "was overwritten by",
-            Self::ReadWrite => "must come before",
-            Self::TokenOrder => "has the lower token",
-            Self::ResourceOrder => "reached the resource before",
-            Self::GrantUse => "granted the token of",
-            Self::DeadEnd => "leaves no place for",
-        }
-    }
-}
-
 /// An ordering constraint between two operations of a witness, with its explanation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edge {
