@@ -7,10 +7,10 @@ use deposed_history::{History, Outcome};
 use serde_json::{Map, json};
 
 use crate::analysis::counted;
+use crate::budget::Reservation;
 use crate::linearizable::{Object, Objects, split, without_key};
 use crate::parallel::in_parallel;
 use crate::prefix::{PrefixViolation, with_prefix};
-use crate::budget::Reservation;
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Figures, Undecided, Verdict};
 
 /// The number of keys whose findings are listed, worst first. All are counted.

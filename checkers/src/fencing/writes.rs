@@ -1,5 +1,7 @@
 //! Checks for lost writes, duplicated writes and stale reads.
 
+use rustc_hash::FxHashSet;
+
 use super::explain::{Proof, duration, label};
 use super::facts::{Facts, NONE, Read, SeenIds, Server, Snapshot, Write, WriteState};
 use super::findings::Findings;
@@ -216,9 +218,13 @@ impl<'h> Sweep<'_, 'h> {
         missing.into_iter().map(|id| (id, LossEvidence::Snapshot(first.position))).collect()
     }
 
-    fn missing_from_final_reads(&self, seen: &mut IdSet) -> Vec<(u32, LossEvidence)> {
+    fn final_reads(&self) -> &[&Read] {
         let start = self.facts.final_phase.unwrap_or(NONE);
-        let finals = &self.reads[self.reads.partition_point(|read| read.span.invoke < start)..];
+        &self.reads[self.reads.partition_point(|read| read.span.invoke < start)..]
+    }
+
+    fn missing_from_final_reads(&self, seen: &mut IdSet) -> Vec<(u32, LossEvidence)> {
+        let finals = self.final_reads();
         let Some(last) = finals.last().map(|read| read.span.invoke) else { return Vec::new() };
         let missing = self.missing(finals.iter().map(|read| &read.seen), seen).into_iter();
         let lost = missing.filter(|&id| self.acknowledgement(id).span.complete < last);
@@ -286,6 +292,13 @@ impl<'h> Sweep<'_, 'h> {
                 }
             }
         }
+        // After a split brain, the older epoch may be the one that prevails.
+        let listed =
+            |read: &&Read| self.facts.every(&read.seen).iter().copied().collect::<FxHashSet<u32>>();
+        let in_all_final_reads = self.final_reads().iter().map(listed).reduce(|a, b| &a & &b);
+        for id in in_all_final_reads.unwrap_or_default() {
+            survives.insert(id);
+        }
         let lost = self.acknowledged.iter().filter_map(|&id| {
             let write = self.acknowledgement(id);
             let complete = write.span.complete;
@@ -351,7 +364,7 @@ impl<'h> Sweep<'_, 'h> {
                 twice.push((id, lines.map(|line| log_entries[line as usize].position)));
             }
         }
-        let mut known: rustc_hash::FxHashSet<u32> = twice.iter().map(|&(id, _)| id).collect();
+        let mut known: FxHashSet<u32> = twice.iter().map(|&(id, _)| id).collect();
         let snapshots = self.snapshots.iter().map(|s| (s.position, &s.seen));
         let reads = self.reads.iter().map(|r| (r.span.invoke, &r.seen));
         for (position, seen) in snapshots.chain(reads) {

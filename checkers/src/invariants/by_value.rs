@@ -2,8 +2,8 @@
 
 use deposed_history::{History, ValueRef, Word};
 
-use crate::interner::Interner;
 use crate::budget::{Reservation, ReservedVec};
+use crate::interner::Interner;
 use crate::{Budget, Exhausted};
 
 /// A map from history values to `T`, in order of first appearance, charged to the memory budget.

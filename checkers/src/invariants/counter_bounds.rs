@@ -9,8 +9,8 @@ use deposed_history::{History, Outcome, ValueRef};
 
 use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
-use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::budget::ReservedVec;
+use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
 
 /// Checks `add` (a possibly negative amount, or a list of amounts added atomically) and `read`.

@@ -10,8 +10,8 @@ use deposed_history::{Call, Effect, Episode, History, Outcome, Value, ValueRef, 
 use super::by_value::ByValue;
 use super::{LISTED_MAX, is_f};
 use crate::analysis::introduction;
-use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::budget::Reservation;
+use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Checker, Distribution, Exhausted, Figures, Undecided};
 
 /// The fault that cannot cause a leader change.

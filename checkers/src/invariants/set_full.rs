@@ -22,8 +22,8 @@ use deposed_history::{History, Outcome, ValueRef};
 use super::by_value::ByValue;
 use super::{LISTED_MAX, classify_loss, is_f, verify};
 use crate::analysis::{counted, introduction};
-use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::budget::Reservation;
+use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
     Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Figures, Guarantees, Undecided,
 };

@@ -8,12 +8,12 @@
 
 use deposed_history::History;
 
+use crate::budget::Reservation;
 use crate::linearizable::{
-    LagBounds, Effort, GaveUp, LagSearch, MinimumLag, Object, Objects, easy_keys_first, split, vacuous,
-    without_key, without_versions,
+    Effort, GaveUp, LagBounds, LagSearch, MinimumLag, Object, Objects, easy_keys_first, split,
+    vacuous, without_key, without_versions,
 };
 use crate::prefix::{PrefixViolation, with_prefix};
-use crate::budget::Reservation;
 use crate::{Analysis, Budget, Checker, Distribution, Exhausted, Figures, Undecided};
 
 /// Measures how far reads lag. It reports no violations; the linearizability checker does that.

@@ -10,8 +10,8 @@ use deposed_history::{History, Outcome};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
-use crate::groups::Groups;
 use crate::budget::ReservedVec;
+use crate::groups::Groups;
 use crate::{Budget, Exhausted};
 
 /// The sentinel for an absent position or index. It compares greater than any other.

@@ -13,8 +13,8 @@ use super::{
     Acquire, Ended, Facts, Led, LogEntry, NONE, Read, Release, Renewal, SeenIds, Server,
     ServiceEntry, Snapshot, Span, Write, WriteState,
 };
-use crate::budget::Steps;
 use crate::budget::ReservedVec;
+use crate::budget::Steps;
 use crate::{Budget, Exhausted, Guarantees};
 
 /// The number of malformed events that are listed.

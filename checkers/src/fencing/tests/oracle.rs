@@ -630,6 +630,10 @@ impl<'h> Resource<'h> {
                     .iter()
                     .any(|l| l.accepted && l.id.is_none_or(|line| line == id));
             }
+            let lists = |seen: &Seen<'_>| matches!(seen, Seen::Every(ids) if ids.contains(&id));
+            if finals().count() > 0 && finals().all(|(_, read)| lists(&read.seen)) {
+                return false;
+            }
             let Some(of_write) = call.served() else {
                 return false;
             };

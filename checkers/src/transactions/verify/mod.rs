@@ -373,7 +373,8 @@ impl<'h> Raw<'h> {
                 let &(f, k, read) = mops.get(mop as usize).ok_or("there is no such read")?;
                 // A register read proves that it missed a write only if it returned nil.
                 let is_informative = self.workload == Workload::Append || read.is_nil();
-                let missed = f == "r" && k == key && is_informative && !self.workload.shows(read, after);
+                let missed =
+                    f == "r" && k == key && is_informative && !self.workload.shows(read, after);
                 ensure(missed, || format!("the transaction at {from} did not miss {after}"))
             }
         }
