@@ -31,7 +31,9 @@ pub use distribution::Distribution;
 pub use fencing::{FENCING_NAMES, Fencing};
 pub use figures::{DualLeaderWindow, Figures, Occurrences};
 pub use guarantees::Guarantees;
-pub use invariants::{Bank, CounterBounds, LeaseExpiry, SetFull, TotalQueue, UniqueIds, Watch};
+pub use invariants::{
+    Bank, CounterBounds, LeaseExpiry, SetFull, TotalQueue, TxnDurability, UniqueIds, Watch,
+};
 pub use linearizable::{Linearizable, ModelKind};
 pub use log_patterns::{LogMatch, LogPatterns};
 pub use metrics::{Availability, Staleness, Stats};

@@ -60,6 +60,10 @@ impl Redactor {
         for text in plan.argv.iter_mut().chain(options).chain(description) {
             *text = self.text(text);
         }
+        // The patterns are matched against logs that have been redacted.
+        for pattern in &mut plan.system.crash_patterns {
+            *pattern = self.text(pattern).replace(REDACTED, &regex::escape(REDACTED));
+        }
         plan
     }
 
@@ -94,7 +98,14 @@ fn pattern(secret: &str) -> String {
     let character = |c: char| {
         let literal = regex::escape(&c.to_string());
         let percent: String = c.to_string().bytes().map(|byte| format!("%{byte:02x}")).collect();
-        if c.is_ascii_alphanumeric() { literal } else { format!("(?:{literal}|(?i:{percent}))") }
+        let json: String =
+            c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!(r"\\+u{unit:04x}")).collect();
+        let plus = if c == ' ' { r"|\+" } else { "" };
+        if c.is_ascii_alphanumeric() {
+            literal
+        } else {
+            format!("(?:{literal}|(?i:{percent}|{json}){plus})")
+        }
     };
     let separator = if secret.chars().all(char::is_alphanumeric) { "" } else { r#"[\\'"]*"# };
     let escape = if secret.starts_with(['"', '\\']) { r"\\*" } else { "" };
@@ -115,10 +126,25 @@ mod tests {
         let secret = "it's \"$ecret";
         let redactor = Redactor::new(&[secret.into(), String::new()]);
         let quoted = deposed_core::quote(secret);
-        for form in [secret, &quoted, &format!("{quoted:?}"), "it%27s%20%22%24ecret"] {
+        for form in [
+            secret,
+            &quoted,
+            &format!("{quoted:?}"),
+            "it%27s%20%22%24ecret",
+            "it%27s+%22%24ecret",
+            r"it\u0027s \u0022$ecret",
+        ] {
             let redacted = redactor.text(form);
             assert_eq!(redacted.trim_matches(['\\', '"', '\'']), REDACTED, "{form}");
         }
+    }
+
+    #[test]
+    fn a_crash_pattern_that_contains_a_secret_still_matches() {
+        let (redactor, mut plan) = (Redactor::new(&["postgres".into()]), Plan::default());
+        plan.system.crash_patterns = vec!["^postgres: PANIC".into()];
+        let pattern = Regex::new(&redactor.plan(&plan).system.crash_patterns[0]).unwrap();
+        assert!(pattern.is_match(&redactor.bytes(b"postgres: PANIC")));
     }
 
     #[test]

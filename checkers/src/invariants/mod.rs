@@ -10,6 +10,7 @@ mod set_full;
 #[cfg(test)]
 mod tests;
 mod total_queue;
+mod txn_durability;
 mod unique_ids;
 mod verify;
 mod watch;
@@ -19,6 +20,7 @@ pub use counter_bounds::CounterBounds;
 pub use lease_expiry::LeaseExpiry;
 pub use set_full::SetFull;
 pub use total_queue::TotalQueue;
+pub use txn_durability::TxnDurability;
 pub use unique_ids::UniqueIds;
 pub use watch::Watch;
 

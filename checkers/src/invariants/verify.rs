@@ -1,11 +1,13 @@
 //! Independent verifiers for set, queue, counter and id anomalies. They share only value decoding
 //! with the checkers, and favor simplicity because they run on a handful of anomalies.
 
+use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::counter_bounds::amount;
 use super::total_queue::found_empty_queue;
+use super::txn_durability::committed_steps;
 use crate::Anomaly;
 
 /// Returns the operations of a function that did not fail.
@@ -39,6 +41,32 @@ fn is_list(value: ValueRef<'_>) -> bool {
 
 fn has(list: ValueRef<'_>, element: ValueRef<'_>) -> bool {
     elements(list).any(|other| other == element)
+}
+
+/// Verifies that a transaction committed before the final phase, and that all final reads of one of
+/// its keys miss its write.
+pub(super) fn lost_transaction(history: &History, anomaly: &Anomaly) -> bool {
+    let (&[write, read], Some(start)) = (&anomaly.witness[..], final_phase(history)) else {
+        return false;
+    };
+    let Some(writer) = history.call_at(write).filter(|call| call.complete() < Some(start)) else {
+        return false;
+    };
+    committed_steps(history, &writer).into_iter().any(|(f, key, written)| {
+        let mut witnessed = false;
+        for call in history.calls().iter().filter(|call| call.invoke > start) {
+            for (_, _, value) in committed_steps(history, call)
+                .into_iter()
+                .filter(|step| (step.0, step.1) == ("r", key))
+            {
+                if !(f == "append" && !has(value, written) || f == "w" && value.is_nil()) {
+                    return false;
+                }
+                witnessed |= call.invoke == read;
+            }
+        }
+        witnessed
+    })
 }
 
 /// Verifies that two operations returned the same id.

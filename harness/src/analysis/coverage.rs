@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::{Analysis, Budget, Checker};
 use deposed_core::plan::Plan;
+use deposed_history::fencing::final_phase;
 use deposed_history::{
     Effect, Episode, History, Leadership, OpType, PRECONDITION, ServiceChange, episodes, failovers,
     leadership,
@@ -41,6 +42,29 @@ impl Checker for Coverage<'_> {
     }
 }
 
+/// Reports final operations whose last attempt failed. A readiness check may pass on a store that
+/// serves nothing, and a history without reads after the faults satisfies most models.
+fn failed_final_reads(history: &History) -> Option<String> {
+    let start = final_phase(history)?;
+    let mut last_attempts = BTreeMap::new();
+    for call in history.calls().iter().filter(|call| call.invoke > start) {
+        let op = history.op(call.invoke);
+        if op.process().client().is_some() {
+            let keyed = op.pair().filter(|_| history.header().keyed);
+            let object = keyed.map_or(op.value(), |(key, _)| key).to_string();
+            last_attempts.insert((op.f(), object), call.complete().unwrap_or(call.invoke));
+        }
+    }
+    let attempts = last_attempts.values().map(|&position| history.op(position));
+    let failed: Vec<_> = attempts.filter(|op| op.kind() != OpType::Ok).collect();
+    let error = failed.last()?.error().as_str().unwrap_or("no reply");
+    Some(format!(
+        "the store did not recover: {} of {} final reads kept failing after all faults were healed: {error}",
+        failed.len(),
+        last_attempts.len()
+    ))
+}
+
 impl Coverage<'_> {
     /// Returns one sentence for each gap, likely causes before their consequences.
     fn gaps(&self, history: &History) -> Vec<String> {
@@ -51,6 +75,7 @@ impl Coverage<'_> {
 
         let mut gaps = Vec::from_iter(early_end(&self.record.ending));
         gaps.extend(self.store_failures(history, &episodes));
+        gaps.extend(failed_final_reads(history).filter(|_| self.record.ending == Ending::Normal));
         gaps.extend(self.record.missing.iter().cloned());
         gaps.extend(
             unhealed.map(|e| {
@@ -247,6 +272,7 @@ pub(super) mod tests {
                     FaultAction::Heal,
                     json!({ node: { "failed_restart": "bad log" } }),
                 )),
+                "final" => ops.push(deposed_history::fencing::LogEvent::FinalPhase.to_op()),
                 "lead" => ops.push(Leadership::op(&[Leader { node: node.into(), epoch: None }])),
                 "die" => ops.push(
                     ServiceChange {
@@ -304,6 +330,18 @@ pub(super) mod tests {
             ("lead:n1 ok:n1 unreachable:n2", "n2 never served"),
         ] {
             assert_gap(script, &RunRecord::default(), false, expected);
+        }
+    }
+
+    #[test]
+    fn final_reads_must_succeed_eventually() {
+        for (script, expected) in [
+            ("refuse:n1", ""),
+            ("final: refuse:n1 ok:n2", ""),
+            ("final: refuse:n1 refuse:n2", "1 of 1 final reads kept failing"),
+            ("corrupt:n1 no-restart:n1 final: unreachable:n1", "final reads kept failing"),
+        ] {
+            assert_gap(&format!("ok:n1 ok:n2 {script}"), &RunRecord::default(), false, expected);
         }
     }
 

@@ -61,6 +61,9 @@ pub fn analyze(
             record.events
         ));
     }
+    if let Some(other) = history.header().plan.as_ref().filter(|id| **id != plan.id) {
+        record.missing.push(format!("the history belongs to run {other}, not to run {}", plan.id));
+    }
     let (crashes, unsearched) = logs::find_crashes(
         dir.path(),
         &record.logs,

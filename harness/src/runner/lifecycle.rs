@@ -251,10 +251,10 @@ impl Runner<'_> {
         let done = self.events.step("setup");
         (self.pending.collect, self.pending.teardown) = (true, true);
         self.deployment.setup(self.events).await?;
-        let plan = Plan {
-            environment: Some(self.deployment.environment().await),
-            ..self.test.plan.clone()
-        };
+        let mut environment = self.deployment.environment().await;
+        environment.system_version =
+            environment.system_version.map(|version| self.test.redactor.text(&version));
+        let plan = Plan { environment: Some(environment), ..self.test.plan.clone() };
         self.dir.write_json("plan.json", &plan)?;
         let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
         let clients = StartedClients::start(factory, &nodes, plan.load.concurrency).await;

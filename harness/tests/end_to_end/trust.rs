@@ -31,6 +31,7 @@ const SYSTEM: &str = r#"schema = 1
 name = "toy"
 supports = ["read", "write", "cas"]
 options.password = { about = "password", default = "" }
+version = "echo 1.0 {{ options.password }}"
 logs.crash = ["^panic:"]
 [service]
 start = '''DEFECT; exec sleep 600'''

@@ -3,10 +3,12 @@
 //! Accounts start at zero and may be overdrawn, so the store needs no setup and every read must sum
 //! to zero. Read skew and lost updates change the sum.
 
-use deposed_checkers::{Analysis, Bank, Budget, Checker, Consistency, Occurrences, Verdict};
+use deposed_checkers::{
+    Analysis, Bank, Budget, Checker, Consistency, Occurrences, Undecided, Verdict,
+};
 use deposed_core::generator::from_fn;
 use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
-use deposed_history::History;
+use deposed_history::{History, OpType};
 use rand::RngExt;
 use serde_json::json;
 
@@ -36,6 +38,16 @@ impl Checker for BankAtLevel {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let mut analysis = Bank { total: Some(0), negative_balances: true }.check(history, budget);
+        // A store that keeps nothing also sums to zero.
+        let reads = history.ops().filter(|op| op.kind() == OpType::Ok && op.f() == "read");
+        let mut balances = reads.filter_map(|op| op.value().as_list()).flat_map(|list| list.iter());
+        if analysis.verdict == Verdict::Valid && balances.all(|balance| balance.as_int() == Some(0))
+        {
+            let reason = "no read ever showed the effect of a transfer".into();
+            let window = (0, (history.len() as u32).saturating_sub(1));
+            analysis.undecided.push(Undecided { key: None, window, reason, known: None });
+            analysis.verdict = Verdict::Unknown;
+        }
         let only_totals = analysis.anomalies.iter().all(|anomaly| anomaly.name == "wrong-total");
         if analysis.verdict == Verdict::Invalid
             && only_totals

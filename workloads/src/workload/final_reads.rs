@@ -15,11 +15,11 @@ use super::definition::{MS, key_and_payload};
 
 /// The time for which missing elements are awaited, from the first successful read of their key.
 pub(super) const MAX_LAG_NS: u64 = 10_000 * MS;
-/// The time after which no read is repeated, from the start of the phase.
+/// The time after which no read is repeated, from the start of the phase or its last progress.
 const GIVE_UP_NS: u64 = 20_000 * MS;
 const RETRY_NS: u64 = 500 * MS;
 /// Keys without expected elements, such as registers, are read only if they are this recent.
-const RECENT_KEYS: usize = 1000;
+pub(super) const RECENT_KEYS: usize = 1000;
 
 /// The keys in order of first use, each with the elements that a final read should return.
 pub(super) type Expected = IndexMap<Value, BTreeSet<Value>>;
@@ -46,6 +46,11 @@ pub(super) fn with_final_reads(
 /// Tracks the key of an event without expecting any elements.
 pub(super) fn track_key(expected: &mut Expected, event: &Op) {
     expected.entry(key_and_payload(event).0.clone()).or_default();
+}
+
+/// Returns the value that a transaction of a single read has found.
+fn transaction_read(result: &Value) -> Option<&Value> {
+    result.as_list()?.first()?.as_list()?.get(2)
 }
 
 struct FinalReads {
@@ -98,10 +103,18 @@ impl Generator for FinalReads {
         let Some(mut read) = self.in_flight.remove(&thread) else { return };
         if event.kind == OpType::Ok {
             let result = key_and_payload(event).1;
+            if read.first_ok.is_none() {
+                self.give_up_at = Some(cx.time + GIVE_UP_NS);
+            }
+            let result = match transaction_read(result) {
+                // Any value of a register may have overwritten the expected ones.
+                Some(Value::Int(_)) => return,
+                list => list.unwrap_or(result),
+            };
             // A queue is read by dequeuing until it is empty.
             if &*event.f == "dequeue" && !result.is_nil() {
                 read.elements.remove(result);
-                return self.waiting.push_front(read);
+                return self.waiting.push_front(KeyRead { first_ok: None, ..read });
             }
             let waited = cx.time - *read.first_ok.get_or_insert(cx.time);
             if waited >= MAX_LAG_NS || includes(result, &read.elements) {

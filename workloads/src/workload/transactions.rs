@@ -3,14 +3,14 @@
 //! These are the workloads of Elle (Kingsbury and Alvaro, VLDB 2020). Every write to a key is
 //! unique, so the checker can infer dependencies from the values that were read.
 
-use deposed_checkers::{ListAppend, RwRegister};
+use deposed_checkers::{Checker, Guarantees, ListAppend, RwRegister, TxnDurability};
 use deposed_core::generator::from_fn;
 use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
-use deposed_history::{Op, Value};
+use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
 
 use super::definition::{Definition, option, read_percent};
-use super::final_reads::{Expected, with_final_reads};
+use super::final_reads::{Expected, RECENT_KEYS, with_final_reads};
 
 const KEYS: WorkloadOption = WorkloadOption {
     name: "keys",
@@ -32,7 +32,9 @@ pub(super) const LIST_APPEND: Definition = Definition {
     requires: &["list-txn"],
     properties: &[],
     generators: |options| generators(options.clone(), "list-txn", "append"),
-    checkers: |guarantees| vec![Box::new(ListAppend { consistency: guarantees.level() })],
+    checkers: |guarantees| {
+        vec![Box::new(ListAppend { consistency: guarantees.level() }), durability(guarantees)]
+    },
 };
 
 pub(super) const RW_REGISTER: Definition = Definition {
@@ -40,9 +42,15 @@ pub(super) const RW_REGISTER: Definition = Definition {
     about: "transactions over registers must satisfy the consistency level",
     requires: &["register-txn"],
     generators: |options| generators(options.clone(), "register-txn", "w"),
-    checkers: |guarantees| vec![Box::new(RwRegister { consistency: guarantees.level() })],
+    checkers: |guarantees| {
+        vec![Box::new(RwRegister { consistency: guarantees.level() }), durability(guarantees)]
+    },
     ..LIST_APPEND
 };
+
+fn durability(guarantees: &Guarantees) -> Box<dyn Checker> {
+    Box::new(TxnDurability { permits_loss: !guarantees.durability })
+}
 
 fn generators(options: WorkloadOptions, name: &'static str, write: &'static str) -> Generators {
     let txn = move |steps| Invocation::new(name, Value::List(steps)).recorded_as("txn");
@@ -72,12 +80,17 @@ fn generators(options: WorkloadOptions, name: &'static str, write: &'static str)
         }
         Some(txn(steps))
     });
-    with_final_reads(main, track_keys, move |key| txn(vec![step("r", key.clone(), Value::Nil)]))
+    with_final_reads(main, track_writes, move |key| txn(vec![step("r", key.clone(), Value::Nil)]))
 }
 
-fn track_keys(expected: &mut Expected, event: &Op) {
-    let steps = event.value.as_list().unwrap_or_default();
-    for key in steps.iter().filter_map(|step| step.as_list()?.get(1)) {
-        expected.entry(key.clone()).or_default();
+/// Expects the committed writes of the recent keys. A long run has too many keys to read them all.
+fn track_writes(expected: &mut Expected, event: &Op) {
+    for step in event.value.as_list().unwrap_or_default() {
+        let Some([f, key, value]) = step.as_list() else { continue };
+        let committed = event.kind == OpType::Ok && f.as_str() != Some("r");
+        expected.entry(key.clone()).or_default().extend(committed.then(|| value.clone()));
+        if let Some(old) = expected.len().checked_sub(RECENT_KEYS + 1) {
+            expected[old].clear();
+        }
     }
 }

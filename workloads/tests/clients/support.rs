@@ -60,10 +60,12 @@ pub(crate) fn run(
     ops
 }
 
-/// Checks a history with a workload's main checker.
+/// Checks a history with a workload's checkers, and returns the first of the worst results.
 pub(crate) fn check(name: &str, ops: &[Op], overrides: &[&str]) -> Analysis {
     let (workload, mut guarantees) = (workload(name).unwrap(), Guarantees::default());
     overrides.iter().for_each(|assignment| guarantees.apply(assignment).unwrap());
     let history = History::from_ops(Header { keyed: workload.keyed(), ..Header::default() }, ops);
-    workload.checkers(&guarantees)[0].check(&history, &Budget::unlimited())
+    let checkers = workload.checkers(&guarantees);
+    let results = checkers.iter().map(|checker| checker.check(&history, &Budget::unlimited()));
+    results.rev().max_by_key(|analysis| analysis.verdict).unwrap()
 }

@@ -68,6 +68,77 @@ async fn the_conformance_check_covers_every_operation_and_explains_mismatches() 
     assert_eq!(failures, [("counter-read", Err(expected.into()))]);
 }
 
+#[test]
+fn lost_transactions_are_found_at_any_level_and_lag_is_not_loss() {
+    const COUNT: usize = 40;
+    for name in ["list-append", "rw-register"] {
+        // After the main phase, the store is empty for this many reads.
+        for empty_reads in [0, 30, usize::MAX] {
+            let (mut data, mut served, mut writers) = (BTreeMap::<Value, Vec<Value>>::new(), 0, 0);
+            let ops = run(name, COUNT, |op| {
+                served += 1;
+                if served > COUNT && served - COUNT <= empty_reads {
+                    return Ok(op.value.clone());
+                }
+                let before = data.clone();
+                let steps = op.value.as_list().unwrap().iter().map(|step| {
+                    let mut step = step.as_list().unwrap().to_vec();
+                    match data.get(&step[1]) {
+                        _ if !step[2].is_nil() => {
+                            data.entry(step[1].clone()).or_default().push(step[2].clone())
+                        }
+                        Some(list) if name == "list-append" => step[2] = Value::List(list.clone()),
+                        Some(list) => step[2] = list[list.len() - 1].clone(),
+                        None => {}
+                    }
+                    Value::List(step)
+                });
+                let result = Value::List(steps.collect());
+                writers += u64::from(data != before);
+                Ok(result)
+            });
+            let analysis = check(name, &ops, &["consistency=serializable"]);
+            let expected = if empty_reads == usize::MAX {
+                (Verdict::Invalid, writers)
+            } else {
+                (Verdict::Valid, 0)
+            };
+            assert_eq!(
+                (analysis.verdict, analysis.anomaly_count),
+                expected,
+                "{name}: {analysis:?}"
+            );
+            let waived = check(name, &ops, &["consistency=serializable", "durability=false"]);
+            assert_eq!(waived.verdict, Verdict::Valid);
+        }
+    }
+}
+
+#[test]
+fn a_bank_that_keeps_nothing_is_not_valid() {
+    let ops = run("bank", 20, |op| {
+        Ok(if &*op.name == "bank-read" { json!(vec![0; 8]).into() } else { op.value.clone() })
+    });
+    assert_eq!(check("bank", &ops, &[]).verdict, Verdict::Unknown);
+}
+
+#[test]
+fn a_store_that_recovers_late_still_gets_time_to_catch_up() {
+    let (mut elements, mut served) = (Vec::new(), 0);
+    let ops = run("set", 20, |op| {
+        served += 1;
+        elements.extend(op.value.as_int());
+        // Final reads fail for 18 s, and then lag for 5 s.
+        match served {
+            _ if !op.value.is_nil() => Ok(op.value.clone()),
+            21..57 => Err(ClientError::Definite("down".into())),
+            57..67 => Ok(json!([]).into()),
+            _ => Ok(json!(elements).into()),
+        }
+    });
+    assert_eq!(check("set", &ops, &["linearizable_reads=false"]).verdict, Verdict::Valid);
+}
+
 /// Runs `failover-log` on a store whose first `lagging` reads return nothing, or fail.
 fn run_with_lag(mut lagging: usize, fail: bool) -> Vec<Op> {
     let mut ids = Vec::new();

@@ -30,7 +30,7 @@ pub async fn preflight_services(
     // Nodes that share a machine use the same ports on different addresses.
     let others = cluster.nodes().filter(|node| node.addr != remote.node().addr);
     let others: Vec<String> = others.map(|node| kernel_address(node.addr)).collect();
-    let mut checks = BTreeSet::new();
+    let mut checks = BTreeSet::from([format!("check_leftover_data {}", first.allow_data_loss)]);
     checks.extend(directories(services).map(|arguments| format!("check_directory {arguments}")));
     for service in services {
         if let Some(unit) = &service.unit {

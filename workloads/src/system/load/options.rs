@@ -72,7 +72,8 @@ pub(super) fn resolve(
     (values, errors)
 }
 
-/// Collects the values of secret options, and of client settings that are named like secrets.
+/// Collects the values of secret options, of client settings and environment variables that are
+/// named like secrets, and the passwords in connection strings.
 pub(super) fn secrets(
     file: &SystemFile,
     values: &BTreeMap<String, String>,
@@ -94,7 +95,29 @@ pub(super) fn secrets(
             secret.insert(value);
         }
     }
-    secret.into_iter().filter(|value| !value.is_empty()).cloned().collect()
+    let mut secret: BTreeSet<&str> = secret.into_iter().map(String::as_str).collect();
+    let settings = nodes.iter().flat_map(|node| node.client.settings.values());
+    let defaults = file.options.values().filter(|option| option.secret.is_none());
+    let mut texts: Vec<&String> =
+        values.values().chain(settings).chain(defaults.map(|option| &option.default)).collect();
+    for (_, _, service) in file.services() {
+        for (name, value) in &service.get_ref().env {
+            // A template takes its secrets from options. A cluster token only names a cluster.
+            let toml::Value::String(value) = value.get_ref() else { continue };
+            if !value.contains("{{") && !value.contains("{%") && !name.ends_with("CLUSTER_TOKEN") {
+                secret.extend(is_secret_name(name).then_some(value.as_str()));
+                texts.push(value);
+            }
+        }
+    }
+    let embedded =
+        regex::Regex::new(r"(?i)://[^/\s:@]*:([^/\s,]+)@|\bpassword=(?:'([^']+)'|([^\s&;']+))")
+            .expect("the pattern is valid");
+    for text in texts.into_iter().filter(|text| !public.contains(text)) {
+        let passwords = embedded.captures_iter(text).map(|found| found.extract::<1>().1[0]);
+        secret.extend(passwords.filter(|password| !public.contains(&password.to_string())));
+    }
+    secret.into_iter().filter(|value| !value.is_empty()).map(Into::into).collect()
 }
 
 fn is_secret_name(name: &str) -> bool {

@@ -110,13 +110,14 @@ fn secrets_are_recognized_and_stay_out_of_fault_scripts() {
             r#"options.db_password.default = ""
         options.license = { default = "secret-2", secret = true }
         options.token = { default = "zxid", values = ["zxid"] }
+        options.url.default = "db://user:secret-4\u0040host:1/?password=secret-5&a=b"
         options.bypass.default = "no"
         client.settings = { api_key = "secret-3", token = "{{ options.token }}" }
-        service = { start = "db {{ options.db_password }}", ready.run = "true" }
+        service = { start = "db {{ options.db_password }}", ready.run = "true", env.DB_PASSWORD = "secret-6" }
         faults.f = { inject = "db {{ options.license }}", verify = "true" }"#,
         )
         .unwrap();
-    assert_eq!(system.info().secrets, ["secret-1", "secret-2", "secret-3"]);
+    assert_eq!(system.info().secrets, [1, 2, 3, 4, 5, 6].map(|n| format!("secret-{n}")));
     let start = system.services(&f.nodes[0])[0].start_script();
     assert!(!format!("{start} {:?}", system.custom_faults()).contains("secret-"));
 }

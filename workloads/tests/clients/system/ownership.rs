@@ -28,6 +28,21 @@ async fn foreign_data_survives_every_step_unless_it_is_handed_over() {
 }
 
 #[tokio::test]
+async fn a_later_run_does_not_inherit_a_directory_that_was_handed_over() {
+    let mut f = Fixture::new(1);
+    f.sh("mkdir theirs").await;
+    f.options.allow_data_loss = true;
+    let (system, service) = f.start(&with_data("@/theirs")).await;
+    system.preflight(&f.cluster, f.remote()).await.unwrap();
+    f.sh(&service.stop_script()).await;
+    let restored = std::fs::File::create(f.dir.path().join("theirs/restored")).unwrap();
+    f.assert_refused(&with_data("@/other"), "is in use by").await;
+    drop(restored);
+    f.options.allow_data_loss = false;
+    f.assert_refused(&with_data("@/other"), "--allow-data-loss again").await;
+}
+
+#[tokio::test]
 async fn some_directories_cannot_be_handed_over() {
     let mut f = Fixture::new(1);
     f.options.allow_data_loss = true;

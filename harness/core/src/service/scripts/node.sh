@@ -33,15 +33,20 @@ describe_process() {
     echo "$(cat "/proc/$1/comm" 2>/dev/null) (pid $1${2:+, unit $2})"
 }
 
+# Succeeds if process $1 belongs to a service that an earlier run left behind. Setup stops those.
+is_leftover() {
+    for control in "$state"/services/*.sh; do
+        [ -e "$control" ] && sh "$control" started_by_deposed "$1" && return
+    done
+    false
+}
+
 # Fails if a foreign process listens on port $1, unless on one of the addresses in $2.
 check_port() {
     listeners "$1" | while read -r address inode; do
         case " $2 " in *" $address "*) continue ;; esac
         pid=$(user_of "socket:[$inode]")
-        # Setup stops the services that an earlier run has left behind.
-        for control in "$state"/services/*.sh; do
-            [ -e "$control" ] && sh "$control" started_by_deposed "$pid" && continue 2
-        done
+        is_leftover "$pid" && continue
         die "port $1 is taken by $(describe_process "$pid"), which is not part of this test and" \
             "is left alone: stop it (systemctl disable --now UNIT), or choose another port"
     done

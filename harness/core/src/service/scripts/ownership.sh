@@ -65,6 +65,24 @@ check_directory() {
         "directory, or pass --allow-data-loss to have its contents deleted"
 }
 
+# Fails unless the data directories of a run that was kept or killed may still be emptied: their
+# owner may have put them back to use since. $1 is true if this run may destroy the user's data.
+check_leftover_data() {
+    for record in "$state"/data/*; do
+        [ -e "$record" ] && { read -r _ && read -r owner _ && IFS= read -r real; } <"$record" &&
+            owns data "$real" || continue
+        case $real in /var/lib/deposed/*) continue ;; esac
+        keep="to keep its contents, delete $record"
+        pid=$(user_of "$real")
+        [ -z "$pid" ] || is_leftover "$pid" ||
+            die "$real remains from an earlier run, but is in use by $(describe_process "$pid")" \
+                "and is left alone: stop that process or, $keep"
+        [ -z "$owner" ] || [ "$1" = true ] ||
+            die "$real was handed over to an earlier run, and is left alone: pass" \
+                "--allow-data-loss again to have it emptied or, $keep"
+    done
+}
+
 open_state() { (umask 077 && mkdir -p "$state/$1") || exit 1; }
 
 # The records have to survive the power cuts that the test itself causes.

@@ -1,0 +1,141 @@
+//! The durability checker for transactions.
+//!
+//! Below strict serializability a read may return any old state, so a store that forgets committed
+//! transactions can satisfy its isolation level. Final reads wait for replication, and so show loss.
+
+use deposed_history::fencing::final_phase;
+use deposed_history::{Call, History, Outcome, ValueRef};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::{LISTED_MAX, classify_loss, verify};
+use crate::analysis::{counted, introduction};
+use crate::reservation::Reservation;
+use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Figures, Undecided};
+
+/// Checks committed `list-append` and `rw-register` transactions against the final reads.
+///
+/// An append is lost if no final read of its key has it. A register write may have been overwritten,
+/// so it is lost only if every final read finds the key absent. Keys without a final read are skipped.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct TxnDurability {
+    /// Whether durability is waived, so that lost writes are reported but permitted.
+    pub permits_loss: bool,
+}
+
+/// The memory per key or element of the final reads, allowing for table growth.
+const BYTES_PER_ENTRY: usize = 6 * size_of::<ValueRef<'static>>();
+
+impl Checker for TxnDurability {
+    fn name(&self) -> &str {
+        "durability"
+    }
+
+    fn check(&self, history: &History, budget: &Budget) -> Analysis {
+        self.analyze(history, budget)
+            .unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
+    }
+}
+
+/// Returns the function, key and value of each step of a transaction, if it committed.
+pub(super) fn committed_steps<'h>(
+    history: &'h History,
+    call: &Call,
+) -> Vec<(&'h str, ValueRef<'h>, ValueRef<'h>)> {
+    let complete = call.complete().filter(|_| call.outcome() == Outcome::Ok);
+    let steps = complete.and_then(|at| history.op(at).value().as_list());
+    let decode = |step: ValueRef<'h>| {
+        let mut parts = step.as_list()?.iter();
+        Some((parts.next()?.as_str()?, parts.next()?, parts.next()?))
+    };
+    steps.into_iter().flat_map(|steps| steps.iter()).filter_map(decode).collect()
+}
+
+impl TxnDurability {
+    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
+        let start = final_phase(history).unwrap_or(u32::MAX);
+        let (main, finals) =
+            history.calls().split_at(history.calls().partition_point(|call| call.invoke < start));
+        // `seen` holds each list element with its key, and each key that exists with `None`.
+        let (mut last_read, mut seen) = (FxHashMap::default(), FxHashSet::default());
+        let mut memory = Reservation::new(budget);
+        for call in budget.pace(finals) {
+            let call = call?;
+            for (_, key, value) in
+                committed_steps(history, call).into_iter().filter(|step| step.0 == "r")
+            {
+                last_read.insert(key, call.invoke);
+                seen.extend((!value.is_nil()).then_some((key, None)));
+                let elements = value.as_list().into_iter().flat_map(|list| list.iter());
+                seen.extend(elements.map(|element| (key, Some(element))));
+            }
+            memory.hold(((last_read.len() + seen.len()) * BYTES_PER_ENTRY) as u64)?;
+        }
+        let (mut figures, mut anomalies) = (Figures::default(), Vec::new());
+        for call in budget.pace(main) {
+            let call = call?;
+            let mut writes = committed_steps(history, call);
+            writes.retain(|(f, key, _)| {
+                *f != "r" && last_read.contains_key(key) && call.complete() < Some(start)
+            });
+            figures.acknowledged_writes += u64::from(!writes.is_empty());
+            let lost = writes
+                .into_iter()
+                .find(|&(f, key, value)| !seen.contains(&(key, (f == "append").then_some(value))));
+            if let Some((_, key, value)) = lost {
+                figures.lost_writes.push(call.invoke);
+                if anomalies.len() < LISTED_MAX {
+                    anomalies.push(explain(history, call.invoke, last_read[&key], key, value));
+                }
+            }
+        }
+        let (checked, lost) = (figures.acknowledged_writes, figures.lost_writes.len() as u64);
+        // Registers can show a loss but cannot rule it out, so reports must not quote "0 lost".
+        let has_lists = seen.iter().any(|(_, element)| element.is_some());
+        let outcome = if has_lists || lost > 0 {
+            format!("{lost} lost")
+        } else {
+            figures.acknowledged_writes = 0;
+            "no key has vanished".into()
+        };
+        let untested = (checked == 0 && !self.permits_loss)
+            .then(|| Undecided::untested(history, "no final read covers a committed write"));
+        let summary =
+            format!("{} read back, {outcome}", counted(checked as usize, "committed transaction"));
+        let analysis = Analysis {
+            anomaly_count: lost,
+            figures,
+            ..Analysis::from_findings(self.name(), summary, anomalies, Vec::from_iter(untested))
+        };
+        let analysis = analysis
+            .verified(history, budget, |anomaly| verify::lost_transaction(history, anomaly));
+        Ok(classify_loss(analysis, lost, self.permits_loss))
+    }
+}
+
+fn explain(
+    history: &History,
+    write: u32,
+    read: u32,
+    key: ValueRef<'_>,
+    value: ValueRef<'_>,
+) -> Anomaly {
+    Anomaly {
+        name: "lost-element".into(),
+        key: None,
+        summary: format!(
+            "the committed write of {value} to key {key} is missing from the final reads"
+        ),
+        sentences: vec![
+            introduction(history, 1, write, &format!("wrote {value} to key {key} and committed")),
+            introduction(
+                history,
+                2,
+                read,
+                &format!("read key {key} after recovery, without {value}"),
+            ),
+            "No other final read saw the write either: it was lost.".into(),
+        ],
+        witness: vec![write, read],
+        edges: Vec::new(),
+    }
+}
