@@ -33,7 +33,7 @@ pub struct LogPatterns {
     /// The matching lines.
     pub matches: Vec<LogMatch>,
     /// The number of further matches that an injected fault excuses.
-    pub forgiven: u64,
+    pub excused: u64,
 }
 
 impl LogPatterns {
@@ -69,8 +69,8 @@ impl Checker for LogPatterns {
         let count = self.matches.len() as u64;
         let (patterns, files) = (self.patterns.len(), self.files);
         let mut summary = format!("{count} matches of {patterns} patterns in {files} files");
-        if self.forgiven > 0 {
-            summary += &format!("; {} more excused by faults", self.forgiven);
+        if self.excused > 0 {
+            summary += &format!("; {} more excused by faults", self.excused);
         }
         Analysis {
             anomaly_count: count,

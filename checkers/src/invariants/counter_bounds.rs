@@ -11,7 +11,7 @@ use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
 use crate::budget::ReservedVec;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
+use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Guarantees, Occurrences, Undecided};
 
 /// Checks `add` (a possibly negative amount, or a list of amounts added atomically) and `read`.
 #[derive(Debug, Clone, Copy, Default)]

@@ -9,7 +9,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{LISTED_MAX, classify_loss, verify};
 use crate::analysis::{counted, introduction};
-use crate::reservation::Reservation;
+use crate::budget::Reservation;
 use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Figures, Undecided};
 
 /// Checks committed `list-append` and `rw-register` transactions against the final reads.

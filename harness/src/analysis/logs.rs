@@ -45,7 +45,7 @@ pub(super) fn find_crashes(
             let Some(index) = set.matches(line).iter().next() else { return };
             match excused_after {
                 None => undated = true,
-                Some(last) if number > last => found.forgiven += 1,
+                Some(last) if number > last => found.excused += 1,
                 Some(_) if found.matches.len() == limit => {}
                 Some(_) => {
                     let (node, file, pattern) =
