@@ -51,7 +51,9 @@ pub fn dry_run(test: &Test) -> String {
             }
         }
         lines.push(format!("\n{} ({})", node.name, node.addr));
-        lines.extend(steps.iter().map(|step| format!("  {step}")));
+        lines.extend(
+            steps.iter().map(|step| format!("  {}", step.trim_end().replace('\n', "\n      "))),
+        );
     }
     lines.push(String::new());
     let planned = registry
