@@ -6,6 +6,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop where it stands")]
 
 mod clusters;
+mod documentation;
 mod errors;
 mod faults;
 mod findings;
