@@ -238,7 +238,7 @@ mod tests {
         assert_eq!(analysis.verdict, Verdict::Invalid);
         assert_eq!(analysis.summary, "2 keys, 1 with violations");
         let [anomaly] = &analysis.anomalies[..] else { panic!("{:?}", analysis.anomalies) };
-        assert_eq!((&*anomaly.name, anomaly.key.as_deref()), ("lost-element", Some("\"b\"")));
+        assert_eq!((&*anomaly.name, anomaly.key.as_deref()), ("lost-element", Some("b")));
         // The witness refers to the whole history.
         assert_eq!(anomaly.witness, [1, 6]);
         assert!(anomaly.witness.iter().all(|&at| history.op(at).process().client() == Some(1)));
@@ -248,7 +248,7 @@ mod tests {
     fn one_undecided_key_makes_the_verdict_unknown() {
         let (_, analysis) = check(TWO_SETS);
         assert_eq!(analysis.verdict, Verdict::Unknown);
-        assert_eq!(analysis.undecided[0].key.as_deref(), Some("\"b\""));
+        assert_eq!(analysis.undecided[0].key.as_deref(), Some("b"));
         let of_a: Vec<&str> = TWO_SETS.lines().filter(|line| line.contains("[a ")).collect();
         assert_eq!(check(&of_a.join("\n")).1.verdict, Verdict::Valid);
     }

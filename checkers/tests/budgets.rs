@@ -411,7 +411,7 @@ fn long_histories() -> Vec<(Box<dyn Checker>, History)> {
     let sets = (0..5_000).flat_map(|n| {
         let add = ("add", Value::Int(n), Value::Int(n));
         let read = ("read", Value::Nil, up_to(n + 1));
-        [Some(add), (n % 20 == 0).then_some(read)]
+        [Some(add), (n % 20 == 19).then_some(read)]
     });
     let balances = || Value::Map([("a".into(), Value::Int(1))].into());
     let read = || ("read", Value::Nil, balances());

@@ -398,7 +398,7 @@ mod tests {
         let analysis = checker.check(&history(&calls.concat()), &Budget::unlimited());
         assert_eq!(analysis.verdict, Verdict::Unknown, "{analysis:#?}");
         let reason = &analysis.undecided[0].reason;
-        assert!(reason.starts_with("2 calls have no [key value] pair as value"), "{reason}");
+        assert!(reason.starts_with("2 operations have no [key value] pair as value"), "{reason}");
     }
 
     #[test]

@@ -16,7 +16,7 @@ fn install_fake_agent(net: &Namespaces) {
     net.on_all(
         r#"cat >/run/fake <<'END'
 #!/bin/sh
-while read -r line; do echo '{"seen":{"holds":true,"summary":"fine","figures":{}}}'; done
+while read -r line; do echo '{"observed":{"holds":true,"summary":"fine","figures":{}}}'; done
 END
 chmod +x /run/fake; mount --bind /run/fake /var/lib/deposed-agent/agent-*"#,
     );

@@ -91,7 +91,7 @@ impl Verifier<'_> {
         };
         let mut finals = events.iter().filter(is_final);
         if finals.clone().any(|read| Some(read.position) > write.complete())
-            && finals.all(|read| self.misses(read, resource, id))
+            && finals.clone().all(|read| self.misses(read, resource, id))
         {
             return Ok(());
         }
@@ -100,6 +100,9 @@ impl Verifier<'_> {
             let mut lines = events_of_write.iter().filter(|event| event.f == "resource-write");
             return require(!lines.any(Event::happened), Rejection::Survives);
         }
+        let lists =
+            |read: &Event<'_>| matches!(read.seen(), Some(Seen::Every(ids)) if ids.contains(&id));
+        require(finals.clone().count() == 0 || !finals.all(lists), Rejection::Survives)?;
         let (Some(of_write), Some(complete)) = (epoch_of(write), write.complete()) else {
             return Err(Rejection::NoEvidence);
         };

@@ -95,11 +95,11 @@ fn wrong(spec: &RegisterSpec, timed: &Timed) -> Option<String> {
         let has_ok = timed.calls.iter().any(|call| call.end == End::Ok);
         return has_ok.then(|| format!("not vacuous\n{}", show(&history)));
     }
-    let least =
-        (details["counts"]["registers_no_lag_explains"] == 0).then(|| details["bound_ns"].as_u64());
+    let least = (analysis.figures.counts["registers_no_lag_explains"] == 0)
+        .then(|| details["bound_ns"].as_u64());
     let (least, expected) = (least.flatten(), timed.least(spec));
     // No individual read lags by more than the overall bound.
-    let most = details["measures"]["read_lag"]["max_ns"].as_u64().unwrap_or(0);
+    let most = u64::try_from(analysis.figures.measures["read_lag"].max_ns).unwrap();
     let fits = expected.is_none_or(|expected| most <= expected);
     let verdict = if expected.is_some() { Verdict::Valid } else { Verdict::Unknown };
     (analysis.verdict != verdict || least != expected || !fits)
