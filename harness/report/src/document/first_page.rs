@@ -30,7 +30,9 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
     if let Some(finding) = report.main_finding().filter(|finding| !finding.is_loss()) {
         let detail = format!("in {}", counted(report.counts.total.total(), "operation"));
         add(finding.name, count(finding.count), detail, true);
-        if let Some(lengths) = finding.analysis.figures.measures.get(finding.name) {
+        if let Some(lengths) = finding.analysis.figures.measures.get(finding.name)
+            && metrics.dual_leader_ns == 0
+        {
             let median = format!("median {}", text::signed_duration(lengths.p50_ns));
             add("Longest", text::signed_duration(lengths.max_ns), median, true);
         }
@@ -61,6 +63,8 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
     if let Some((median, p99)) = metrics.latency_p50_ns.zip(metrics.latency_p99_ns) {
         add("Median latency", duration(median), format!("p99 {}", duration(p99)), false);
     }
+    // More would need a second row in print.
+    tiles.truncate(5);
     tiles
 }
 
@@ -129,6 +133,12 @@ fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
             "Unknown: the evidence comes from logs. See the timeline.".into()
         }
         None => format!("No fault was active within {} of a witness.", duration(NEARBY)),
+        Some(only) if all == 1 => format!(
+            "The only injection: {} on {} at {}.",
+            only.lane,
+            fault::nodes(only),
+            duration(only.begin.time)
+        ),
         Some(first) => format!(
             "It occurred during or near {}{} of {}, first {} at {}.",
             if (finding.times.len() as u64) < finding.count && (nearby.len() as u64) < all {

@@ -67,7 +67,7 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
         top += ROW;
     }
     if let Some(finding) = witnessed {
-        frame.row("soft", top + BAR / 2.0, "anomalies");
+        frame.row("soft", top + BAR / 2.0, "witnesses");
         for &time in &finding.times {
             let dot = Rect::around((frame.x(time), top + BAR / 2.0), 10.0, 10.0);
             frame.canvas.rect("round lost", dot, &text::timestamp(time));

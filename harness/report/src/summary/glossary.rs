@@ -29,6 +29,12 @@ const QUORUM: Protection = measured(
      only a node that has it. A deposed leader then cannot commit. A shorter failover timeout \
      narrows the window but does not close it.",
 );
+const SINGLE_LEADER: Protection = measured(
+    "volume-power-off-pause",
+    "Fence the old leader before promoting another: revoke its access, or power it off, for \
+     example with a watchdog. Or commit only with a quorum, which a deposed leader cannot reach. \
+     A failover timeout alone does not stop the old leader.",
+);
 const FENCING: Protection = measured(
     "volume-token-pause",
     "Send a fencing token with every write, and have the resource reject any token below the \
@@ -78,12 +84,12 @@ pub(crate) fn anomaly(name: &str) -> Option<Entry> {
             QUORUM,
         ),
         "dual-leader" => {
-            ("split-brain period{s}", "Two nodes acted as leader at the same time.", QUORUM)
+            ("split-brain period{s}", "Two nodes acted as leader at the same time.", SINGLE_LEADER)
         }
         "dual-leader-effect" => (
             "operation{s} served by a deposed leader",
             "The old leader kept serving clients after its successor had taken over.",
-            QUORUM,
+            SINGLE_LEADER,
         ),
         "stale-read" | "stale-element" | "stale-read-under-lease" => (
             "stale read{s}",
@@ -232,6 +238,7 @@ pub(crate) fn property(checker: &str) -> &'static str {
         "bank" => "Every read sees the same total. Errors that preserve it go unnoticed.",
         "long-fork" => "All readers see writes in the same order.",
         "staleness" => "Measures how far reads lag behind acknowledged writes.",
+        "durability" => "Acknowledged writes survive until the final reads.",
         "set-full" => "Acknowledged elements stay in the set.",
         "total-queue" => "Acknowledged messages are delivered. Their order is not checked.",
         "counter-bounds" => {

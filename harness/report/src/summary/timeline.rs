@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use deposed_checkers::DualLeaderWindow;
 use deposed_history::fencing::STALE_TOKEN;
 use deposed_history::{Call, Episode, Failover, History, Leadership, failovers, leadership};
 
@@ -75,15 +76,26 @@ impl Timeline {
         let windows = figures().flat_map(|figures| &figures.dual_leader_windows);
         let lost = figures().flat_map(|figures| &figures.lost_writes);
         let write = |op: Call| (op.invoke, Write::new(history, &op));
+        let terms = terms(history, &polls);
+        // A checker's window lasts as long as the deposed leader serves, even if it outlives its
+        // successors. From then on, there is only one leader.
+        let overlap = |window: &DualLeaderWindow| {
+            let time = Interval { from: window.from_ns, to: window.to_ns };
+            let rivals =
+                terms.iter().filter(|term| term.node != window.old.0 && term.time.overlaps(time));
+            Interval {
+                to: rivals.map(|term| term.time.to.min(time.to)).max().unwrap_or(time.to),
+                ..time
+            }
+        };
         let mut timeline = Self {
             load_end: service.end,
             end,
             polled: !polls.is_empty(),
-            terms: terms(history, &polls),
+
             failovers: Vec::new(),
-            dual_leaders: Interval::union(
-                windows.map(|w| Interval { from: w.from_ns, to: w.to_ns }),
-            ),
+            dual_leaders: Interval::union(windows.map(overlap)),
+            terms,
             lost: lost.filter_map(|&position| history.call_at(position)).map(write).collect(),
             fenced: fenced_writes(history).map(write).collect(),
         };

@@ -38,6 +38,7 @@ pub(crate) fn circumstance(episodes: &[&Episode], active: bool) -> String {
         "kill" => "killed",
         "pause" => "paused",
         "power-off" => "powered off",
+        "supervisor" => "left without a supervisor",
         _ => return format!("{} {kinds} faults", if active { "under" } else { "after" }),
     };
     let when = if active { "when" } else { "after" };

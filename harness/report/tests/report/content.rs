@@ -39,6 +39,16 @@ fn metrics_match_the_script() {
 }
 
 #[test]
+fn two_leaders_are_counted_only_while_the_successor_leads() {
+    let mut sample = failover(false, &[]);
+    let window = &mut sample.checks[0].analysis.figures.dual_leader_windows[0];
+    // Cast n1, which stops leading at 7 s, as the successor.
+    std::mem::swap(&mut window.old, &mut window.new);
+    window.to_ns = 10_000 * MS;
+    assert_eq!(sample.report().results().metrics.dual_leader_ns, (7_000 - 5_010) * MS);
+}
+
+#[test]
 fn waived_losses_lead_every_format() {
     let sample = failover(false, &["durability=false", "lease=false"]);
     let (report, lead) = (sample.report(), "50 acknowledged writes lost; durability is waived");
