@@ -60,11 +60,7 @@ pub fn dry_run(test: &Test) -> String {
         .nemeses
         .validate(&plan.faults, &plan.cluster.nodes, &**system, plan.limits.time)
         .unwrap_or_default();
-    let kinds = registry
-        .nemeses
-        .kinds()
-        .iter()
-        .filter(|kind| planned.iter().any(|name| *name == kind.name));
+    let kinds = registry.nemeses.kinds().iter().filter(|kind| planned.contains(&kind.name));
     lines.extend(kinds.map(|kind| format!("{}: {}", kind.name, kind.about)));
     lines.push("No node was contacted, and nothing was changed.\n".into());
     test.redactor.text(&lines.join("\n"))

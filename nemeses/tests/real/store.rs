@@ -72,12 +72,7 @@ pub(crate) async fn cluster(nodes: usize) -> (Namespaces, FaultContext) {
 }
 
 pub(crate) async fn until_clean(net: &Namespaces) {
-    crate::until("nothing is left behind", || {
-        let leftovers = net.on_all(LEFTOVERS);
-        println!("{leftovers:?}");
-        leftovers.concat().is_empty()
-    })
-    .await;
+    crate::until("nothing is left behind", || net.on_all(LEFTOVERS).concat().is_empty()).await;
 }
 
 impl System for Store {

@@ -101,12 +101,11 @@ pub(super) fn pump(
                 counts.passed += 1;
                 counts.held_ns += (now - next.since).as_nanos() as u64;
             }
-            if let Some(copy) = next.copy {
-                if duplicator.send(&copy).is_err()
-                    && let Some(counts) = counts.get_mut(&next.queue)
-                {
-                    counts.duplicated -= 1;
-                }
+            if let Some(copy) = next.copy
+                && duplicator.send(&copy).is_err()
+                && let Some(counts) = counts.get_mut(&next.queue)
+            {
+                counts.duplicated -= 1;
             }
         }
         queues.flush()?;
