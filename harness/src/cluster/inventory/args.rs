@@ -20,7 +20,7 @@ pub struct ClusterArgs {
     /// A cluster.toml that lists the nodes and their login settings
     #[arg(long, value_name = "FILE", env = "DEPOSED_CLUSTER")]
     pub cluster: Option<PathBuf>,
-    /// Nodes as [NAME=][USER@]HOST[:PORT]; with --cluster, the names of those to use
+    /// Nodes as `[NAME=][USER@]HOST[:PORT]`; with --cluster, the names of those to use
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     pub nodes: Vec<String>,
     /// Read nodes from a file, one per line
