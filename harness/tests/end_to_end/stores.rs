@@ -8,7 +8,7 @@ use crate::sandbox::Sandbox;
 fn postgres_has_snapshot_isolation_at_repeatable_read() {
     let sandbox = Sandbox::new();
     sandbox
-        .run("run postgres --set isolation=repeatable-read --faults none --time 4s --rate max")
+        .run("run postgres --set isolation=repeatable-read --faults none --time 8s --rate max")
         .exits(0);
     sandbox.run("check latest --consistency serializable").exits(1).prints(&["G2-item"]);
 }
@@ -55,9 +55,11 @@ fn patroni_keeps_its_commits_in_a_switchover() {
 #[test]
 fn zookeeper_fences_a_suspended_lock_holder() {
     let sandbox = Sandbox::new();
-    sandbox.run("run zookeeper --workload lock -o suspend-one-in=2 --concurrency 30 --faults none --time 8s").exits(0);
-    let history = std::fs::read_to_string(sandbox.latest().join("history.jsonl")).unwrap();
-    assert!(history.contains("stale-token"));
+    sandbox.run("run zookeeper --workload lock -o suspend-one-in=2 --concurrency 30 --faults none --time 15s").exits(0);
+    sandbox
+        .run("convert results/latest/history.jsonl.zst --to jsonl")
+        .exits(0)
+        .prints(&["stale-token"]);
 }
 
 #[test]
@@ -68,7 +70,8 @@ fn nats_returns_what_was_published() {
 #[test]
 fn galera_loses_updates_at_repeatable_read() {
     Sandbox::new()
-        .run("run galera --lab-nodes 2 --workload rw-register --set isolation=repeatable-read --faults none --time 3s --rate max")
+        .run("run galera --lab-nodes 2 --workload rw-register --set isolation=repeatable-read \
+             -o keys=2 -o keys-per-txn=1 -o writes-per-key=32 --concurrency 12 --faults none --time 10s --rate max")
         .exits(1)
         .prints(&["lost-update"]);
 }

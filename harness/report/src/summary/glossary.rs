@@ -68,7 +68,7 @@ const SNAPSHOT: Protection = advice(
 );
 const SERIALIZABLE: Protection = advice(
     "Use serializable isolation and retry aborted transactions, or lock the rows that a decision \
-     depends on. Snapshot isolation permits this anomaly.",
+     depends on. Snapshot isolation permits this anomaly; at serializable, it is a bug in the store.",
 );
 const DEFECT: Protection = advice(
     "No failover mechanism addresses this. Rule out the client, then report it to the vendor with \
