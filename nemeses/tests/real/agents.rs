@@ -81,7 +81,8 @@ async fn a_false_claim_of_injection_is_detected() {
 #[tokio::test]
 async fn a_false_claim_of_healing_is_detected() {
     let (net, cx) = cluster(5).await;
-    let mut faults = Vec::new();
+    // A node serves one connection at a time, so concurrent faults must share it, as in a run.
+    let (shared, mut faults) = (lease(300), Vec::new());
     for (spec, expected) in [
         ("partition:n1", "rules are still present"),
         ("pause:n1", "still stopped"),
@@ -90,7 +91,9 @@ async fn a_false_claim_of_healing_is_detected() {
         ("supervisor:stop:n4", "still stopped"),
         ("cpu:n5", "cgroup"),
     ] {
-        faults.push((Fault::injected(spec, &cx).await, expected));
+        let mut fault = Fault::prepare(spec, &cx, &shared).await.unwrap();
+        fault.inject().await.unwrap();
+        faults.push((fault, expected));
     }
     install_fake_agent(&net);
     join_all(
