@@ -47,7 +47,9 @@ pub(super) async fn renew(cluster: &Cluster, run: &str) -> Infallible {
         loop {
             sleep(RENEW_INTERVAL).await;
             // The file is absent after a reboot. An unreachable node is tried again.
-            let _ = with_lock(remote, run, r#"[ "${holder:-$me}" != "$me" ] || take"#).await;
+            // A renewal still in flight when the run ends must not revive the released lock.
+            let script = r#"case "$holder $expiry" in "$me 0") ;; " 0" | "$me "*) take ;; esac"#;
+            let _ = with_lock(remote, run, script).await;
         }
     })
     .await;
