@@ -14,14 +14,23 @@ pub fn write_atomically(
         return write(&mut File::options().write(true).open(path)?);
     }
     // Replace the target of a symbolic link, not the link.
-    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    replace_file(&path.canonicalize().unwrap_or_else(|_| path.to_owned()), write)
+}
+
+/// Like [`write_atomically`], but never writes through a symbolic link: a run directory from
+/// elsewhere may contain links to any file.
+pub(super) fn replace_file(
+    path: &Path,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
     let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
     let temporary = path.with_file_name(format!(".{name}.new"));
     let written = || -> io::Result<()> {
-        let mut file = BufWriter::new(File::create(&temporary)?);
+        let _ = fs::remove_file(&temporary);
+        let mut file = BufWriter::new(File::create_new(&temporary)?);
         write(&mut file)?;
         file.into_inner()?.sync_all()?;
-        fs::rename(&temporary, &path)
+        fs::rename(&temporary, path)
     };
     written().inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
@@ -46,6 +55,9 @@ mod tests {
         write_atomically(&link, |file| file.write_all(b"new"))?;
         assert_eq!(fs::read(&path)?, b"new");
         assert!(link.is_symlink());
+        std::os::unix::fs::symlink("file", dir.path().join(".link.new"))?;
+        replace_file(&link, |file| file.write_all(b"other"))?;
+        assert_eq!(fs::read(&path)?, b"new", "the target of the links is untouched");
         assert_eq!(fs::read_dir(dir.path())?.count(), 2, "no temporary file remains");
         Ok(())
     }

@@ -14,7 +14,7 @@ use deposed_core::{Injection, SCHEDULE_FILE};
 use deposed_report::Results;
 use serde::Serialize;
 
-use super::atomic_write::write_atomically;
+use super::atomic_write::replace_file;
 use super::compress::compress;
 use super::read::{read_json, read_plan};
 use super::record::RunRecord;
@@ -149,8 +149,12 @@ impl RunDir {
     pub fn lock(&self) -> Result<File, Failure> {
         let path = self.file(".lock");
         // The fallback lets a read-only copy be checked.
-        let file =
-            File::create(&path).or_else(|_| File::open(&path)).or_else(|_| File::open(&self.0));
+        let file = File::options()
+            .create(true)
+            .append(true)
+            .open(&path)
+            .or_else(|_| File::open(&path))
+            .or_else(|_| File::open(&self.0));
         let file = file.map_err(io_failure("open", &path))?;
         match file.try_lock() {
             Ok(()) => Ok(file),
@@ -206,7 +210,7 @@ impl RunDir {
     /// Writes a file atomically.
     pub fn write(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
         let path = self.file(name);
-        write_atomically(&path, |file| file.write_all(bytes)).map_err(io_failure("write", &path))
+        replace_file(&path, |file| file.write_all(bytes)).map_err(io_failure("write", &path))
     }
 
     /// Writes a value atomically as indented JSON.

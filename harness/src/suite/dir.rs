@@ -104,6 +104,13 @@ impl SuiteDir {
             for cell in shard.manifest.own_cells() {
                 let (from, to) = (shard.cell_dir(cell), merged.cell_dir(cell));
                 // A repeated merge only adds the cells that were missing.
+                let first_attempt = |cell: &Path| fs::read(cell.join("1.json")).ok();
+                if from.exists() && to.exists() && first_attempt(&from) != first_attempt(&to) {
+                    return Err(Failure::usage(anyhow!(
+                        "{} differs from the cell merged earlier: use another --results directory",
+                        from.display()
+                    )));
+                }
                 if from.exists() && !to.exists() {
                     let partial = to.with_extension("partial");
                     copy_tree(&from, &partial)
@@ -226,7 +233,8 @@ impl SuiteDir {
 
 /// Takes an exclusive lock on a file, or returns `None` if it is held.
 pub(super) fn try_lock(path: &Path) -> Result<Option<File>, Failure> {
-    let file = File::create(path).map_err(io_failure("create", path))?;
+    let file =
+        File::options().create(true).append(true).open(path).map_err(io_failure("create", path))?;
     match file.try_lock() {
         Ok(()) => Ok(Some(file)),
         Err(TryLockError::WouldBlock) => Ok(None),

@@ -103,11 +103,15 @@ pub(crate) fn select(
         {
             break;
         }
-        let mut parents = run.path.ancestors().take_while(|dir| dir.starts_with(results));
+        let mut parents = run.path.ancestors();
         let kept = if evidence.contains(&run.path) {
             Some("first or latest evidence of a finding")
         } else if parents.any(|dir| dir.join(".keep").exists()) {
             Some("pinned by a .keep file")
+        } else if run.verdict.is_none() && run.path.join("results.json").exists() {
+            Some("its results are unreadable")
+        } else if !RunDir::all(&run.path).is_empty() {
+            Some("it contains another run")
         } else if run.lock().is_err() {
             Some("in use")
         } else if run.path.with_extension("log").exists()
