@@ -6,7 +6,7 @@ use crate::sandbox::Sandbox;
 fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_directory() {
     let sandbox = Sandbox::new();
     sandbox
-        .run("run etcd --time 30s --faults partition,kill:primaries,pause --fail-fast")
+        .run("run etcd --time 40s --faults partition,kill:primaries,pause --fail-fast")
         .exits(0)
         .prints(&["valid", "partition", "kill", "pause", "report.html"]);
     let results = sandbox.json("results.json");

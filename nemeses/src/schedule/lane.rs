@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::fs::File;
 use std::io::Write;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -70,6 +70,8 @@ pub(crate) struct Coordinator {
     locks: TargetLocks,
     /// Held by the lane whose turn it is. Tokio's mutex is fair, so turns go round robin.
     turn: Mutex<()>,
+    /// Whether any node has been seen to lead. Until then, waiting for a leader may be futile.
+    leader_seen: AtomicBool,
     next_id: AtomicU64,
 }
 
@@ -89,6 +91,7 @@ impl Coordinator {
             schedule_file: schedule_file.into(),
             locks: TargetLocks::default(),
             turn: Mutex::default(),
+            leader_seen: false.into(),
             next_id: 1.into(),
         }
     }
@@ -98,6 +101,7 @@ impl Coordinator {
         let Some(source) = self.cx.system.primaries() else { return Vec::new() };
         let answer = timeout(PRIMARIES_TIMEOUT, source.primaries(&self.cx.cluster)).await;
         let mut primaries = answer.ok().and_then(Result::ok).unwrap_or_default();
+        self.leader_seen.fetch_or(!primaries.is_empty(), Ordering::Relaxed);
         primaries.sort_by_key(|primary| Reverse(primary.epoch));
         primaries.iter().map(|primary| primary.node.name.to_string()).collect()
     }
@@ -192,11 +196,23 @@ impl Driver<'_> {
             Some("the run ended before this fault's turn; raise --time".to_owned());
         while self.sleep_until(next).await {
             let turn = if timing.takes_turns() { Some(run.turn.lock().await) } else { None };
+            let mut view = self.view().await;
+            // A former leader that rejoins can force an election seconds after it was healed. A
+            // lane that gave up its turn for that would meet the same election in every round.
+            let deadline = self.start.elapsed() + timing.failover_limit;
+            while turn.is_some()
+                && view.primaries.is_empty()
+                && run.leader_seen.load(Ordering::Relaxed)
+                && self.start.elapsed() < deadline
+                && timing.fits(self.start.elapsed() + POLL_INTERVAL * 2)
+                && self.sleep_until(self.start.elapsed() + POLL_INTERVAL).await
+            {
+                view = self.view().await;
+            }
             let at = self.start.elapsed();
             if self.is_stopped() || !timing.fits(at) {
                 break;
             }
-            let mut view = self.view().await;
             if never_injected.is_some() && view.bias == TargetBias::KeepQuorum {
                 view.bias = TargetBias::Leader;
             }

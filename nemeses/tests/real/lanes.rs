@@ -128,6 +128,23 @@ async fn by_default_faults_take_turns_and_hold_the_leader_until_a_failover() {
 }
 
 #[tokio::test]
+async fn a_fault_keeps_its_turn_during_an_election() {
+    let (net, store) = (Namespaces::new(1), Store::new(1));
+    let leader = store.leader.clone();
+    let cx = store.deploy(&net).await;
+    let faults = ["flag:n1", "pause:primaries", "kill:n1"].map(String::from).into();
+    let mut run = Run::start(&cx, FaultPlan { faults, ..FaultPlan::default() }, usize::MAX).await;
+    run.until_applied(1).await;
+    *leader.lock().unwrap() = usize::MAX;
+    until("the first fault is healed", || run.episodes()[0].is_healed()).await;
+    // Longer than the rest between turns.
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    *leader.lock().unwrap() = 0;
+    run.until_applied(2).await;
+    assert_eq!(run.finish().await.unwrap()[1].fault, "pause");
+}
+
+#[tokio::test]
 async fn a_blocked_replay_waits_quietly_and_reports_its_deviations() {
     let (net, cx) = cluster(1).await;
     let plan = replay(&[("flag", 0, 1500), ("disk-error", 200, 0), ("pause", FOREVER, 1)]);
