@@ -28,6 +28,7 @@ pub use summary::Report;
 pub use summary::comparison::{ComparedRun, Comparison};
 pub use summary::counts::{Counts, Tally};
 pub use summary::findings::window_of_interest;
+pub use summary::glossary::is_known_anomaly;
 pub use summary::metrics::Metrics;
 pub use summary::results::{RESULTS_SCHEMA, Results, RunName};
 pub use summary::strength::{Grade, Measure, Strength};

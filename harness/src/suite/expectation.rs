@@ -64,6 +64,11 @@ impl Expectation {
         }
     }
 
+    /// Returns a name under `absent` that is probably misspelled, and so could never fail the cell.
+    pub(super) fn unknown_absent(&self) -> Option<&String> {
+        self.absent.iter().find(|name| !deposed_report::is_known_anomaly(name))
+    }
+
     pub(crate) fn trials_max(&self) -> u32 {
         self.within.map_or(1, NonZeroU32::get)
     }

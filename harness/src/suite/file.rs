@@ -151,7 +151,15 @@ impl SuiteFile {
         if !errors.is_empty() {
             return Err(errors.join("\n  ").replace('\n', "\n  "));
         }
-        let Plan { system, workload, limits, .. } = plan?;
+        let Plan { system, workload, limits, extra_checkers, .. } = plan?;
+        // Checkers that a user has added can report anomalies of any name.
+        let is_bundled = extra_checkers.is_empty()
+            && deposed_workloads::workloads().iter().any(|known| known.name() == workload.name);
+        if let Some(name) = entry.expect.unknown_absent().filter(|_| is_bundled) {
+            return Err(format!(
+                "expect.absent: unknown anomaly `{name}`; the names are in harness/docs/anomalies.md"
+            ));
+        }
         for (name, _) in system.set.iter().filter(|(_, value)| value.contains(REDACTED)) {
             if !set.iter().any(|(key, value)| key == name && value.contains("${")) {
                 return Err(format!(

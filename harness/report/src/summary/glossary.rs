@@ -155,7 +155,11 @@ pub(crate) fn anomaly(name: &str) -> Option<Entry> {
             "Increments were lost, applied twice, or missed by a read.",
             QUORUM,
         ),
-        "read-of-unwritten-value" | "unexpected-element" | "future-read" => (
+        "read-of-unwritten-value"
+        | "unexpected-element"
+        | "unexpected-event"
+        | "future-read"
+        | "garbage-read" => (
             "read{s} of an unwritten value",
             "A read returned a value that no client can have written by then.",
             DEFECT,
@@ -205,14 +209,32 @@ pub(crate) fn anomaly(name: &str) -> Option<Entry> {
              break any invariant that spans several rows.",
             SERIALIZABLE,
         ),
-        _ if name.ends_with("-realtime") || name.ends_with("-process") => (
-            "",
-            "Transactions took effect in an order that contradicts the order in which they ran.",
-            FRESH_READS,
-        ),
+        "internal" => ("", "A transaction's read contradicts its own earlier steps.", DEFECT),
+        "missing-event" => {
+            ("missed event{s}", "A watcher skipped a write that took effect.", DEFECT)
+        }
+        "duplicate-event" => ("duplicated event{s}", "A watcher received one write twice.", DEFECT),
+        "reordered-event" => {
+            ("reordered event{s}", "A watcher received writes in the wrong order.", DEFECT)
+        }
+        _ if ["-realtime", "-process"]
+            .iter()
+            .any(|order| name.strip_suffix(order).and_then(anomaly).is_some()) =>
+        {
+            (
+                "",
+                "Transactions took effect in an order that contradicts the order in which they ran.",
+                FRESH_READS,
+            )
+        }
         _ => return None,
     };
     Some(Entry { noun, meaning, protection })
+}
+
+/// Returns whether the reports can explain an anomaly of this name.
+pub fn is_known_anomaly(name: &str) -> bool {
+    anomaly(name).is_some()
 }
 
 /// Returns the noun phrase for `count` occurrences of an anomaly.

@@ -45,6 +45,7 @@ fn all_errors_are_reported_before_anything_starts() {
             { name = 'twice' }, { name = 'twice' }, { worklaod = 'lock' }, { faults = 'meteor' },
             { matrix.set.reads = ['any', 'psychic'] }, { exclude = [{ faults = 'kill' }] },
             { expect.within = 2 }, { allow-data-loss = true }, { set.port = '${NOT_SET}' },
+            { expect.absent = ['stale-raed'] },
         ]",
     );
     sandbox.run("suite run s.toml").exits(64).prints(&[
@@ -57,6 +58,7 @@ fn all_errors_are_reported_before_anything_starts() {
         "need `finds`",
         "unexpected key 'allow-data-loss'",
         "NOT_SET",
+        "unknown anomaly `stale-raed`",
     ]);
     assert!(!sandbox.results().exists());
 }
@@ -76,17 +78,4 @@ fn secrets_come_from_the_environment_and_are_not_stored() {
         .exits(0);
     Finished::of(sandbox.command("grep".as_ref(), "-r hunter22 results").output().unwrap())
         .exits(1);
-}
-
-/// A misspelled name under `absent` could never fail.
-#[test]
-fn the_protections_suite_names_existing_anomalies() {
-    let listed = Sandbox::new().run("suite list protections --output json").exits(0);
-    for cell in serde_json::from_str::<Vec<serde_json::Value>>(&listed.text).unwrap() {
-        let lists = ["finds", "allow", "absent"].map(|key| cell["expect"][key].as_array());
-        let names: Vec<_> =
-            lists.into_iter().flatten().flatten().flat_map(|name| name.as_str()).collect();
-        let exist = names.iter().all(|name| deposed::checkers::FENCING_NAMES.contains(name));
-        assert!(exist && !names.is_empty(), "{cell}");
-    }
 }
