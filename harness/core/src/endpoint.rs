@@ -21,6 +21,9 @@ pub struct ClientKind {
     pub supports: &'static [&'static str],
     /// The keys it accepts in `client.settings`.
     pub settings: &'static [&'static str],
+    /// The setting that confines all its writes, such as a key prefix or a table. A client without
+    /// one can overwrite existing data, so attach mode requires `--allow-data-loss` for it.
+    pub namespace: Option<&'static str>,
     /// Creates the endpoint of one node without connecting, or explains which setting is wrong.
     pub endpoint: fn(EndpointConfig) -> Result<Arc<dyn Endpoint>, String>,
     /// The parser for the store's own audit logs, if it keeps any.

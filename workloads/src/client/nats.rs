@@ -34,6 +34,7 @@ pub(super) const KIND: ClientKind = ClientKind {
     name: "nats",
     supports: &["append", "read", "set-add", "set-read"],
     settings: &["stream"],
+    namespace: Some("stream"),
     endpoint,
     records: None,
 };

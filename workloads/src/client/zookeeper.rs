@@ -38,6 +38,7 @@ pub(super) const KIND: ClientKind = ClientKind {
         "read", "write", "cas", "set-add", "set-read", "acquire", "renew", "release", "fenced-write",
     ],
     settings: &["read", "token"],
+    namespace: None,
     endpoint,
     records: None,
 };

@@ -230,6 +230,11 @@ fn packages<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Package>, 
 }
 
 impl SystemFile {
+    /// Returns whether any service is a systemd unit that is already deployed.
+    pub(super) fn is_attached(&self) -> bool {
+        self.services().iter().any(|(.., service)| service.get_ref().unit.is_some())
+    }
+
     /// Parses a description without rendering its templates.
     pub(super) fn parse(source: &SystemSource) -> Result<Self, LoadError> {
         let invalid =

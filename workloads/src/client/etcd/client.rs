@@ -33,6 +33,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
         "read", "token", "session", "lease_churn", "endpoints", "prefix", "ca_file", "cert_file",
         "key_file", "server_name", "user", "password",
     ],
+    namespace: Some("prefix"),
     endpoint,
     records: None,
 };

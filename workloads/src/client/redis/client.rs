@@ -32,6 +32,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
         "append", "read", "set-add", "set-read", "counter-add", "counter-read", "enqueue", "dequeue",
     ],
     settings: &["nodes", "port", "master"],
+    namespace: None,
     endpoint,
     records: None,
 };

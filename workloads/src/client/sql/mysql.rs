@@ -25,6 +25,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
     name: "mysql",
     supports: OPERATIONS,
     settings: &["database", "table", "isolation", "user", "password"],
+    namespace: Some("table"),
     endpoint,
     records: None,
 };

@@ -48,6 +48,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
         "ca_file",
         "server_name",
     ],
+    namespace: Some("table"),
     endpoint,
     records: None,
 };

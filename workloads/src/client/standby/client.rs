@@ -32,6 +32,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
     name: "standby",
     supports: &["read", "write", "cas", "append", "acquire", "renew", "release", "fenced-write"],
     settings: &["nodes", "volume", "lock_ms"],
+    namespace: None,
     endpoint,
     records: Some(super::records::read),
 };

@@ -1,5 +1,6 @@
 //! Rendering of the `[client]` section for one node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use deposed_core::{ClientKind, Endpoint, Node, OpSet, SystemSource};
@@ -64,6 +65,12 @@ pub(super) fn render(
             log,
         }
     };
+    if let ClientSource::BuiltIn { kind, .. } = &source
+        && file.is_attached()
+        && !options.allow_data_loss
+    {
+        r.check("client", at, confined_to_run(kind, &settings, &options.run_id));
+    }
     let op_timeout = section.op_timeout.unwrap_or(options.op_limit);
     let spec = ClientSpec {
         source,
@@ -89,6 +96,23 @@ pub(super) fn render(
         }
     }
     Some((spec, endpoint))
+}
+
+/// Fails unless the client's writes cannot touch the data that an attached store already has.
+fn confined_to_run(
+    kind: &ClientKind,
+    settings: &BTreeMap<String, String>,
+    run_id: &str,
+) -> Result<(), String> {
+    let remedy = match kind.namespace {
+        Some(name) if settings.get(name).is_some_and(|value| value.contains(run_id)) => {
+            return Ok(());
+        }
+        Some(name) => format!("put {{{{ run_id }}}} into the setting `{name}`, or pass"),
+        None => "it has no key prefix, so use it only on data that you can spare, and pass".into(),
+    };
+    let name = kind.name;
+    Err(format!("`{name}` could overwrite the attached store's data; {remedy} --allow-data-loss"))
 }
 
 fn built_in(file: &SystemFile, extra: &[ClientKind], r: &mut Renderer<'_>) -> Option<ClientSource> {

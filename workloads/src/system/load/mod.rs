@@ -110,7 +110,7 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         defaults: file.defaults.clone(),
         failover_time: None,
         secrets: options::secrets(file, &options.set, &[]),
-        attached: file.services().iter().any(|(.., service)| service.get_ref().unit.is_some()),
+        attached: file.is_attached(),
         allow_data_loss: options.allow_data_loss,
     };
     SystemSummary {

@@ -133,3 +133,26 @@ fn an_attached_system_cannot_install_or_start_anything() {
         assert!(error.to_string().contains(expected), "{error}");
     }
 }
+
+#[test]
+fn clients_of_an_attached_system_write_only_into_the_namespace_of_the_run() {
+    let mut f = Fixture::new(1);
+    let load = |f: &Fixture, kind: &str, settings: &str| {
+        let mut source = f.source("[service]\nunit = 'a'\nready.run = 'true'");
+        let client = format!(
+            "client = {{ kind = '{kind}', endpoint = '127.0.0.1:1', settings = {{ {settings} }} }}"
+        );
+        source.text = source.text.replace("client.run = ['true']", &client);
+        load_source(&source, &f.nodes, &f.options).map(drop).map_err(|error| error.to_string())
+    };
+    assert_eq!(load(&f, "etcd", "prefix = 'test/{{ run_id }}/'"), Ok(()));
+    for (kind, settings, advice) in [
+        ("etcd", "", "into the setting `prefix`"),
+        ("etcd", "prefix = 'app/'", "into the setting `prefix`"),
+        ("zookeeper", "", "no key prefix"),
+    ] {
+        assert!(load(&f, kind, settings).unwrap_err().contains(advice), "{kind} {settings}");
+    }
+    f.options.allow_data_loss = true;
+    assert_eq!(load(&f, "zookeeper", ""), Ok(()));
+}
