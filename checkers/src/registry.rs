@@ -172,7 +172,7 @@ pub static MODELS: &[NamedModel] = &[
     },
     NamedModel {
         name: "staleness",
-        about: "how far reads of a register lag; only measures",
+        about: "how far reads of a register lag; a metric, not a correctness check",
         make: |options| {
             let keyed = options.keyed;
             plain(&ModelOptions { keyed: false, ..options.clone() }, Staleness { keyed })
@@ -203,7 +203,7 @@ pub static MODELS: &[NamedModel] = &[
     },
     NamedModel {
         name: "counter-bounds",
-        about: "a counter: reads between what must and what may have been added",
+        about: "each read of a counter lies between the acknowledged and the attempted sum",
         make: |options| by_key(options, CounterBounds::new(&options.guarantees)),
     },
     NamedModel {
@@ -218,7 +218,7 @@ pub static MODELS: &[NamedModel] = &[
     },
     NamedModel {
         name: "availability",
-        about: "the fraction of operations that succeeded; only measures",
+        about: "the fraction of operations that succeeded; a metric, not a correctness check",
         make: |options| plain(options, Availability { goal: 0.0 }),
     },
     NamedModel {

@@ -184,7 +184,7 @@ fn check_within_memory(
 
 /// The reason reported when memory runs out.
 fn ran_out(memory_max: u64) -> String {
-    format!("the memory budget of {} MiB ran out", memory_max >> 20)
+    format!("the memory budget of {} MiB would be exceeded", memory_max >> 20)
 }
 
 #[test]
@@ -472,7 +472,7 @@ fn tiny_budgets_are_respected() {
     for threads in [1, 2] {
         let little = Budget::new(|| Duration::ZERO, Duration::MAX, 1 << 20, threads);
         let analysis = checker.check(&history, &little);
-        assert_eq!(reason(&analysis), "the memory budget of 1 MiB ran out");
+        assert_eq!(reason(&analysis), "the memory budget of 1 MiB would be exceeded");
         let last = history.len() as u32 - 1;
         assert_eq!(analysis.undecided[0].window, (0, last));
         let late = Duration::from_secs(1);
@@ -496,7 +496,7 @@ fn an_undecided_search_reports_its_linearizable_prefix() {
     let history = History::from_ops(Header::default(), &ops);
     let budget = Budget::new(|| Duration::ZERO, Duration::MAX, 8 << 20, 1);
     let analysis = Linearizable::new(ModelKind::CasRegister).check(&history, &budget);
-    assert_eq!(reason(&analysis), "the memory budget of 8 MiB ran out");
+    assert_eq!(reason(&analysis), "the memory budget of 8 MiB would be exceeded");
     let undecided = &analysis.undecided[0];
     assert_eq!(undecided.window, (147, history.len() as u32 - 1));
     let known = "the 50 operations that returned before op 147 have a legal order";

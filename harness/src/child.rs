@@ -14,7 +14,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-use crate::interrupt::Urgency;
+use crate::interrupt::InterruptLevel;
 
 /// The time that a child gets to react to a signal before the next, stronger one is sent.
 pub(crate) const GRACE: Duration = Duration::from_secs(60);
@@ -39,13 +39,13 @@ pub(crate) enum Exit {
 
 /// Runs deposed with `args`, appends its output to `log`, and waits for it.
 ///
-/// After `timeout`, or as `urgency` rises, the child is asked to stop, then to only heal, and is
+/// After `timeout`, or as `level` rises, the child is asked to stop, then to only heal, and is
 /// finally killed. It is also asked to stop if this process dies.
 pub(crate) fn run(
     args: &[impl AsRef<OsStr>],
     log: &Path,
     timeout: Duration,
-    urgency: impl Fn() -> Urgency,
+    level: impl Fn() -> InterruptLevel,
 ) -> io::Result<Exit> {
     let log = File::options().create(true).append(true).open(log)?;
     let mut command = Command::new(&*PROGRAM);
@@ -67,7 +67,7 @@ pub(crate) fn run(
             let own = status.code().map_or(Exit::Killed, |code| Exit::Code(code as u8));
             return Ok(cause.unwrap_or(own));
         }
-        let interrupted = urgency() as u32 > signals;
+        let interrupted = level() as u32 > signals;
         if interrupted || Instant::now() >= deadline {
             cause.get_or_insert(if interrupted { Exit::Stopped } else { Exit::TimedOut });
             let signal = if signals < 2 { Signal::SIGTERM } else { Signal::SIGKILL };

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 /// The degree to which a run has been interrupted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Urgency {
+pub enum InterruptLevel {
     /// Not interrupted.
     None,
     /// Invoke no further operations, wait for those in flight, heal, and skip the final reads.
@@ -20,7 +20,7 @@ pub struct Interrupt(Arc<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    urgency: AtomicU8,
+    level: AtomicU8,
     by: OnceLock<String>,
 }
 
@@ -30,21 +30,25 @@ impl Interrupt {
         Self::default()
     }
 
-    /// Escalates to [`Urgency::Stop`], then to [`Urgency::HealOnly`]. The first cause, such as
+    /// Escalates to [`InterruptLevel::Stop`], then to [`InterruptLevel::HealOnly`]. The first cause, such as
     /// `SIGINT`, is kept.
-    pub fn raise(&self, by: &str) -> Urgency {
+    pub fn raise(&self, by: &str) -> InterruptLevel {
         self.0.by.get_or_init(|| by.to_owned());
         self.0
-            .urgency
+            .level
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| Some((n + 1).min(2)))
             .ok();
-        self.urgency()
+        self.level()
     }
 
-    /// Runs a future until it completes, or returns `None` once the urgency reaches `level`.
-    pub async fn unless<T>(&self, level: Urgency, future: impl Future<Output = T>) -> Option<T> {
+    /// Runs a future until it completes, or returns `None` once the interrupt reaches `level`.
+    pub async fn unless<T>(
+        &self,
+        level: InterruptLevel,
+        future: impl Future<Output = T>,
+    ) -> Option<T> {
         let raised = async {
-            while self.urgency() < level {
+            while self.level() < level {
                 tokio::time::sleep(std::time::Duration::from_millis(50)).await;
             }
         };
@@ -60,12 +64,12 @@ impl Interrupt {
         self.0.by.get().map(String::as_str)
     }
 
-    /// The current urgency.
-    pub fn urgency(&self) -> Urgency {
-        match self.0.urgency.load(Ordering::Relaxed) {
-            0 => Urgency::None,
-            1 => Urgency::Stop,
-            _ => Urgency::HealOnly,
+    /// The current level.
+    pub fn level(&self) -> InterruptLevel {
+        match self.0.level.load(Ordering::Relaxed) {
+            0 => InterruptLevel::None,
+            1 => InterruptLevel::Stop,
+            _ => InterruptLevel::HealOnly,
         }
     }
 }

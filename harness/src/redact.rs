@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
+use deposed_core::TRUNCATED;
 use deposed_core::plan::Plan;
 use deposed_history::{Op, Process, Value};
 use regex::bytes::Regex;
@@ -31,7 +32,12 @@ impl Redactor {
         let mut lines: Vec<&str> = secrets.iter().flat_map(|secret| secret.lines()).collect();
         lines.retain(|line| !line.trim().is_empty());
         lines.sort_by_key(|line| Reverse(line.len()));
-        let patterns: Vec<String> = lines.into_iter().map(pattern).collect();
+        // Escaping makes a secret up to three times as long, and no excerpt is longer than 500.
+        let partial = lines.first().map(|longest| {
+            format!("(?-u:.){{1,{}}}{}", (3 * longest.len()).min(500), regex::escape(TRUNCATED))
+        });
+        let patterns: Vec<String> =
+            partial.into_iter().chain(lines.into_iter().map(pattern)).collect();
         let regex = || Regex::new(&patterns.join("|")).expect("the secrets were escaped");
         Self((!patterns.is_empty()).then(regex))
     }
@@ -136,6 +142,16 @@ mod tests {
         ] {
             let redacted = redactor.text(form);
             assert_eq!(redacted.trim_matches(['\\', '"', '\'']), REDACTED, "{form}");
+        }
+    }
+
+    #[test]
+    fn no_part_of_a_truncated_secret_survives() {
+        let (redactor, line) =
+            (Redactor::new(&["XY'ZXYZ".into()]), "a=XY'ZXYZ b=XY%27ZXYZ and more");
+        for chars in 0..line.len() {
+            let redacted = redactor.text(&deposed_core::excerpt(line, chars));
+            assert!(!redacted.contains('X'), "{redacted}");
         }
     }
 

@@ -52,7 +52,7 @@ impl CommandFault {
                 .trim()
                 .lines()
                 .last()
-                .map(|line| line.chars().take(300).collect::<String>())
+                .map(|line| deposed_core::excerpt(line, 300))
         };
         ensure!(
             output.success(),

@@ -46,7 +46,7 @@ pub enum Exhausted {
     #[error("this step's share of the time budget of {0:?} ran out")]
     TimeShare(Duration),
     /// The memory limit, in bytes.
-    #[error("the memory budget of {} MiB ran out", .0 >> 20)]
+    #[error("the memory budget of {} MiB would be exceeded", .0 >> 20)]
     Memory(u64),
 }
 

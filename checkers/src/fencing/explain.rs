@@ -124,7 +124,7 @@ fn describe(history: &History, position: u32) -> String {
             if revoked { "revoked" } else { "expired" },
             at.map_or_else(String::new, |at| format!(" at {}", seconds(at.at_ns))),
         ),
-        Some(LogEvent::Led { node, epoch, from_ns, to_ns, error_ns }) => format!(
+        Some(LogEvent::LeaderPeriod { node, epoch, from_ns, to_ns, error_ns }) => format!(
             "{node} led in epoch {epoch} from {} to {} (both within {})",
             seconds(from_ns),
             seconds(to_ns),

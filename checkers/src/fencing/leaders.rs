@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::explain::{Proof, duration, label};
-use super::facts::{Facts, Led, Server, Span};
+use super::facts::{Facts, LeaderPeriod, Server, Span};
 use super::findings::Findings;
 use super::top_two::TopTwo;
 use crate::Guarantees;
@@ -218,9 +218,9 @@ impl<'h> Sweep<'_, 'h> {
 
     /// Reports nodes whose logs show that they led at the same time or in the same epoch.
     fn observed(&self, findings: &mut Findings) {
-        let mut led: Vec<&Led> = self.facts.led.iter().collect();
-        let sure_from = |led: &Led| led.from_ns.saturating_add(led.error_ns);
-        let sure_to = |led: &Led| led.to_ns.saturating_sub(led.error_ns);
+        let mut led: Vec<&LeaderPeriod> = self.facts.led.iter().collect();
+        let sure_from = |led: &LeaderPeriod| led.from_ns.saturating_add(led.error_ns);
+        let sure_to = |led: &LeaderPeriod| led.to_ns.saturating_sub(led.error_ns);
         led.sort_unstable_by_key(|led| (sure_from(led), led.position));
         let mut first: FxHashMap<i64, (u32, u32)> = FxHashMap::default();
         for led in &led {
@@ -231,7 +231,7 @@ impl<'h> Sweep<'_, 'h> {
             }
         }
         let is_violation = self.guarantees.checks_leases();
-        let mut longest: TopTwo<u64, &Led> = TopTwo::new();
+        let mut longest: TopTwo<u64, &LeaderPeriod> = TopTwo::new();
         for led in led {
             let (from, to) = (sure_from(led), sure_to(led));
             if to <= from {
@@ -267,7 +267,7 @@ impl<'h> Sweep<'_, 'h> {
         if !self.guarantees.checks_leases() {
             return;
         }
-        let mut led: Vec<&Led> = self.facts.led.iter().collect();
+        let mut led: Vec<&LeaderPeriod> = self.facts.led.iter().collect();
         led.sort_unstable_by_key(|led| (led.epoch, led.position));
         for pair in led.windows(2).filter(|pair| pair[0].node != pair[1].node) {
             let end = pair[0].to_ns.saturating_add(pair[0].error_ns);

@@ -144,17 +144,21 @@ impl LeaseExpiry {
             let early = key.reads.iter().find(|read| lost(&lease, read));
             let due = lease.due_ns(self.late_max_ns, &faults);
             let after = |read: &&Read| due.is_some_and(|due| read.begin_ns > due);
-            ended += u64::from(key.reads.iter().any(|read| after(&read)));
+            let late_max_ns = self.late_max_ns;
+            let is_late = |read: &&Read| {
+                due.is_some_and(|due| read.begin_ns > due.saturating_add(late_max_ns))
+            };
+            // A key that is present within the tolerance shows nothing: it may never expire.
+            ended += u64::from(
+                key.reads.iter().filter(after).any(|read| !read.present || is_late(&read)),
+            );
             let mut present = key.reads.iter().filter(after).filter(|read| read.present);
             let last = present.next_back();
             if let (Some(last), Some(due)) = (last, due) {
                 let late_ns = last.begin_ns.saturating_sub(due);
                 outlived.push(i64::try_from(late_ns).unwrap_or(i64::MAX));
             }
-            let late_max_ns = self.late_max_ns;
-            let late = last.filter(|read| {
-                due.is_some_and(|due| read.begin_ns > due.saturating_add(late_max_ns))
-            });
+            let late = last.filter(is_late);
             let found = early.map(|read| cut_short(history, name, &lease, read)).into_iter();
             let found = found
                 .chain(late.zip(due).map(|(read, due)| outlives(history, name, &lease, read, due)));
@@ -167,10 +171,11 @@ impl LeaseExpiry {
         }
         let mut undecided = Vec::new();
         if ended == 0 && anomalies.is_empty() {
-            let none = "no key was read after the end of its lease";
+            let none = "no key was seen to expire after the end of its lease";
             undecided.push(Undecided::untested(history, none));
         }
-        let summary = format!("{leases} leases, {ended} of them read after their end");
+        let summary =
+            format!("{leases} leases, {ended} of them with a conclusive read after their end");
         let counts = [("leases", leases), ("looked_at_after_their_end", ended)];
         let figures = Figures {
             counts: counts.map(|(name, count)| (name.to_owned(), count)).into(),

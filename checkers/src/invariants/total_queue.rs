@@ -125,22 +125,22 @@ impl TotalQueue {
             anomalies.extend(listed.map(|(v, f)| lost_one(history, *v, f, certainly_lost, lost)));
         } else if lost > 0 {
             let reason = format!(
-                "{} never came out, but {} and {} had unknown results and may have taken them",
+                "{} never dequeued, but {} and {} had unknown results and may have taken them",
                 counted(lost as usize, "acknowledged element"),
                 counted(unseen.dequeues as usize, "dequeue"),
                 counted(unseen.drains as usize, "drain")
             );
             let others = acknowledged - lost - inside;
-            let mut known = format!("the other {others} acknowledged elements came out");
+            let mut known = format!("the other {others} acknowledged elements were dequeued");
             if unexpected == 0 {
-                known.push_str(", and nothing that was not put in");
+                known.push_str(", and nothing that was not enqueued");
             }
             undecided.push(Undecided { known: Some(known), ..Undecided::whole(history, reason) });
         }
         if inside > 0 && anomalies.is_empty() {
             let elements = counted(inside as usize, "acknowledged element");
             undecided.push(Undecided::whole(history, format!(
-                "{elements} never came out, but the queue was never found empty afterwards: end the test with a drain"
+                "{elements} never dequeued, but the queue was never found empty afterwards: end the test with a drain"
             )));
         }
         if let Some(nothing) = unseen.nothing {
@@ -154,8 +154,9 @@ impl TotalQueue {
             undecided.extend(untested(history, &["enqueue"]));
         }
         let count = unexpected + certainly_lost;
+        let bound = if certainly_lost < lost { "at least " } else { "" };
         let summary = format!(
-            "{acknowledged} acknowledged, {lost} lost, {unexpected} unexpected, {duplicated} duplicated"
+            "{acknowledged} acknowledged, {bound}{certainly_lost} lost, {unexpected} unexpected, {duplicated} duplicated"
         );
         let lost_writes =
             lost_witness.iter().filter_map(|(_, status)| status.due_enqueue).collect();
@@ -317,7 +318,7 @@ fn lost_one(
         name: "lost-element".into(),
         key: None,
         summary: match status.dequeued {
-            0 => format!("the acknowledged element {value} never came out"),
+            0 => format!("the acknowledged element {value} was never dequeued"),
             _ => format!("the element {value} was dequeued less often than it was enqueued"),
         },
         sentences,

@@ -13,7 +13,7 @@ use super::subhistory::{Draft, Start, Subhistory, TimedOp, interval, parse_call}
 use super::verify::{VerifyError, verify};
 use super::witness::classify::name;
 use super::witness::explain::from_refutation;
-use super::witness::minimize::{minimize, minimize_prefix, minimize_window};
+use super::witness::minimize::{minimize, minimize_from_start, minimize_prefix, minimize_window};
 use super::witness::window::find_illegal_window;
 use crate::analysis::CHECKER_BUG;
 use crate::{Anomaly, Exhausted};
@@ -141,9 +141,14 @@ pub(crate) fn conclude<M: Reductions, A: Automaton>(
     let Encoded { mut automaton, entries, parts } = encode();
     let budget = scope.budget.share(MINIMIZATION_SHARE);
     let mut draft = minimize(&mut automaton, &entries, reached, &budget);
-    // Rule W15 needs the initial state, so a prefix of a projection can be smaller than a window.
-    if !parts.is_empty() && draft.begin != Start::Initial && draft.kept.len() > SMALL_WITNESS {
-        let prefix = minimize_prefix(&mut automaton, &entries, reached, &budget);
+    // Rule W15 needs the initial state and definite operations, so a prefix of a projection that
+    // has both can end up smaller.
+    if !parts.is_empty() && draft.kept.len() > SMALL_WITNESS {
+        let mut prefix = match draft.begin {
+            Start::Initial => draft.clone(),
+            Start::Unknown(_) => minimize_prefix(&mut automaton, &entries, reached, &budget),
+        };
+        prefix.restore_returns(&entries);
         let decoded = prefix.decode(model, scope.history, scope.keyed, &entries, parts.clone());
         if decoded.is_ok_and(|prefix| prefix.pruned(model).kept.len() < draft.kept.len()) {
             draft = prefix;
@@ -164,7 +169,11 @@ pub(crate) fn refute_window<M: Reductions, A: Automaton>(
 ) -> Option<Decision> {
     let share = || scope.budget.share(REDUCTION_SHARE);
     let window = find_illegal_window(&mut automaton, &entries, &share()).ok()??;
-    let draft = minimize_window(&mut automaton, &entries, window, &share());
+    let mut draft = minimize_window(&mut automaton, &entries, window, &share());
+    if draft.kept.len() > SMALL_WITNESS {
+        let other = minimize_from_start(&mut automaton, &entries, &draft, &share());
+        draft = other.filter(|other| other.kept.len() < draft.kept.len()).unwrap_or(draft);
+    }
     let scope = Scope { budget: &share(), ..scope };
     prove_illegal(model, scope, &mut automaton, &entries, parts, &draft).violation()
 }

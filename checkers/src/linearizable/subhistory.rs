@@ -129,6 +129,16 @@ impl Draft {
         self.kept.iter().map(|kept| kept.entry).collect()
     }
 
+    /// Makes the operations that lie entirely within the draft definite again.
+    pub(crate) fn restore_returns(&mut self, entries: &[Entry]) {
+        for kept in &mut self.kept {
+            let whole = entries[kept.of as usize];
+            if whole.inv == kept.entry.inv && whole.ret <= self.until {
+                kept.entry.ret = whole.ret;
+            }
+        }
+    }
+
     /// Decodes the draft into model operations projected onto `parts`. Fails with the first
     /// operation that the model cannot parse.
     pub(crate) fn decode<M: Reductions>(

@@ -74,7 +74,7 @@ impl Availability {
             undecided.push(Undecided::whole(history, reason));
         }
         let summary = format!(
-            "{:.1} % of {all} operations succeeded, {:.1} % in the worst twentieth of the run",
+            "{:.1} % of {all} operations succeeded, {:.1} % in the worst of 20 equal intervals",
             share * 100.0,
             worst * 100.0
         );

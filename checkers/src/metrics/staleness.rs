@@ -165,8 +165,7 @@ impl Totals {
         let (reason, known) = match measured.least {
             Ok(MinimumLag::None) => {
                 self.unexplained += 1;
-                let why =
-                    "no lag explains what was read: a check of linearizability says what is wrong";
+                let why = "no lag explains the reads; check linearizability to get a witness";
                 (why.to_owned(), None)
             }
             Ok(MinimumLag::Lag(lag)) => return self.bound = self.bound.max(lag),
@@ -305,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn where_values_are_written_twice_the_bound_is_known_to_a_thousandth() {
+    fn lag_with_repeated_values_is_accurate_to_a_thousandth() {
         let analysis = measure(
             &[
                 call(0, "write", 1.into(), 0, 10),
@@ -336,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_nobody_wrote_is_explained_by_no_lag() {
+    fn no_lag_can_explain_an_unwritten_value() {
         let analysis = measure(&call(1, "read", 7.into(), 0, 10));
         assert_eq!(analysis.figures.counts["registers_no_lag_explains"], 1);
         assert_eq!(analysis.verdict, Verdict::Unknown);
@@ -385,7 +384,7 @@ mod tests {
         );
         let undecided = &analysis.undecided[0];
         assert_eq!(undecided.key.as_deref(), Some("\"hard\""));
-        assert_eq!(undecided.reason, "the memory budget of 8 MiB ran out");
+        assert_eq!(undecided.reason, "the memory budget of 8 MiB would be exceeded");
         let known = "the 3 operations that succeeded before op 0, taken alone, can be measured";
         assert_eq!(undecided.known.as_deref(), Some(known));
         assert_eq!(undecided.window, (6, 87));

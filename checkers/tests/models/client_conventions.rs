@@ -489,7 +489,7 @@ fn a_renewal_may_omit_its_length() {
 
 /// Reading another transaction's value after writing the key still counts as an observation.
 #[test]
-fn a_foreign_value_after_its_own_is_no_snapshot() {
+fn reading_another_value_after_an_own_write_violates_snapshot_isolation() {
     let events = "
         {:process 2 :type :invoke :f :txn :value [[:w :x 1]]}
         {:process 0 :type :invoke :f :txn :value [[:r :x nil] [:w :x 2] [:r :x nil]]}

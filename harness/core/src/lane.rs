@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stop_is_set_by_its_sender_or_by_the_loss_of_it() {
+    async fn stop_fires_when_it_is_set_or_its_sender_is_dropped() {
         let (sender, mut stop) = Stop::channel();
         assert!(!stop.is_set());
         sender.set();

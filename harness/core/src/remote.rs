@@ -27,9 +27,11 @@ impl Command {
     /// Abbreviates a script for use in an error message.
     pub fn label(script: &str) -> String {
         const CHARS_MAX: usize = 80;
-        let first = script.trim().lines().next().unwrap_or_default();
-        let cut: String = first.chars().take(CHARS_MAX).collect();
-        if cut.len() < script.trim().len() { format!("{cut} …") } else { cut }
+        match script.trim().split_once('\n') {
+            Some((first, _)) if first.len() <= CHARS_MAX => format!("{first} …"),
+            Some((first, _)) => crate::excerpt(first, CHARS_MAX),
+            None => crate::excerpt(script.trim(), CHARS_MAX),
+        }
     }
 
     /// Creates a command that is sent at most once, with the default timeout.

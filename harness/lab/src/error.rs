@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::packages::{PackagesError, Requirement, listed};
+use crate::packages::PackagesError;
 
 /// An error in starting, finding or using a lab.
 #[derive(Debug, thiserror::Error)]
@@ -35,13 +35,6 @@ pub enum LabError {
         /// The kernel's error.
         #[source]
         source: io::Error,
-    },
-
-    /// Programs the lab runs are not installed.
-    #[error("not installed: {}", listed(missing))]
-    MissingTools {
-        /// The programs, and the Debian packages that hold them.
-        missing: Vec<Requirement>,
     },
 
     /// The lab's name or [`crate::LabSpec`] is invalid.
@@ -129,7 +122,7 @@ pub enum LabError {
     #[error("{0}")]
     Machine(String),
 
-    /// Packages could not be installed.
+    /// Packages are missing or could not be installed.
     #[error(transparent)]
     Packages(#[from] PackagesError),
 }

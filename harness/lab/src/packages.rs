@@ -11,9 +11,6 @@ use std::process::{Command, Output};
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
-use crate::error::LabError;
-use crate::network::hub::Hub;
-
 /// Directories searched after `PATH`, which often lacks them for ordinary users.
 const SYSTEM_DIRECTORIES: &[&str] = &["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/bin", "/bin"];
 
@@ -58,6 +55,12 @@ pub enum Install {
 /// The reason why required programs are unavailable.
 #[derive(Debug, thiserror::Error)]
 pub enum PackagesError {
+    /// Programs that the lab runs are not installed.
+    #[error("not installed: {}", listed(missing))]
+    Missing {
+        /// The missing programs.
+        missing: Vec<Requirement>,
+    },
     /// `--no-install`.
     #[error("not installed: {}: install them (apt-get install {}) or leave out --no-install",
         listed(missing), packages(missing).join(" "))]
@@ -118,12 +121,11 @@ pub fn lab_requirements() -> Vec<Requirement> {
     ]
 }
 
-/// Installs missing packages without starting their services, announcing it through `notice`. A
-/// caller inside a [`Hub`] must pass it, because downloads need the host's network.
+/// Installs missing packages without starting their services, announcing it through `notice`. Call
+/// it before entering a lab, because downloads need the host's network.
 pub fn ensure(
     requirements: &[Requirement],
     install: Install,
-    hub: Option<&Hub>,
     notice: &mut dyn FnMut(&str),
 ) -> Result<(), PackagesError> {
     if missing(requirements).is_empty() {
@@ -146,15 +148,8 @@ pub fn ensure(
         return Ok(());
     }
     notice(&format!("installing {}", packages(&missing_now).join(", ")));
-    let run = || apt(&packages(&missing_now));
-    let output = match hub {
-        Some(hub) => hub.on_host(run).map_err(|error| PackagesError::Io {
-            attempted: "return to the host's network".into(),
-            source: std::io::Error::other(crate::error::chain(&error)),
-        })?,
-        None => run(),
-    }
-    .map_err(|source| PackagesError::Io { attempted: "run apt-get".into(), source })?;
+    let output = apt(&packages(&missing_now))
+        .map_err(|source| PackagesError::Io { attempted: "run apt-get".into(), source })?;
     if !output.status.success() {
         return Err(PackagesError::Apt { missing: missing_now, output: output_tail(&output) });
     }
@@ -181,17 +176,17 @@ pub fn find(program: &str) -> Option<PathBuf> {
 }
 
 /// Like [`find`], but fails with the name of the package to install.
-pub(crate) fn program(name: &str) -> Result<PathBuf, LabError> {
+pub(crate) fn program(name: &str) -> Result<PathBuf, PackagesError> {
     find(name).ok_or_else(|| {
         let known = lab_requirements();
         let wanted =
             known.into_iter().find(|requirement| requirement.program.as_deref() == Some(name));
-        LabError::MissingTools { missing: vec![wanted.unwrap_or(Requirement::new(name, name))] }
+        PackagesError::Missing { missing: vec![wanted.unwrap_or(Requirement::new(name, name))] }
     })
 }
 
 /// The requirements as a list for a sentence: `sshd (openssh-server), ip (iproute2)`.
-pub(crate) fn listed(requirements: &[Requirement]) -> String {
+fn listed(requirements: &[Requirement]) -> String {
     let each = requirements.iter().map(|wanted| match &wanted.program {
         Some(program) => format!("{program} ({})", wanted.package),
         None => wanted.package.clone(),
@@ -255,7 +250,7 @@ mod tests {
             Requirement::new("sh", "dash"),
             Requirement::new("no-such-program", "no-such-package"),
         ];
-        let error = ensure(&wanted, Install::No, None, &mut |_| panic!("nothing is installed"));
+        let error = ensure(&wanted, Install::No, &mut |_| panic!("nothing is installed"));
         let text = error.unwrap_err().to_string();
         assert!(text.contains("no-such-program (no-such-package)"), "{text}");
         assert!(text.contains("--no-install") && !text.contains("dash"), "{text}");

@@ -78,7 +78,7 @@ pub struct ShrinkSummary {
 /// The reason for showing lines of a log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "because", rename_all = "kebab-case")]
-pub enum Interest {
+pub enum ExcerptReason {
     /// The lines were written around the time of the first witness.
     Near,
     /// The lines match a crash pattern.
@@ -96,7 +96,7 @@ pub struct LogExcerpt {
     /// The file, relative to the run directory.
     pub file: String,
     /// The reason for showing the lines.
-    pub interest: Interest,
+    pub interest: ExcerptReason,
     /// The lines, in order.
     pub lines: Vec<LogLine>,
     /// The number of further lines that were left out.

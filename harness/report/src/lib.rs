@@ -20,7 +20,7 @@ mod render;
 mod summary;
 mod text;
 
-pub use input::{COVERAGE, Check, Ending, Interest, LogExcerpt, LogLine, Run, ShrinkSummary};
+pub use input::{COVERAGE, Check, Ending, ExcerptReason, LogExcerpt, LogLine, Run, ShrinkSummary};
 pub use render::OutputFile;
 pub use render::picture::Picture;
 pub use render::terminal::{Line, check_line};
@@ -31,4 +31,5 @@ pub use summary::findings::window_of_interest;
 pub use summary::glossary::is_known_anomaly;
 pub use summary::metrics::Metrics;
 pub use summary::results::{RESULTS_SCHEMA, Results, RunName};
+pub use summary::service::{is_served, is_write};
 pub use summary::strength::{Grade, Measure, Strength};

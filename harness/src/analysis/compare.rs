@@ -57,12 +57,18 @@ fn load(
         for dir in found {
             if !dir.file("results.json").exists() {
                 events.warn(format!("{} has no results and is left out", dir.path().display()));
-            } else if !dirs.contains(&dir) {
+                continue;
+            }
+            // A merged suite holds copies of its shards' runs.
+            let plan = dir.plan()?;
+            let is_copy =
+                |run: &ComparedRun| (&run.plan.id, run.plan.created) == (&plan.id, plan.created);
+            if !runs.iter().any(is_copy) {
                 let mut results = dir.results()?;
                 if results.schema < RESULTS_SCHEMA {
                     results = Analyzed::load(&dir, events)?.report().results();
                 }
-                runs.push(ComparedRun { plan: dir.plan()?, results });
+                runs.push(ComparedRun { plan, results });
                 dirs.push(dir);
             }
         }

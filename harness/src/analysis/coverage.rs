@@ -4,18 +4,23 @@
 //! never succeeded, a fault that was never proven) are found by [`deposed_checkers::Stats`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use deposed_checkers::{Analysis, Budget, Checker};
 use deposed_core::plan::Plan;
 use deposed_history::fencing::final_phase;
 use deposed_history::{
-    Effect, Episode, History, Leadership, OpType, PRECONDITION, ServiceChange, episodes, failovers,
-    leadership,
+    Call, Effect, Episode, History, Leadership, OpType, PRECONDITION, ServiceChange, episodes,
+    failovers, leadership,
 };
-use deposed_report::{COVERAGE, Ending};
+use deposed_report::{COVERAGE, Ending, is_served, is_write};
 
 use super::check::undecided;
 use crate::run_dir::RunRecord;
+
+/// The bounds of the fault-free time after which a store must serve writes again. Between them, it
+/// is a third of the run.
+const RECOVERY_TIME: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 
 /// The checker that reports the gaps of a run. It is a pure function of the run directory.
 pub(super) struct Coverage<'a> {
@@ -84,6 +89,7 @@ impl Coverage<'_> {
         );
         // After an early end, these would only restate it.
         if self.record.ending == Ending::Normal {
+            gaps.extend(self.writes_stopped(history, &episodes));
             gaps.extend(self.unserved_nodes(history, &leadership));
             gaps.extend(self.missing_failover(&leadership));
         }
@@ -148,6 +154,33 @@ impl Coverage<'_> {
             );
         }
         failures.into_values().collect()
+    }
+
+    /// Reports a store that stopped serving writes for good. Readiness checks and final reads
+    /// pass on a read-only store, and later faults test nothing.
+    fn writes_stopped(&self, history: &History, episodes: &[Episode]) -> Option<String> {
+        let writes = || history.calls().iter().filter(|call| is_write(history, call));
+        let end = |call: &Call| history.op(call.complete().unwrap_or(call.invoke)).time();
+        let last_served = writes().filter(|call| is_served(history, call)).map(end).max()?;
+        let first_refused =
+            writes().map(|call| history.op(call.invoke).time()).find(|&time| time > last_served)?;
+        let last_refused = writes().map(end).max()?;
+        // Episodes are in order of injection, and may overlap.
+        let (mut fault_free, mut since) = (0, first_refused);
+        for episode in episodes {
+            fault_free += episode.begin.time.min(last_refused).saturating_sub(since);
+            since = since.max(episode.healed.map_or(u64::MAX, |healed| healed.time));
+        }
+        let fault_free = Duration::from_nanos(fault_free + last_refused.saturating_sub(since));
+        let (shortest, longest) = RECOVERY_TIME;
+        (fault_free > (self.plan.limits.time / 3).clamp(shortest, longest)).then(|| {
+            format!(
+                "the store did not recover: it served no write after {} s, although {} s without any \
+                 fault followed; if it only needs longer, raise --time",
+                last_served / 1_000_000_000,
+                fault_free.as_secs()
+            )
+        })
     }
 
     /// Reports the nodes on which no operation succeeded.
@@ -235,11 +268,12 @@ pub(super) mod tests {
         let (mut ops, mut id) = (Vec::new(), 0);
         for (word, node) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
             id += u64::from(matches!(word, "kill" | "corrupt"));
+            let f = if word.ends_with("-write") { "write" } else { "read" };
             let client = |kind, error: &str| {
                 [OpType::Invoke, kind].map(|kind| Op {
                     node: Some(node.into()),
                     error: error.into(),
-                    ..Op::new(kind, Process::Client(0), "read", Value::Nil)
+                    ..Op::new(kind, Process::Client(0), f, Value::Nil)
                 })
             };
             let fault = |action, figures: serde_json::Value| {
@@ -263,8 +297,8 @@ pub(super) mod tests {
                 })
             };
             match word {
-                "ok" => ops.extend(client(OpType::Ok, "")),
-                "refuse" => ops.extend(client(OpType::Fail, "read-only")),
+                "ok" | "ok-write" => ops.extend(client(OpType::Ok, "")),
+                "refuse" | "refuse-write" => ops.extend(client(OpType::Fail, "read-only")),
                 "unreachable" => ops.extend(client(OpType::Fail, "no client: timeout")),
                 "kill" | "corrupt" => ops.extend(fault(FaultAction::Inject, json!(null))),
                 "heal" => ops.extend(fault(FaultAction::Heal, json!(null))),
@@ -286,7 +320,9 @@ pub(super) mod tests {
                 other => panic!("unknown word {other}"),
             }
         }
-        (0..).zip(&mut ops).for_each(|(index, op)| (op.index, op.time) = (index, index));
+        (0..)
+            .zip(&mut ops)
+            .for_each(|(index, op)| (op.index, op.time) = (index, index * 1_000_000_000));
         History::from_ops(Header::default(), &ops)
     }
 
@@ -296,6 +332,7 @@ pub(super) mod tests {
         let mut plan = Plan::default();
         plan.cluster.client_nodes = vec!["n1".into(), "n2".into()];
         plan.faults.faults = vec!["kill".into()];
+        plan.limits.time = Duration::from_secs(15);
         let gaps = Coverage { plan: &plan, record, tests_failover }.gaps(&history(script));
         assert_eq!(gaps.len(), usize::from(!expected.is_empty()), "{script}: {gaps:?}");
         assert!(gaps.concat().contains(expected), "{script}: {gaps:?}");
@@ -342,6 +379,19 @@ pub(super) mod tests {
             ("corrupt:n1 no-restart:n1 final: unreachable:n1", "final reads kept failing"),
         ] {
             assert_gap(&format!("ok:n1 ok:n2 {script}"), &RunRecord::default(), false, expected);
+        }
+    }
+
+    #[test]
+    fn writes_must_resume_once_no_fault_is_active() {
+        let refusals = "refuse-write:n1 ".repeat(4);
+        for (script, expected) in [
+            (format!("kill:n1 heal:n1 {refusals}"), "served no write after 5 s, although 7 s"),
+            (format!("kill:n1 heal:n1 {refusals} ok-write:n1"), ""),
+            (format!("kill:n1 {refusals} heal:n1 refuse-write:n1"), ""),
+        ] {
+            let script = format!("ok:n1 ok:n2 ok-write:n1 {script} final: ok:n1");
+            assert_gap(&script, &RunRecord::default(), false, expected);
         }
     }
 

@@ -8,7 +8,7 @@ use chrono::{DateTime, NaiveDateTime};
 use deposed_checkers::{LogMatch, LogPatterns};
 use deposed_core::plan::Plan;
 use deposed_history::Episode;
-use deposed_report::{Interest, LogExcerpt, LogLine};
+use deposed_report::{ExcerptReason, LogExcerpt, LogLine};
 use regex::{Regex, RegexSet};
 
 use crate::run_dir::CollectedLog;
@@ -79,7 +79,7 @@ pub(super) fn crash_excerpts(found: &LogPatterns) -> Vec<LogExcerpt> {
             LogExcerpt {
                 node,
                 file,
-                interest: Interest::Crash { pattern },
+                interest: ExcerptReason::Crash { pattern },
                 lines: hits.iter().map(line).collect(),
                 omitted: 0,
             }
@@ -110,7 +110,7 @@ pub(super) fn excerpts_around(
         (!kept.is_empty()).then_some(LogExcerpt {
             node,
             file,
-            interest: Interest::Near,
+            interest: ExcerptReason::Near,
             lines: kept,
             omitted,
         })

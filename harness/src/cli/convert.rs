@@ -18,7 +18,7 @@ use crate::{Failure, exit};
 /// Porcupine's logs; plain, gzip or zstd.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The history
+    /// The history file to convert
     file: PathBuf,
 
     /// The format to write: jsonl, edn, or json (elle-cli's)

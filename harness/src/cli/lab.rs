@@ -119,8 +119,7 @@ pub(super) fn ensure(
     no_install: bool,
 ) -> Result<(), Failure> {
     let install = if no_install { Install::No } else { Install::Yes };
-    packages::ensure(requirements, install, None, &mut |line| note(line))
-        .map_err(Failure::infrastructure)
+    packages::ensure(requirements, install, &mut |line| note(line)).map_err(Failure::infrastructure)
 }
 
 impl LabOptions {

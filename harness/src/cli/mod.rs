@@ -41,7 +41,7 @@ use crate::{Failure, Registry, exit};
 ///
 ///     deposed run etcd --time 30s --faults partition,kill,pause
 ///
-/// Exit codes: 0 valid, 1 invalid, 2 unknown, 3 the lab or a node failed, 4 nothing selected,
+/// Exit codes: 0 valid, 1 invalid, 2 unknown, 3 the lab or a node failed, 4 no such name or run,
 /// 64 usage or configuration, 70 a bug in deposed, 130 or 143 interrupted.
 #[derive(Debug, Parser)]
 #[command(name = "deposed", version, max_term_width = 100, verbatim_doc_comment)]

@@ -82,7 +82,7 @@ pub(super) struct PlanArgs {
     /// Also run a checker that this binary has added to the registry
     #[arg(long, value_name = "NAME")]
     checker: Vec<String>,
-    /// Check retired keys during the run, and stop at the first violation
+    /// Check each key once the workload has finished with it, and stop at the first violation
     #[arg(long)]
     fail_fast: bool,
     /// Time budget of each checker [default: 60s]

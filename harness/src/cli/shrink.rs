@@ -34,7 +34,7 @@ pub(super) struct Args {
     runs: u16,
     #[command(flatten)]
     results: ResultsArgs,
-    /// Flags for each `deposed run`, for what plans do not store: the cluster, secrets and consent
+    /// Flags for each `deposed run`, such as --cluster, secrets and --allow-data-loss
     #[arg(last = true, value_name = "RUN_FLAGS")]
     run_args: Vec<String>,
 }

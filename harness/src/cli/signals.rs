@@ -6,7 +6,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::note;
 use crate::exit;
-use crate::interrupt::{Interrupt, Urgency};
+use crate::interrupt::{Interrupt, InterruptLevel};
 
 /// Installs the handlers. The first signal stops the run, the second skips everything but cleanup,
 /// and the third prints `advice` and exits.
@@ -25,12 +25,12 @@ pub(super) fn listen(interrupt: &Interrupt, advice: String) -> io::Result<()> {
                 _ = term.2.recv() => (term.0, term.1),
                 _ = hup.2.recv() => (hup.0, hup.1),
             };
-            if interrupt.urgency() == Urgency::HealOnly {
+            if interrupt.level() == InterruptLevel::HealOnly {
                 note(&format!("exiting immediately; {advice}"));
                 std::process::exit(i32::from(code));
             }
             match interrupt.raise(name) {
-                Urgency::HealOnly => {
+                InterruptLevel::HealOnly => {
                     note("interrupted again: healing only; once more to exit immediately")
                 }
                 _ => note("interrupted: stopping, healing and checking; again to heal only"),

@@ -12,13 +12,13 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use super::clock::nanos;
-use super::inbox::Message;
+use super::inbox::{Completion, Message, Reply};
 use super::lanes::Lanes;
 use super::stats::Stats;
-use super::worker::{Completion, Reply, Worker, WorkerContext};
+use super::worker::{Worker, WorkerContext};
 use super::{
-    Clock, Ended, EventSink, Finals, Interrupt, Outcome, Phase, Recorder, Recovered, Recovery,
-    RunEvent, RunSpec, Stamp, Urgency,
+    Clock, Ended, EventSink, Finals, Interrupt, InterruptLevel, Outcome, Phase, Recorder,
+    Recovered, Recovery, RunEvent, RunSpec, Stamp,
 };
 use crate::panic::{catch_async_panic, catch_panic};
 
@@ -150,7 +150,7 @@ impl Interpreter {
             finals,
             lanes: self.lanes.outcomes(),
             record_error: self.recorder.finish().err().map(|error| error.to_string()),
-            interrupts: self.interrupt.urgency() as u8,
+            interrupts: self.interrupt.level() as u8,
             events: self.recorder.events(),
             totals: self.stats.totals(),
             time: self.clock.now(),
@@ -190,7 +190,7 @@ impl Interpreter {
         if self.failure.is_some() {
             return self.failure.clone();
         }
-        if self.interrupt.urgency() > Urgency::None {
+        if self.interrupt.level() > InterruptLevel::None {
             return Some(Ended::Interrupted);
         }
         (self.clock.now() >= end).then_some(Ended::TimeLimit)
@@ -222,7 +222,8 @@ impl Interpreter {
             let _ = inbox.send(Message::Recovered(catch_async_panic(recovery).await));
         });
         let end = self.clock.now().saturating_add(self.heal_limit);
-        while self.recovered == Recovered::Unknown && self.interrupt.urgency() == Urgency::None {
+        while self.recovered == Recovered::Unknown && self.interrupt.level() == InterruptLevel::None
+        {
             self.wait(end);
             self.drain_step();
             if self.clock.now() >= end && self.recovered == Recovered::Unknown {
@@ -235,7 +236,7 @@ impl Interpreter {
 
     fn finals(&mut self) -> Finals {
         let Some(generator) = self.final_generator.take() else { return Finals::None };
-        let cut_short = self.interrupt.urgency() > Urgency::None
+        let cut_short = self.interrupt.level() > InterruptLevel::None
             || self.failure.is_some()
             || self.recorder.flush().is_err();
         if cut_short {
@@ -259,7 +260,7 @@ impl Interpreter {
     /// Records pending events without invoking new operations.
     fn drain_step(&mut self) {
         self.take_messages();
-        if self.interrupt.urgency() == Urgency::HealOnly {
+        if self.interrupt.level() == InterruptLevel::HealOnly {
             self.abandon_where(|_| true, "before the run was interrupted");
         }
         self.expire();

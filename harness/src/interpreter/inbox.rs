@@ -1,8 +1,9 @@
 //! Messages from workers and lanes to the interpreter thread.
 
-use deposed_core::{FaultError, NemesisEvent};
+use deposed_core::{ClientError, FaultError, NemesisEvent, Thread};
+use deposed_history::Value;
 
-use super::worker::Completion;
+use super::Stamp;
 
 /// A message to the interpreter. The queue needs no bound: each worker has at most one operation in
 /// flight, and a lane waits for each of its events to be acknowledged.
@@ -16,4 +17,26 @@ pub(super) enum Message {
     Recovered(Result<Result<(), String>, String>),
     /// A lane ended. The outer error is a panic.
     LaneEnded { lane: usize, result: Result<Result<(), FaultError>, String> },
+}
+
+/// The result of dispatching an operation.
+#[derive(Debug)]
+pub(super) enum Reply {
+    /// The client returned.
+    Done(Result<Value, ClientError>),
+    /// Connecting failed, so the operation definitely did not happen.
+    NoClient(ClientError),
+    /// The client panicked while performing it.
+    Panicked(String),
+}
+
+/// The end of an operation.
+#[derive(Debug)]
+pub(super) struct Completion {
+    pub(super) thread: Thread,
+    /// The ticket of the request.
+    pub(super) ticket: u64,
+    /// Taken just after the client returned.
+    pub(super) at: Stamp,
+    pub(super) reply: Reply,
 }

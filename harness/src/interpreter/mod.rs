@@ -35,7 +35,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use crate::interrupt::{Interrupt, Urgency};
+use crate::interrupt::{Interrupt, InterruptLevel};
 use event_loop::Interpreter;
 use lanes::Lanes;
 use worker::{CLOSE_LIMIT, WorkerContext};
@@ -227,7 +227,7 @@ impl AbortOnDrop {
 impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         while let Some(interrupt) = &self.0
-            && interrupt.urgency() < Urgency::HealOnly
+            && interrupt.level() < InterruptLevel::HealOnly
         {
             interrupt.raise("cancellation");
         }

@@ -6,14 +6,13 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use deposed_core::{Client, ClientError, ClientFactory, Invocation, Node, Thread};
-use deposed_history::Value;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc as requests;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::inbox::Message;
-use super::{Clock, Stamp};
+use super::Clock;
+use super::inbox::{Completion, Message, Reply};
 use crate::panic::catch_async_panic;
 
 /// Minimum time between connection attempts, so that an unthrottled run does not fill the history
@@ -22,28 +21,6 @@ const CONNECT_SPACING: Duration = Duration::from_millis(100);
 
 /// Time limit for closing a client.
 pub(super) const CLOSE_LIMIT: Duration = Duration::from_secs(1);
-
-/// The result of dispatching an operation.
-#[derive(Debug)]
-pub(super) enum Reply {
-    /// The client returned.
-    Done(Result<Value, ClientError>),
-    /// Connecting failed, so the operation definitely did not happen.
-    NoClient(ClientError),
-    /// The client panicked while performing it.
-    Panicked(String),
-}
-
-/// The end of an operation.
-#[derive(Debug)]
-pub(super) struct Completion {
-    pub(super) thread: Thread,
-    /// The ticket of the request.
-    pub(super) ticket: u64,
-    /// Taken just after the client returned.
-    pub(super) at: Stamp,
-    pub(super) reply: Reply,
-}
 
 /// An operation to perform.
 #[derive(Debug)]

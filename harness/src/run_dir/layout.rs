@@ -236,6 +236,12 @@ impl RunDir {
 pub(crate) fn link_latest(dir: &Path, target: &Path) -> Result<(), Failure> {
     let (link, temporary) =
         (dir.join("latest"), dir.join(format!(".latest.{}", std::process::id())));
+    if link.symlink_metadata().is_ok_and(|found| !found.is_symlink()) {
+        return Err(Failure::usage(anyhow!(
+            "{} is not a link and would be replaced: move it, or choose another --results directory",
+            link.display()
+        )));
+    }
     let _ = fs::remove_file(&temporary);
     symlink(target, &temporary)
         .and_then(|()| fs::rename(&temporary, &link))

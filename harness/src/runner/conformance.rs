@@ -13,7 +13,7 @@ use super::node_lock;
 use crate::Failure;
 use crate::cluster::inventory::NodeSpec;
 use crate::event::Events;
-use crate::interrupt::{Interrupt, Urgency};
+use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::Test;
 
 /// The result of one step of [`check_conformance`].
@@ -45,7 +45,7 @@ pub async fn check_conformance(
         node_lock::acquire(&cluster, &test.plan.id).await?;
         let preflight = on_each(&cluster, |remote| test.system.preflight(&cluster, remote)).await;
         all(preflight.into_values())?.concat().into_iter().for_each(|warning| events.warn(warning));
-        let steps = interrupt.unless(Urgency::Stop, try_system(&deployment, events)).await;
+        let steps = interrupt.unless(InterruptLevel::Stop, try_system(&deployment, events)).await;
         let mut steps = steps.unwrap_or_else(|| vec![("trial".into(), Err("interrupted".into()))]);
         let teardown =
             all(on_each(&cluster, |remote| test.system.teardown(remote)).await.into_values());

@@ -22,7 +22,7 @@ use crate::analysis::{analyze, online};
 use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::event::{Event, Events};
 use crate::interpreter::{self, Ended, Finals, LaneEnd, Outcome, Recorder, Recovered, RunSpec};
-use crate::interrupt::{Interrupt, Urgency};
+use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::panic::catch_async_panic;
 use crate::plan::Test;
 use crate::run_dir::{RunDir, RunRecord, Status};
@@ -91,7 +91,7 @@ pub async fn run(
             dir: dir.path().display().to_string(),
         });
         let done = events.step("connect");
-        let cluster = until(interrupt, Urgency::Stop, connect(nodes, events)).await??;
+        let cluster = until(interrupt, InterruptLevel::Stop, connect(nodes, events)).await??;
         done(&cluster.nodes().map(|node| &*node.name).collect::<Vec<_>>().join(" "));
 
         let deployment = Deployment { cluster: cluster.clone(), system: Arc::clone(&test.system) };
@@ -175,13 +175,13 @@ impl Runner<'_> {
     async fn phases(&mut self) -> Result<RunResult, Ending> {
         let interrupt = self.interrupt;
         node_lock::acquire(&self.deployment.cluster, &self.test.plan.id).await?;
-        let mut prepared = until(interrupt, Urgency::Stop, self.preflight()).await??;
-        until(interrupt, Urgency::Stop, self.set_up(&mut prepared)).await??;
+        let mut prepared = until(interrupt, InterruptLevel::Stop, self.preflight()).await??;
+        until(interrupt, InterruptLevel::Stop, self.set_up(&mut prepared)).await??;
         self.run_workload(prepared).await?;
         self.verify_locks().await?;
         self.heal().await;
         self.collect().await;
-        until(interrupt, Urgency::HealOnly, self.analyze()).await?
+        until(interrupt, InterruptLevel::HealOnly, self.analyze()).await?
     }
 
     async fn clean_up(&mut self, keep: Keep, result: &mut RunResult) {
@@ -352,7 +352,9 @@ impl Runner<'_> {
             spawn_blocking(move || {
                 let violation =
                     online::first_violation(ops, &workload.checkers(&plan.system.guarantees));
-                if let Some(anomaly) = violation.filter(|_| interrupt.urgency() == Urgency::None) {
+                if let Some(anomaly) =
+                    violation.filter(|_| interrupt.level() == InterruptLevel::None)
+                {
                     events.warn(format!(
                         "{FAIL_FAST}: stopping at {}: {}",
                         anomaly.name, anomaly.summary
@@ -398,8 +400,9 @@ impl Runner<'_> {
     async fn collect(&mut self) {
         self.pending.collect = false;
         let done = self.events.step("collect");
-        let uninterrupted = self.interrupt.urgency() == Urgency::None && !self.test.plan.fail_fast;
-        let level = if uninterrupted { Urgency::Stop } else { Urgency::HealOnly };
+        let uninterrupted =
+            self.interrupt.level() == InterruptLevel::None && !self.test.plan.fail_fast;
+        let level = if uninterrupted { InterruptLevel::Stop } else { InterruptLevel::HealOnly };
         let Some((logs, missing)) =
             self.interrupt.unless(level, self.logs.collect(self.dir, &self.test.redactor)).await
         else {
@@ -483,7 +486,7 @@ fn ending(outcome: &Outcome, interrupt: &Interrupt) -> Ending {
 /// Runs a phase until the interrupt reaches `level`.
 async fn until<T>(
     interrupt: &Interrupt,
-    level: Urgency,
+    level: InterruptLevel,
     phase: impl Future<Output = T>,
 ) -> Result<T, Ending> {
     interrupt.unless(level, phase).await.ok_or_else(|| interrupted(interrupt))

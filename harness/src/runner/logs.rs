@@ -102,6 +102,14 @@ impl LogCollector {
         dir: &RunDir,
         redactor: &Redactor,
     ) -> anyhow::Result<CollectedLog> {
+        anyhow::ensure!(
+            ![".gz", ".zst", ".xz", ".bz2", ".lz4", ".zip"]
+                .iter()
+                .any(|end| log.name.ends_with(end)),
+            "{} is compressed, so it can be neither searched for crashes nor redacted; turn \
+             compression off, or narrow `logs` in system.toml",
+            log.path
+        );
         let node = remote.node().name.to_string();
         let file = format!("nodes/{node}/{}", log.name);
         let marks = self.marks.lock().await.get(&node).cloned();

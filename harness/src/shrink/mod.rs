@@ -102,7 +102,9 @@ pub fn shrink(
     let start = Instant::now();
     let within_budget = |needed: Duration| match start.elapsed() + needed <= options.budget {
         true => Ok(()),
-        false => Err(Failure::usage(anyhow!("--budget leaves no time for another trial"))),
+        false => Err(Failure::usage(anyhow!(
+            "--budget leaves no time for another trial, which needs about {needed:.0?}"
+        ))),
     };
     let mut search = Search::new(original, |candidate: &Candidate, best: &Candidate| {
         let reserved = (trials.cost(best) * options.runs as u32).min(options.budget / 3);

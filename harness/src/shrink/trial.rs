@@ -137,6 +137,6 @@ impl Trials<'_> {
         ];
         args.extend(self.run_args.iter().map(Into::into));
         let log = self.dir.file(&format!("{name}.log"));
-        child::run(&args, &log, self.cost(candidate) + MAX_OVERHEAD, || self.interrupt.urgency())
+        child::run(&args, &log, self.cost(candidate) + MAX_OVERHEAD, || self.interrupt.level())
     }
 }

@@ -74,10 +74,9 @@ impl SuiteDir {
             )));
         };
         let outline = |manifest: &Manifest| {
-            let cells = manifest
-                .cells
-                .iter()
-                .map(|c| (c.number, c.name.clone(), c.subject.clone(), c.expect.clone()));
+            let cells = manifest.cells.iter().map(|c| {
+                (c.number, c.name.clone(), c.subject.clone(), c.portable_args(), c.expect.clone())
+            });
             (
                 manifest.name.clone(),
                 manifest.shard.map(|(_, count)| count),
@@ -96,27 +95,30 @@ impl SuiteDir {
                 )));
             }
         }
-        let merged = Self::create(
-            results,
-            Manifest { id: format!("{}-merged", first.id), shard: None, ..first.clone() },
-        )?;
+        let marker = |merged: &Self, shard: &Self| {
+            merged.path.join(format!("shard-{}.merged", slug(&shard.manifest.id)))
+        };
+        // A repeated merge updates the same night, so that no run is counted twice.
+        let earlier = Self::all(&results.join(SUITES_DIR).join(slug(&first.name)), &|_| {})
+            .into_iter()
+            .find(|dir| shards.iter().any(|shard| marker(dir, shard).exists()));
+        let manifest =
+            Manifest { id: format!("{}-merged", first.id), shard: None, ..first.clone() };
+        let merged = earlier.map_or_else(|| Self::create(results, manifest), Ok)?;
+        for shard in shards.iter().filter(|shard| !marker(&merged, shard).exists()) {
+            if shard.manifest.own_cells().any(|cell| merged.cell_dir(cell).exists()) {
+                return Err(Failure::usage(anyhow!(
+                    "another execution of the shard {} was merged earlier: use another --results directory",
+                    shard.path.display()
+                )));
+            }
+        }
         for shard in shards {
-            for cell in shard.manifest.own_cells() {
-                let (from, to) = (shard.cell_dir(cell), merged.cell_dir(cell));
-                // A repeated merge only adds the cells that were missing.
-                let first_attempt = |cell: &Path| fs::read(cell.join("1.json")).ok();
-                if from.exists() && to.exists() && first_attempt(&from) != first_attempt(&to) {
-                    return Err(Failure::usage(anyhow!(
-                        "{} differs from the cell merged earlier: use another --results directory",
-                        from.display()
-                    )));
-                }
-                if from.exists() && !to.exists() {
-                    let partial = to.with_extension("partial");
-                    copy_tree(&from, &partial)
-                        .and_then(|()| fs::rename(&partial, &to))
-                        .map_err(io_failure("copy", &from))?;
-                }
+            write(&marker(&merged, shard), "")?;
+            for cell in shard.manifest.own_cells().filter(|cell| shard.cell_dir(cell).exists()) {
+                // A shard that has been resumed since the last merge has further attempts.
+                let from = shard.cell_dir(cell);
+                copy_tree(&from, &merged.cell_dir(cell)).map_err(io_failure("copy", &from))?;
             }
         }
         Ok(merged)

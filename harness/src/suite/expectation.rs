@@ -162,11 +162,12 @@ impl Expectation {
             (Status::Known, counts(run, known))
         } else if !found.is_empty() {
             (Status::Passed, format!("broke as expected: {found}{window}"))
+        } else if !self.absent.is_empty() {
+            (Status::Passed, format!("held{window}"))
         } else {
-            (
-                Status::Passed,
-                format!("{}{window}", if self.absent.is_empty() { "valid" } else { "held" }),
-            )
+            let permitted = counts(run, &Vec::from_iter(run.permitted.keys().cloned()));
+            let separator = if permitted.is_empty() { "" } else { "; permitted: " };
+            (Status::Passed, format!("valid{separator}{permitted}{window}"))
         }
     }
 }

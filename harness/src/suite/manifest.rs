@@ -60,6 +60,13 @@ impl Cell {
         self.time + Duration::from_secs(15)
     }
 
+    /// The arguments other than paths, which may differ between the machines that run shards.
+    pub(super) fn portable_args(&self) -> Vec<String> {
+        let is_path =
+            |arg: &str| arg.starts_with("--store-path=") || arg.starts_with("--schedule=");
+        self.args.iter().skip(1).filter(|arg| !is_path(arg)).cloned().collect()
+    }
+
     /// Whether `--only WORD` selects the cell.
     pub(crate) fn matches(&self, word: &str) -> bool {
         word == if self.expect.finds.is_empty() { "holds" } else { "breaks" }

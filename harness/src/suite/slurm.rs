@@ -15,7 +15,7 @@ use super::manifest::Cell;
 use super::worker::Worker;
 use crate::Failure;
 use crate::child::{GRACE, PROGRAM};
-use crate::interrupt::Urgency;
+use crate::interrupt::InterruptLevel;
 
 /// The largest array that Slurm's default `MaxArraySize` allows.
 const ARRAY_MAX: usize = 1000;
@@ -89,8 +89,8 @@ fn sbatch(
 fn wait(worker: &Worker<'_>, name: &str) -> Result<(), Failure> {
     let (mut signalled, mut answered) = (BTreeSet::new(), Instant::now());
     loop {
-        let urgency = worker.urgency();
-        if urgency != Urgency::None {
+        let level = worker.level();
+        if level != InterruptLevel::None {
             // A failed cancellation is repeated in the next round.
             let _ = output(Command::new("scancel").args(["--state=PENDING", "--name", name]));
         }
@@ -108,13 +108,16 @@ fn wait(worker: &Worker<'_>, name: &str) -> Result<(), Failure> {
                     // A plain scancel would also kill the lab, before the run has healed it.
                     let signal =
                         || output(Command::new("scancel").args(["--batch", "--signal=TERM", job]));
-                    let key = (job.to_owned(), urgency);
-                    if urgency != Urgency::None && !signalled.contains(&key) && signal().is_ok() {
+                    let key = (job.to_owned(), level);
+                    if level != InterruptLevel::None
+                        && !signalled.contains(&key)
+                        && signal().is_ok()
+                    {
                         signalled.insert(key);
                     }
                 }
             }
-            Err(error) if urgency != Urgency::None || answered.elapsed() > OUTAGE_MAX => {
+            Err(error) if level != InterruptLevel::None || answered.elapsed() > OUTAGE_MAX => {
                 return Err(error);
             }
             Err(_) => {}

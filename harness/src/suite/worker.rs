@@ -15,7 +15,7 @@ use super::attempt::{Attempt, summarize};
 use super::dir::{SuiteDir, try_lock, write_json};
 use super::manifest::{Cell, expand_variables};
 use crate::child::{self, Exit, GRACE};
-use crate::interrupt::{Interrupt, Urgency};
+use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::run_dir::{RunDir, io_failure};
 use crate::{Failure, exit};
 
@@ -105,7 +105,7 @@ impl Worker<'_> {
     }
 
     fn spawn(&self, cell: &Cell, args: &[String], run_dir: &Path) -> Result<Exit, Failure> {
-        child::run(args, &run_dir.with_extension("log"), cell.timeout, || self.urgency())
+        child::run(args, &run_dir.with_extension("log"), cell.timeout, || self.level())
             .map_err(io_failure("start deposed for", run_dir))
     }
 
@@ -128,7 +128,7 @@ impl Worker<'_> {
         };
         // The history of a run that was killed may still show a violation.
         if run.is_some_and(|run| run.history().exists()) && summarize(run_dir).is_none() {
-            if self.urgency() != Urgency::None {
+            if self.level() != InterruptLevel::None {
                 return Ok(());
             }
             self.spawn(cell, &["check".into(), run_dir.display().to_string()], run_dir)?;
@@ -163,7 +163,7 @@ impl Worker<'_> {
         &self,
         poll: impl Fn() -> Result<Option<T>, Failure>,
     ) -> Result<Option<T>, Failure> {
-        while self.urgency() == Urgency::None {
+        while self.level() == InterruptLevel::None {
             if let Some(value) = poll()? {
                 return Ok(Some(value));
             }
@@ -174,25 +174,25 @@ impl Worker<'_> {
 
     /// Whether the suite is still going, and an attempt at the cell fits into the time budget.
     pub(super) fn may_start(&self, cell: &Cell) -> bool {
-        self.urgency() == Urgency::None && self.has_time_for(cell.estimate())
+        self.level() == InterruptLevel::None && self.has_time_for(cell.estimate())
     }
 
     pub(crate) fn has_time_for(&self, duration: Duration) -> bool {
         self.settings.deadline.is_none_or(|deadline| Utc::now() + duration < deadline)
     }
 
-    /// The urgency of stopping, because of a signal, the time budget or the disk.
-    pub(super) fn urgency(&self) -> Urgency {
+    /// The level at which to stop, because of a signal, the time budget or the disk.
+    pub(super) fn level(&self) -> InterruptLevel {
         let disk = nix::sys::statvfs::statvfs(&self.dir.path);
         let free = disk
             .map_or(u64::MAX, |disk| disk.blocks_available().saturating_mul(disk.fragment_size()));
         if free < self.settings.min_free_bytes && self.interrupt.by().is_none() {
             self.interrupt.raise("a nearly full disk (see `deposed prune` and --min-free)");
         }
-        self.interrupt.urgency().max(if self.has_time_for(Duration::ZERO) {
-            Urgency::None
+        self.interrupt.level().max(if self.has_time_for(Duration::ZERO) {
+            InterruptLevel::None
         } else {
-            Urgency::Stop
+            InterruptLevel::Stop
         })
     }
 }

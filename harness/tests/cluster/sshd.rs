@@ -139,7 +139,7 @@ pub(crate) fn install() {
             Requirement::new("ping", "iputils-ping"),
             Requirement::new("ps", "procps"),
         ];
-        packages::ensure(&needed, Install::Yes, None, &mut |line| println!("{line}")).unwrap();
+        packages::ensure(&needed, Install::Yes, &mut |line| println!("{line}")).unwrap();
         std::fs::create_dir_all("/run/sshd").unwrap();
     });
 }

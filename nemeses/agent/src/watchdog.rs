@@ -63,7 +63,7 @@ pub fn run_watchdog(state: &StateDir) -> Result<()> {
 /// Expires the lease and undoes everything in the journal.
 ///
 /// # Errors
-/// With the first undo that failed. A running watchdog keeps retrying it.
+/// Returns the error of the first undo that failed. A running watchdog keeps retrying it.
 pub fn heal(state: &StateDir) -> Result<()> {
     let journal = Journal::lock(state)?;
     Lease::new(state).end()?;

@@ -20,7 +20,8 @@ use super::per_thread::{PerThread, Script};
 
 const CLIENTS: WorkloadOption = option("clients-per-key", 5, 2, "Clients that contend for a lock");
 const OPS_PER_KEY: WorkloadOption = ops_per_key(400);
-const WRITES: WorkloadOption = option("writes-per-hold", 5, 1, "Most writes before a release");
+const WRITES: WorkloadOption =
+    option("writes-per-hold", 5, 1, "Maximum number of writes before a release");
 const SUSPEND_ONE_IN: WorkloadOption =
     option("suspend-one-in", 6, 0, "One in this many holders is suspended; 0 suspends none");
 const SUSPEND_MS: WorkloadOption =

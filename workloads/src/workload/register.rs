@@ -21,7 +21,8 @@ use super::definition::Property::{Keyed, RetiresKeys};
 use super::definition::{Definition, key_and_payload, numbered_keys, ops_per_key, option, read};
 use super::final_reads::{track_key, with_final_reads};
 
-const WRITERS: WorkloadOption = option("clients-per-key", 5, 1, "Most writers that share a key");
+const WRITERS: WorkloadOption =
+    option("clients-per-key", 5, 1, "Maximum number of writers that share a key");
 const OPS_PER_KEY: WorkloadOption = ops_per_key(150);
 const READERS: WorkloadOption = option("readers-per-node", 1, 0, "Read-only clients on each node");
 const VALUES: WorkloadOption =

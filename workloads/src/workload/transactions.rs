@@ -20,9 +20,10 @@ const KEYS: WorkloadOption = WorkloadOption {
 };
 const WRITES_PER_KEY: WorkloadOption =
     option("writes-per-key", 8, 1, "Writes after which a key is retired");
-const LENGTH: WorkloadOption = option("txn-length", 4, 1, "Most steps in a transaction");
+const LENGTH: WorkloadOption =
+    option("txn-length", 4, 1, "Maximum number of steps in a transaction");
 const KEYS_PER_TXN: WorkloadOption =
-    option("keys-per-txn", 4, 1, "Most distinct keys in a transaction");
+    option("keys-per-txn", 4, 1, "Maximum number of distinct keys in a transaction");
 const READS: WorkloadOption = read_percent(50);
 
 pub(super) const LIST_APPEND: Definition = Definition {

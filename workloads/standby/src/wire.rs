@@ -372,7 +372,7 @@ impl Link {
 
 /// A message as a line.
 pub(crate) fn line(message: &impl Serialize) -> Vec<u8> {
-    let mut bytes = serde_json::to_vec(message).expect("messages have text for keys");
+    let mut bytes = serde_json::to_vec(message).expect("all map keys are strings");
     bytes.push(b'\n');
     bytes
 }

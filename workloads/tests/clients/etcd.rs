@@ -37,7 +37,7 @@ fn shell(script: &str) {
 impl Etcd {
     async fn start() -> Self {
         let needed = PACKAGES.map(|(program, package)| Requirement::new(program, package));
-        ensure(&needed, Install::Yes, None, &mut |_| {}).unwrap();
+        ensure(&needed, Install::Yes, &mut |_| {}).unwrap();
         let (dir, [port, peer]) = (tempfile::tempdir().unwrap(), free_ports());
         shell(&format!("cd {}{CERTIFICATES}", dir.path().display()));
         let arguments = format!(

@@ -68,15 +68,15 @@ impl Remote for LocalRemote {
             .expect("sh is here");
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let talk = (stdin.expect("piped"), BufReader::new(stdout.expect("piped")));
-        Ok(Box::new(LocalTalk(Mutex::new(talk))))
+        Ok(Box::new(LocalChannel(Mutex::new(talk))))
     }
 }
 
-/// A program of this machine, spoken to.
-struct LocalTalk(Mutex<(ChildStdin, BufReader<ChildStdout>)>);
+/// A line channel to a local child process.
+struct LocalChannel(Mutex<(ChildStdin, BufReader<ChildStdout>)>);
 
 #[async_trait]
-impl LineChannel for LocalTalk {
+impl LineChannel for LocalChannel {
     async fn ask(&self, line: &str, deadline: Duration) -> Result<String, RemoteError> {
         let lost = |reason: String| RemoteError::Lost {
             node: "here".into(),

@@ -193,7 +193,7 @@ pub enum LogEvent<'a> {
         at: Option<Stamp>,
     },
     /// `led`: a period in which a node considered itself the leader.
-    Led {
+    LeaderPeriod {
         /// The node.
         node: &'a str,
         /// The node's epoch.
@@ -442,7 +442,7 @@ impl<'h> LogEvent<'h> {
                 if *revoked { "revoked" } else { "expired" },
                 pairs.with("resource", *resource).with("token", *token).with_stamp(*at),
             ),
-            Self::Led { node, epoch, from_ns, to_ns, error_ns } => (
+            Self::LeaderPeriod { node, epoch, from_ns, to_ns, error_ns } => (
                 "led",
                 pairs
                     .with("node", *node)
@@ -495,7 +495,7 @@ impl<'h> LogEvent<'h> {
                 revoked: f == "revoked",
                 at: fields.stamp(),
             },
-            "led" => Self::Led {
+            "led" => Self::LeaderPeriod {
                 node: fields.text("node")?,
                 epoch: fields.int("epoch")?,
                 from_ns: fields.natural("from_ns")?,
@@ -551,7 +551,7 @@ mod tests {
             LogEvent::Granted { resource: "volume", token: 33, at },
             LogEvent::Ended { resource: "volume", token: 33, revoked: false, at },
             LogEvent::Ended { resource: "volume", token: 33, revoked: true, at: None },
-            LogEvent::Led { node: "n1", epoch: 5, from_ns: 0, to_ns: 40, error_ns: 2 },
+            LogEvent::LeaderPeriod { node: "n1", epoch: 5, from_ns: 0, to_ns: 40, error_ns: 2 },
         ]
     }
 

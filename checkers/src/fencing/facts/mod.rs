@@ -143,7 +143,7 @@ pub(super) struct Ended {
 
 /// A period in which a node considered itself the leader.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Led {
+pub(super) struct LeaderPeriod {
     pub(super) position: u32,
     pub(super) node: u32,
     pub(super) epoch: i64,
@@ -198,7 +198,7 @@ pub(super) struct Facts<'h> {
     pub(super) snapshots: Vec<Snapshot>,
     pub(super) granted: Vec<ServiceEntry>,
     pub(super) ended: Vec<Ended>,
-    pub(super) led: Vec<Led>,
+    pub(super) led: Vec<LeaderPeriod>,
     /// Indexed by write id.
     pub(super) write_states: Vec<WriteState>,
     /// The invocation and `info` event of each indeterminate operation, by process. Only imported

@@ -10,7 +10,7 @@ use indexmap::IndexSet;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 use super::{
-    Acquire, Ended, Facts, Led, LogEntry, NONE, Read, Release, Renewal, SeenIds, Server,
+    Acquire, Ended, Facts, LeaderPeriod, LogEntry, NONE, Read, Release, Renewal, SeenIds, Server,
     ServiceEntry, Snapshot, Span, Write, WriteState,
 };
 use crate::budget::ReservedVec;
@@ -222,9 +222,16 @@ impl<'h> Reader<'h, '_> {
                 let logged_entry = ServiceEntry { position, resource, token, at };
                 self.facts.ended.push(Ended { logged_entry, revoked });
             }
-            LogEvent::Led { node, epoch, from_ns, to_ns, error_ns } => {
+            LogEvent::LeaderPeriod { node, epoch, from_ns, to_ns, error_ns } => {
                 let node = self.nodes.number(node);
-                self.facts.led.push(Led { position, node, epoch, from_ns, to_ns, error_ns });
+                self.facts.led.push(LeaderPeriod {
+                    position,
+                    node,
+                    epoch,
+                    from_ns,
+                    to_ns,
+                    error_ns,
+                });
             }
         }
     }

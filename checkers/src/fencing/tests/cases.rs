@@ -75,7 +75,7 @@ fn a_refused_stale_write_is_fine_and_measured() {
 }
 
 #[test]
-fn an_accepted_stale_write_goes_back_in_tokens() {
+fn an_accepted_stale_write_is_a_token_regression() {
     let analysis = bad(
         taken_over().write(1, (15, 17), 33, "a", OK).line(17, 2, 33, "a", true),
         &["stale-token-accepted", "token-regression"],
@@ -391,7 +391,7 @@ fn two_leaders_at_once_are_measured_by_what_they_served() {
 
 #[test]
 fn logged_leader_terms_may_not_overlap() {
-    let led = |node, epoch, from: u64, to: u64, error: u64| LogEvent::Led {
+    let led = |node, epoch, from: u64, to: u64, error: u64| LogEvent::LeaderPeriod {
         node,
         epoch,
         from_ns: from * MS,

@@ -80,7 +80,7 @@ struct Resource<'h> {
 type Accept<'h> = (i64, Option<&'h str>, Option<u64>, u64, bool);
 
 /// Node, epoch, and from and to when it certainly led.
-type Led<'h> = (&'h str, i64, u64, u64);
+type LeaderPeriod<'h> = (&'h str, i64, u64, u64);
 
 /// Counts by anomaly name and whether it is a violation.
 type Counts = BTreeMap<(&'static str, bool), u64>;
@@ -109,7 +109,7 @@ fn one_leader(guarantees: &Guarantees) -> bool {
     mutex || fencing || lease != Some(false) || linearizable_reads || durability
 }
 
-fn split(history: &History) -> (BTreeMap<&str, Resource<'_>>, Vec<Led<'_>>) {
+fn split(history: &History) -> (BTreeMap<&str, Resource<'_>>, Vec<LeaderPeriod<'_>>) {
     let mut resources: BTreeMap<&str, Resource<'_>> = BTreeMap::new();
     let final_phase = history.ops().find(|op| op.f() == "final-phase").map(|op| op.position());
     let empty = || Resource { final_phase, ..Resource::default() };
@@ -150,7 +150,7 @@ fn split(history: &History) -> (BTreeMap<&str, Resource<'_>>, Vec<Led<'_>>) {
                 let ended = (token, revoked, at);
                 resources.entry(resource).or_insert_with(empty).ended.push(ended);
             }
-            Some(LogEvent::Led { node, epoch, from_ns, to_ns, error_ns }) => {
+            Some(LogEvent::LeaderPeriod { node, epoch, from_ns, to_ns, error_ns }) => {
                 led.push((node, epoch, from_ns + error_ns, to_ns.saturating_sub(error_ns)));
             }
             Some(LogEvent::FinalPhase) | None => {}
@@ -325,7 +325,7 @@ impl<'h> Resource<'h> {
         lock: &Self,
         guarantees: &Guarantees,
         lost: &BTreeMap<u32, (u32, u32)>,
-        led: &[Led<'_>],
+        led: &[LeaderPeriod<'_>],
     ) -> Option<Vec<(&'static str, usize)>> {
         let eps = guarantees.clock_error_ms * MS;
         let accepts = self.accepts();
@@ -514,7 +514,7 @@ impl<'h> Resource<'h> {
         used.collect()
     }
 
-    fn unissued(&self, accepts: &[Accept<'_>], led: &[Led<'_>]) -> usize {
+    fn unissued(&self, accepts: &[Accept<'_>], led: &[LeaderPeriod<'_>]) -> usize {
         if !self.is_lock() {
             return 0;
         }

@@ -172,7 +172,7 @@ impl Generator {
             3 => LogEvent::Ended { resource, token, revoked: self.chance(2), at },
             _ => {
                 let from_ns = self.below(end + 1) * MS;
-                LogEvent::Led {
+                LogEvent::LeaderPeriod {
                     node: self.pick(&NODES),
                     epoch: token,
                     from_ns,

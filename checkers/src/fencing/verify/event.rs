@@ -118,7 +118,7 @@ pub(super) fn event(history: &History, position: u32) -> Option<Event<'_>> {
             | LogEvent::Granted { resource, .. }
             | LogEvent::Ended { resource, .. },
         ) => Some(*resource),
-        Some(LogEvent::Led { .. } | LogEvent::FinalPhase) => None,
+        Some(LogEvent::LeaderPeriod { .. } | LogEvent::FinalPhase) => None,
         None => op.pair().and_then(|(resource, _)| resource.as_str()),
     };
     let f = op.f();

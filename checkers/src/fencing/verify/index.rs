@@ -67,7 +67,7 @@ impl<'h> Verifier<'h> {
     }
 
     fn index(&mut self, event: &Event<'h>) {
-        if let Some(LogEvent::Led { epoch, .. }) = event.log {
+        if let Some(LogEvent::LeaderPeriod { epoch, .. }) = event.log {
             self.led.insert(epoch);
         }
         let Some(name) = event.resource else { return };

@@ -277,7 +277,7 @@ impl<'h> Verifier<'h> {
     fn two_leaders(&self, first: &Event<'h>, second: &Event<'h>) -> Result<(), Rejection> {
         require(first.resource == second.resource, Rejection::DifferentResources)?;
         let term = |event: &Event<'h>| match event.log {
-            Some(LogEvent::Led { node, epoch, from_ns, to_ns, error_ns }) => {
+            Some(LogEvent::LeaderPeriod { node, epoch, from_ns, to_ns, error_ns }) => {
                 let (from, to) = (from_ns.saturating_add(error_ns), to_ns.saturating_sub(error_ns));
                 Some((node, epoch, from, to))
             }

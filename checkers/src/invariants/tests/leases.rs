@@ -83,7 +83,7 @@ fn leases_end_in_time() {
     let lease = || put(0, 100, "a", 1000).to_vec();
     let one = |from, to, present| analyze(vec![lease(), read(from, to, "a", present).to_vec()]);
     // It ends between 1000 and 1100, and may be late by 500.
-    assert_eq!(one(1590, 1650, true).verdict, Verdict::Valid);
+    assert_eq!(one(1590, 1650, true).verdict, Verdict::Unknown, "it may never expire");
     assert_eq!(one(1110, 1650, false).verdict, Verdict::Valid);
     assert_eq!(one(900, 995, false).verdict, Verdict::Unknown, "nobody looked afterwards");
     let late = one(1610, 1650, true);
@@ -184,7 +184,9 @@ fn definition(calls: &[Call], faults: &[Fault]) -> (BTreeSet<(String, &'static s
         }
         let ends = || ends.iter().copied();
         for read in of_key().filter(|call| call.lease.is_none() && call.kind == OpType::Ok) {
-            looked_at += u64::from(ends().all(|end| end.is_some_and(|end| read.from > end)));
+            let tolerance = if read.present { late_max } else { 0 };
+            looked_at +=
+                u64::from(ends().all(|end| end.is_some_and(|end| read.from > end + tolerance)));
         }
         let explains = |read: &&Call, end: Option<u64>| match read.present {
             true => end.is_none_or(|end| read.from <= end + late_max),

@@ -161,7 +161,7 @@ fn a_queue_that_loses_an_element_is_caught_unless_a_crash_may_have_taken_it() {
     let analysis = check(&TotalQueue::default(), &lost);
     assert_eq!(analysis.verdict, Verdict::Unknown);
     let reason = &analysis.undecided[0].reason;
-    assert!(reason.starts_with("1 acknowledged element never came out"), "{reason}");
+    assert!(reason.starts_with("1 acknowledged element never dequeued"), "{reason}");
     let lost = [lost, call(1, "dequeue", OK, Value::Nil, Value::Nil).to_vec()].concat();
     assert_eq!(names(&check(&TotalQueue::default(), &lost)), ["lost-element"]);
 
@@ -362,7 +362,7 @@ fn malformed_operations_leave_later_anomalies_undecided() {
     let (take, drain) =
         (call("dequeue", Value::Nil, 1.into()), call("drain", Value::Nil, 5.into()));
     assert_eq!(analyze(&TotalQueue::default(), &[put(1), drain.clone()]).0, Verdict::Unknown);
-    let kept = "the other 1 acknowledged elements came out, and nothing that was not put in";
+    let kept = "the other 1 acknowledged elements were dequeued, and nothing that was not enqueued";
     assert_eq!(
         known(&TotalQueue::default(), &[put(1), put(2), take, drain]),
         ((0, 7), Some(kept.into()))
@@ -375,7 +375,7 @@ fn a_history_in_which_anything_succeeded_is_not_vacuous() {
     let nil = || Value::Nil;
     let lease = || Value::List(vec!["k".into(), Value::Nil]);
     let unread = "no element was both acknowledged and read afterwards";
-    let unended = "no key was read after the end of its lease";
+    let unended = "no key was seen to expire after the end of its lease";
     let set: &dyn Checker = &SetFull::default();
     let cases = [
         (set, "add", 1.into(), 1.into(), Some(unread)),

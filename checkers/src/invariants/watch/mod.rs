@@ -9,7 +9,7 @@ mod operations;
 mod tests;
 mod verify;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_history::History;
 
@@ -51,13 +51,25 @@ impl Checker for Watch {
             undecided.push(Undecided::untested(history, "no watch delivered an event"));
         }
         let writes: usize = keys.values().map(|ops| ops.writes.len()).sum();
-        let summary = format!("{events} events delivered for {writes} writes");
+        let mut summary = format!("{events} events delivered for {writes} writes");
+        let compacted: usize = keys.values().map(undelivered_writes).sum();
+        if compacted > 0 && anomalies.is_empty() && undecided.is_empty() {
+            summary += &format!("; {compacted} undelivered writes are excused by compaction");
+        }
         Analysis::from_findings(self.name(), summary, anomalies, undecided).verified(
             history,
             budget,
             |anomaly| anomaly.key.as_ref().is_some_and(|key| verify::proves(&keys[key], anomaly)),
         )
     }
+}
+
+/// Counts the acknowledged writes that no watcher received.
+fn undelivered_writes(ops: &KeyHistory) -> usize {
+    let events = ops.batches.iter().flat_map(|batch| &batch.events);
+    let delivered: BTreeSet<i64> = events.map(|&(_, value)| value).collect();
+    let acknowledged = ops.writes.iter().filter(|(_, write)| write.acknowledged.is_some());
+    acknowledged.filter(|(value, _)| !delivered.contains(value)).count()
 }
 
 /// The reason why the check of a key ended early.

@@ -115,8 +115,8 @@ impl Reductions for FifoQueue {
     /// Values that are never dequeued are interchangeable, so they all become nil.
     fn canonical(&self, op: &QueueOp, kept: &[&QueueOp]) -> Option<QueueOp> {
         let QueueOp::Enqueue(v) = op else { return None };
-        let came_out = kept.iter().any(|k| matches!(k, QueueOp::Dequeue(u) if u == v));
-        (!came_out).then_some(QueueOp::Enqueue(Value::Nil))
+        let is_dequeued = kept.iter().any(|k| matches!(k, QueueOp::Dequeue(u) if u == v));
+        (!is_dequeued).then_some(QueueOp::Enqueue(Value::Nil))
     }
 
     fn unknown_state(&self) -> Option<QueueState> {

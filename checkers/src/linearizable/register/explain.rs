@@ -44,7 +44,7 @@ pub(crate) fn from_proof(
         let (from, to) = (label(step.from), label(step.to));
         let because = match step.kind {
             EdgeKind::RealTime => format!("{from} had returned before {to} was invoked"),
-            EdgeKind::WriteRead => format!("{to} saw what {from}, and nobody else, wrote"),
+            EdgeKind::WriteRead => format!("{to} read a value that only {from} wrote"),
             EdgeKind::ReadWrite => reason_to_precede(&proof.conclusion, &from, &to, &value),
             _ => "of their values".to_owned(),
         };
@@ -133,8 +133,8 @@ fn reason_to_precede(
             other = value(other),
         ),
         Conclusion::Reappeared { value: v, other, .. } => format!(
-            "{v} was current before {other} and, written only once, never again after it, so \
-             {from_label}, which saw {v}, precedes what replaced it",
+            "{v} was written only once, before {other}, so {from_label}, which read {v}, must \
+             precede the write that replaced it",
             v = value(v),
             other = value(other),
         ),

@@ -7,7 +7,7 @@
 //! non-linearizable prefix.
 
 use super::automaton::RegisterAutomaton;
-use super::layer::Layer;
+use super::layer::{Classes, Configuration, Layer};
 use super::{CompactOp, F};
 use crate::Budget;
 use crate::budget::ReservedVec;
@@ -34,27 +34,6 @@ pub(crate) fn frontier(
         129..=512 => Frontier::<8>::new(register, entries, &timeline, limits).run(),
         slots => SearchResult::gave_up(GaveUp::TooManyPending(slots)),
     }
-}
-
-/// A node of the search: the register's value and the status of the pending operations.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Configuration<const N: usize> {
-    pub(super) value: u32,
-    /// The pending operations that are already linearized.
-    pub(super) done: SlotSet<N>,
-    /// The pending definite writes that can be linearized unobserved.
-    pub(super) absorbed: SlotSet<N>,
-}
-
-/// The slots of pending operations, grouped by their role in dominance.
-#[derive(Clone, Copy)]
-pub(super) struct Classes<const N: usize> {
-    /// Definite cas operations. Comparable configurations must agree on them.
-    pub(super) cas: SlotSet<N>,
-    /// Reads and failed cas operations. Having linearized more of them is better.
-    pub(super) reads: SlotSet<N>,
-    /// Definite writes.
-    pub(super) writes: SlotSet<N>,
 }
 
 /// Per-value counts of operations not yet invoked.
@@ -358,7 +337,7 @@ impl<'a, const N: usize> Frontier<'a, N> {
         let twin = self.open[..at]
             .iter()
             .any(|other| self.same(*other, entry) && !from.done.has(self.slot(*other)));
-        if twin || value != from.value && self.strands(from, entry) {
+        if twin || value != from.value && self.loses_required_state(from, entry) {
             return None;
         }
         let mut to = Configuration { value, ..*from };
@@ -390,7 +369,7 @@ impl<'a, const N: usize> Frontier<'a, N> {
     }
 
     /// Whether `entry` irreversibly overwrites a value that a definite operation still requires.
-    fn strands(&self, from: &Configuration<N>, entry: u32) -> bool {
+    fn loses_required_state(&self, from: &Configuration<N>, entry: u32) -> bool {
         let value = from.value;
         let needed = self.future.observers[value as usize] > 0
             || self.undone(from).any(|other| {

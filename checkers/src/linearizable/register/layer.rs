@@ -1,10 +1,30 @@
 //! One layer of the breadth-first register search.
 
-use super::frontier::{Classes, Configuration};
 use crate::budget::ReservedVec;
 use crate::linearizable::search::slot_set::SlotSet;
 use crate::linearizable::search::visited::{Head, Lists, Visited};
 use crate::{Budget, Exhausted};
+
+/// A node of the search: the register's value and the status of the pending operations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Configuration<const N: usize> {
+    pub(super) value: u32,
+    /// The pending operations that are already linearized.
+    pub(super) done: SlotSet<N>,
+    /// The pending definite writes that can be linearized unobserved.
+    pub(super) absorbed: SlotSet<N>,
+}
+
+/// The slots of pending operations, grouped by their role in dominance.
+#[derive(Clone, Copy)]
+pub(super) struct Classes<const N: usize> {
+    /// Definite cas operations. Comparable configurations must agree on them.
+    pub(super) cas: SlotSet<N>,
+    /// Reads and failed cas operations. Having linearized more of them is better.
+    pub(super) reads: SlotSet<N>,
+    /// Definite writes.
+    pub(super) writes: SlotSet<N>,
+}
 
 /// The undominated configurations after a return.
 pub(super) struct Layer<const N: usize> {

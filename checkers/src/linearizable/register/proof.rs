@@ -61,7 +61,7 @@ pub(crate) fn prove(register: &Compact, violation: &Violation, budget: &Budget) 
     let mut values = Values::assign(register, budget).ok()??;
     values.link(register);
     let mut prover = Prover { register, values, kept: BTreeMap::new(), steps: Vec::new() };
-    let (name, conclusion) = prover.argue(violation)?;
+    let (name, conclusion) = prover.justify(violation)?;
     prover.close();
     let Prover { kept, steps, .. } = prover;
     // Ordering constraints prove a violation only if they form a cycle.
@@ -104,7 +104,7 @@ struct Member {
 const INITIAL: Member = Member { call: NONE, block: 0, inv: 0, ret: 0 };
 
 impl Prover<'_> {
-    fn argue(&mut self, violation: &Violation) -> Option<(&'static str, Conclusion)> {
+    fn justify(&mut self, violation: &Violation) -> Option<(&'static str, Conclusion)> {
         Some(match *violation {
             Violation::Unwritten { observer } => {
                 self.keep(observer);

@@ -305,7 +305,8 @@ impl<'a, const N: usize> Search<'a, N> {
         if state == next {
             return !optional;
         }
-        !(self.remaining.strands(entry, state) || optional && self.remaining.is_useless(next))
+        !(self.remaining.loses_required_state(entry, state)
+            || optional && self.remaining.is_useless(next))
     }
 
     /// Whether `state` rules out a pending or upcoming read (R3b).

@@ -124,7 +124,7 @@ impl<'a> Remaining<'a> {
     }
 
     /// Whether `entry` leaves `state` irreversibly while a definite operation still requires it.
-    pub(super) fn strands(&self, entry: u32, state: u32) -> bool {
+    pub(super) fn loses_required_state(&self, entry: u32, state: u32) -> bool {
         let Some(&Counts { needed, reachable, .. }) = self.states.get(state as usize) else {
             return false;
         };

@@ -58,8 +58,8 @@ fn a_stale_read_has_a_three_operation_witness() {
          Let T3 = process 2 read 1 (ops 6 to 7).\n\
          Then T1 comes before T2, because T1 had returned before T2 was invoked.\n\
          Then T2 comes before T3, because T2 had returned before T3 was invoked.\n\
-         Then T3 comes before T2, because 1 was current before 2 and, written only once, never \
-         again after it, so T3, which saw 1, precedes what replaced it.\n\
+         Then T3 comes before T2, because 1 was written only once, before 2, so T3, which read 1, \
+         must precede the write that replaced it.\n\
          Each comes before the other: a contradiction."
     );
     assert_eq!(analysis.anomalies[0].witness, [0, 2, 6]);

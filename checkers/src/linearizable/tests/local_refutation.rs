@@ -78,8 +78,12 @@ fn append<O: Clone>(calls: &mut Vec<TestCall<O>>, ops: &[O]) {
 fn late_witness<S: Spec>(kind: ModelKind, spec: &S, violation: &[S::Op]) -> usize {
     let mut calls = executed(spec, &mut Random::new(1), 5, 400, 20);
     append(&mut calls, violation);
+    witness_size(kind, spec, &calls)
+}
+
+fn witness_size<S: Spec>(kind: ModelKind, spec: &S, calls: &[TestCall<S::Op>]) -> usize {
     let analysis =
-        Linearizable::new(kind).check(&history(spec, &calls), &super::small_budget(60_000));
+        Linearizable::new(kind).check(&history(spec, calls), &super::small_budget(60_000));
     assert_eq!(analysis.verdict, Verdict::Invalid, "{analysis:#?}");
     analysis.anomalies[0].witness.len()
 }
@@ -92,6 +96,13 @@ fn late_register_violations_have_small_witnesses() {
     let witness = |ops: &[TestOp]| late_witness(ModelKind::CasRegister, &spec, ops);
     assert_eq!(witness(&[Write(seven), Write(one), Read(seven)]), 2);
     assert_eq!(witness(&[Write(seven), Cas(seven, one), Cas(seven, one)]), 2);
+
+    // An indeterminate write of 7 can explain only one of two reads.
+    let mut calls = executed(&spec, &mut Random::new(1), 5, 400, 20);
+    append(&mut calls, &[Read(one), Write(seven), Read(seven), Write(one), Read(seven)]);
+    let write = calls.len() - 4;
+    (calls[write].process, calls[write].end) = (99_998, End::Info);
+    assert_eq!(witness_size(ModelKind::CasRegister, &spec, &calls), 4);
 }
 
 #[test]
@@ -106,6 +117,8 @@ fn late_queue_violations_have_small_witnesses() {
     let spec = QueueSpec { unique: false, narrow: true };
     let twice = [reordered.clone(), reordered].concat();
     assert_eq!(late_witness(ModelKind::FifoQueue, &spec, &twice), 4);
+    let repeated = [[-1, -1, -2].map(Enqueue), [-1, -2, -1].map(|v| Dequeue(Some(v)))].concat();
+    assert_eq!(late_witness(ModelKind::FifoQueue, &spec, &repeated), 6);
 }
 
 /// Rule W15 must not apply when an indeterminate dequeue may have removed a kept value.

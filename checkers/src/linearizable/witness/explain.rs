@@ -202,7 +202,7 @@ pub(crate) fn from_refutation<M: Reductions>(
             [] => String::new(),
             others => {
                 let others: Vec<String> = others.iter().map(|&at| Label(at).to_string()).collect();
-                format!(", nor right after {}", others.join(" or "))
+                format!("; it is also impossible directly after {}", others.join(" or "))
             }
         };
         sentences.push(format!("{after} {why}{whatever}."));

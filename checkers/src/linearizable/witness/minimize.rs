@@ -75,6 +75,31 @@ pub(crate) fn minimize_window(
     Minimizer::new(automaton, budget).shrink(window, entries)
 }
 
+/// Shrinks a window again, this time from the initial state. An unknown state needs a read to pin
+/// it down, and with it every indeterminate write that this read could have seen. Returns `None`
+/// if the window's definite operations prove nothing once all earlier ones are optional.
+pub(crate) fn minimize_from_start(
+    automaton: &mut dyn Automaton,
+    entries: &[Entry],
+    window: &Draft,
+    budget: &Budget,
+) -> Option<Draft> {
+    let mut minimizer = Minimizer::new(automaton, budget);
+    let mut draft = minimizer.prefix(&Draft::whole(entries), window.until);
+    draft.kept.retain_mut(|kept| {
+        let found = window.kept.binary_search_by_key(&kept.of, |other| other.of);
+        if found.is_ok_and(|at| !window.kept[at].entry.is_optional()) {
+            return true;
+        }
+        let is_read = minimizer.is_read_only(kept);
+        kept.entry.kind = minimizer.automaton.relaxed(kept.entry.kind).unwrap_or(kept.entry.kind);
+        kept.entry.ret = NEVER;
+        !is_read
+    });
+    minimizer.drop_dispensable(&mut draft);
+    minimizer.is_illegal(&draft).then(|| minimizer.shrink(draft, entries))
+}
+
 struct Minimizer<'a> {
     automaton: &'a mut dyn Automaton,
     budget: &'a Budget,
@@ -328,14 +353,8 @@ impl<'a> Minimizer<'a> {
             .map(|kept| kept.entry.kind)
             .collect();
         let commutes = |one: &u32| changes.iter().all(|&other| self.automaton.commute(*one, other));
-        if !changes.iter().all(commutes) {
-            return;
-        }
-        for kept in &mut draft.kept {
-            let whole = entries[kept.of as usize];
-            if whole.inv == kept.entry.inv && whole.ret <= draft.until {
-                kept.entry.ret = whole.ret;
-            }
+        if changes.iter().all(commutes) {
+            draft.restore_returns(entries);
         }
     }
 

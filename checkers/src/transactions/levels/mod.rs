@@ -266,7 +266,7 @@ fn model(name: &str) -> Option<usize> {
     MODELS.iter().position(|(model, _)| *model == canonical)
 }
 
-fn friendly(model: usize) -> &'static str {
+fn display_name(model: usize) -> &'static str {
     let canonical = MODELS[model].0;
     ALIASES.iter().find(|(_, to)| *to == canonical).map_or(canonical, |(alias, _)| alias)
 }
@@ -408,7 +408,7 @@ pub fn boundary<'a>(anomalies: impl IntoIterator<Item = &'a str>) -> Boundary {
     for level in (0..MODELS.len()).filter(|level| out & 1 << level != 0) {
         let is_weakest = CONSEQUENCES.weaker[level] & out == 1 << level;
         let side = if is_weakest { &mut boundary.not } else { &mut boundary.also_not };
-        side.insert(friendly(level));
+        side.insert(display_name(level));
     }
     boundary
 }

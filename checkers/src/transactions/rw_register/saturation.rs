@@ -284,7 +284,7 @@ impl<'h> Inference<'_, 'h> {
     /// The proof for a cycle in the inferred order.
     fn cycle_proof(&self, cycle: &[(u32, Rel)]) -> Result<Proof<'h>, Stop> {
         let next = cycle.iter().cycle().skip(1).map(|&(to, _)| to);
-        Ok(self.argue(cycle, next)?.proof(self.visibility))
+        Ok(self.justify(cycle, next)?.proof(self.visibility))
     }
 
     /// The argument that the earlier writer of pair `at` was visible to its reader.
@@ -293,11 +293,11 @@ impl<'h> Inference<'_, 'h> {
         let round = self.rounds.partition_point(|&from| from <= at) - 1;
         let graph = self.of.graph(&self.ordered[..self.rounds[round]])?;
         let path = graph.path(before, reader, Rels::FLOW, self.of.budget)?.unwrap_or_default();
-        self.argue(&path, path.iter().skip(1).map(|&(node, _)| node).chain([reader]))
+        self.justify(&path, path.iter().skip(1).map(|&(node, _)| node).chain([reader]))
     }
 
     /// Justifies each edge of `path`, whose targets are given by `next`.
-    fn argue(
+    fn justify(
         &self,
         path: &[(u32, Rel)],
         next: impl Iterator<Item = u32>,

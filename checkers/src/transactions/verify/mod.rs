@@ -243,7 +243,7 @@ impl<'h> Raw<'h> {
                     "the values are not in the claimed order".into()
                 })?;
                 let without = self.shows_without(reader, key, second, first)?;
-                ensure(without, || "each read shows both in order".into())
+                ensure(without, || "no read contradicts the order of the two writes".into())
             }
         }
     }

@@ -104,7 +104,7 @@ impl<'h> Raw<'h> {
     ) -> Result<(u32, usize), Rejection> {
         let (mut txn, mut place) = from;
         for step in steps {
-            ensure(step.from == txn, || "a step does not lead on to the next".into())?;
+            ensure(step.from == txn, || "consecutive steps are not connected".into())?;
             place = match step.because {
                 EdgeReason::Process => {
                     self.verify_step(certificate, step)?;

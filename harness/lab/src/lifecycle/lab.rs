@@ -71,7 +71,7 @@ impl Lab {
         spec.check()?;
         let missing = missing(&lab_requirements());
         if !missing.is_empty() {
-            return Err(LabError::MissingTools { missing });
+            return Err(crate::packages::PackagesError::Missing { missing }.into());
         }
         let deadline = Instant::now() + BOOT_TIMEOUT;
         let directory = spec.directory.clone().unwrap_or_else(|| hub.private_directory());

@@ -80,7 +80,7 @@ impl Machine {
     ) -> Machine {
         let boot =
             Boot { root_device: disks.root().into(), data_device: disks.data().into(), ..boot };
-        let name = format!("deposed.lab-{}-{}", sweeper.name(), node_name(boot.index));
+        let name = sweeper.group_name(&node_name(boot.index));
         let group = cgroup::choose_path(&name).and_then(|dir| {
             // Register the cgroup first, so that a crash cannot leak it.
             sweeper.register(&Resource::Group(dir.clone()));

@@ -22,6 +22,8 @@ use crate::node::pid_namespace::PidNamespace;
 /// The first argument that makes the program run as the sweeper.
 pub(crate) const ARGUMENT: &str = "lab-sweeper";
 
+const GROUP_PREFIX: &str = "deposed.lab-";
+
 /// The timeout for the lab's processes to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -58,18 +60,18 @@ impl Sweeper {
         Ok(Sweeper { process, stdin })
     }
 
-    /// Returns an identifier that is unique among the labs on this host.
-    pub(crate) fn name(&self) -> String {
+    /// Returns the name of a node's cgroup, which identifies the sweeper that is to remove it.
+    pub(crate) fn group_name(&self, node: &str) -> String {
         let pid = self.process.id();
         let start = Process::of(pid as i32).map_or(0, |process| process.start);
-        format!("{pid}-{start}")
+        format!("{GROUP_PREFIX}{pid}-{start}-{node}")
     }
 
     pub(crate) fn register(&self, resource: &Resource) {
         let line = serde_json::to_string(resource).unwrap_or_default() + "\n";
         let mut stdin = self.stdin.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(stdin) = stdin.as_mut() {
-            // If the sweeper was killed, at worst an empty cgroup is left behind.
+            // If the sweeper was killed, the next lab's sweeper removes the cgroup.
             let _ = stdin.write_all(line.as_bytes());
         }
     }
@@ -96,6 +98,9 @@ pub(crate) fn main() -> ! {
             Err(_) => {}
         }
     }
+    if let Some(parent) = groups.first().and_then(|group| group.parent()) {
+        remove_abandoned(parent);
+    }
     let end = Instant::now() + EXIT_TIMEOUT;
     while Instant::now() < end {
         // Check processes first: once they are gone, no new cgroup can appear.
@@ -106,6 +111,20 @@ pub(crate) fn main() -> ! {
         std::thread::sleep(POLL_INTERVAL);
     }
     std::process::exit(1)
+}
+
+/// Removes the empty cgroups of labs whose sweeper was killed along with them.
+fn remove_abandoned(parent: &Path) {
+    let is_abandoned = |name: &str| {
+        let mut fields = name.strip_prefix(GROUP_PREFIX)?.split('-');
+        let (pid, start): (i32, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        Some(Process::of(pid).is_none_or(|sweeper| sweeper.start != start))
+    };
+    for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+        if is_abandoned(&entry.file_name().to_string_lossy()) == Some(true) {
+            let _ = cgroup::remove_tree(&entry.path());
+        }
+    }
 }
 
 /// Removes the lab's empty cgroups and returns whether none remains.

@@ -1,11 +1,10 @@
 //! The private network namespace that holds a lab's bridge and controller.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
 
 use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, setns, unshare};
+use nix::sched::{CloneFlags, unshare};
 
 use crate::error::LabError;
 
@@ -16,9 +15,7 @@ pub(crate) const PRIVATE_DIRECTORY: &str = "/run/deposed/private";
 ///
 /// The hub also has a mount namespace, for a temporary directory that vanishes with the process.
 #[derive(Debug)]
-pub struct Hub {
-    host_network: File,
-}
+pub struct Hub(());
 
 impl Hub {
     /// Moves this thread into new network and mount namespaces. Threads that already exist stay
@@ -27,8 +24,6 @@ impl Hub {
         if !nix::unistd::geteuid().is_root() {
             return Err(LabError::NotRoot);
         }
-        let host_network = File::open("/proc/thread-self/ns/net")
-            .map_err(|error| LabError::io("find the host's network namespace", error))?;
         fs::create_dir_all(PRIVATE_DIRECTORY)
             .map_err(|error| LabError::path("create", PRIVATE_DIRECTORY, error))?;
         isolate(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS)?;
@@ -38,19 +33,7 @@ impl Hub {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         mount(Some("deposed"), PRIVATE_DIRECTORY, Some("tmpfs"), flags, Some("mode=0700,size=64m"))
             .map_err(|error| LabError::path("mount a tmpfs at", PRIVATE_DIRECTORY, error))?;
-        Ok(Hub { host_network })
-    }
-
-    /// Runs `work` in a thread that is back in the host's network.
-    pub fn on_host<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, LabError> {
-        thread::scope(|scope| {
-            let thread = scope.spawn(|| {
-                setns(&self.host_network, CloneFlags::CLONE_NEWNET)
-                    .map_err(|error| LabError::io("return to the host's network", error))?;
-                Ok(work())
-            });
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        })
+        Ok(Hub(()))
     }
 
     /// A directory that only this process and its children see, and that ends with it.

@@ -6,6 +6,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::night::{CellResult, Night, RunSummary, Status};
 use super::triage::{Finding, Sighting, State, Triage};
+use crate::summary::glossary;
 
 /// The number of nights in a grid. Findings take all nights into account.
 const NIGHTS_SHOWN: usize = 30;
@@ -125,7 +126,7 @@ fn finding_row(finding: &Finding<'_>) -> Markup {
             td.state { span.badge.(colour.as_str()) { (finding.state.as_str()) } }
             td {
                 a href=[href(cell)] { b { (finding.anomaly) } " in " (cell.subject) } " " small { (night.suite) }
-                @if let Some(run) = cell.runs.last() { br; small { (run.reason) } }
+                @if let Some(entry) = glossary::anomaly(finding.anomaly) { br; small { (entry.meaning) } }
                 @if let Some(issue) = finding.known_issue {
                     @let is_web = ["https://", "http://"].iter().any(|scheme| issue.link.starts_with(scheme));
                     br; "Known issue " a href=[is_web.then_some(&issue.link)] { (issue.link) } ": " (issue.reason)

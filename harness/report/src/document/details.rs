@@ -5,7 +5,7 @@ use deposed_checkers::Verdict;
 use deposed_history::Episode;
 
 use super::model::{Block, Style, Text};
-use crate::input::{Check, Interest};
+use crate::input::{Check, ExcerptReason};
 use crate::plot::{clock, performance::Performance};
 use crate::summary::{Report, glossary, settings};
 use crate::text::{self, count, fault, sentence};
@@ -115,7 +115,7 @@ fn logs(report: &Report<'_>) -> Vec<Block> {
         .flat_map(|log| log.lines.iter().enumerate().map(move |(i, line)| (i, log, line)))
         .collect();
     // Crashes take precedence, and the files share the remaining room.
-    lines.sort_by_key(|(i, log, _)| (log.interest == Interest::Near, *i));
+    lines.sort_by_key(|(i, log, _)| (log.interest == ExcerptReason::Near, *i));
     lines.truncate(LOG_LINES_MAX);
     lines.sort_by_key(|(_, log, line)| (line.wall_ns, &log.file, line.number));
     let lines = lines.into_iter().map(|(_, log, line)| {

@@ -29,7 +29,11 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
     };
     if let Some(finding) = report.main_finding().filter(|finding| !finding.is_loss()) {
         let detail = format!("in {}", counted(report.counts.total.total(), "operation"));
-        add(finding.name, count(finding.count), detail, true);
+        let value = match finding.counts_keys() {
+            true => counted(finding.count, "key"),
+            false => count(finding.count),
+        };
+        add(finding.name, value, detail, true);
         if let Some(lengths) = finding.analysis.figures.measures.get(finding.name)
             && metrics.dual_leader_ns == 0
         {
@@ -57,8 +61,7 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
         );
     }
     if let Some(availability) = metrics.availability {
-        let detail = format!("of {} under load", duration(report.timeline.load_end));
-        add("Write availability", percent(availability), detail, false);
+        add("Write availability", percent(availability), "of seconds had a write".into(), false);
     }
     if let Some((median, p99)) = metrics.latency_p50_ns.zip(metrics.latency_p99_ns) {
         add("Median latency", duration(median), format!("p99 {}", duration(p99)), false);

@@ -45,14 +45,18 @@ impl Finding<'_> {
         matches!(self.name, "lost-acked-write" | "lost-element")
     }
 
+    /// Returns whether the checker stops at the first violation on each key.
+    pub(crate) fn counts_keys(&self) -> bool {
+        self.analysis.checker == "linearizable"
+    }
+
     /// Describes the kind and size: `5 overlapping lock leases`.
     pub(crate) fn phrase(&self) -> String {
         let (n, acknowledged) = (count(self.count), self.analysis.figures.acknowledged_writes);
         let bound = if self.is_lower_bound { "at least " } else { "" };
         if self.is_loss() && acknowledged > 0 {
             format!("{n} of {} lost", counted(acknowledged, "acknowledged write"))
-        } else if self.analysis.checker == "linearizable" {
-            // This checker stops at the first violation on each key.
+        } else if self.counts_keys() {
             format!("{} on {bound}{}", glossary::noun(self.name, 2), counted(self.count, "key"))
         } else {
             format!("{bound}{n} {}", glossary::noun(self.name, self.count))

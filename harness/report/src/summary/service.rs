@@ -61,7 +61,7 @@ impl Service {
 }
 
 /// Returns whether the store processed an operation. A correct rejection is service too.
-pub(crate) fn is_served(history: &History, op: &Call) -> bool {
+pub fn is_served(history: &History, op: &Call) -> bool {
     let error = || history.op(op.complete()?).error().as_str();
     match op.outcome() {
         Outcome::Ok => true,
@@ -70,7 +70,8 @@ pub(crate) fn is_served(history: &History, op: &Call) -> bool {
     }
 }
 
-fn is_write(history: &History, op: &Call) -> bool {
+/// Returns whether an operation can change the store, judging by its name.
+pub fn is_write(history: &History, op: &Call) -> bool {
     let invoke = history.op(op.invoke);
     let writes = |step: ValueRef<'_>| step.as_list().and_then(|s| s.get(0)?.as_str()) != Some("r");
     match invoke.f() {

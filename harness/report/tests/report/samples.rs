@@ -9,7 +9,8 @@ use deposed_core::Node;
 use deposed_core::plan::{Claim, Plan};
 use deposed_history::{Header, History, LogEvent, Op, OpType, Process};
 use deposed_report::{
-    COVERAGE, Check, Ending, Interest, LogExcerpt, LogLine, OutputFile, Report, Run, ShrinkSummary,
+    COVERAGE, Check, Ending, ExcerptReason, LogExcerpt, LogLine, OutputFile, Report, Run,
+    ShrinkSummary,
 };
 use serde_json::{Value, json};
 
@@ -200,7 +201,7 @@ pub(crate) fn hostile() -> Sample {
     sample.logs = vec![LogExcerpt {
         node: text(),
         file: text(),
-        interest: Interest::Near,
+        interest: ExcerptReason::Near,
         lines,
         omitted: 0,
     }];

@@ -15,6 +15,7 @@ use crate::cli::{ResultsArgs, duration, lab, note, out, signals, sudo};
 use crate::interrupt::Interrupt;
 use crate::suite::dir::{SUITES_DIR, SuiteDir};
 use crate::suite::file::SuiteFile;
+use crate::suite::manifest::slug;
 use crate::suite::publish::Archive;
 use crate::suite::slurm;
 use crate::suite::worker::{Settings, Worker};
@@ -78,6 +79,11 @@ impl ExecuteArgs {
         let dir = &self.open(file, registry)?;
         let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
         let settings = &self.settings(dir)?;
+        // If this process is killed, the dashboard must not go on showing the previous night.
+        if let Err(error) = Archive::load(&self.publish.results.results, &|_| {}).write_dashboard()
+        {
+            note(&error.to_string());
+        }
         if local_labs && !self.no_install {
             install_packages(dir, registry);
         }
@@ -119,8 +125,12 @@ impl ExecuteArgs {
     }
 
     /// Plans a new execution, or finds the one to resume.
-    fn open(&self, file: SuiteFile, registry: &Registry) -> Result<SuiteDir, Failure> {
+    fn open(&self, mut file: SuiteFile, registry: &Registry) -> Result<SuiteDir, Failure> {
         let results = &self.publish.results.results;
+        // A selection is a suite of its own. Otherwise its success would replace a failed night.
+        if !self.select.only.is_empty() {
+            file.name = slug(&format!("{}-only-{}", file.name, self.select.only.join("-")));
+        }
         if !self.resume {
             return SuiteDir::create(results, self.select.plan(file, registry)?);
         }

@@ -23,7 +23,7 @@ use crate::{Failure, Registry, exit};
 pub(super) struct SelectArgs {
     /// Only cells with this word in their name, system or labels; `breaks` selects those that must find an anomaly, `holds` the others
     #[arg(long, value_name = "WORD", value_delimiter = ',')]
-    only: Vec<String>,
+    pub(super) only: Vec<String>,
     /// Only every Nth cell, starting with the Ith; combine the results with `deposed suite merge`
     #[arg(long, value_name = "I/N", value_parser = shard)]
     pub(super) shard: Option<(usize, usize)>,

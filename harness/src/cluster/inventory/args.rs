@@ -9,7 +9,7 @@ use clap::error::ErrorKind;
 use super::resolve::{Sources, resolve};
 use super::settings::{NodeEntry, Settings};
 use super::{
-    Environment, HostKeyPolicy, Inventory, InventoryError, NotASource, SecretSource, Sudo,
+    Environment, HostKeyPolicy, Inventory, InventoryError, LiteralSecretError, SecretSource, Sudo,
     cluster_file, node_argument,
 };
 
@@ -175,7 +175,7 @@ impl TypedValueParser for SourceParser {
         arg: Option<&clap::Arg>,
         value: &OsStr,
     ) -> Result<SecretSource, clap::Error> {
-        value.to_str().unwrap_or_default().parse().map_err(|error: NotASource| {
+        value.to_str().unwrap_or_default().parse().map_err(|error: LiteralSecretError| {
             let flag = arg.map(ToString::to_string).unwrap_or_default();
             clap::Error::raw(ErrorKind::ValueValidation, format!("{flag}: {error}\n"))
                 .with_cmd(command)

@@ -116,7 +116,7 @@ impl Reader<'_> {
                     let reason = reason.replace("unknown field", "unknown setting");
                     self.report(key_span, &path, &reason);
                 } else if is_secret {
-                    self.report(value_span, &path, &super::secret::NotASource.to_string());
+                    self.report(value_span, &path, &super::secret::LiteralSecretError.to_string());
                 } else {
                     self.report(value_span, &path, &reason);
                 }

@@ -18,4 +18,4 @@ pub use args::ClusterArgs;
 pub use environment::Environment;
 pub use node_spec::{ClockOwner, HostKeyPolicy, NodeSpec, PowerCommands, Proxy, SshHost, Sudo};
 pub use resolve::{Inventory, InventoryError};
-pub use secret::{NotASource, Secret, SecretSource};
+pub use secret::{LiteralSecretError, Secret, SecretSource};

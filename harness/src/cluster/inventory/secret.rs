@@ -42,25 +42,25 @@ pub enum SecretSource {
 /// An invalid [`SecretSource`]. The message omits the value, which may be the secret.
 #[derive(Debug, thiserror::Error)]
 #[error("secrets cannot be given literally: use env:NAME, file:PATH or prompt")]
-pub struct NotASource;
+pub struct LiteralSecretError;
 
 impl TryFrom<String> for SecretSource {
-    type Error = NotASource;
+    type Error = LiteralSecretError;
 
-    fn try_from(text: String) -> Result<Self, NotASource> {
+    fn try_from(text: String) -> Result<Self, LiteralSecretError> {
         text.parse()
     }
 }
 
 impl std::str::FromStr for SecretSource {
-    type Err = NotASource;
+    type Err = LiteralSecretError;
 
-    fn from_str(text: &str) -> Result<Self, NotASource> {
+    fn from_str(text: &str) -> Result<Self, LiteralSecretError> {
         match text.split_once(':') {
             None if text == "prompt" => Ok(Self::Prompt),
             Some(("env", name)) if !name.is_empty() => Ok(Self::Env(name.to_owned())),
             Some(("file", path)) if !path.is_empty() => Ok(Self::File(path.into())),
-            _ => Err(NotASource),
+            _ => Err(LiteralSecretError),
         }
     }
 }

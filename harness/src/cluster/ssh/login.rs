@@ -109,7 +109,7 @@ impl Attempts<'_> {
         for identity in &identities {
             let what = format!("agent's {}", identity.comment());
             let result = agent.userauth(&self.spec.user, identity);
-            if self.record(&what, result, "the agent would not sign")? {
+            if self.record(&what, result, "ssh-agent refused to sign")? {
                 return Ok(true);
             }
         }

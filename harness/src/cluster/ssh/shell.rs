@@ -191,7 +191,7 @@ impl<W: Stream> Shell<W> {
             }
             let noise = |unread: &[u8]| String::from_utf8_lossy(unread).trim().to_owned();
             if self.unread.len() > NOISE_BYTES_MAX {
-                return Err(ShellError::Lost("the login prints without end".to_owned()));
+                return Err(ShellError::Lost("the login shell printed too much output".to_owned()));
             }
             match self.fill() {
                 Ok(()) => {}

@@ -123,6 +123,9 @@ fn sigkill_during_outages_removes_only_the_labs_cgroups() {
     // A cgroup created on a node is nested in the node's own.
     fs::create_dir_all(format!("/proc/{sshd}/root/sys/fs/cgroup/service/child")).unwrap();
     assert!(own[0].join("service/child").exists());
+    // A lab whose sweeper was killed leaves such a cgroup. No process has this start time.
+    let abandoned = own[0].with_file_name("deposed.lab-1-99999999999-n1");
+    fs::create_dir_all(&abandoned).unwrap();
     let hierarchies = Vec::from_iter(cgroup_of(sshd, "memory"));
     let made: Vec<PathBuf> =
         hierarchies.iter().map(|place| place.join(format!("deposed-{number}-7-7"))).collect();
@@ -148,6 +151,7 @@ fn sigkill_during_outages_removes_only_the_labs_cgroups() {
     eventually("processes are gone", || !processes.keys().any(|pid| runs(*pid as i32)));
     eventually("control groups are gone", || !made.iter().any(|dir| dir.exists()));
     eventually("the nodes' own groups are gone", || !own.iter().any(|group| group.exists()));
+    eventually("the abandoned group is gone", || !abandoned.exists());
     eventually("disks are detached", || {
         disks.iter().all(|(number, before)| !attached(number) || sequence(number) != *before)
     });

@@ -111,7 +111,7 @@ fn invalid_arguments_are_explained() {
     let error = failed(lab.ssh("n7", "true"), 64);
     assert!(error.contains("has no node \"n7\": it has n1"), "{error}");
     let error = failed(program(&["up", "--name", "../x"]), 64);
-    assert!(error.contains("cannot be a lab's name"), "{error}");
+    assert!(error.contains("is not a valid lab name"), "{error}");
     let error = failed(program(&["up", "--nodes", "10"]), 64);
     assert!(error.contains("1..=9"), "{error}");
 }

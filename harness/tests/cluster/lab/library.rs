@@ -12,10 +12,8 @@ use crate::support::{PROGRAM, eventually, runs, succeeded};
 
 fn spec(nodes: u8) -> LabSpec {
     let spec = LabSpec { nodes, program: PROGRAM.into(), ..LabSpec::default() };
-    packages::ensure(&packages::lab_requirements(), Install::Yes, None, &mut |line| {
-        println!("{line}")
-    })
-    .unwrap();
+    packages::ensure(&packages::lab_requirements(), Install::Yes, &mut |line| println!("{line}"))
+        .unwrap();
     spec
 }
 
@@ -73,14 +71,4 @@ fn killing_one_init_leaves_other_nodes_running() {
     crate::support::kill_9(one.pid());
     eventually("its port goes", || !links_here().contains("n1@"));
     assert!(runs(two.pid()) && links_here().contains("n2@"));
-}
-
-#[test]
-fn on_host_uses_the_host_network() {
-    let namespace = || fs::read_link("/proc/thread-self/ns/net").unwrap();
-    let before = namespace();
-    let hub = Hub::enter().unwrap();
-    assert_ne!(namespace(), before);
-    assert_eq!(hub.on_host(namespace).unwrap(), before);
-    assert_ne!(namespace(), before);
 }

@@ -98,7 +98,7 @@ fn build_image() -> PathBuf {
     let needed = [("qemu-system-x86_64", "qemu-system-x86"), ("mmdebstrap", "mmdebstrap")];
     let needed = needed.map(|(program, package)| Requirement::new(program, package));
     let needed = [&needed[..], &packages::lab_requirements()].concat();
-    packages::ensure(&needed, Install::Yes, None, &mut |line| println!("{line}")).unwrap();
+    packages::ensure(&needed, Install::Yes, &mut |line| println!("{line}")).unwrap();
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("vm-image");
     let stamp = dir.join("built-from");
     if !fs::read_to_string(&stamp).is_ok_and(|script| script == BUILD_SCRIPT) {

@@ -12,6 +12,10 @@ fn a_killed_suite_resumes_without_repeating_finished_cells() {
     sandbox.run("suite run s.toml --resume").exits(3).prints(&["still running"]);
     suite.kill().unwrap();
     suite.wait().unwrap();
+    let dashboard = std::fs::read_to_string(sandbox.results().join("dashboard.html")).unwrap();
+    assert!(dashboard.contains("cells need attention"));
+    // A partial run in between does not take the place of the unfinished night.
+    sandbox.run("suite run s.toml --only a").exits(0);
     sandbox.run("suite run s.toml --resume").exits(0);
     assert_eq!(sandbox.cells(), ["a passed 1", "b passed 2"]);
 }
@@ -64,10 +68,18 @@ fn shards_merge_into_one_night_and_a_missing_shard_shows() {
     sandbox.run("suite run s.toml --shard 1/2 --results shards/1").exits(0);
     sandbox.run("suite merge shards").exits(2);
     assert_eq!(sandbox.cells(), ["a passed 1", "canary not-run 0"]);
-    sandbox.run("suite run s.toml --shard 2/2 --results shards/2").exits(0);
+    sandbox.run("suite run s.toml --shard 2/2 --results shards/2 --budget 1s").exits(2);
+    sandbox.run("suite merge shards").exits(2);
+    sandbox.run("suite run s.toml --shard 2/2 --results shards/2 --resume").exits(0);
     sandbox.run("suite merge shards shards/1").exits(64).prints(&["repeats a shard"]);
     sandbox.run("suite merge shards").exits(0).prints(&["2 passed"]);
     assert_eq!(sandbox.run("runs --workload register").text.lines().count(), 2);
+
+    sandbox.run("suite run s.toml --shard 1/2 --results again --budget 1s").exits(2);
+    sandbox.run("suite merge again shards/2").exits(64).prints(&["was merged earlier"]);
+    sandbox.write_suite(&format!("cells = [{{ name = 'a', concurrency = 1 }}, {CANARY}]"));
+    sandbox.run("suite run s.toml --shard 1/2 --results other --budget 1s").exits(2);
+    sandbox.run("suite merge other shards/2").exits(64).prints(&["a different suite"]);
 }
 
 #[test]

@@ -57,5 +57,5 @@ fn install(programs_and_packages: &[(&str, &str)]) {
         .iter()
         .map(|&(program, package)| Requirement::new(program, package))
         .collect();
-    packages::ensure(&requirements, Install::Yes, None, &mut |_| {}).unwrap();
+    packages::ensure(&requirements, Install::Yes, &mut |_| {}).unwrap();
 }

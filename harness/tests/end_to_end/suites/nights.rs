@@ -35,7 +35,8 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
     let (url, messages) = webhook();
     let received = || messages.try_iter().collect::<Vec<_>>();
     let night = |mistake: &str, flags: &str| {
-        sandbox.write_suite(&format!(r#"cells = [{{ name = 'a"\<b>', workload = 'lock', time = '3s', set.mistake = '{mistake}' }}]"#));
+        // A suspended holder can cause a permitted anomaly, whose evidence would be kept too.
+        sandbox.write_suite(&format!(r#"cells = [{{ name = 'a"\<b>', workload = 'lock', workload-option.suspend-one-in = 0, time = '3s', set.mistake = '{mistake}' }}]"#));
         let mut suite = sandbox.deposed(&format!("suite run s.toml {flags}"));
         suite.envs([
             ("DEPOSED_WEBHOOK", &*url),

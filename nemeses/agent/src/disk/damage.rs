@@ -15,6 +15,7 @@ use std::time::SystemTime;
 use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use wildmatch::WildMatch;
 
 use crate::sys::files::{read_json, write_json};
 use crate::sys::tool::run_script;
@@ -95,20 +96,6 @@ impl Change {
             }
             Self::Everything { .. } => false,
         }
-    }
-}
-
-/// Matches a path against a pattern with `*` and `?`.
-fn glob_matches(pattern: &[u8], path: &[u8]) -> bool {
-    match (pattern.first(), path.first()) {
-        (None, None) => true,
-        (Some(b'*'), _) => {
-            glob_matches(&pattern[1..], path)
-                || (!path.is_empty() && glob_matches(pattern, &path[1..]))
-        }
-        (Some(b'?'), Some(_)) => glob_matches(&pattern[1..], &path[1..]),
-        (Some(a), Some(b)) if a == b => glob_matches(&pattern[1..], &path[1..]),
-        _ => false,
     }
 }
 
@@ -223,13 +210,16 @@ impl DamageUndo {
         };
         let mut files = files_below(&self.data)?;
         files.retain(|file| {
-            glob_matches(pattern.as_bytes(), file.as_os_str().as_encoded_bytes())
+            WildMatch::new(pattern).matches(&file.to_string_lossy())
+                // Another link to the file may lie outside the data directory.
+                && fs::metadata(self.data.join(file)).is_ok_and(|found| found.nlink() == 1)
                 && File::open(self.data.join(file))
                     .and_then(|file| used(&file))
                     .is_ok_and(|n| n > 0)
         });
         if files.is_empty() {
-            let reason = format!("no file matching `{pattern}` contains data");
+            let reason =
+                format!("no file matching `{pattern}` contains data and has no other hard link");
             return Err(io::Error::other(reason));
         }
         let file = self.data.join(&files[rng.usize(..files.len())]);
@@ -307,7 +297,7 @@ impl Primitive for Damage {
             return Err(refused(&"it is the root of the node's file systems"));
         };
         if state.is_inside(&data) {
-            return Err(refused(&"the agent keeps its own records there"));
+            return Err(refused(&"it contains the agent's state directory"));
         }
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
         if self.corruption == Corruption::Wipe && device(&data) != device(beside) {
@@ -377,24 +367,5 @@ impl Primitive for Damage {
             .into(),
             figures: json!({}),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn patterns_match_across_directories() {
-        let glob_matches =
-            |pattern: &str, path: &str| super::glob_matches(pattern.as_bytes(), path.as_bytes());
-        assert!(
-            glob_matches("*", "a/b")
-                && glob_matches("*.wal", "member/wal/0-0.wal")
-                && glob_matches("a?c", "abc")
-        );
-        assert!(
-            !glob_matches("*.wal", "a.wal.tmp")
-                && !glob_matches("a?c", "ac")
-                && !glob_matches("", "a")
-        );
     }
 }

@@ -73,7 +73,7 @@ impl PowerCutUndo {
         let deadline = Instant::now() + UNMOUNT_TIMEOUT;
         loop {
             self.processes.iter().try_for_each(|process| process.signal(Signal::SIGKILL))?;
-            let alive = self.processes.iter().any(|process| process.lives());
+            let alive = self.processes.iter().any(|process| process.is_alive());
             match if alive { Err(Errno::EBUSY) } else { self.file_system.unmount() } {
                 Err(Errno::EBUSY) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
                 result => return result.map_err(self.failed("unmount")),
@@ -160,7 +160,7 @@ impl Primitive for PowerCut {
         let alive: Vec<u32> = self
             .processes
             .iter()
-            .filter(|process| process.lives())
+            .filter(|process| process.is_alive())
             .map(|process| process.pid)
             .collect();
         let synced = files::read_json(&undo.synced()) == Some(true);

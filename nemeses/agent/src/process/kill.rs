@@ -37,7 +37,7 @@ impl Primitive for Kill {
 
     fn prove(&self, _: &String) -> Result<Observation> {
         let pids = Vec::from_iter(self.processes.iter().map(|process| process.pid));
-        let dead = self.processes.iter().filter(|process| !process.lives()).count();
+        let dead = self.processes.iter().filter(|process| !process.is_alive()).count();
         Ok(Observation {
             holds: dead == pids.len(),
             summary: format!("{dead} of {} processes killed", pids.len()),

@@ -53,7 +53,7 @@ impl Primitive for Slow {
     }
 
     fn prove(&self, _: &Stopped) -> Result<Observation> {
-        let alive = self.targets.processes.iter().filter(|process| process.lives()).count();
+        let alive = self.targets.processes.iter().filter(|process| process.is_alive()).count();
         Ok(Observation {
             holds: alive > 0,
             summary: format!("{alive} processes throttled"),

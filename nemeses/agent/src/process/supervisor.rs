@@ -39,7 +39,7 @@ impl Primitive for Supervisor {
     type Undo = Self;
 
     fn plan(&self, _: &StateDir) -> Result<Self> {
-        match self.process.lives() {
+        match self.process.is_alive() {
             true => Ok(self.clone()),
             false => Err(AgentError::new("signal the supervisor", "it has already exited")),
         }
@@ -72,7 +72,7 @@ impl Primitive for Supervisor {
 
     fn undo(undo: &Self) -> Result<()> {
         undo.process.signal_alone(Signal::SIGCONT)?;
-        if !undo.process.lives() {
+        if !undo.process.is_alive() {
             // Like a service manager, restart the orphaned children together with the supervisor.
             run_script(&undo.stop)?;
         }

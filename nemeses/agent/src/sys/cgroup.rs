@@ -98,7 +98,7 @@ impl Cgroup {
             _ => cgroup_of(std::process::id(), Version::V1, controller).is_some(),
         };
         let version = if is_v1 { Version::V1 } else { Version::V2 };
-        let alive = Vec::from_iter(processes.iter().copied().filter(|process| process.lives()));
+        let alive = Vec::from_iter(processes.iter().copied().filter(|process| process.is_alive()));
         let main = *alive
             .first()
             .ok_or_else(|| AgentError::new("create a cgroup", "all processes have exited"))?;

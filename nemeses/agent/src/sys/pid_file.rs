@@ -23,7 +23,7 @@ impl PidFile {
 
     /// Returns the recorded process if it is still alive.
     pub(crate) fn process(&self) -> Option<Process> {
-        read_json(&self.0).filter(|process: &Process| process.lives())
+        read_json(&self.0).filter(|process: &Process| process.is_alive())
     }
 
     /// Kills the recorded process, but not its process group, and waits for it to exit.

@@ -71,13 +71,13 @@ impl Process {
     }
 
     /// Returns whether the process is still alive.
-    pub fn lives(self) -> bool {
+    pub fn is_alive(self) -> bool {
         Self::of(self.pid) == Some(self)
     }
 
     /// Returns the process group of a live process.
     pub fn group(self) -> Option<u32> {
-        self.lives().then(|| fields(&format!("/proc/{}/stat", self.pid)))??.get(2)?.parse().ok()
+        self.is_alive().then(|| fields(&format!("/proc/{}/stat", self.pid)))??.get(2)?.parse().ok()
     }
 
     /// Signals a live process, and its whole process group if it is the leader.
@@ -98,7 +98,7 @@ impl Process {
     }
 
     fn send(self, signal: Signal, to_group: bool) -> Result<()> {
-        if !self.lives() {
+        if !self.is_alive() {
             return Ok(());
         }
         let pid = Pid::from_raw(self.pid.cast_signed());
@@ -111,7 +111,7 @@ impl Process {
 
     /// Returns the current scheduling state.
     pub fn status(self) -> ProcessStatus {
-        if !self.lives() {
+        if !self.is_alive() {
             return ProcessStatus::Gone;
         }
         let Ok(tasks) = fs::read_dir(format!("/proc/{}/task", self.pid)) else {

@@ -101,7 +101,7 @@ fn power_cut_discards_unsynced_writes() {
     let mut node = machine.agent();
     let seen = node.apply(machine.cut(store));
     assert!(seen.summary.contains("unsynced bytes gone"), "{}", seen.summary);
-    assert!(!store.lives());
+    assert!(!store.is_alive());
     assert_eq!(machine.sh("cat data/synced"), "acknowledged");
     assert_eq!(machine.sh("cat data/unsynced 2>/dev/null | wc -c"), "0");
     assert_eq!(machine.sh("cat log 2>/dev/null"), "", "nobody has started it");
@@ -144,7 +144,7 @@ fn shared_file_systems_are_refused() {
         let refusal = node.try_apply(spec).unwrap_err();
         assert!(refusal.reason.contains("does not belong to the store"), "{refusal}");
     }
-    assert!(store.lives());
+    assert!(store.is_alive());
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn watchdog_unmounts_a_dead_or_stopped_layer() {
         let holder: Process = serde_json::from_slice(&holder).unwrap();
         holder.signal(signal).unwrap();
         if signal == Signal::SIGKILL {
-            until("it is gone", || !holder.lives());
+            until("it is gone", || !holder.is_alive());
             let output = machine.sh("cat data/file 2>&1");
             assert!(output.contains("connect"), "{output}");
             let seen = node.prove();
@@ -349,6 +349,16 @@ fn preallocated_space_is_not_corrupted() {
 }
 
 #[test]
+fn a_file_with_another_hard_link_is_not_corrupted() {
+    let machine = Machine::new();
+    machine.sh("mkdir data/store; printf right >data/theirs; ln data/theirs data/store/file");
+    let refused =
+        machine.agent().try_apply(damage(&machine, Corruption::Flip { files: "*".into() }, 1));
+    assert!(refused.unwrap_err().to_string().contains("hard link"));
+    assert_eq!(machine.sh("cat data/theirs"), "right");
+}
+
+#[test]
 fn watchdog_restores_data_unless_it_was_overwritten() {
     let machine = Machine::new();
     machine.sh("mkdir data/store; echo other >data/store/other");
@@ -400,7 +410,7 @@ impl Machine {
             let pid = entry.file_name().to_str().and_then(|name| name.parse().ok());
             if let Some(process) = pid.filter(|_| words.contains(&state)).and_then(Process::of) {
                 process.signal(Signal::SIGKILL).unwrap();
-                until("it is dead", || !process.lives());
+                until("it is dead", || !process.is_alive());
             }
         }
         self.sh("while grep -q fuse.deposed /proc/mounts; do umount -l data/store; done; rm -f runs log");

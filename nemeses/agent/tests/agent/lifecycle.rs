@@ -200,7 +200,7 @@ fn killed_watchdog_is_replaced() {
     until("there is a watchdog", || watchdog().is_some());
     let first = watchdog().unwrap();
     first.signal(Signal::SIGKILL).unwrap();
-    until("it is dead", || !first.lives());
+    until("it is dead", || !first.is_alive());
     connection.renew(Duration::from_secs(1));
     connection.kill();
     until("it runs again", || !stopped(&target));

@@ -42,7 +42,7 @@ struct Promotion {
 
 /// A line of `led.jsonl`: an interval in which a node considered itself the leader.
 #[derive(Deserialize)]
-struct Led {
+struct LeaderPeriod {
     node: String,
     token: i64,
     from_wall_ns: i64,
@@ -103,14 +103,19 @@ fn promotion(line: &str, clock: &NodeClock) -> serde_json::Result<Op> {
 }
 
 fn led(line: &str, clock: &NodeClock) -> serde_json::Result<Op> {
-    let line: Led = serde_json::from_str(line)?;
+    let line: LeaderPeriod = serde_json::from_str(line)?;
     // Times before the start of the run are clamped to it.
     let [from, noticed] =
         [line.from_wall_ns, line.wall_ns].map(|wall_ns| clock.stamp(wall_ns).unwrap_or_default());
     let to_ns = noticed.at_ns.saturating_sub(line.over_ns);
     let error_ns = from.error_ns.max(noticed.error_ns);
-    let event =
-        LogEvent::Led { node: &line.node, epoch: line.token, from_ns: from.at_ns, to_ns, error_ns };
+    let event = LogEvent::LeaderPeriod {
+        node: &line.node,
+        epoch: line.token,
+        from_ns: from.at_ns,
+        to_ns,
+        error_ns,
+    };
     Ok(event.to_op())
 }
 
@@ -164,7 +169,8 @@ mod tests {
         let led = r#"{"node":"n1","token":3,"from_wall_ns":900,"wall_ns":1100,"over_ns":40}"#;
         let ops = read("led.jsonl", &format!("{led}\n"), &clock).unwrap();
         let history = History::from_ops(Header::default(), &ops);
-        let expected = LogEvent::Led { node: "n1", epoch: 3, from_ns: 0, to_ns: 60, error_ns: 7 };
+        let expected =
+            LogEvent::LeaderPeriod { node: "n1", epoch: 3, from_ns: 0, to_ns: 60, error_ns: 7 };
         assert_eq!(LogEvent::parse(history.op(0)), Some(expected));
         let log = "{\"term\":1,\"op\":\"nothing\"}\n\
                    {\"term\":2,\"op\":\"append\",\"list\":\"log-0\",\"value\":\"a1\"}\n\

@@ -201,5 +201,5 @@ async fn with_stderr(message: String, program: &mut dyn Program) -> String {
 }
 
 fn excerpt(line: &str) -> String {
-    line.trim_end().chars().take(200).collect()
+    deposed_core::excerpt(line.trim_end(), 200)
 }

@@ -48,7 +48,7 @@ struct Progress {
 
 /// A line of `led.jsonl`: a wall-clock period in which the node considered itself the leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Led {
+struct LeaderPeriod {
     node: String,
     token: u64,
     from_wall_ns: u64,
@@ -112,7 +112,7 @@ impl Core {
         let hard_state_path = config.data.join("promises.json");
         let hard_state = journal::load(&hard_state_path)?.unwrap_or_default();
         let (journal, log) = Journal::open(config.data.join("log.jsonl"))?;
-        let (led, _) = Journal::open::<Led>(config.data.join("led.jsonl"))?;
+        let (led, _) = Journal::open::<LeaderPeriod>(config.data.join("led.jsonl"))?;
         Ok(Self {
             config: config.clone(),
             journal,
@@ -214,7 +214,7 @@ impl Core {
         let Some(over) = over else { return };
         let over_ns = u64::try_from(over.as_nanos()).unwrap_or(u64::MAX);
         let node = self.config.name.clone();
-        let led = Led { node, token, from_wall_ns, wall_ns: wall_ns(), over_ns };
+        let led = LeaderPeriod { node, token, from_wall_ns, wall_ns: wall_ns(), over_ns };
         self.persist(|core| core.led.append(&[led]));
     }
 

@@ -1021,7 +1021,7 @@ proptest! {
     }
 
     #[test]
-    fn json_is_json((_, ops) in history(true)) {
+    fn written_json_is_valid((_, ops) in history(true)) {
         for op in ops {
             let mut line = Vec::new();
             jsonl::write_op(&mut line, &op);

@@ -95,4 +95,5 @@ logs() {
     done
 }
 
-log_tail() { export_log && tail -n 8 "$log_file" | cut -c 1-500; }
+# The marker is `TRUNCATED` of excerpt.rs.
+log_tail() { export_log && tail -n 8 "$log_file" | LC_ALL=C sed -E 's/^(.{500}).+/\1 [truncated]/'; }

@@ -30,7 +30,7 @@ pub fn up(name: &str, spec: &LabSpec) -> Result<DetachedLab, LabError> {
     }
     let missing = missing(&lab_requirements());
     if !missing.is_empty() {
-        return Err(LabError::MissingTools { missing });
+        return Err(crate::packages::PackagesError::Missing { missing }.into());
     }
     let directory = Path::new(DIRECTORY).join(name);
     let lock = lock_labs()?;

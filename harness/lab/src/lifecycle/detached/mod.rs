@@ -156,7 +156,7 @@ fn check_name(name: &str) -> Result<(), LabError> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(allowed) {
         return Err(LabError::Spec(format!(
-            "{name:?} cannot be a lab's name: at most {NAME_MAX} of a-z, 0-9 and -"
+            "{name:?} is not a valid lab name: use at most {NAME_MAX} characters from a-z, 0-9 and -"
         )));
     }
     Ok(())

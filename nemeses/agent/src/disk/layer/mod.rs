@@ -84,7 +84,7 @@ impl Primitive for Layer {
             return Err(failed(&"there is one already"));
         }
         if state.is_inside(&data) {
-            return Err(failed(&"the agent keeps its own records there"));
+            return Err(failed(&"it contains the agent's state directory"));
         }
         let control = control(state, &data);
         Ok(LayerUndo { data, control, stop: self.stop.clone(), start: self.start.clone() })

@@ -222,7 +222,7 @@ fn check_untouched(device: &str) -> Result<()> {
     let refuse =
         |reason: String| Err(AgentError::new(format!("replace the qdisc of {device}"), reason));
     if device == "lo" {
-        return refuse("a peer is reached by it, so it is this very machine".into());
+        return refuse("a peer is routed over loopback, so it is the same machine".into());
     }
     match qdisc::of(device)?.into_iter().find(|it| it.root) {
         Some(root) if root.handle != "0:" => {

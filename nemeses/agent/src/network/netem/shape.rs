@@ -35,9 +35,9 @@ impl Shape {
         if percentages.iter().any(|p| !(0.0..=100.0).contains(p)) {
             Some("a percentage is between 0 and 100")
         } else if amounts.iter().any(|amount| !amount.is_finite() || *amount < 0.0) {
-            Some("delay, jitter and rate are positive")
+            Some("delay, jitter and rate must be positive")
         } else if self.delay_ms + self.jitter_ms > 60_000.0 {
-            Some("no packet takes longer than a minute")
+            Some("delay plus jitter must not exceed 60 s")
         } else if self.reorder_pct > 0.0 && self.delay_ms == 0.0 {
             Some("packets are reordered by delaying the others: give a delay")
         } else if *self == Self::default() {
