@@ -215,10 +215,12 @@ impl Prover<'_> {
         self.step(b2.call, a2.call, EdgeKind::RealTime);
         let target = if replaced == NONE { b2.call } else { replaced };
         self.step(a2.call, target, EdgeKind::ReadWrite);
+        // If the proof relies on a read, that read may be stale and the cas correct.
+        let is_read = |call: u32| call != NONE && self.call(call).f == F::Read;
         let name = match self.call(a2.call).f {
             F::Read => "stale-read",
-            F::Cas => "lost-update",
-            F::Write | F::FailedCas => "not-linearizable",
+            F::Cas if ![a1.call, b1.call, b2.call].into_iter().any(is_read) => "lost-update",
+            F::Cas | F::Write | F::FailedCas => "not-linearizable",
         };
         let (value, other) = (self.seen_by(a2.call), self.value_of(b2.call));
         Some((name, Conclusion::Reappeared { call: a2.call, value, other }))

@@ -1,4 +1,4 @@
-//! Finds impossible reads in multi-register transactions, in linear time (`PROOFS.md`, R1).
+//! Finds impossible reads in multi-register transactions, in linear time (`PROOFS.md`, M1).
 
 use deposed_history::Value;
 use rustc_hash::{FxHashMap, FxHashSet};

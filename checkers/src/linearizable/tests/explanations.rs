@@ -66,6 +66,17 @@ fn a_stale_read_has_a_three_operation_witness() {
 }
 
 #[test]
+fn a_cas_that_only_a_read_contradicts_is_not_a_lost_update() {
+    let analysis = check(
+        ModelKind::CasRegister,
+        "0 invoke write 1\n1 invoke write 2\n0 ok write 1\n1 ok write 2\n\
+         2 invoke read\n2 ok read 1\n\
+         0 invoke cas 2>3\n0 ok cas 2>3",
+    );
+    assert_eq!(analysis.anomalies[0].name, "not-linearizable");
+}
+
+#[test]
 fn two_cas_on_one_value_are_a_lost_update() {
     let analysis = check(
         ModelKind::CasRegister,
