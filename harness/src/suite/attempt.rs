@@ -41,6 +41,7 @@ struct Metrics {
     availability: Option<f64>,
     failover_ns: Vec<u64>,
     lost_writes: Option<u64>,
+    violations: BTreeMap<String, u64>,
 }
 
 #[derive(Deserialize)]
@@ -119,6 +120,10 @@ pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
         summary
             .longest
             .extend(measured.map(|(name, durations)| (name, durations.max_ns as f64 / 1e9)));
+    }
+    // A checker lists only some of its witnesses, and the report has the full count.
+    for (name, count) in &mut summary.violations {
+        *count = metrics.violations.get(name).map_or(*count, |all| *all.max(count));
     }
     // The verdict has the last word: figures also count anomalies that failed verification.
     if verdict != Verdict::Invalid {

@@ -288,6 +288,10 @@ impl Nemesis for Partitioner {
             Ok(peers.len())
         });
         let links: usize = pinged.await?.values().sum();
-        Ok(Evidence::new(Effect::Proven, format!("rules removed, {links} links answer ping")))
+        let summary = match links {
+            0 => "rules removed; ping did not work before the fault either".into(),
+            links => format!("rules removed, {links} links answer ping"),
+        };
+        Ok(Evidence::new(Effect::Proven, summary))
     }
 }

@@ -56,8 +56,10 @@ impl Report<'_> {
     pub(crate) fn impact(&self, finding: &Finding<'_>) -> String {
         let nearby = finding.nearby_faults(&self.faults);
         let mut impact = finding.phrase();
-        if finding.precedes(&self.faults) {
+        if self.faults.is_empty() {
             impact += " without any fault";
+        } else if finding.precedes(&self.faults) {
+            impact += ", starting before the first fault";
         } else if !nearby.is_empty() {
             let active = finding.is_loss()
                 || nearby.iter().any(|fault| {
