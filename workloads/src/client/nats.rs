@@ -86,8 +86,11 @@ impl Driver for Nats {
 
 #[async_trait]
 impl Probe for Nats {
-    /// A server is ready when JetStream answers and the stream, if it exists yet, has a leader.
+    /// A server is ready when the metadata group and the stream, if it exists yet, have leaders.
+    /// Reads need both, because they create a consumer.
     async fn ready(&self) -> Result<(), String> {
+        probe(async { self.connect().await?.command("$JS.API.STREAM.NAMES".into(), "").await })
+            .await?;
         let (_, info) = probe(self.stream_info()).await?;
         if info["error"]["err_code"] == STREAM_NOT_FOUND || info["cluster"]["leader"].is_string() {
             return Ok(());
