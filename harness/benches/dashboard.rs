@@ -20,7 +20,7 @@ fn main() -> anyhow::Result<()> {
         Ok(())
     };
     deposed("suite run smoke --only canary")?;
-    let original = results.path().join("suites/smoke/latest");
+    let original = results.path().join("suites/smoke-only-canary/latest");
     let mut manifest: Value = serde_json::from_slice(&fs::read(original.join("suite.json"))?)?;
     let cell = |number: u32| {
         let mut cell = manifest["cells"][0].clone();
@@ -30,7 +30,7 @@ fn main() -> anyhow::Result<()> {
     };
     manifest["cells"] = (1..=100).map(cell).collect();
     for night in 1..=100 {
-        let dir = results.path().join(format!("suites/smoke/{night}"));
+        let dir = results.path().join(format!("suites/smoke-only-canary/{night}"));
         for number in 1..=100 {
             let cell = dir.join(format!("cells/{number:03}-c{number}"));
             fs::create_dir_all(cell.join("1"))?;
