@@ -48,7 +48,7 @@ fn the_postgres_client_works_with_tls_and_a_password() {
 #[test]
 fn patroni_keeps_its_commits_in_a_switchover() {
     let sandbox = Sandbox::new();
-    sandbox.run("run patroni --set synchronous_mode_strict=true --faults switchover --time 10s --rate 20").exits(0);
+    sandbox.run("run patroni --set synchronous_mode_strict=true --faults switchover --time 20s --rate 20").exits(0);
     sandbox.assert_proven_and_healed(&["switchover"]);
 }
 
