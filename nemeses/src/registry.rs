@@ -7,6 +7,9 @@ use std::time::Duration;
 use deposed_core::{
     FaultContext, FaultError, FaultPlan, Lane, Nemesis, Node, SCHEDULE_FILE, System,
 };
+use rand::SeedableRng;
+use rand::seq::SliceRandom;
+use rand_chacha::ChaCha8Rng;
 
 use crate::kind::{FaultArgs, NemesisKind, SharedState};
 use crate::schedule::lane::{Coordinator, Fault, FaultLane};
@@ -86,9 +89,12 @@ impl Nemeses {
     ) -> Result<Vec<Box<dyn Lane>>> {
         let shared = SharedState::default();
         let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
-        let (faults, timing) = self
+        let (mut faults, timing) = self
             .resolve(plan, &nodes, &*cx.system, time_limit, &shared)
             .map_err(|errors| FaultError::Unsupported(errors.join("; ")))?;
+        if plan.schedule.is_none() && timing.takes_turns() {
+            shuffle_turns(&mut faults, seed);
+        }
         let path = run_dir.join(SCHEDULE_FILE);
         let file = std::fs::File::create(&path).map_err(|error| {
             FaultError::Unsupported(format!("cannot create {}: {error}", path.display()))
@@ -205,5 +211,13 @@ impl Nemeses {
             names_nodes,
             names_primaries,
         })
+    }
+}
+
+/// Draws the order in which faults take turns. A list that names nodes is a script, and keeps its
+/// order.
+fn shuffle_turns(faults: &mut [Fault], seed: u64) {
+    if faults.iter().all(|fault| !fault.names_nodes) {
+        faults.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
     }
 }

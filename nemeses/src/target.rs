@@ -62,7 +62,8 @@ impl Target {
     pub fn draw(view: &ClusterView, rng: &mut ChaCha8Rng) -> Self {
         let weights = match view.bias {
             TargetBias::Leader => [0, 0, 0, 1, 0],
-            TargetBias::KeepQuorum => [4, 4, 1, 30, 1],
+            TargetBias::Followers => [1, 1, 0, 0, 0],
+            TargetBias::Majority => [0, 0, 2, 0, 1],
             TargetBias::Any => [3, 2, 1, 3, 1],
         };
         let possible = |(target, _): &(Self, u32)| match target {
@@ -78,6 +79,9 @@ impl Target {
     pub fn select(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Vec<String> {
         let mut nodes = view.available.clone();
         nodes.shuffle(rng);
+        if view.bias == TargetBias::Followers {
+            nodes.sort_by_key(|node| view.primaries.contains(node));
+        }
         match self {
             Self::One => nodes.truncate(1),
             Self::Minority => nodes.truncate(minority(view.nodes.len())),
@@ -129,17 +133,22 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn default_draws_favour_the_leader_and_keep_a_quorum() {
+    fn draws_follow_the_bias() {
         let rng = &mut ChaCha8Rng::seed_from_u64(7);
         let mut count = |view: ClusterView, targets: &[Target]| {
             (0..1000).filter(|_| targets.contains(&Target::draw(&view, rng))).count()
         };
         let outage = [Target::Majority, Target::All];
         assert_eq!(count(view(5, TargetBias::Leader), &[Target::Primaries]), 1000);
-        assert!(count(view(5, TargetBias::KeepQuorum), &[Target::Primaries]) > 650);
-        assert!(count(view(5, TargetBias::KeepQuorum), &outage) < 80);
+        assert_eq!(count(view(5, TargetBias::Followers), &[Target::One, Target::Minority]), 1000);
+        assert_eq!(count(view(5, TargetBias::Majority), &outage), 1000);
         assert!(count(view(5, TargetBias::Any), &outage) > 150);
         let leaderless = ClusterView { primaries: vec![], ..view(2, TargetBias::Any) };
         assert_eq!(count(leaderless, &[Target::Primaries, Target::Minority]), 0);
+        let followers = view(5, TargetBias::Followers);
+        for _ in 0..100 {
+            let nodes = Target::draw(&followers, rng).select(&followers, rng);
+            assert!(!nodes.is_empty() && !nodes.contains(&followers.primaries[0]));
+        }
     }
 }

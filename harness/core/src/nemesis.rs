@@ -119,10 +119,12 @@ pub struct ClusterView {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum TargetBias {
     /// The leader, if there is one.
-    Leader,
-    /// Usually the leader, and rarely more than a minority.
     #[default]
-    KeepQuorum,
+    Leader,
+    /// A minority without the leader. For a partition, any shape that is not aimed at the leader.
+    Followers,
+    /// A majority, or sometimes every node.
+    Majority,
     /// Any target, including the whole cluster.
     Any,
 }

@@ -19,7 +19,8 @@ pub struct FaultPlan {
     /// may overlap; without one, they take turns and the store recovers in between.
     #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
     pub interval: Option<Duration>,
-    /// Duration of each injection. By default a fault on the leader lasts until a failover.
+    /// Duration of each injection. By default a fault lasts until a failover, or else longer than
+    /// the system's failover time.
     #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
     pub duration: Option<Duration>,
     /// Injections to replay. When present, `faults`, `interval` and `duration` are ignored.

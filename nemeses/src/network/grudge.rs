@@ -187,8 +187,8 @@ impl Shape {
         let weight = |shape: &Self| match (shape, view.bias) {
             _ if shape.check(view.available.len()).is_err() => 0,
             (Self::Primaries, _) if !has_leader => 0,
-            (Self::Primaries, TargetBias::Leader | TargetBias::KeepQuorum) => 8,
-            (_, TargetBias::Leader) => 0,
+            (Self::Primaries, TargetBias::Leader | TargetBias::Any) => 1,
+            (Self::Primaries, _) | (_, TargetBias::Leader) => 0,
             _ => 1u32,
         };
         Self::SYMBOLIC.choose_weighted(rng, weight).cloned().unwrap_or(Self::One)
@@ -415,7 +415,9 @@ mod tests {
         let mut rng = ChaCha8Rng::seed_from_u64(9);
         let mut drawn =
             |view| BTreeSet::from_iter((0..300).map(|_| Shape::draw(&view, &mut rng).keyword()));
-        assert_eq!(drawn(view(5, TargetBias::KeepQuorum)).len(), 7);
+        assert_eq!(drawn(view(5, TargetBias::Any)).len(), 7);
+        let others = drawn(view(5, TargetBias::Followers));
+        assert!(others.len() == 6 && !others.contains("primaries"));
         assert!(!drawn(view(3, TargetBias::Any)).contains("majorities-ring"));
         assert!(
             !drawn(ClusterView { primaries: vec![], ..view(5, TargetBias::Leader) })

@@ -10,7 +10,9 @@ use async_trait::async_trait;
 use deposed_agent::netem::{Netem, Outgoing, PeerLink, Shape, Ssh};
 use deposed_agent::nfqueue::Nfqueue;
 use deposed_agent::{Protocol, Spec};
-use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis};
+use deposed_core::{
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, TargetBias,
+};
 use futures_util::future::join_all;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -238,6 +240,8 @@ impl Nemesis for Packets {
     }
 
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
+        let bias = if self.target.is_some() { TargetBias::Any } else { view.bias };
+        let view = &ClusterView { bias, ..view.clone() };
         let target = self.target.clone().unwrap_or_else(|| Target::draw(view, rng));
         let links = self
             .links

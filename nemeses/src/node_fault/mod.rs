@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::{Choice, ClusterView, Evidence, FaultContext, FaultError, Nemesis, Service};
+use deposed_core::{
+    Choice, ClusterView, Evidence, FaultContext, FaultError, Nemesis, Service, TargetBias,
+};
 use futures_util::future::join_all;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
@@ -217,6 +219,9 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
         let mut view = ClusterView { nodes: self.candidates.clone(), ..view.clone() };
         view.available.retain(|node| self.candidates.contains(node));
+        if self.target.is_some() {
+            view.bias = TargetBias::Any;
+        }
         let mut target = self.target.clone().unwrap_or_else(|| Target::draw(&view, rng));
         // Rejection sampling: a fault with a limit accepts only some sets of nodes.
         for _ in 0..1000 {

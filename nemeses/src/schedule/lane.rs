@@ -24,7 +24,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::locks::TargetLocks;
 use super::replay::by_role;
 use super::restart::{Restart, restart};
-use super::timing::Timing;
+use super::rotation::Rotation;
+use super::timing::{QUICK_RESTART, Timing};
 use crate::Result;
 use crate::agents::Agents;
 use crate::kind::NemesisKind;
@@ -194,6 +195,7 @@ impl Driver<'_> {
         let mut next = timing.first_start(self.index);
         let mut never_injected =
             Some("the run ended before this fault's turn; raise --time".to_owned());
+        let mut rotation = Rotation::new(self.fault.kind.restarts_services);
         while self.sleep_until(next).await {
             let turn = if timing.takes_turns() { Some(run.turn.lock().await) } else { None };
             let mut view = self.view().await;
@@ -213,9 +215,7 @@ impl Driver<'_> {
             if self.is_stopped() || !timing.fits(at) {
                 break;
             }
-            if never_injected.is_some() && view.bias == TargetBias::KeepQuorum {
-                view.bias = TargetBias::Leader;
-            }
+            view.bias = timing.bias.unwrap_or(rotation.current());
             // A failed attempt uses no random numbers, so waiting does not change later choices.
             let mut rng = self.rng.clone();
             let choice = match self
@@ -232,18 +232,24 @@ impl Driver<'_> {
                 }
             };
             let mut duration = timing.draw_duration(&mut rng);
-            next = at + duration + timing.draw_gap(&mut rng);
+            let gap = timing.draw_gap(&mut rng);
+            rotation.advance(&mut rng);
             (self.rng, never_injected) = (rng, None);
-            if self.fault.kind.instantaneous && !timing.exact_duration {
-                duration = Duration::ZERO;
-            }
             let disabled = self.fault.nemesis.disabled_nodes(&view, &choice);
             let hits_leader = view.primaries.iter().any(|node| disabled.contains(node));
-            let until_failover = hits_leader
-                && disabled.len() * 2 <= view.nodes.len()
-                && turn.is_some()
-                && !timing.exact_duration;
-            let primaries = view.primaries;
+            let hits_majority = disabled.len() * 2 > view.nodes.len();
+            let until_failover =
+                hits_leader && !hits_majority && turn.is_some() && !timing.exact_duration;
+            if self.fault.kind.instantaneous && !timing.exact_duration {
+                duration = Duration::ZERO;
+            } else if view.bias == TargetBias::Majority && hits_majority && !timing.exact_duration {
+                duration = QUICK_RESTART;
+            } else if !until_failover {
+                let id = run.next_id.load(Ordering::Relaxed);
+                duration = duration.max(timing.detection_wait(at, id));
+            }
+            next = at + duration + gap;
+            let (leader_known, primaries) = (!view.primaries.is_empty(), view.primaries);
             self.episode(Planned {
                 at,
                 duration,
@@ -254,14 +260,17 @@ impl Driver<'_> {
             })
             .await?;
             if turn.is_some() {
-                if hits_leader {
+                if hits_leader || (hits_majority && leader_known) {
                     self.wait(
                         self.start.elapsed() + timing.failover_limit,
                         run.await_new_primary(&[]),
                     )
                     .await;
                 }
-                self.sleep_until(self.start.elapsed() + timing.rest).await;
+                // Followers only have to catch up, which the next fault may as well disturb.
+                let spared = leader_known && !hits_leader && !hits_majority;
+                let rest = if spared { timing.rest / 2 } else { timing.rest };
+                self.sleep_until(self.start.elapsed() + rest).await;
             }
         }
         if let Some(reason) = never_injected {
@@ -358,6 +367,10 @@ impl Driver<'_> {
                     Some(Evidence::new(effect, error.to_string())),
                 )
                 .await;
+                // It may have taken effect, so a replay has to try it too.
+                if !skipped {
+                    self.save_for_replay(&planned, Duration::ZERO).await;
+                }
             }
         }
         if skipped {
@@ -396,21 +409,26 @@ impl Driver<'_> {
         }
         self.sleep_until(end).await;
 
-        let injection = Injection {
-            at_ms: planned.at.as_millis() as u64,
-            duration_ms: (end.min(self.start.elapsed()) - applied_at).as_millis() as u64,
-            fault: self.fault.spec.clone(),
-            choice: choice.clone(),
-            primaries: planned.primaries.clone(),
-        };
-        let line = format!("{}\n", json!(injection));
-        if let Err(error) = run.schedule_file.lock().await.write_all(line.as_bytes()) {
-            tracing::warn!(name, %error, "cannot record the injection for replay");
-        }
+        self.save_for_replay(planned, end.min(self.start.elapsed()) - applied_at).await;
         // A node that was frozen or powered off meanwhile cannot report: the first evidence stands.
         if run.locks.outages(&choice.nodes) == outages {
             let evidence = conclude(self.fault.nemesis.verify(&run.cx, choice, name).await);
             self.record(event, FaultAction::Hold, Some(evidence)).await;
+        }
+    }
+
+    /// Appends an injection that was held for `duration` to the run's schedule.
+    async fn save_for_replay(&self, planned: &Planned, duration: Duration) {
+        let injection = Injection {
+            at_ms: planned.at.as_millis() as u64,
+            duration_ms: duration.as_millis() as u64,
+            fault: self.fault.spec.clone(),
+            choice: planned.choice.clone(),
+            primaries: planned.primaries.clone(),
+        };
+        let line = format!("{}\n", json!(injection));
+        if let Err(error) = self.run.schedule_file.lock().await.write_all(line.as_bytes()) {
+            tracing::warn!(fault = injection.fault, %error, "cannot record the injection for replay");
         }
     }
 
@@ -479,7 +497,7 @@ impl Driver<'_> {
         let nodes = self.run.cx.node_names();
         let primaries = self.run.primaries().await;
         let available = self.run.locks.available(self.fault.kind.exclusion, &nodes);
-        ClusterView { nodes, available, primaries, bias: self.run.timing.bias }
+        ClusterView { nodes, available, primaries, bias: TargetBias::default() }
     }
 
     fn lock(&self, choice: Choice) -> Result<Choice> {

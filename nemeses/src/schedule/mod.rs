@@ -5,4 +5,5 @@ mod locks;
 pub(crate) mod preset;
 mod replay;
 mod restart;
+mod rotation;
 pub(crate) mod timing;

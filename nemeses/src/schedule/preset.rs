@@ -16,7 +16,8 @@ pub struct Preset {
     pub interval: Duration,
     /// The default mean duration of an injection.
     pub duration: Duration,
-    pub(crate) bias: TargetBias,
+    /// The target of every injection, or `None` to rotate as the default schedule does.
+    pub(crate) bias: Option<TargetBias>,
 }
 
 impl Preset {
@@ -28,7 +29,7 @@ impl Preset {
             faults: &["partition", "kill", "pause"],
             interval: Duration::from_secs(5),
             duration: Duration::from_secs(3),
-            bias: TargetBias::Any,
+            bias: Some(TargetBias::Any),
         },
         Self {
             name: "calm",
@@ -36,7 +37,7 @@ impl Preset {
             faults: &["partition", "kill", "pause"],
             interval: Duration::from_secs(45),
             duration: Duration::from_secs(5),
-            bias: TargetBias::KeepQuorum,
+            bias: None,
         },
         Self {
             name: "leader-hunt",
@@ -44,7 +45,7 @@ impl Preset {
             faults: &["partition:primaries", "kill:primaries", "pause:primaries"],
             interval: Duration::from_secs(8),
             duration: Duration::from_secs(4),
-            bias: TargetBias::Leader,
+            bias: Some(TargetBias::Leader),
         },
     ];
 

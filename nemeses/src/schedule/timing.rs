@@ -13,6 +13,8 @@ use super::preset::Preset;
 const SECOND: Duration = Duration::from_secs(1);
 /// The time reserved for choosing and applying a fault.
 const OVERHEAD: Duration = Duration::from_millis(500);
+/// The time that a majority stays down in its turn: so short that nothing has timed out by then.
+pub(super) const QUICK_RESTART: Duration = Duration::from_millis(200);
 
 /// The timing of all lanes of a run. Times are measured from the start of the workload.
 #[derive(Debug, Clone)]
@@ -22,13 +24,17 @@ pub(crate) struct Timing {
     /// The mean duration, or the exact one if `exact_duration` is set.
     duration: Duration,
     pub(crate) exact_duration: bool,
+    /// The time that a fault must last for the store to notice it. Zero if that is unknown, or if
+    /// the duration is not a default.
+    detection: Duration,
     /// The fault-free time at the start.
     warm_up: Duration,
     /// The fault-free time between turns.
     pub(crate) rest: Duration,
     /// The longest wait for a new leader.
     pub(crate) failover_limit: Duration,
-    pub(crate) bias: TargetBias,
+    /// The target of every injection, or `None` to rotate.
+    pub(crate) bias: Option<TargetBias>,
     lanes: u32,
     end: Duration,
 }
@@ -54,14 +60,20 @@ impl Timing {
             .or(preset.map(|preset| duration + scaled(preset.interval - preset.duration)));
         let turns = if interval.is_some() { 1 } else { lanes };
         let slack = end.saturating_sub((duration + OVERHEAD).saturating_mul(turns)) / (turns + 1);
+        let bias = preset.and_then(|preset| preset.bias);
+        // A storm is meant to be faster than the store.
+        let detection = failover_time
+            .filter(|_| plan.duration.is_none() && bias != Some(TargetBias::Any))
+            .map_or(Duration::ZERO, |time| time + time / 4);
         Self {
             interval,
             duration,
             exact_duration: plan.duration.is_some(),
+            detection: plan.interval.map_or(detection, |interval| detection.min(interval / 2)),
             warm_up: scaled(SECOND * 2).min(slack),
             rest: scaled(SECOND * 4).min(slack),
             failover_limit: failover_time.map_or(SECOND * 15, |time| (time * 2).max(SECOND * 6)),
-            bias: preset.map_or(TargetBias::KeepQuorum, |preset| preset.bias),
+            bias,
             lanes,
             end,
         }
@@ -111,6 +123,12 @@ impl Timing {
         }
     }
 
+    /// Returns how long a fault must last if no failover shows that the store has noticed it. Like
+    /// [`Self::failover_wait`], this leaves a turn for the lanes that have had none.
+    pub(crate) fn detection_wait(&self, now: Duration, injections_so_far: u64) -> Duration {
+        self.detection.min(self.failover_wait(now, injections_so_far))
+    }
+
     /// Draws the time from the planned end of an injection to the next start in the same lane. The
     /// jitter keeps lanes out of phase with each other and with the store's timers.
     pub(crate) fn draw_gap(&self, rng: &mut ChaCha8Rng) -> Duration {
@@ -152,6 +170,19 @@ mod tests {
         assert!(timing.fits(timing.first_start(2)) && !timing.fits(SECOND * 14));
         let gaps: Duration = (0..10_000).map(|_| timing.draw_gap(rng)).sum();
         assert!((gaps / 10_000).abs_diff(SECOND * 18) < SECOND / 4);
+    }
+
+    #[test]
+    fn only_default_durations_outlast_the_failover_time() {
+        let wait = |plan: &FaultPlan, preset, end| {
+            Timing::new(plan, Preset::named(preset), 2, SECOND * end, Some(SECOND * 12))
+                .detection_wait(SECOND * 2, 1)
+        };
+        let default = FaultPlan::default();
+        assert_eq!([wait(&default, "", 60), wait(&default, "calm", 60)], [SECOND * 15; 2]);
+        assert!(wait(&default, "", 20) < SECOND * 12, "the other fault needs its turn");
+        let explicit = FaultPlan { duration: Some(SECOND), ..FaultPlan::default() };
+        assert_eq!([wait(&explicit, "", 60), wait(&default, "storm", 60)], [Duration::ZERO; 2]);
     }
 
     #[test]

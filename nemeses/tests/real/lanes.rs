@@ -1,5 +1,6 @@
 //! Whole lanes: scheduling, replay, recorded events, and recovery from failures.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -125,6 +126,33 @@ async fn by_default_faults_take_turns_and_hold_the_leader_until_a_failover() {
     assert_eq!(episodes[0].choice.get("cut").unwrap().as_str(), Some("n3 | n2 n1"));
     assert_eq!(episodes[1].nodes, ["n3"]);
     until_clean(&net).await;
+}
+
+#[tokio::test]
+async fn the_seed_orders_the_faults_unless_they_name_nodes() {
+    let (_net, cx) = cluster(1).await;
+    let dir = tempfile::tempdir().unwrap();
+    for (specs, orders) in [(["kill", "pause"], 2), (["kill:n1", "pause"], 1)] {
+        let plan = FaultPlan { faults: specs.map(String::from).into(), ..FaultPlan::default() };
+        let (nemeses, mut first) = (Nemeses::builtin(), BTreeSet::new());
+        for seed in 0..6 {
+            let lanes = nemeses.lanes(&plan, &cx, seed, Duration::from_secs(60), dir.path()).await;
+            first.insert(lanes.unwrap()[0].name());
+        }
+        assert_eq!(first.len(), orders, "{first:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_injection_that_fails_is_still_recorded_for_replay() {
+    let (net, mut store) = (Namespaces::new(1), Store::new(1));
+    store.faults[0].scripts.values_mut().for_each(|scripts| scripts.inject += "; false");
+    let cx = store.deploy(&net).await;
+    let mut run = Run::start(&cx, replay(&[("flag", 0, FOREVER)]), usize::MAX).await;
+    run.until_applied(1).await;
+    assert_eq!(run.finish().await.unwrap()[0].effect(), Effect::Indeterminate);
+    let text = std::fs::read_to_string(run.dir.path().join(SCHEDULE_FILE)).unwrap();
+    assert_eq!(Injection::parse_lines(&text).unwrap()[0].fault, "flag");
 }
 
 #[tokio::test]
