@@ -24,6 +24,9 @@ pub use format::{
 pub use header::{Header, SCHEMA_VERSION};
 pub use history::{History, HistoryBuilder, OpRef};
 pub use op::{Op, OpType, PRECONDITION, Process};
+pub use payload::crash_point::{
+    CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, TriggerError, When,
+};
 pub use payload::fault::{
     Coverage, Effect, Episode, Evidence, FaultAction, FaultEvent, Moment, coverage, episodes,
 };

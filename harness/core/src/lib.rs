@@ -23,6 +23,7 @@ mod workload;
 pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use clock_error::wrong_times;
 pub use cluster::{Cluster, Node};
+pub use deposed_history::{CrashPoint, PointCall, Trigger, When};
 pub use endpoint::{ClientKind, Endpoint, EndpointConfig, NodeStatus, Probe, ReadRecords};
 pub use excerpt::{TRUNCATED, excerpt};
 pub use generator::{Context, Generator, Next, Thread};

@@ -59,6 +59,19 @@ pub trait Nemesis: Send + Sync {
         name: &str,
     ) -> Result<(), FaultError>;
 
+    /// Returns whether the fault has struck on all its nodes. It is false only for a fault with a
+    /// [`Trigger`](deposed_history::Trigger), which `inject` merely arms. The call is cheap enough to
+    /// poll. `verify` ends the wait: it disarms a trigger that has not fired, and the fault is
+    /// [`Effect::Skipped`] if it fired nowhere.
+    async fn has_fired(
+        &mut self,
+        _cx: &FaultContext,
+        _choice: &Choice,
+        _name: &str,
+    ) -> Result<bool, FaultError> {
+        Ok(true)
+    }
+
     /// Collects evidence that the fault affects the store. Called just after injecting and just
     /// before healing; the second result counts.
     async fn verify(
@@ -187,6 +200,14 @@ pub enum FaultError {
         fault: String,
         /// The affected nodes.
         nodes: String,
+    },
+    /// A node does not allow ptrace, so crash points can be neither listed nor used as triggers.
+    #[error("{node} forbids tracing: {reason}")]
+    TracingForbidden {
+        /// The node.
+        node: String,
+        /// The cause, and how to allow tracing.
+        reason: String,
     },
     /// The fault cannot work on this cluster or system. The message says why and how to fix it.
     #[error("{0}")]

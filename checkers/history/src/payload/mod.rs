@@ -1,5 +1,6 @@
 //! Typed views of the values that faults, monitors and lock workloads record.
 
+pub(crate) mod crash_point;
 pub(crate) mod fault;
 pub mod fencing;
 pub(crate) mod monitor;
