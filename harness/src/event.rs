@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
+use deposed_analysis::Check;
 use deposed_core::plan::Plan;
-use deposed_report::Check;
 use serde::Serialize;
 
 use crate::interpreter::RunEvent;

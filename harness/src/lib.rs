@@ -27,6 +27,7 @@ mod suite;
 
 pub use async_trait::async_trait;
 pub use cli::main;
+pub use deposed_analysis as assessment;
 pub use deposed_checkers as checkers;
 pub use deposed_core as core;
 pub use deposed_core::plan::Plan;

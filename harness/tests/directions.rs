@@ -52,7 +52,11 @@ fn crates_depend_only_on_lower_layers() {
     let allowed: BTreeMap<&str, &[&str]> = BTreeMap::from([
         ("deposed-history", &[][..]),
         ("deposed-checkers", &["deposed-history"]),
-        ("deposed-report", &["deposed-core", "deposed-history", "deposed-checkers"]),
+        ("deposed-analysis", &["deposed-core", "deposed-history", "deposed-checkers"]),
+        (
+            "deposed-report",
+            &["deposed-analysis", "deposed-core", "deposed-history", "deposed-checkers"],
+        ),
         ("deposed-core", &["deposed-history", "deposed-checkers"]),
         ("deposed-lab", &[]),
         // The agent must stay a small static binary.
@@ -70,6 +74,7 @@ fn crates_depend_only_on_lower_layers() {
                 "deposed-history",
                 "deposed-checkers",
                 "deposed-core",
+                "deposed-analysis",
                 "deposed-lab",
                 "deposed-report",
                 "deposed-nemeses",
@@ -125,7 +130,7 @@ fn harness_modules_do_not_import_each_other_in_a_circle() {
 #[test]
 fn pure_crates_use_no_runtime_and_no_transport() {
     let dependencies = dependencies();
-    for name in ["deposed-history", "deposed-checkers", "deposed-report"] {
+    for name in ["deposed-history", "deposed-checkers", "deposed-analysis", "deposed-report"] {
         for forbidden in ["tokio", "ssh2", "nix", "libc", "tonic", "tracing", "async-trait"] {
             assert!(
                 !dependencies[name].contains(forbidden),
@@ -145,9 +150,13 @@ fn pure_crates_use_no_runtime_and_no_transport() {
 fn pure_sources_read_no_clock_and_no_file() {
     let root = root();
     let mut files = Vec::new();
-    for dir in
-        ["checkers/history/src", "checkers/src", "harness/core/src/generator", "harness/report/src"]
-    {
+    for dir in [
+        "checkers/history/src",
+        "checkers/src",
+        "harness/core/src/generator",
+        "harness/analysis/src",
+        "harness/report/src",
+    ] {
         sources(&root.join(dir), &mut files);
     }
     assert!(files.len() > 10, "the pure sources were not found");

@@ -104,6 +104,8 @@ pub struct WorkloadPlan {
     pub name: String,
     /// The workload's options. Resolving adds the defaults.
     pub options: BTreeMap<String, u64>,
+    /// Derived: whether a run under faults needs a failover to be `valid`.
+    pub tests_failover: bool,
 }
 
 /// Lower bounds below which a run's verdict is `unknown`.

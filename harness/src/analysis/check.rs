@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Context;
+use deposed_analysis::Check;
 use deposed_checkers::{Analysis, Budget, Checker, Undecided};
 use deposed_core::plan::Limits;
 use deposed_history::{History, ReadOptions};
-use deposed_report::Check;
 
 use crate::Failure;
 use crate::event::{Event, Events};
@@ -58,7 +58,7 @@ pub fn run_checker(
 }
 
 /// Builds a reason for `unknown` that concerns the whole history.
-pub(super) fn undecided(history: &History, reason: String) -> Undecided {
+fn undecided(history: &History, reason: String) -> Undecided {
     Undecided {
         key: None,
         window: (0, (history.len() as u32).saturating_sub(1)),

@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
-use deposed_report::{ComparedRun, Comparison, RESULTS_SCHEMA};
+use deposed_analysis::RESULTS_SCHEMA;
+use deposed_report::{ComparedRun, Comparison};
 
 use super::offline::Analyzed;
 use crate::Failure;

@@ -5,10 +5,10 @@ use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
 use chrono::{DateTime, NaiveDateTime};
+use deposed_analysis::{ExcerptReason, LogExcerpt, LogLine};
 use deposed_checkers::{LogMatch, LogPatterns};
 use deposed_core::plan::Plan;
 use deposed_history::Episode;
-use deposed_report::{ExcerptReason, LogExcerpt, LogLine};
 use regex::{Regex, RegexSet};
 
 use crate::run_dir::CollectedLog;
@@ -202,6 +202,25 @@ mod tests {
         assert_eq!(seen[2], (3, 5));
     }
 
+    /// Returns one injection for each word, such as `kill:n1`.
+    fn injections(script: &str) -> Vec<Episode> {
+        use deposed_history::{FaultAction, FaultEvent, Header, History};
+        let ops = (1..).zip(script.split_whitespace()).map(|(id, word)| {
+            let (fault, node) = word.split_once(':').unwrap();
+            let event = FaultEvent {
+                fault: fault.into(),
+                id,
+                lane: fault.into(),
+                action: FaultAction::Inject,
+                choice: serde_json::json!({ "excuses_crash": fault == "corrupt" }).into(),
+                nodes: vec![node.into()],
+                evidence: None,
+            };
+            event.to_op()
+        });
+        deposed_history::episodes(&History::from_ops(Header::default(), &Vec::from_iter(ops)))
+    }
+
     #[test]
     fn a_crash_is_excused_only_if_it_was_logged_after_the_fault() {
         let dir = tempfile::tempdir().unwrap();
@@ -213,8 +232,7 @@ mod tests {
             lines_before: [(1, 1)].into(),
         };
         let search = |script, log: &CollectedLog| {
-            let episodes =
-                deposed_history::episodes(&crate::analysis::coverage::tests::history(script));
+            let episodes = injections(script);
             let (found, gaps) =
                 find_crashes(dir.path(), std::slice::from_ref(log), &["^panic".into()], &episodes);
             (found.matches.iter().map(|found| found.number).collect::<Vec<_>>(), gaps.len())

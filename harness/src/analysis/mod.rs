@@ -2,7 +2,6 @@
 
 mod check;
 mod compare;
-mod coverage;
 mod logs;
 mod offline;
 pub(crate) mod online;

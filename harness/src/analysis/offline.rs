@@ -1,15 +1,13 @@
 //! Checks a finished run and writes its results and reports.
 
 use anyhow::anyhow;
-use deposed_checkers::{Checker, Stats};
+use deposed_analysis::{Assessment, Check, Ending, LogExcerpt, Run, checkers, window_of_interest};
+use deposed_checkers::Checker;
 use deposed_core::plan::Plan;
 use deposed_history::{History, ReadOptions, episodes};
-use deposed_report::{
-    Check, Ending, Line, LogExcerpt, Report, Run, ShrinkSummary, window_of_interest,
-};
+use deposed_report::{Line, Report, ShrinkSummary};
 
 use super::check::{load_history, run_checker};
-use super::coverage::Coverage;
 use super::logs;
 use crate::event::Events;
 use crate::run_dir::{RunDir, RunRecord, Status, read_json};
@@ -26,7 +24,7 @@ pub struct Analyzed {
     pub history: History,
     /// The result of each checker.
     pub checks: Vec<Check>,
-    ending: Ending,
+    record: RunRecord,
     logs: Vec<LogExcerpt>,
     shrink: Option<ShrinkSummary>,
 }
@@ -73,32 +71,28 @@ pub fn analyze(
     record.missing.extend(unsearched);
     let mut logs = logs::crash_excerpts(&crashes);
 
-    let mut checkers: Vec<Box<dyn Checker + '_>> =
-        vec![Box::new(Stats { required: plan.required.faults.clone() })];
-    if crashes.files > 0 {
-        checkers.push(Box::new(crashes));
-    }
     let (workload, guarantees) = (registry.workload(&plan.workload.name), &plan.system.guarantees);
-    let tests_failover = workload.as_ref().is_ok_and(|workload| workload.tests_failover());
+    let mut selected: Vec<Box<dyn Checker>> = Vec::new();
+    if crashes.files > 0 {
+        selected.push(Box::new(crashes));
+    }
     let extra =
         plan.extra_checkers.iter().map(|name| Ok(vec![(registry.checker(name)?.make)(guarantees)]));
     for made in [workload.map(|workload| workload.checkers(guarantees))].into_iter().chain(extra) {
         match made {
-            Ok(made) => checkers.extend(made),
+            Ok(made) => selected.extend(made),
             Err(error) => record.missing.push(format!("this binary cannot check the run: {error}")),
         }
     }
-    let coverage = Coverage { plan: &plan, record: &record, tests_failover };
-    let checks: Vec<Check> = (checkers.iter().map(AsRef::as_ref))
-        .chain([&coverage as &dyn Checker])
+    let checks: Vec<Check> = (checkers(&plan, &record).iter().chain(&selected))
         .filter(|checker| only.is_empty() || only.iter().any(|name| name == checker.name()))
-        .map(|checker| run_checker(&history, checker, &plan.limits, events))
+        .map(|checker| run_checker(&history, &**checker, &plan.limits, events))
         .collect();
     if let Some(window) = window_of_interest(&history, &checks) {
         logs.extend(logs::excerpts_around(dir.path(), &record.logs, &plan, window));
     }
     let shrink = read_shrink(dir, events);
-    Ok(Analyzed { dir: dir.clone(), plan, history, checks, ending: record.ending, logs, shrink })
+    Ok(Analyzed { dir: dir.clone(), plan, history, checks, record, logs, shrink })
 }
 
 impl Analyzed {
@@ -116,7 +110,11 @@ impl Analyzed {
             plan: dir.plan()?,
             history: load_history(&dir.history(), &ReadOptions::default(), events)?,
             checks: results.checks,
-            ending: results.ending,
+            record: RunRecord {
+                ending: results.ending,
+                missing: results.missing,
+                ..dir.record().unwrap_or_default()
+            },
             logs: results.logs,
             shrink: read_shrink(dir, events),
         })
@@ -124,8 +122,9 @@ impl Analyzed {
 
     /// Builds the report, which has the verdict.
     pub fn report(&self) -> Report<'_> {
-        let Self { plan, ending, history, checks, logs, shrink, .. } = self;
-        Report::new(Run { plan, ending, history, checks, logs, shrink: shrink.as_ref() })
+        let Self { plan, record, history, checks, logs, shrink, .. } = self;
+        let assessment = Assessment::new(Run { plan, record, history, checks });
+        Report { assessment, logs, shrink: shrink.as_ref() }
     }
 
     /// Writes the results and reports into the run directory, and returns the terminal summary.

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use deposed_analysis::Check;
 use deposed_checkers::{
     Analysis, Checker, Guarantees, MODELS, ModelOptions, Stats, Verdict, checker,
 };
 use deposed_core::plan::{Limits, Plan};
 use deposed_history::{Format, History, OpRef, ReadOptions, ValueRef};
-use deposed_report::{Check, Picture, check_line};
+use deposed_report::{Picture, check_line};
 
 use super::output::{lines, stderr_events};
 use super::values::GuaranteeArgs;
@@ -135,7 +136,7 @@ impl Args {
             report.verdict_lines()
         });
         let text = format!("{}\n{}", lines(analyzed.checks.iter().map(check_line)), lines(summary));
-        self.print(&analyzed.history, &analyzed.checks, Some(text))
+        self.print(&analyzed.history, &analyzed.checks, Some((report.verdict(), text)))
     }
 
     fn check_file(&self, path: &Path, plan: Plan, registry: &Registry) -> Result<u8, Failure> {
@@ -215,7 +216,7 @@ impl Args {
         &self,
         history: &History,
         checks: &[Check],
-        text: Option<String>,
+        assessed: Option<(Verdict, String)>,
     ) -> Result<u8, Failure> {
         let analyses: Vec<&Analysis> = checks.iter().map(|check| &check.analysis).collect();
         if let Some(name) =
@@ -225,8 +226,9 @@ impl Args {
                 "--only: this history has no checker `{name}`"
             )));
         }
-        let verdict =
-            analyses.iter().map(|analysis| analysis.verdict).max().unwrap_or(Verdict::Unknown);
+        let (verdict, text) = assessed.unzip();
+        let worst = || analyses.iter().map(|analysis| analysis.verdict).max();
+        let verdict = verdict.or_else(worst).unwrap_or(Verdict::Unknown);
         let explained = || {
             let waived = analyses.iter().flat_map(|analysis| analysis.figures.waived());
             lines(checks.iter().flat_map(explain).chain(waived).chain([verdict.to_string()]))

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use deposed_analysis::Ending;
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Leadership, Op};
-use deposed_report::{Ending, check_line};
+use deposed_report::check_line;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::output::{out, spinner};

@@ -213,6 +213,7 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
         Ok(options) => plan.workload.options = options.values,
         Err(error) => errors.push(error),
     }
+    plan.workload.tests_failover = workload.tests_failover();
     let lacking: Vec<_> = workload.requires().difference(system.supports()).cloned().collect();
     if !lacking.is_empty() {
         errors.push(format!(

@@ -9,15 +9,14 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
+use deposed_analysis::{Results, RunRecord};
 use deposed_core::plan::Plan;
 use deposed_core::{Injection, SCHEDULE_FILE};
-use deposed_report::Results;
 use serde::Serialize;
 
 use super::atomic_write::replace_file;
 use super::compress::compress;
 use super::read::{read_json, read_plan};
-use super::record::RunRecord;
 use crate::Failure;
 
 /// The default directory for runs.

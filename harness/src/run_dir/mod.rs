@@ -6,10 +6,9 @@ mod atomic_write;
 mod compress;
 mod layout;
 mod read;
-mod record;
 
 pub use atomic_write::write_atomically;
+pub use deposed_analysis::{CollectedLog, RunRecord};
 pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, Status};
 pub(crate) use layout::{advice, io_failure, link_latest};
 pub use read::{read_json, read_plan, read_schedule};
-pub use record::{CollectedLog, RunRecord};

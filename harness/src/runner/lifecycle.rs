@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
+use deposed_analysis::Ending;
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_core::{ClientFactory, FaultContext, Lane, SystemError, WorkloadOptions};
 use deposed_history::Header;
 use deposed_nemeses::heal_all;
-use deposed_report::{Ending, Line};
+use deposed_report::Line;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use anyhow::anyhow;
+use deposed_analysis::{Ending, Results};
 use deposed_core::FaultPlan;
 use deposed_core::plan::{Plan, Required};
-use deposed_report::{Ending, Results};
 use serde::{Deserialize, Serialize};
 
 use super::search::Candidate;

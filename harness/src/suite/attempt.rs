@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use deposed_analysis::{Ending, RunName};
 use deposed_checkers::{Undecided, Verdict};
 use deposed_report::dashboard::RunSummary;
-use deposed_report::{Ending, RunName};
 use serde::{Deserialize, Serialize};
 
 use crate::child::Exit;
@@ -30,6 +30,8 @@ struct Results {
     verdict: Verdict,
     reason: String,
     ending: Ending,
+    #[serde(default)]
+    gaps: Vec<String>,
     checks: Vec<Check>,
     #[serde(default)]
     metrics: Metrics,
@@ -85,10 +87,11 @@ struct Durations {
 
 /// Reads the verdict and summary of a run directory, or `None` if it has no readable results.
 pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
-    let Results { run, verdict, reason, ending, checks, metrics } =
+    let Results { run, verdict, reason, ending, gaps, checks, metrics } =
         serde_json::from_slice(&std::fs::read(run_dir.join("results.json")).ok()?).ok()?;
     let mut summary = RunSummary {
         seed: run.seed,
+        gap: gaps.into_iter().next(),
         version: run.version,
         reason,
         complete: ending == Ending::Normal

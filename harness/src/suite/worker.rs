@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 use chrono::{DateTime, Utc};
-use deposed_report::Ending;
+use deposed_analysis::Ending;
 use serde::{Deserialize, Serialize};
 
 use super::attempt::{Attempt, summarize};

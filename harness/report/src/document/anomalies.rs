@@ -1,10 +1,11 @@
 //! The anomalies by kind, each with one witness.
 
+use deposed_analysis::{Finding, Status};
 use deposed_checkers::Verdict;
 
 use super::model::{Block, Style, Text};
 use crate::plot;
-use crate::summary::findings::{Finding, Status};
+use crate::summary::headline::phrase;
 use crate::summary::witness::{Witness, abridge};
 use crate::summary::{Report, glossary};
 use crate::text::{self, sentence};
@@ -35,7 +36,7 @@ fn row(finding: &Finding<'_>) -> [Text; 4] {
         Status::Permitted => "permitted".into(),
     };
     let meaning = glossary::anomaly(finding.name).map_or("", |entry| entry.meaning);
-    [Text::new(Style::Strong, finding.name), status, finding.phrase().into(), meaning.into()]
+    [Text::new(Style::Strong, finding.name), status, phrase(finding).into(), meaning.into()]
 }
 
 fn witness(report: &Report<'_>, index: usize) -> Vec<Block> {

@@ -1,11 +1,11 @@
 //! The supporting sections of a report: performance, checks, limits and collapsed appendices.
 
 use chrono::DateTime;
+use deposed_analysis::{Aspect, Check, ExcerptReason, Measure};
 use deposed_checkers::Verdict;
 use deposed_history::Episode;
 
 use super::model::{Block, Style, Text};
-use crate::input::{Check, ExcerptReason};
 use crate::plot::{clock, performance::Performance};
 use crate::summary::{Report, glossary, settings};
 use crate::text::{self, count, fault, sentence};
@@ -35,7 +35,7 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
     let strength = format!("Strength of the evidence: {}", report.strength.grade.as_str());
     let measures = (report.strength.measures.iter())
         .filter(|_| report.verdict() == Verdict::Valid)
-        .map(|measure| [&*measure.name, &measure.figure, measure.grade.as_str()]);
+        .map(measure);
     vec![
         section(&strength, vec![Block::table(["Measure", "Value", "Grade"], measures)]),
         section("Throughput, latency and availability", plots(report)),
@@ -47,6 +47,19 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
         collapsed("Node logs", logs(report)),
         collapsed("Plan and machines", plan(report)),
     ]
+}
+
+fn measure(&Measure { aspect, value, grade }: &Measure) -> [String; 3] {
+    let (name, figure) = match aspect {
+        Aspect::Operations => ("Successful operations", count(value as u64)),
+        Aspect::OperationsUnderFault => {
+            ("Successful operations under a fault", count(value as u64))
+        }
+        Aspect::Injections => ("Proven injections of the rarest fault", count(value as u64)),
+        Aspect::Concurrency => ("Mean concurrency", format!("{value:.1}")),
+        Aspect::KnownOutcomes => ("Operations with a known outcome", text::percent(value)),
+    };
+    [name.into(), figure, grade.as_str().into()]
 }
 
 fn check(Check { analysis, .. }: &Check) -> [Text; 4] {
@@ -111,7 +124,7 @@ fn operations(report: &Report<'_>) -> Block {
 }
 
 fn logs(report: &Report<'_>) -> Vec<Block> {
-    let mut lines: Vec<_> = (report.run.logs.iter())
+    let mut lines: Vec<_> = (report.logs.iter())
         .flat_map(|log| log.lines.iter().enumerate().map(move |(i, line)| (i, log, line)))
         .collect();
     // Crashes take precedence, and the files share the remaining room.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use deposed_analysis::Interval;
 use deposed_history::Call;
 use serde_json::{Value, json};
 
 use crate::summary::Report;
-use crate::summary::interval::Interval;
 use crate::text::{self, clean, count, fault, operation};
 
 /// The budget for encoded operations, which keeps the page below 5 MB.

@@ -1,11 +1,11 @@
 //! The first page: what broke, how badly, under which fault, how reliably, and what prevents it.
 
+use deposed_analysis::{FailoverCost, Finding, NEARBY, Status};
 use deposed_checkers::Verdict;
 
 use super::model::{Block, Style, Text, Tile};
 use crate::plot;
-use crate::summary::findings::{Finding, NEARBY, Status};
-use crate::summary::timeline::FailoverCost;
+use crate::summary::headline::phrase;
 use crate::summary::{Report, glossary, settings};
 use crate::text::{self, count, counted, duration, fault, percent, sentence};
 
@@ -13,7 +13,7 @@ use crate::text::{self, count, counted, duration, fault, percent, sentence};
 const FAILOVERS_MAX: usize = 4;
 
 pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
-    let gaps = Block::List(report.gaps().into_iter().map(text::with_full_stop).collect());
+    let gaps = Block::List(report.gap_sentences());
     vec![
         Block::Tiles(tiles(report)),
         Block::Facts(facts(report)),
@@ -72,7 +72,7 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
 }
 
 fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
-    let (plan, shrink, mut facts) = (report.run.plan, report.run.shrink, Vec::new());
+    let (plan, shrink, mut facts) = (report.run.plan, report.shrink, Vec::new());
     if report.verdict() != Verdict::Invalid {
         facts.push(("Result", report.headline().into()));
     }
@@ -115,7 +115,7 @@ fn what_broke(report: &Report<'_>, main: &Finding<'_>) -> String {
             .push(text::with_full_stop(&format!("Example: {}", text::cut(&example.summary, 200))));
     }
     let others = report.findings[1..].iter().filter(|other| other.status == Status::Violation);
-    let others: Vec<_> = others.map(Finding::phrase).collect();
+    let others: Vec<_> = others.map(phrase).collect();
     if !others.is_empty() {
         sentences.push(format!("Also: {}.", text::cut(&text::list(&others), 200)));
     }

@@ -7,10 +7,10 @@ pub(crate) mod explorer;
 mod first_page;
 pub(crate) mod model;
 
+use deposed_analysis::Grade;
 use deposed_checkers::Verdict;
 
 use crate::summary::Report;
-use crate::summary::strength::Grade;
 use crate::text;
 use model::{Block, Document};
 

@@ -235,7 +235,7 @@ pub(super) fn shorten(class: &str, label: &str, width: f64) -> String {
 }
 
 fn px(coordinate: f64) -> f64 {
-    text::round(coordinate, 1)
+    deposed_analysis::round(coordinate, 1)
 }
 
 /// Formats a point for path data.

@@ -1,8 +1,9 @@
 //! The time axis and fault shading that all plots of a whole run share.
 
+use deposed_analysis::Interval;
+
 use super::canvas::{Anchor, Canvas, Rect, shorten};
 use crate::summary::Report;
-use crate::summary::interval::Interval;
 use crate::text;
 
 pub(super) const WIDTH: f64 = 900.0;

@@ -2,15 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use deposed_analysis::{Interval, SECOND, Tally, is_served, percentile};
 use deposed_history::{Call, Outcome};
 
 use super::canvas::{Canvas, point};
 use super::frame::{Frame, LEFT, TOP, round_step};
 use crate::summary::Report;
-use crate::summary::counts::Tally;
-use crate::summary::interval::{Interval, SECOND};
-use crate::summary::metrics::percentile;
-use crate::summary::service::is_served;
 use crate::text::{self, operation::outcome_name};
 
 const OUTCOMES: [(&str, &str); 3] = [("ok", "ok"), ("fail", "failed"), ("info", "indeterminate")];

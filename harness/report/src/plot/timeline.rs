@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use deposed_analysis::{Interval, Timeline};
 use deposed_history::Effect;
 
 use super::canvas::{Anchor, Canvas, Rect};
 use super::frame::{Frame, LEFT, TOP};
 use crate::summary::Report;
-use crate::summary::interval::Interval;
-use crate::summary::timeline::Timeline;
 use crate::text::{self, fault};
 
 const ROW: f64 = 24.0;

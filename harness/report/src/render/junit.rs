@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use deposed_analysis::{Check, Ending, Status};
 use deposed_checkers::{Analysis, Verdict};
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
-use crate::input::{Check, Ending};
 use crate::summary::Report;
-use crate::summary::findings::Status;
+use crate::summary::headline::phrase;
 use crate::summary::witness::abridge;
 use crate::text::clean;
 
@@ -27,8 +27,13 @@ pub(super) fn render(report: &Report<'_>) -> String {
     ] {
         suite.add_property((name, clean(&value).as_str()));
     }
-    for mut case in
-        report.run.checks.iter().map(|check| check_case(report, check)).chain(ending_case(report))
+    for mut case in report
+        .run
+        .checks
+        .iter()
+        .map(|check| check_case(report, check))
+        .chain([coverage_case(report)])
+        .chain(ending_case(report))
     {
         case.set_classname(clean(&format!("{}.{}", plan.system.name, plan.cell())));
         suite.add_test_case(case);
@@ -62,7 +67,7 @@ fn proofs(report: &Report<'_>, analysis: &Analysis) -> Vec<String> {
     let mut lines = Vec::new();
     for finding in &report.findings {
         if finding.status == Status::Violation && std::ptr::eq(finding.analysis, analysis) {
-            lines.push(clean(&format!("{}: {}", finding.name, finding.phrase())));
+            lines.push(clean(&format!("{}: {}", finding.name, phrase(finding))));
             let proof = finding.examples.iter().take(1).flat_map(|example| example.argument());
             lines.extend(abridge(proof.collect(), 30).iter().map(|line| format!("  {line}")));
         }
@@ -70,10 +75,18 @@ fn proofs(report: &Report<'_>, analysis: &Analysis) -> Vec<String> {
     lines
 }
 
+/// Returns a test case that is skipped if the run did not test enough.
+fn coverage_case(report: &Report<'_>) -> TestCase {
+    let mut status =
+        if report.gaps.is_empty() { TestCaseStatus::success() } else { TestCaseStatus::skipped() };
+    status.set_message(report.gap_sentences().join(" "));
+    TestCase::new("coverage", status)
+}
+
 /// Returns a test case for a run that did not end as planned.
 fn ending_case(report: &Report<'_>) -> Option<TestCase> {
     let error = TestCaseStatus::non_success(NonSuccessKind::Error);
-    let (mut status, kind) = match report.run.ending {
+    let (mut status, kind) = match report.run.record.ending {
         Ending::Normal | Ending::Unknown => return None,
         Ending::Interrupted { .. } => (TestCaseStatus::skipped(), "interrupted"),
         Ending::Infrastructure { .. } => (error, "infrastructure"),

@@ -2,15 +2,14 @@
 
 use std::fmt;
 
+use deposed_analysis::{Check, Status};
 use deposed_checkers::Verdict;
 
 use crate::document::{self, model::Block};
-use crate::input::Check;
 use crate::summary::Report;
 use crate::summary::comparison::Comparison;
-use crate::summary::findings::Status;
 use crate::summary::witness::Witness;
-use crate::text::{self, clean, sentence, with_full_stop};
+use crate::text::{self, clean, sentence};
 
 /// A line with a label in its left column.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,7 +70,7 @@ impl Report<'_> {
             }
         }
         let mut remarks = self.waived();
-        remarks.extend(self.gaps().into_iter().map(with_full_stop));
+        remarks.extend(self.gap_sentences());
         if lines.is_empty() {
             remarks.retain(|remark| !headline.contains(&sentence(remark)));
             lines.push(line(headline));

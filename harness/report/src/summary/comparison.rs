@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use deposed_analysis::{Metrics, Results};
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 
-use super::metrics::Metrics;
-use super::results::Results;
 use super::settings;
 use crate::text::{self, count, counted, percent};
 

@@ -249,7 +249,6 @@ pub(super) fn noun(name: &str, count: u64) -> String {
 pub(crate) fn property(checker: &str) -> &'static str {
     match checker {
         "stats" => "Every kind of operation succeeded, and every fault took effect.",
-        "coverage" => "The run tested enough, and all evidence was collected.",
         "log-patterns" => "No collected log reports a crash.",
         "linearizable" => {
             "Each key behaves like a single copy. Relations between keys are not checked."

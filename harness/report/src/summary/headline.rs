@@ -1,14 +1,11 @@
 //! The one-line statements of a run's result.
 
+use deposed_analysis::{Ending, Finding, Grade, Interval, Status};
 use deposed_checkers::Verdict;
 
 use super::Report;
-use super::findings::{Finding, Status};
-use super::interval::Interval;
-use super::settings;
-use super::strength::Grade;
-use crate::input::Ending;
-use crate::text::{self, counted, sentence};
+use super::{glossary, settings};
+use crate::text::{self, count, counted, sentence};
 
 impl Report<'_> {
     /// Returns the result in the system's terms, such as `patroni 3.0.2: 457 of 2,271 acknowledged
@@ -55,7 +52,7 @@ impl Report<'_> {
     /// Describes the size of a finding and the faults around it.
     pub(crate) fn impact(&self, finding: &Finding<'_>) -> String {
         let nearby = finding.nearby_faults(&self.faults);
-        let mut impact = finding.phrase();
+        let mut impact = phrase(finding);
         if self.faults.is_empty() {
             impact += " without any fault";
         } else if finding.precedes(&self.faults) {
@@ -84,9 +81,14 @@ impl Report<'_> {
         self.timeline.polled.then(|| counted(count, "failover") + ".")
     }
 
+    /// Returns a sentence for each gap in the evidence.
+    pub(crate) fn gap_sentences(&self) -> Vec<String> {
+        self.gaps.iter().map(|gap| text::with_full_stop(&gap.to_string())).collect()
+    }
+
     /// Describes an abnormal ending.
     pub(crate) fn ending(&self) -> Option<String> {
-        Some(match self.run.ending {
+        Some(match &self.run.record.ending {
             Ending::Normal => return None,
             Ending::Interrupted { by } => format!("the run was interrupted by {by}"),
             Ending::Client { reason } | Ending::Infrastructure { reason } => {
@@ -99,9 +101,9 @@ impl Report<'_> {
 
     /// Describes each part of the history that a checker left undecided, other than the gaps.
     pub(crate) fn undecided(&self) -> Vec<String> {
-        let (gaps, mut parts) = (self.gaps(), Vec::new());
+        let mut parts = Vec::new();
         for analysis in self.analyses() {
-            for part in analysis.undecided.iter().filter(|part| !gaps.contains(&&*part.reason)) {
+            for part in analysis.undecided.iter().filter(|part| !part.is_vacuous()) {
                 let key = part.key.as_ref().map_or(String::new(), |key| format!(" on key {key}"));
                 let known = part.known.as_ref().map_or(String::new(), |known| format!("; {known}"));
                 parts.push(format!(
@@ -114,8 +116,8 @@ impl Report<'_> {
     }
 
     fn unknown_reason(&self) -> String {
-        (self.ending().filter(|_| self.run_failed()))
-            .or_else(|| self.gaps().first().map(ToString::to_string))
+        (self.ending().filter(|_| self.run.record.ending.is_failure()))
+            .or_else(|| self.gaps.first().map(ToString::to_string))
             .or_else(|| self.undecided().into_iter().next())
             .unwrap_or_else(|| "no checker decided this history".into())
     }
@@ -127,5 +129,18 @@ impl Report<'_> {
             proven => format!("under {}", counted(proven, "proven fault")),
         };
         format!("in {} {faults}", counted(self.counts.total.ok, "successful operation"))
+    }
+}
+
+/// Describes the kind and size of a finding: `5 overlapping lock leases`.
+pub(crate) fn phrase(finding: &Finding<'_>) -> String {
+    let (n, acknowledged) = (count(finding.count), finding.analysis.figures.acknowledged_writes);
+    let bound = if finding.is_lower_bound { "at least " } else { "" };
+    if finding.is_loss() && acknowledged > 0 {
+        format!("{n} of {} lost", counted(acknowledged, "acknowledged write"))
+    } else if finding.counts_keys() {
+        format!("{} on {bound}{}", glossary::noun(finding.name, 2), counted(finding.count, "key"))
+    } else {
+        format!("{bound}{n} {}", glossary::noun(finding.name, finding.count))
     }
 }

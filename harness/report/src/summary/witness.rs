@@ -1,9 +1,9 @@
 //! Selects the operations and ordering constraints of an anomaly that a diagram shows.
 
+use deposed_analysis::Interval;
 use deposed_checkers::{Anomaly, Edge, EdgeKind};
 use deposed_history::{Call, History, Outcome};
 
-use super::interval::Interval;
 use crate::text::{self, operation};
 
 const OPERATIONS_MAX: usize = 24;

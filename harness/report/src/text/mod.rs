@@ -4,6 +4,7 @@ pub(crate) mod fault;
 pub(crate) mod operation;
 
 use chrono::{DateTime, Utc};
+use deposed_analysis::round;
 
 /// Formats `21877` as `21,877`.
 pub(crate) fn count(n: u64) -> String {
@@ -30,11 +31,6 @@ pub(crate) fn duration(ns: u64) -> String {
     };
     let decimals = if value < 10.0 { 2 } else { i32::from(value < 100.0) };
     format!("{} {unit}", round(value, decimals))
-}
-
-/// Rounds to a number of decimals, so that the result prints without trailing zeros.
-pub(crate) fn round(value: f64, decimals: i32) -> f64 {
-    (value * 10f64.powi(decimals)).round() / 10f64.powi(decimals)
 }
 
 /// Formats a duration in milliseconds.

@@ -1,5 +1,6 @@
 //! Descriptions of client operations, such as `write 5`, `read → 4` and `cas [3 4] → ?`.
 
+use deposed_analysis::split;
 use deposed_checkers::transactions::txn_text;
 use deposed_history::{Call, History, Outcome, Process, ValueRef};
 
@@ -21,23 +22,6 @@ pub(crate) const fn outcome_name(outcome: Outcome) -> &'static str {
         Outcome::Fail => "fail",
         Outcome::Info => "info",
     }
-}
-
-/// Splits an event's value into its key, if the history has keys, and its payload.
-pub(crate) fn split(history: &History, position: u32) -> (Option<ValueRef<'_>>, ValueRef<'_>) {
-    let value = history.op(position).value();
-    if history.header().keyed
-        && let Some(pair) = value.as_list()
-        && let (2, Some(key), Some(payload)) = (pair.len(), pair.get(0), pair.get(1))
-    {
-        return (Some(key), payload);
-    }
-    (None, value)
-}
-
-/// Returns a field of an operation's reply.
-pub(crate) fn reply_field<'h>(history: &'h History, op: &Call, name: &str) -> Option<ValueRef<'h>> {
-    split(history, op.complete()?).1.as_map()?.get(name)
 }
 
 /// Returns the key of an operation, or all keys of a transaction.

@@ -1,7 +1,8 @@
 //! The figures and statements of a report, in every format.
 
+use deposed_analysis::{Ending, Results};
 use deposed_checkers::Verdict;
-use deposed_report::{Ending, Picture, Results, ShrinkSummary};
+use deposed_report::{Picture, ShrinkSummary};
 
 use crate::samples::{self, MS, Sample, failover};
 
@@ -74,7 +75,7 @@ fn every_gap_appears_in_every_format() {
 fn a_short_run_looks_weak_and_a_failed_run_is_not_valid() {
     let mut sample = failover(true, &[]);
     assert!(formats(&sample).iter().all(|text| text.contains("The evidence is weak.")));
-    sample.ending = Ending::Infrastructure { reason: "n3 went away".into() };
+    sample.record.ending = Ending::Infrastructure { reason: "n3 went away".into() };
     assert_eq!(sample.report().verdict(), Verdict::Unknown);
     assert!(formats(&sample).iter().all(|text| text.contains("n3 went away")));
 }

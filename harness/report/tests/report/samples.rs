@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
-use deposed_checkers::{
-    Analysis, Budget, Checker, Fencing, Guarantees, Linearizable, ModelKind, Undecided,
+use deposed_analysis::{
+    Assessment, Check, Ending, ExcerptReason, LogExcerpt, LogLine, Run, RunRecord,
 };
+use deposed_checkers::{Budget, Checker, Fencing, Guarantees, Linearizable, ModelKind};
 use deposed_core::Node;
 use deposed_core::plan::{Claim, Plan};
 use deposed_history::{Header, History, LogEvent, Op, OpType, Process};
-use deposed_report::{
-    COVERAGE, Check, Ending, ExcerptReason, LogExcerpt, LogLine, OutputFile, Report, Run,
-    ShrinkSummary,
-};
+use deposed_report::{OutputFile, Report, ShrinkSummary};
 use serde_json::{Value, json};
 
 pub(crate) const MS: u64 = 1_000_000;
@@ -20,7 +18,7 @@ pub(crate) const HOSTILE: &str =
 
 pub(crate) struct Sample {
     pub(crate) plan: Plan,
-    pub(crate) ending: Ending,
+    pub(crate) record: RunRecord,
     pub(crate) history: History,
     pub(crate) checks: Vec<Check>,
     pub(crate) logs: Vec<LogExcerpt>,
@@ -29,8 +27,9 @@ pub(crate) struct Sample {
 
 impl Sample {
     pub(crate) fn report(&self) -> Report<'_> {
-        let Self { plan, ending, history, checks, logs, shrink } = self;
-        Report::new(Run { plan, ending, history, checks, logs, shrink: shrink.as_ref() })
+        let Self { plan, record, history, checks, logs, shrink } = self;
+        let assessment = Assessment::new(Run { plan, record, history, checks });
+        Report { assessment, logs, shrink: shrink.as_ref() }
     }
 
     pub(crate) fn file(&self, name: &str) -> String {
@@ -38,15 +37,7 @@ impl Sample {
     }
 
     pub(crate) fn with_gaps(mut self, reasons: &[String]) -> Self {
-        let gap = |reason: &String| Undecided {
-            key: None,
-            window: (0, 0),
-            reason: reason.clone(),
-            known: None,
-        };
-        let analysis =
-            Analysis::from_findings(COVERAGE, "", vec![], reasons.iter().map(gap).collect());
-        self.checks.push(Check { analysis, elapsed_ms: 1 });
+        self.record.missing.extend_from_slice(reasons);
         self
     }
 }
@@ -109,7 +100,7 @@ impl Script {
             (1..=3).map(|i| Node::new(format!("n{i}"), [10, 0, 0, i].into())).collect();
         plan.load.concurrency = 3;
         plan.limits.time = Duration::from_secs(seconds);
-        Sample { plan, ending: Ending::Normal, history, checks, logs: vec![], shrink: None }
+        Sample { plan, record: RunRecord::default(), history, checks, logs: vec![], shrink: None }
     }
 }
 
@@ -181,7 +172,10 @@ pub(crate) fn stale_read(filler: u64) -> Sample {
 
 pub(crate) fn empty() -> Sample {
     let ending = Ending::Infrastructure { reason: "n3 refused the connection".into() };
-    Sample { ending, ..Script::default().check("register", 10, &registers()) }
+    Sample {
+        record: RunRecord { ending, ..RunRecord::default() },
+        ..Script::default().check("register", 10, &registers())
+    }
 }
 
 /// A stale read in which every string from outside tries to be markup.
@@ -205,7 +199,8 @@ pub(crate) fn hostile() -> Sample {
         lines,
         omitted: 0,
     }];
-    Sample { ending: Ending::Bug { reason: text() }, ..sample }
+    sample.record.ending = Ending::Bug { reason: text() };
+    sample
 }
 
 /// Many short faults, failovers and kinds of anomaly.

@@ -1,11 +1,11 @@
 //! A time axis that keeps the order of events but compresses distances, so that an operation of a
 //! millisecond and a pause of ten seconds fit into one diagram.
 
+use deposed_analysis::Interval;
 use deposed_history::History;
 
 use crate::plot::canvas::{Anchor, Canvas};
 use crate::plot::frame::RIGHT;
-use crate::summary::interval::Interval;
 use crate::text;
 
 /// The space before the first event and after the last.

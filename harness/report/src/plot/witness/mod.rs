@@ -4,12 +4,12 @@
 mod arrows;
 mod axis;
 
+use deposed_analysis::{Interval, reply_field};
 use deposed_history::{Effect, Episode, Outcome};
 
 use super::canvas::{Anchor, Canvas, Rect, shorten, text_width};
-use crate::summary::interval::Interval;
 use crate::summary::witness::{Member, Witness};
-use crate::text::operation::{outcome_name, process_name, reply_field};
+use crate::text::operation::{outcome_name, process_name};
 use crate::text::{self, fault};
 use axis::Axis;
 

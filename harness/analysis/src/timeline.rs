@@ -6,67 +6,73 @@ use deposed_checkers::DualLeaderWindow;
 use deposed_history::fencing::STALE_TOKEN;
 use deposed_history::{Call, Episode, Failover, History, Leadership, failovers, leadership};
 
-use super::interval::{Interval, SECOND};
-use super::service::Service;
-use crate::input::Run;
-use crate::text::operation::reply_field;
+use crate::interval::{Interval, SECOND};
+use crate::reply::reply_field;
+use crate::run::Run;
+use crate::service::Service;
 
 /// The time by which a poll can lag behind a change of leader.
 const POLL_LAG: u64 = 2 * SECOND;
 
 /// The content of the failover timeline.
 #[derive(Debug)]
-pub(crate) struct Timeline {
+pub struct Timeline {
     /// The end of the load phase.
-    pub(crate) load_end: u64,
+    pub load_end: u64,
     /// The end of the time axis: the last change of leader or fault, or the end of the load.
-    pub(crate) end: u64,
+    pub end: u64,
     /// Whether the primaries were polled. Otherwise the number of failovers is not known.
-    pub(crate) polled: bool,
-    pub(crate) terms: Vec<Term>,
-    pub(crate) failovers: Vec<FailoverCost>,
+    pub polled: bool,
+    /// The periods in which a node claimed to lead.
+    pub terms: Vec<Term>,
+    /// The changes of leader, in order.
+    pub failovers: Vec<FailoverCost>,
     /// The windows in which a checker proved that two nodes served as leader.
-    pub(crate) dual_leaders: Vec<Interval>,
+    pub dual_leaders: Vec<Interval>,
     /// Acknowledged writes that were lost, by position.
-    pub(crate) lost: BTreeMap<u32, Write>,
+    pub lost: BTreeMap<u32, Write>,
     /// Writes that a resource rejected because of their token, by position.
-    pub(crate) fenced: BTreeMap<u32, Write>,
+    pub fenced: BTreeMap<u32, Write>,
 }
 
 /// A period in which a node claimed to lead.
 #[derive(Debug)]
-pub(crate) struct Term {
-    pub(crate) node: String,
+pub struct Term {
+    /// The node's name.
+    pub node: String,
     /// The polled epoch, or else those in the node's replies.
-    pub(crate) epochs: Vec<u64>,
-    pub(crate) time: Interval,
+    pub epochs: Vec<u64>,
+    /// The period, which never ends if the node still led at the last poll.
+    pub time: Interval,
 }
 
 /// The reply to a write.
 #[derive(Debug)]
-pub(crate) struct Write {
-    pub(crate) time: u64,
+pub struct Write {
+    /// The time of the reply, in nanoseconds since the start of the run.
+    pub time: u64,
     /// The node that the reply names, or else the client's node.
-    pub(crate) node: String,
+    pub node: String,
     named_by_reply: bool,
 }
 
 /// A failover and its effect on clients.
 #[derive(Debug)]
-pub(crate) struct FailoverCost {
-    pub(crate) change: Failover,
+pub struct FailoverCost {
+    /// The change of leader.
+    pub change: Failover,
     /// The index of the fault that preceded the failover.
-    pub(crate) fault: Option<usize>,
+    pub fault: Option<usize>,
     /// The longest interval without a served write, if the load was still running.
-    pub(crate) outage: Option<Interval>,
+    pub outage: Option<Interval>,
     /// The times at which the old leader acknowledged writes that were lost, ascending.
-    pub(crate) lost: Vec<u64>,
+    pub lost: Vec<u64>,
     /// The time from the old leader's promotion until it was replaced and had stopped leading.
     tenure: Interval,
 }
 
 impl Timeline {
-    pub(super) fn new(run: &Run<'_>, faults: &[Episode], service: &Service) -> Self {
+    pub(crate) fn new(run: &Run<'_>, faults: &[Episode], service: &Service) -> Self {
         let history = run.history;
         let polls = leadership(history);
         let changes = faults.iter().map(|fault| fault.healed.unwrap_or(fault.begin).time);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use deposed_history::Coverage;
 use serde::{Deserialize, Serialize};
 
-use super::counts::Counts;
-use crate::text::{count, percent};
+use crate::counts::Counts;
+use crate::metrics::round;
 
 /// The weight of the evidence that a run without violations provides.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -31,19 +31,35 @@ impl Grade {
     }
 }
 
+/// A quantity by which the thoroughness of a run is graded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Aspect {
+    /// The number of successful operations.
+    Operations,
+    /// The number of those that ran under a proven fault.
+    OperationsUnderFault,
+    /// The number of proven injections of the rarest fault.
+    Injections,
+    /// The mean number of pending operations.
+    Concurrency,
+    /// The fraction of operations whose outcome is known.
+    KnownOutcomes,
+}
+
 /// One graded aspect of a run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Measure {
-    /// The aspect's name.
-    pub name: String,
-    /// The formatted value.
-    pub figure: String,
+    /// The quantity that is graded.
+    pub aspect: Aspect,
+    /// Its value.
+    pub value: f64,
     /// The grade.
     pub grade: Grade,
 }
 
 /// The graded aspects of a run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Strength {
     /// The lowest grade of any measure.
     pub grade: Grade,
@@ -52,25 +68,24 @@ pub struct Strength {
 }
 
 impl Strength {
-    pub(super) fn new(counts: &Counts, faults: &BTreeMap<String, Coverage>) -> Self {
-        let measure = |name: &str, figure, value: f64, [fair, strong]: [f64; 2]| {
+    pub(crate) fn new(counts: &Counts, faults: &BTreeMap<String, Coverage>) -> Self {
+        let measure = |aspect, value: f64, [fair, strong]: [f64; 2]| {
             let grade = match value {
                 value if value >= strong => Grade::Strong,
                 value if value >= fair => Grade::Fair,
                 _ => Grade::Weak,
             };
-            Measure { name: name.into(), figure, grade }
+            Measure { aspect, value: round(value, 6), grade }
         };
-        let counted = |name, n, thresholds| measure(name, count(n), n as f64, thresholds);
         let (total, concurrency) = (counts.total, counts.concurrency_mean);
         let known = (total.ok + total.fail) as f64 / total.total().max(1) as f64;
         let proven = faults.values().map(|fault| fault.proven).min().unwrap_or(0);
         let measures = vec![
-            counted("Successful operations", total.ok, [1_000.0, 5_000.0]),
-            counted("Successful operations under a fault", counts.ok_under_fault, [100.0, 1_000.0]),
-            counted("Proven injections of the rarest fault", proven, [1.0, 3.0]),
-            measure("Mean concurrency", format!("{concurrency:.1}"), concurrency, [1.5, 4.0]),
-            measure("Operations with a known outcome", percent(known), known, [0.8, 0.95]),
+            measure(Aspect::Operations, total.ok as f64, [1_000.0, 5_000.0]),
+            measure(Aspect::OperationsUnderFault, counts.ok_under_fault as f64, [100.0, 1_000.0]),
+            measure(Aspect::Injections, proven as f64, [1.0, 3.0]),
+            measure(Aspect::Concurrency, concurrency, [1.5, 4.0]),
+            measure(Aspect::KnownOutcomes, known, [0.8, 0.95]),
         ];
         Self { grade: measures.iter().map(|m| m.grade).min().unwrap_or(Grade::Weak), measures }
     }

@@ -6,33 +6,35 @@ use std::collections::BTreeSet;
 use deposed_checkers::{Analysis, Anomaly};
 use deposed_history::{Episode, History};
 
-use super::glossary;
-use super::interval::{Interval, SECOND};
-use super::witness::Witness;
-use crate::input::Check;
-use crate::text::{count, counted};
+use crate::interval::{Interval, SECOND};
+use crate::run::Check;
 
 /// The longest distance between a fault and an anomaly that are reported together.
-pub(crate) const NEARBY: u64 = 10 * SECOND;
+pub const NEARBY: u64 = 10 * SECOND;
 
 /// All occurrences of one kind of anomaly that one checker found.
 #[derive(Debug)]
-pub(crate) struct Finding<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) analysis: &'a Analysis,
-    pub(crate) status: Status<'a>,
-    pub(crate) count: u64,
+pub struct Finding<'a> {
+    /// The kind of anomaly.
+    pub name: &'a str,
+    /// The result of the checker that found it.
+    pub analysis: &'a Analysis,
+    /// The effect on the verdict.
+    pub status: Status<'a>,
+    /// The number of occurrences.
+    pub count: u64,
     /// Whether the checker found further anomalies without naming their kind.
-    is_lower_bound: bool,
+    pub is_lower_bound: bool,
     /// The occurrences that have a witness, clearest first.
-    pub(crate) examples: Vec<&'a Anomaly>,
+    pub examples: Vec<&'a Anomaly>,
     /// The times of the examples or, for lost writes, of all occurrences, ascending.
-    pub(crate) times: Vec<u64>,
+    pub times: Vec<u64>,
 }
 
 /// The effect of a finding on the verdict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Status<'a> {
+pub enum Status<'a> {
+    /// The anomaly breaks a guarantee.
     Violation,
     /// The anomaly would be a violation if this guarantee were not waived.
     Waived(&'a str),
@@ -41,37 +43,25 @@ pub(crate) enum Status<'a> {
 }
 
 impl Finding<'_> {
-    pub(crate) fn is_loss(&self) -> bool {
+    /// Returns whether acknowledged writes were lost.
+    pub fn is_loss(&self) -> bool {
         matches!(self.name, "lost-acked-write" | "lost-element")
     }
 
     /// Returns whether the checker stops at the first violation on each key.
-    pub(crate) fn counts_keys(&self) -> bool {
+    pub fn counts_keys(&self) -> bool {
         self.analysis.checker == "linearizable"
     }
 
-    /// Describes the kind and size: `5 overlapping lock leases`.
-    pub(crate) fn phrase(&self) -> String {
-        let (n, acknowledged) = (count(self.count), self.analysis.figures.acknowledged_writes);
-        let bound = if self.is_lower_bound { "at least " } else { "" };
-        if self.is_loss() && acknowledged > 0 {
-            format!("{n} of {} lost", counted(acknowledged, "acknowledged write"))
-        } else if self.counts_keys() {
-            format!("{} on {bound}{}", glossary::noun(self.name, 2), counted(self.count, "key"))
-        } else {
-            format!("{bound}{n} {}", glossary::noun(self.name, self.count))
-        }
-    }
-
     /// Returns whether the anomaly occurred before any fault. A write can be lost to a later one.
-    pub(crate) fn precedes(&self, faults: &[Episode]) -> bool {
+    pub fn precedes(&self, faults: &[Episode]) -> bool {
         faults.first().is_none_or(|first| {
             !self.is_loss() && self.times.first().is_some_and(|&time| time < first.begin.time)
         })
     }
 
     /// Returns the faults that were active at each occurrence, or else nearest to it.
-    pub(crate) fn nearby_faults<'e>(&self, faults: &'e [Episode]) -> Vec<&'e Episode> {
+    pub fn nearby_faults<'e>(&self, faults: &'e [Episode]) -> Vec<&'e Episode> {
         let mut nearby = BTreeSet::new();
         for &time in &self.times {
             let distances = (faults.iter().map(Interval::of_fault).enumerate())
@@ -84,9 +74,7 @@ impl Finding<'_> {
     }
 
     fn locate(&mut self, history: &History) {
-        self.examples.sort_by_cached_key(|anomaly| {
-            Reverse(Witness::new(history, anomaly).and_then(|w| Some(w.real_time_conflict()?.2)))
-        });
+        self.examples.sort_by_cached_key(|anomaly| Reverse(lateness(history, anomaly)));
         let time = |&at: &u32| Some(Interval::of_operation(history, &history.call_at(at)?).to);
         self.times = if self.is_loss() {
             self.analysis.figures.lost_writes.iter().filter_map(time).collect()
@@ -101,8 +89,16 @@ impl Finding<'_> {
     }
 }
 
+/// Returns the nanoseconds by which an operation that must come first began after the other had
+/// completed. The later it began, the more obvious the anomaly.
+fn lateness(history: &History, anomaly: &Anomaly) -> Option<u64> {
+    let edge = anomaly.edges.iter().find(|edge| edge.contradicts_real_time(history))?;
+    let completion = history.call_at(edge.to).and_then(|call| call.complete()).unwrap_or(edge.to);
+    Some(history.op(edge.from).time().saturating_sub(history.op(completion).time()))
+}
+
 /// Groups the anomalies of all checkers: violations first, and data loss before other kinds.
-pub(super) fn group<'a>(history: &History, checks: &'a [Check]) -> Vec<Finding<'a>> {
+pub(crate) fn group<'a>(history: &History, checks: &'a [Check]) -> Vec<Finding<'a>> {
     let mut findings: Vec<_> = checks.iter().flat_map(|check| by_kind(&check.analysis)).collect();
     findings.iter_mut().for_each(|finding| finding.locate(history));
     findings.sort_by_key(|f| {

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::findings::{Finding, Status};
-use super::service::Service;
-use super::timeline::Timeline;
-use crate::input::Run;
-use crate::text::round;
+use crate::findings::{Finding, Status};
+use crate::run::Run;
+use crate::service::Service;
+use crate::timeline::Timeline;
 
 /// The summary figures of a run. `None` means that the run did not measure the figure.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -38,7 +37,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    pub(super) fn new(
+    pub(crate) fn new(
         run: &Run<'_>,
         service: &Service,
         timeline: &Timeline,
@@ -80,6 +79,11 @@ impl Metrics {
 }
 
 /// Returns a percentile of ascending values, by the nearest-rank method.
-pub(crate) fn percentile(ascending: &[u64], percent: usize) -> Option<u64> {
+pub fn percentile(ascending: &[u64], percent: usize) -> Option<u64> {
     ascending.get((ascending.len() * percent).div_ceil(100).saturating_sub(1)).copied()
+}
+
+/// Rounds to a number of decimals, so that the result prints without trailing zeros.
+pub fn round(value: f64, decimals: i32) -> f64 {
+    (value * 10f64.powi(decimals)).round() / 10f64.powi(decimals)
 }

@@ -7,28 +7,29 @@ use deposed_checkers::Verdict;
 use deposed_history::Coverage;
 use serde::{Deserialize, Serialize};
 
-use super::Report;
-use super::counts::Counts;
-use super::metrics::Metrics;
-use super::strength::Strength;
-use crate::input::{Check, Ending, LogExcerpt};
+use crate::Assessment;
+use crate::counts::Counts;
+use crate::excerpt::LogExcerpt;
+use crate::metrics::Metrics;
+use crate::run::{Check, Ending};
+use crate::strength::Strength;
 
 /// The schema version of `results.json` that this build writes.
-pub const RESULTS_SCHEMA: u32 = 2;
+pub const RESULTS_SCHEMA: u32 = 3;
 
 /// The content of `results.json`. With the plan and the history, it suffices to render the reports.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Results {
-    /// The schema version. Version 1 has no `title` and no `metrics`.
+    /// The schema version.
     pub schema: u32,
     /// The identity of the run.
     pub run: RunName,
     /// The overall verdict.
     pub verdict: Verdict,
-    /// The result in the system's terms: [`Report::title`].
+    /// The result in the system's terms, as the report words it.
     #[serde(default)]
     pub title: String,
-    /// The reason for the verdict: [`Report::headline`].
+    /// The reason for the verdict, as the report words it.
     pub reason: String,
     /// The number of times that the primary changed. Zero if leadership could not be observed.
     #[serde(default)]
@@ -38,6 +39,9 @@ pub struct Results {
     pub gaps: Vec<String>,
     /// The way in which the run ended.
     pub ending: Ending,
+    /// The records that could not be collected, or were missing when the run was checked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
     /// The figures by which runs are compared.
     #[serde(default)]
     pub metrics: Metrics,
@@ -71,9 +75,9 @@ pub struct RunName {
     pub cell: String,
 }
 
-impl Report<'_> {
-    /// Returns the content of `results.json`.
-    pub fn results(&self) -> Results {
+impl Assessment<'_> {
+    /// Returns the content of `results.json`, given the report's wording and its log excerpts.
+    pub fn to_results(&self, title: String, reason: String, logs: Vec<LogExcerpt>) -> Results {
         let plan = self.run.plan;
         Results {
             schema: RESULTS_SCHEMA,
@@ -86,17 +90,18 @@ impl Report<'_> {
                 cell: plan.cell(),
             },
             verdict: self.verdict(),
-            title: self.title(),
-            reason: self.headline(),
+            title,
+            reason,
             failovers: self.timeline.failovers.len() as u64,
-            gaps: self.gaps().into_iter().map(Into::into).collect(),
-            ending: self.run.ending.clone(),
+            gaps: self.gaps.iter().map(ToString::to_string).collect(),
+            ending: self.run.record.ending.clone(),
+            missing: self.run.record.missing.clone(),
             metrics: self.metrics.clone(),
             counts: self.counts.clone(),
             faults: self.coverage.clone(),
             strength: self.strength.clone(),
             checks: self.run.checks.to_vec(),
-            logs: self.run.logs.to_vec(),
+            logs,
         }
     }
 }

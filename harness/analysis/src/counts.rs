@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use deposed_history::{Effect, Episode, History, OpType, Outcome};
 use serde::{Deserialize, Serialize};
 
-use super::interval::Interval;
+use crate::interval::Interval;
 
 /// Operation counts by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,8 @@ impl Tally {
         self.ok + self.fail + self.info
     }
 
-    pub(crate) fn add(&mut self, outcome: Outcome) {
+    /// Counts one more operation.
+    pub fn add(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Ok => self.ok += 1,
             Outcome::Fail => self.fail += 1,
@@ -54,7 +55,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    pub(super) fn new(history: &History, faults: &[Episode]) -> Self {
+    pub(crate) fn new(history: &History, faults: &[Episode]) -> Self {
         let span_ns = history.ops().map(|op| op.time()).max().unwrap_or(0);
         let (concurrency_mean, concurrency_max) = concurrency(history);
         let mut counts = Self { span_ns, concurrency_mean, concurrency_max, ..Self::default() };
@@ -92,5 +93,5 @@ fn concurrency(history: &History) -> (f64, u64) {
         pending = if op.kind() == OpType::Invoke { pending + 1 } else { pending.saturating_sub(1) };
         max = max.max(pending);
     }
-    (if busy_ns > 0.0 { crate::text::round(pending_ns / busy_ns, 3) } else { max as f64 }, max)
+    (if busy_ns > 0.0 { crate::metrics::round(pending_ns / busy_ns, 3) } else { max as f64 }, max)
 }

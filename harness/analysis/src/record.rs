@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use deposed_report::Ending;
 use serde::{Deserialize, Serialize};
+
+use crate::run::Ending;
 
 /// The runner's account of a run, written after the logs are collected.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -3,25 +3,25 @@
 use deposed_history::fencing::{LogEvent, STALE_TOKEN};
 use deposed_history::{Call, History, Outcome, PRECONDITION, Process, ValueRef};
 
-use super::interval::{Interval, SECOND};
-use crate::input::Run;
+use crate::interval::{Interval, SECOND};
+use crate::run::Run;
 
 /// Measurements of the load phase, which excludes recovery and the final reads.
 #[derive(Debug)]
-pub(super) struct Service {
+pub(crate) struct Service {
     /// The end of the load phase.
-    pub(super) end: u64,
+    pub(crate) end: u64,
     /// The intervals between served writes, which together cover the load phase.
-    pub(super) write_gaps: Vec<Interval>,
+    pub(crate) write_gaps: Vec<Interval>,
     /// The latencies of successful operations in nanoseconds, ascending.
-    pub(super) latencies: Vec<u64>,
-    pub(super) availability: Option<f64>,
+    pub(crate) latencies: Vec<u64>,
+    pub(crate) availability: Option<f64>,
     /// Whether any operation succeeded in the final phase.
-    pub(super) has_final_reads: bool,
+    pub(crate) has_final_reads: bool,
 }
 
 impl Service {
-    pub(super) fn new(run: &Run<'_>) -> Self {
+    pub(crate) fn new(run: &Run<'_>) -> Self {
         let (history, marker) = (run.history, LogEvent::FinalPhase.to_op());
         let final_phase = (history.ops())
             .find(|op| op.process() == Process::Log && op.f() == &*marker.f)

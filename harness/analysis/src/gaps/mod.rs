@@ -1,0 +1,70 @@
+//! Finds the reasons why the absence of anomalies in a run may mean nothing.
+//!
+//! Each module looks at one kind of evidence. Every gap prevents `valid`.
+
+mod crashes;
+mod ending;
+mod faults;
+mod leadership;
+mod recovery;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Assessment;
+
+/// A reason why a run did not test enough.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// What is missing, as one line without a full stop: `n2 never received an operation`.
+    pub reason: String,
+    /// What to change, in the same form: `raise --concurrency or --time`.
+    pub advice: Option<String>,
+}
+
+impl Gap {
+    /// Creates a gap. A reason of several lines is shortened to one.
+    pub fn new(reason: impl AsRef<str>) -> Self {
+        Self { reason: one_line(reason.as_ref()), advice: None }
+    }
+
+    /// Adds what the user should change.
+    #[must_use]
+    pub fn advice(self, advice: impl Into<String>) -> Self {
+        Self { advice: Some(advice.into()), ..self }
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.reason)?;
+        self.advice.iter().try_for_each(|advice| write!(f, "; {advice}"))
+    }
+}
+
+/// Returns the gaps of a run, likely causes before their consequences.
+pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
+    let sources = [
+        ending::gaps,
+        crashes::gaps,
+        recovery::gaps,
+        faults::gaps,
+        leadership::gaps,
+        vacuous_checks,
+    ];
+    sources.iter().flat_map(|gaps| gaps(assessment)).collect()
+}
+
+/// Reports the checkers that had nothing to check.
+fn vacuous_checks(assessment: &Assessment<'_>) -> Vec<Gap> {
+    let undecided = assessment.analyses().flat_map(|analysis| &analysis.undecided);
+    undecided.filter(|part| part.is_vacuous()).map(|part| Gap::new(&part.reason)).collect()
+}
+
+/// Shortens a message that quotes a log or a traceback to its first line and the start of its last.
+fn one_line(message: &str) -> String {
+    let mut lines = message.trim().lines();
+    let first = lines.next().unwrap_or_default();
+    lines.last().map_or(first.into(), |last| format!("{first} … {:.200}", last.trim()))
+}

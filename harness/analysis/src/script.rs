@@ -1,0 +1,97 @@
+//! Small scripted runs for tests.
+
+use std::time::Duration;
+
+use deposed_core::plan::Plan;
+use deposed_history::{
+    Effect, Evidence, FaultAction, FaultEvent, Header, History, Leader, Leadership, Op, OpType,
+    Process, ServiceChange, Value,
+};
+use serde_json::json;
+
+use crate::{Assessment, Run, RunRecord};
+
+/// Builds a history with one event per word, such as `ok:n1` or `kill:n2`.
+pub(crate) fn history(script: &str) -> History {
+    let (mut ops, mut id) = (Vec::new(), 0);
+    for (word, node) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
+        id += u64::from(matches!(word, "kill" | "corrupt"));
+        let f = if word.ends_with("-write") { "write" } else { "read" };
+        let client = |kind, error: &str| {
+            [OpType::Invoke, kind].map(|kind| Op {
+                node: Some(node.into()),
+                error: error.into(),
+                ..Op::new(kind, Process::Client(0), f, Value::Nil)
+            })
+        };
+        let fault = |action, figures: serde_json::Value| {
+            let proven = Evidence {
+                effect: Effect::Proven,
+                summary: String::new(),
+                figures: figures.into(),
+            };
+            [None, Some(proven)].map(|evidence| {
+                let choice = json!({ "excuses_crash": word == "corrupt" }).into();
+                FaultEvent {
+                    fault: word.into(),
+                    id,
+                    lane: word.into(),
+                    action,
+                    choice,
+                    nodes: vec![node.into()],
+                    evidence,
+                }
+                .to_op()
+            })
+        };
+        match word {
+            "ok" | "ok-write" => ops.extend(client(OpType::Ok, "")),
+            "refuse" | "refuse-write" => ops.extend(client(OpType::Fail, "read-only")),
+            "unreachable" => ops.extend(client(OpType::Fail, "no client: timeout")),
+            "kill" | "corrupt" => ops.extend(fault(FaultAction::Inject, json!(null))),
+            "heal" => ops.extend(fault(FaultAction::Heal, json!(null))),
+            "no-restart" => ops
+                .extend(fault(FaultAction::Heal, json!({ node: { "failed_restart": "bad log" } }))),
+            "final" => ops.push(deposed_history::fencing::LogEvent::FinalPhase.to_op()),
+            "lead" => ops.push(Leadership::op(&[Leader { node: node.into(), epoch: None }])),
+            "die" => ops.push(
+                ServiceChange {
+                    node: node.into(),
+                    service: "db".into(),
+                    running: false,
+                    within_ns: 0,
+                }
+                .to_op(),
+            ),
+            other => panic!("unknown word {other}"),
+        }
+    }
+    (0..)
+        .zip(&mut ops)
+        .for_each(|(index, op)| (op.index, op.time) = (index, index * 1_000_000_000));
+    History::from_ops(Header::default(), &ops)
+}
+
+/// A plan of 15 s with the client nodes `n1` and `n2`, under `kill`.
+pub(crate) fn plan() -> Plan {
+    let mut plan = Plan::default();
+    plan.cluster.client_nodes = vec!["n1".into(), "n2".into()];
+    plan.faults.faults = vec!["kill".into()];
+    plan.limits.time = Duration::from_secs(15);
+    plan
+}
+
+/// Asserts that a complete run of [`plan`] has exactly the expected gap, or none if that is empty.
+#[track_caller]
+pub(crate) fn assert_gap(script: &str, expected: &str) {
+    assert_gap_in(&plan(), &RunRecord::default(), script, expected);
+}
+
+/// Asserts that a run has exactly the expected gap, or none if `expected` is empty.
+#[track_caller]
+pub(crate) fn assert_gap_in(plan: &Plan, record: &RunRecord, script: &str, expected: &str) {
+    let history = history(script);
+    let gaps = Assessment::new(Run { plan, record, history: &history, checks: &[] }).gaps;
+    assert_eq!(gaps.len(), usize::from(!expected.is_empty()), "{script}: {gaps:?}");
+    assert!(gaps.iter().all(|gap| gap.to_string().contains(expected)), "{script}: {gaps:?}");
+}
