@@ -106,6 +106,8 @@ pub struct WorkloadPlan {
     pub options: BTreeMap<String, u64>,
     /// Derived: whether a run under faults needs a failover to be `valid`.
     pub tests_failover: bool,
+    /// The number of the first key. Runs that share a deployment use disjoint ranges.
+    pub first_key: u64,
 }
 
 /// Lower bounds below which a run's verdict is `unknown`.

@@ -38,6 +38,18 @@ pub trait Workload: Send + Sync {
         false
     }
 
+    /// Whether every key is numbered from [`WorkloadOptions::first_key`], so that the workload can
+    /// run several times on one deployment.
+    fn numbers_keys(&self) -> bool {
+        false
+    }
+
+    /// Whether the history is judged by the audit log of a resource, which the system must supply
+    /// through [`System::records`](crate::System::records).
+    fn needs_audit_log(&self) -> bool {
+        false
+    }
+
     /// Creates the generators for one run.
     fn generators(&self, options: &WorkloadOptions) -> Generators;
 
@@ -77,6 +89,8 @@ pub struct WorkloadOptions {
     pub nodes: usize,
     /// The values of the workload's own options, by name.
     pub values: BTreeMap<String, u64>,
+    /// The number of the first key, as in `k7`.
+    pub first_key: u64,
 }
 
 impl WorkloadOptions {
@@ -108,7 +122,7 @@ impl WorkloadOptions {
             }
             values.insert(name.clone(), value);
         }
-        Ok(Self { concurrency, nodes, values })
+        Ok(Self { concurrency, nodes, values, first_key: 0 })
     }
 
     /// Returns the value of an option, or its default.

@@ -67,7 +67,7 @@ impl Screen {
     pub(super) fn close(&self, result: &RunResult) -> Result<(), Failure> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         state.replace_bar(|| None);
-        let RunResult { ending, verdict, summary } = result;
+        let RunResult { ending, verdict, summary, .. } = result;
         if state.output == Output::Json {
             let lines: Vec<_> = summary.iter().map(ToString::to_string).collect();
             let closed = serde_json::json!({

@@ -1,13 +1,12 @@
 //! The phases of a run, and the cleanup that follows them however they end.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
 use deposed_analysis::Ending;
 use deposed_checkers::Verdict;
-use deposed_core::plan::Plan;
-use deposed_core::{ClientFactory, FaultContext, Lane, SystemError, WorkloadOptions};
+use deposed_core::plan::{Environment, Plan};
+use deposed_core::{ClientFactory, FaultContext, FaultError, Lane, SystemError, WorkloadOptions};
 use deposed_history::Header;
 use deposed_nemeses::heal_all;
 use deposed_report::Line;
@@ -15,12 +14,13 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use super::clients::StartedClients;
-use super::deployment::{Deployment, all, connect, on_each};
+use super::deployment::{Deployment, all, on_each};
 use super::logs::LogCollector;
 use super::monitor::Monitor;
+use super::testbed::{Connection, Running, Testbed};
 use super::{audit_logs, node_lock};
 use crate::analysis::{analyze, online};
-use crate::cluster::inventory::{ClockOwner, NodeSpec};
+use crate::cluster::inventory::NodeSpec;
 use crate::event::{Event, Events};
 use crate::interpreter::{self, Ended, Finals, LaneEnd, Outcome, Recorder, Recovered, RunSpec};
 use crate::interrupt::{Interrupt, InterruptLevel};
@@ -43,6 +43,15 @@ pub enum Keep {
     Always,
 }
 
+/// The fate of the deployment after a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Afterwards {
+    /// deposed is finished with it.
+    End(Keep),
+    /// The next run on the testbed may use it, if this run leaves it healthy and finds nothing.
+    Reuse,
+}
+
 /// The result of a run.
 #[derive(Debug, Default)]
 pub struct RunResult {
@@ -52,6 +61,9 @@ pub struct RunResult {
     pub verdict: Option<Verdict>,
     /// The summary for a terminal.
     pub summary: Vec<Line>,
+    /// Whether the run was refused because one of its faults cannot work on these nodes. The
+    /// ending has the reason.
+    pub unsupported: bool,
 }
 
 impl RunResult {
@@ -77,6 +89,24 @@ pub async fn run(
     events: &Events,
     interrupt: &Interrupt,
 ) -> RunResult {
+    let mut testbed = Testbed::new(nodes);
+    let result = run_on(&mut testbed, test, dir, Afterwards::End(keep), events, interrupt).await;
+    testbed.close().await.unwrap_or_else(|error| events.warn(error.to_string()));
+    result
+}
+
+/// Runs a test as one of a series, records it in `dir` and checks it.
+///
+/// The test uses the testbed's deployment if its plan has the key number from
+/// [`Testbed::first_free_key`], and otherwise gets a new one.
+pub async fn run_on(
+    testbed: &mut Testbed<'_>,
+    test: &Test,
+    dir: &RunDir,
+    afterwards: Afterwards,
+    events: &Events,
+    interrupt: &Interrupt,
+) -> RunResult {
     let (listener, redactor) = (events.clone(), test.redactor.clone());
     let events = &Events::new(move |event| match event {
         Event::Warned { warning } => {
@@ -91,29 +121,30 @@ pub async fn run(
             plan: Box::new(test.plan.clone()),
             dir: dir.path().display().to_string(),
         });
-        let done = events.step("connect");
-        let cluster = until(interrupt, InterruptLevel::Stop, connect(nodes, events)).await??;
-        done(&cluster.nodes().map(|node| &*node.name).collect::<Vec<_>>().join(" "));
-
-        let deployment = Deployment { cluster: cluster.clone(), system: Arc::clone(&test.system) };
-        let own_clocks = nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
+        let connection =
+            until(interrupt, InterruptLevel::Stop, testbed.connect(&test.plan, events)).await??;
+        let cluster = connection.nodes_of(&test.plan);
+        let deployment = Deployment { cluster, system: Arc::clone(&test.system) };
         let mut runner = Runner {
             test,
             dir,
             events,
             interrupt,
-            own_clocks: own_clocks.map(|spec| spec.node.name.to_string()).collect(),
+            testbed,
+            connection: &connection,
+            afterwards,
             logs: LogCollector::new(&deployment),
             deployment,
+            environment: None,
+            earlier_plans: Vec::new(),
             record: RunRecord::default(),
             pending: Pending::default(),
+            unsupported: false,
         };
-        let result = tokio::select! {
-            result = runner.run(keep) => result,
-            never = node_lock::renew(&cluster, &test.plan.id) => match never {},
-        };
-        node_lock::release(&cluster, &test.plan.id).await;
-        Ok(result)
+        Ok(tokio::select! {
+            result = runner.run() => result,
+            never = node_lock::renew(&connection.cluster, &connection.holder) => match never {},
+        })
     };
     let mut result =
         attempt.await.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
@@ -144,16 +175,23 @@ struct Pending {
 }
 
 /// The state of a run on a connected cluster.
-struct Runner<'a> {
+struct Runner<'a, 'nodes> {
     test: &'a Test,
     dir: &'a RunDir,
     events: &'a Events,
     interrupt: &'a Interrupt,
-    own_clocks: BTreeSet<String>,
+    testbed: &'a mut Testbed<'nodes>,
+    connection: &'a Connection,
+    afterwards: Afterwards,
     deployment: Deployment,
     logs: LogCollector,
+    /// The software of the deployment, once the system is running.
+    environment: Option<Environment>,
+    /// The plans of the earlier runs on the deployment.
+    earlier_plans: Vec<Plan>,
     record: RunRecord,
     pending: Pending,
+    unsupported: bool,
 }
 
 /// The faults and clients of a run that has passed the preflight.
@@ -162,20 +200,20 @@ struct Prepared {
     clients: Arc<dyn ClientFactory>,
 }
 
-impl Runner<'_> {
-    async fn run(&mut self, keep: Keep) -> RunResult {
+impl Runner<'_, '_> {
+    async fn run(&mut self) -> RunResult {
         let result = catch_async_panic(self.phases())
             .await
             .unwrap_or_else(|reason| Err(Ending::Bug { reason }));
         let mut result =
             result.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
-        self.clean_up(keep, &mut result).await;
-        result
+        self.clean_up(&mut result).await;
+        RunResult { unsupported: self.unsupported, ..result }
     }
 
     async fn phases(&mut self) -> Result<RunResult, Ending> {
         let interrupt = self.interrupt;
-        node_lock::acquire(&self.deployment.cluster, &self.test.plan.id).await?;
+        self.claim_nodes().await?;
         let mut prepared = until(interrupt, InterruptLevel::Stop, self.preflight()).await??;
         until(interrupt, InterruptLevel::Stop, self.set_up(&mut prepared)).await??;
         self.run_workload(prepared).await?;
@@ -185,7 +223,7 @@ impl Runner<'_> {
         until(interrupt, InterruptLevel::HealOnly, self.analyze()).await?
     }
 
-    async fn clean_up(&mut self, keep: Keep, result: &mut RunResult) {
+    async fn clean_up(&mut self, result: &mut RunResult) {
         if self.pending.heal {
             self.heal().await;
         }
@@ -195,9 +233,13 @@ impl Runner<'_> {
         if !self.pending.teardown {
             return;
         }
+        if self.afterwards == Afterwards::Reuse && self.is_reusable(result) {
+            return self.hand_over();
+        }
         let Deployment { cluster, system } = &self.deployment;
-        if keep == Keep::Always
-            || keep == Keep::OnViolation && result.verdict == Some(Verdict::Invalid)
+        if self.afterwards == Afterwards::End(Keep::Always)
+            || self.afterwards == Afterwards::End(Keep::OnViolation)
+                && result.verdict == Some(Verdict::Invalid)
         {
             return self
                 .events
@@ -213,22 +255,58 @@ impl Runner<'_> {
         }
     }
 
+    /// Locks the nodes, and takes over the testbed's deployment or removes it.
+    async fn claim_nodes(&mut self) -> Result<(), Ending> {
+        let Connection { cluster, holder } = self.connection;
+        if let Err(taken) = node_lock::acquire(cluster, holder).await {
+            // Whatever runs there now is not ours to remove.
+            self.testbed.running = None;
+            return Err(taken.into());
+        }
+        let fits =
+            self.testbed.first_free_key(self.test) == Some(self.test.plan.workload.first_key);
+        if let Some(running) = self.testbed.running.take_if(|_| fits) {
+            (self.logs, self.earlier_plans) = (running.logs, running.plans);
+            (self.environment, self.pending.teardown) = (Some(running.environment), true);
+        }
+        Ok(self.testbed.tear_down().await?)
+    }
+
+    /// Whether another run can use the deployment without being blamed for this one's damage.
+    fn is_reusable(&self, result: &RunResult) -> bool {
+        (result.ending == Ending::Normal || self.unsupported)
+            && result.verdict != Some(Verdict::Invalid)
+            && self.record.not_recovered.is_empty()
+            && self.record.missing.is_empty()
+            && self.environment.is_some()
+    }
+
+    /// Leaves the deployment to the next run on the testbed.
+    fn hand_over(&mut self) {
+        let mut plans = std::mem::take(&mut self.earlier_plans);
+        plans.push(self.test.plan.clone());
+        self.testbed.running = self.environment.take().map(|environment| Running {
+            deployment: self.deployment.clone(),
+            logs: self.logs.clone(),
+            environment,
+            plans,
+        });
+    }
+
     /// Makes every check that can refuse the run. Only deposed's own files and rules are touched.
-    async fn preflight(&self) -> Result<Prepared, Ending> {
+    async fn preflight(&mut self) -> Result<Prepared, Ending> {
         let done = self.events.step("preflight");
         let (Deployment { cluster, system }, plan) = (&self.deployment, &self.test.plan);
         // A fault left by an earlier run would be blamed on the store.
         all(heal_all(cluster).await.into_values())?;
-        for warning in
-            all(on_each(cluster, |remote| system.preflight(cluster, remote)).await.into_values())?
-                .concat()
-        {
-            self.events.warn(warning);
+        if self.environment.is_none() {
+            let checks = on_each(cluster, |remote| system.preflight(cluster, remote)).await;
+            all(checks.into_values())?.concat().into_iter().for_each(|line| self.events.warn(line));
         }
         let context = FaultContext {
             cluster: cluster.clone(),
             system: Arc::clone(system),
-            own_clocks: self.own_clocks.clone(),
+            own_clocks: self.testbed.own_clocks(),
         };
         let lanes = self.test.registry.nemeses.lanes(
             &plan.faults,
@@ -237,7 +315,9 @@ impl Runner<'_> {
             plan.limits.time,
             self.dir.path(),
         );
-        let lanes = lanes.await.map_err(infrastructure)?;
+        let lanes = lanes.await;
+        self.unsupported = matches!(lanes, Err(FaultError::Unsupported(_)));
+        let lanes = lanes.map_err(infrastructure)?;
         let clients: Arc<dyn ClientFactory> = if plan.load.on_nodes {
             system.clients_on_nodes(cluster).await.map_err(infrastructure)?.into()
         } else {
@@ -251,17 +331,22 @@ impl Runner<'_> {
     async fn set_up(&mut self, prepared: &mut Prepared) -> Result<(), Ending> {
         let done = self.events.step("setup");
         (self.pending.collect, self.pending.teardown) = (true, true);
-        self.deployment.setup(self.events).await?;
-        let mut environment = self.deployment.environment().await;
-        environment.system_version =
-            environment.system_version.map(|version| self.test.redactor.text(&version));
-        let plan = Plan { environment: Some(environment), ..self.test.plan.clone() };
+        if self.environment.is_none() {
+            self.deployment.setup(self.events).await?;
+            let mut environment = self.deployment.environment().await;
+            environment.system_version =
+                environment.system_version.map(|version| self.test.redactor.text(&version));
+            self.environment = Some(environment);
+        }
+        let plan = Plan { environment: self.environment.clone(), ..self.test.plan.clone() };
         self.dir.write_json("plan.json", &plan)?;
         let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
         let clients = StartedClients::start(factory, &nodes, plan.load.concurrency).await;
         prepared.clients = Arc::new(clients.map_err(|reason| Ending::Client { reason })?);
         for lane in &mut prepared.lanes {
-            lane.baseline().await.map_err(infrastructure)?;
+            let measured = lane.baseline().await;
+            self.unsupported = matches!(measured, Err(FaultError::Unsupported(_)));
+            measured.map_err(infrastructure)?;
         }
         let version =
             plan.system_version().map_or_else(String::new, |version| format!(" {version}"));
@@ -281,6 +366,7 @@ impl Runner<'_> {
             concurrency,
             nodes: nodes.len(),
             values: plan.workload.options.clone(),
+            first_key: plan.workload.first_key,
         });
         let (deployment, (sender, mut unready)) = (self.deployment.clone(), oneshot::channel());
         let recovery = async move {
@@ -374,11 +460,8 @@ impl Runner<'_> {
 
     /// Fails if someone else has taken a node, which must then be left alone.
     async fn verify_locks(&mut self) -> Result<(), Ending> {
-        let Some((node, holder)) =
-            node_lock::lost(&self.deployment.cluster, &self.test.plan.id).await
-        else {
-            return Ok(());
-        };
+        let Connection { cluster, holder } = self.connection;
+        let Some((node, holder)) = node_lock::lost(cluster, holder).await else { return Ok(()) };
         self.pending = Pending::default();
         Err(infrastructure(format!(
             "{node} was taken over by {holder} during this run, so the history says nothing about the store"
@@ -439,6 +522,7 @@ impl Runner<'_> {
                 ending: record.ending,
                 verdict: Some(analyzed.report().verdict()),
                 summary: analyzed.write()?,
+                unsupported: false,
             })
         });
         let result = analysis

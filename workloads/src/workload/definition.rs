@@ -21,6 +21,8 @@ pub(super) enum Property {
     Keyed,
     TestsFailover,
     RetiresKeys,
+    NumbersKeys,
+    NeedsAuditLog,
 }
 
 impl Workload for Definition {
@@ -50,6 +52,14 @@ impl Workload for Definition {
 
     fn retires_keys(&self) -> bool {
         self.properties.contains(&Property::RetiresKeys)
+    }
+
+    fn numbers_keys(&self) -> bool {
+        self.properties.contains(&Property::NumbersKeys)
+    }
+
+    fn needs_audit_log(&self) -> bool {
+        self.properties.contains(&Property::NeedsAuditLog)
     }
 
     fn generators(&self, options: &WorkloadOptions) -> Generators {
@@ -82,9 +92,12 @@ pub(super) const fn read_percent(default: u64) -> WorkloadOption {
     WorkloadOption { name: "read-percent", about: "Percentage of reads", default, range: (1, 99) }
 }
 
-/// The endless sequence of keys `{prefix}0`, `{prefix}1`, ...
-pub(super) fn numbered_keys(prefix: &'static str) -> impl Iterator<Item = Value> + Send {
-    (0_u64..).map(move |number| format!("{prefix}{number}").into())
+/// The endless sequence of keys from number `first`: `{prefix}0`, `{prefix}1`, ...
+pub(super) fn numbered_keys(
+    prefix: &'static str,
+    first: u64,
+) -> impl Iterator<Item = Value> + Send {
+    (first..).map(move |number| format!("{prefix}{number}").into())
 }
 
 pub(super) fn read(key: &Value) -> Invocation {

@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use deposed_checkers::Fencing;
 use deposed_core::generator::{from_fn, independent, reserve};
-use deposed_core::{Generator, Generators, Invocation, WorkloadOption};
+use deposed_core::{Generator, Generators, Invocation, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
 use serde_json::json;
 
-use super::definition::Property::{Keyed, TestsFailover};
+use super::definition::Property::{Keyed, NumbersKeys, TestsFailover};
 use super::definition::{
     Definition, key_and_payload, numbered_keys, ops_per_key, read, read_percent,
 };
@@ -29,8 +29,8 @@ pub(super) const FAILOVER_LOG: Definition = Definition {
     about: "acknowledged appends must survive a failover",
     options: &[LONG, READS],
     requires: &["append", "read"],
-    properties: &[Keyed, TestsFailover],
-    generators: |o| generators(o.concurrency, o.concurrency, o.get(LONG), o.get(READS)),
+    properties: &[Keyed, NumbersKeys, TestsFailover],
+    generators: |o| generators(o, o.concurrency, o.get(LONG), o.get(READS)),
     checkers: |guarantees| vec![Box::new(Fencing::new(guarantees))],
 };
 
@@ -38,14 +38,20 @@ pub(super) const LEASE_READS: Definition = Definition {
     name: "lease-reads",
     about: "reads on every node must stay fresh across a failover",
     options: &[SHORT],
-    generators: |o| generators(o.concurrency, o.concurrency.div_ceil(3), o.get(SHORT), 0),
+    generators: |o| generators(o, o.concurrency.div_ceil(3), o.get(SHORT), 0),
     ..FAILOVER_LOG
 };
 
-fn generators(threads: usize, writers: usize, ops_per_log: usize, reads: usize) -> Generators {
+fn generators(
+    options: &WorkloadOptions,
+    writers: usize,
+    ops_per_log: usize,
+    reads: usize,
+) -> Generators {
     let count = Arc::new(AtomicU64::new(0));
+    let logs = numbered_keys("log-", options.first_key);
     // All threads share one log, so that the clients of all nodes meet on it.
-    let main = independent(threads.max(1), numbered_keys("log-"), move |_| {
+    let main = independent(options.concurrency.max(1), logs, move |_| {
         let count = count.clone();
         let appends = from_fn(move |_, rng| {
             if rng.random_range(0..100) < reads {

@@ -9,7 +9,7 @@ use deposed_core::{Generator, Generators, Invocation, WorkloadOption};
 use rand::RngExt;
 use serde_json::json;
 
-use super::definition::Property::{Keyed, TestsFailover};
+use super::definition::Property::{Keyed, NeedsAuditLog, TestsFailover};
 use super::definition::{Definition, read, read_percent};
 use super::final_reads::{track_key, with_final_reads};
 
@@ -20,7 +20,7 @@ pub(super) const FENCED_REGISTER: Definition = Definition {
     about: "a deposed primary must not write to a shared volume",
     options: &[READS],
     requires: &["fenced-write", "read"],
-    properties: &[Keyed, TestsFailover],
+    properties: &[Keyed, NeedsAuditLog, TestsFailover],
     generators: |o| with_final_reads(operations("volume", o.get(READS)), track_key, read),
     checkers: |guarantees| vec![Box::new(Fencing::new(guarantees))],
 };
@@ -30,7 +30,7 @@ pub(super) const EXTERNAL_CALLS: Definition = Definition {
     about: "a primary's requests to a service without tokens must take effect once",
     options: &[],
     requires: &["fenced-write"],
-    properties: &[Keyed, TestsFailover],
+    properties: &[Keyed, NeedsAuditLog, TestsFailover],
     generators: |_| Generators { main: operations("external", 0).boxed(), final_reads: None },
     checkers: |guarantees| {
         // No system can make a service that ignores tokens reject stale ones.

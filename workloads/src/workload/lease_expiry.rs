@@ -9,7 +9,7 @@ use deposed_history::{Op, OpType, Value};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
-use super::definition::Property::Keyed;
+use super::definition::Property::{Keyed, NumbersKeys};
 use super::definition::{Definition, MS, int_field, key_and_payload, option, read};
 use super::per_thread::{PerThread, Script};
 
@@ -27,9 +27,9 @@ pub(super) const LEASE_EXPIRY: Definition = Definition {
     about: "a leased key must expire with its lease, neither early nor much later",
     options: &[LEASE_MS],
     requires: &["put-leased", "read"],
-    properties: &[Keyed],
+    properties: &[Keyed, NumbersKeys],
     generators: |options| {
-        let script = Leases { lease_ms: options.get(LEASE_MS) as u32, key_count: 0 };
+        let script = Leases { lease_ms: options.get(LEASE_MS) as u32, last_key: options.first_key };
         Generators { main: PerThread::new(script).boxed(), final_reads: None }
     },
     checkers: |_| vec![Box::new(LeaseExpiry { late_max_ns: MAX_LATE_NS })],
@@ -37,7 +37,7 @@ pub(super) const LEASE_EXPIRY: Definition = Definition {
 
 struct Leases {
     lease_ms: u32,
-    key_count: u64,
+    last_key: u64,
 }
 
 impl Script for Leases {
@@ -48,8 +48,8 @@ impl Script for Leases {
         if let Some((key, _)) = state {
             return read(key);
         }
-        self.key_count += 1;
-        let put = json!([format!("leased-{}", self.key_count), { "lease_ms": self.lease_ms }]);
+        self.last_key += 1;
+        let put = json!([format!("leased-{}", self.last_key), { "lease_ms": self.lease_ms }]);
         Invocation::new("put-leased", put.into())
     }
 

@@ -14,7 +14,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
-use super::definition::Property::Keyed;
+use super::definition::Property::{Keyed, NumbersKeys};
 use super::definition::{Definition, MS, int_field, numbered_keys, ops_per_key, option};
 use super::per_thread::{PerThread, Script};
 
@@ -36,16 +36,17 @@ pub(super) const LOCK: Definition = Definition {
     about: "a lock must have one holder, and a suspended holder must be fenced off",
     options: &[CLIENTS, OPS_PER_KEY, WRITES, SUSPEND_ONE_IN, SUSPEND_MS],
     requires: &["acquire", "renew", "release", "fenced-write"],
-    properties: &[Keyed],
+    properties: &[Keyed, NumbersKeys],
     generators,
     checkers: |guarantees| vec![Box::new(Fencing::new(guarantees).without_final_reads())],
 };
 
 fn generators(options: &WorkloadOptions) -> Generators {
     let script = Contenders { options: options.clone(), write_count: Arc::default() };
-    let main = independent(options.get(CLIENTS), numbered_keys("lock-"), move |_| {
-        PerThread::new(script.clone()).limit(script.options.get(OPS_PER_KEY)).boxed()
-    });
+    let main =
+        independent(options.get(CLIENTS), numbered_keys("lock-", options.first_key), move |_| {
+            PerThread::new(script.clone()).limit(script.options.get(OPS_PER_KEY)).boxed()
+        });
     Generators { main: main.boxed(), final_reads: None }
 }
 

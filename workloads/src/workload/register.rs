@@ -17,7 +17,7 @@ use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha8Rng;
 
-use super::definition::Property::{Keyed, RetiresKeys};
+use super::definition::Property::{Keyed, NumbersKeys, RetiresKeys};
 use super::definition::{Definition, key_and_payload, numbered_keys, ops_per_key, option, read};
 use super::final_reads::{track_key, with_final_reads};
 
@@ -33,7 +33,7 @@ pub(super) const REGISTER: Definition = Definition {
     about: "reads, writes and compare-and-set must be linearizable",
     options: &[WRITERS, OPS_PER_KEY, READERS, VALUES],
     requires: &["read", "write", "cas"],
-    properties: &[Keyed, RetiresKeys],
+    properties: &[Keyed, NumbersKeys, RetiresKeys],
     generators,
     checkers: |_| {
         vec![
@@ -53,16 +53,17 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let group_size = writers.div_ceil(writers.div_ceil(options.get(WRITERS)));
     let (values, ops_per_key) = (options.get(VALUES) as i64, options.get(OPS_PER_KEY));
     let active = ActiveKeys::default();
-    let writes = independent(group_size, numbered_keys("k"), {
+    let writes = independent(group_size, numbered_keys("k", options.first_key), {
         let active = active.clone();
         move |key| {
             let (key, active) = (key.clone(), active.clone());
             Writers { key, active, values, written: 0, seen: None }.limit(ops_per_key).boxed()
         }
     });
+    let first_key = Value::from(format!("k{}", options.first_key));
     let reads = from_fn(move |_, rng| {
         let active = active.lock().expect("not poisoned");
-        Some(read(active.values().choose(rng).unwrap_or(&"k0".into())))
+        Some(read(active.values().choose(rng).unwrap_or(&first_key)))
     });
     with_final_reads(reserve(vec![(writers, writes.boxed())], reads.boxed()), track_key, read)
 }

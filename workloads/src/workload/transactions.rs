@@ -9,6 +9,7 @@ use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
 
+use super::definition::Property::NumbersKeys;
 use super::definition::{Definition, option, read_percent};
 use super::final_reads::{Expected, RECENT_KEYS, with_final_reads};
 
@@ -31,7 +32,7 @@ pub(super) const LIST_APPEND: Definition = Definition {
     about: "transactions over lists must satisfy the consistency level",
     options: &[KEYS, WRITES_PER_KEY, LENGTH, KEYS_PER_TXN, READS],
     requires: &["list-txn"],
-    properties: &[],
+    properties: &[NumbersKeys],
     generators: |options| generators(options.clone(), "list-txn", "append"),
     checkers: |guarantees| {
         vec![Box::new(ListAppend { consistency: guarantees.level() }), durability(guarantees)]
@@ -56,9 +57,10 @@ fn durability(guarantees: &Guarantees) -> Box<dyn Checker> {
 fn generators(options: WorkloadOptions, name: &'static str, write: &'static str) -> Generators {
     let txn = move |steps| Invocation::new(name, Value::List(steps)).recorded_as("txn");
     let step = |f: &str, key: Value, value: Value| Value::List(vec![f.into(), key, value]);
-    let mut next_key = options.get(KEYS) as i64;
+    let first_key = options.first_key as i64;
+    let mut next_key = first_key + options.get(KEYS) as i64;
     // The keys in use, each with its number of writes.
-    let mut pool: Vec<(i64, i64)> = (0..next_key).map(|key| (key, 0)).collect();
+    let mut pool: Vec<(i64, i64)> = (first_key..next_key).map(|key| (key, 0)).collect();
     let main = from_fn(move |_, rng| {
         let length = rng.random_range(1..=options.get(LENGTH));
         let slots: Vec<usize> = (0..length.min(options.get(KEYS_PER_TXN)))

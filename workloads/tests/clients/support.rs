@@ -37,7 +37,8 @@ pub(crate) fn run(
     ops_max: usize,
     mut store: impl FnMut(&Invocation) -> Result<Value, ClientError>,
 ) -> Vec<Op> {
-    let options = WorkloadOptions { concurrency: 6, nodes: 3, values: BTreeMap::new() };
+    let options =
+        WorkloadOptions { concurrency: 6, nodes: 3, values: BTreeMap::new(), first_key: 0 };
     let generators = workload(name).unwrap().generators(&options);
     let mut phase = |mut generator: Box<dyn Generator>, ops_max| {
         simulate(&mut generator, Simulation { threads: 6, seed: 1, ops_max }, |op, _| {
