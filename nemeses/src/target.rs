@@ -117,7 +117,13 @@ pub(crate) mod tests {
     /// Returns a healthy cluster of `n` nodes that `n1` leads.
     pub(crate) fn view(n: usize, bias: TargetBias) -> ClusterView {
         let nodes: Vec<String> = (1..=n).map(|i| format!("n{i}")).collect();
-        ClusterView { available: nodes.clone(), primaries: nodes[..1].to_vec(), nodes, bias }
+        ClusterView {
+            available: nodes.clone(),
+            primaries: nodes[..1].to_vec(),
+            nodes,
+            bias,
+            ..ClusterView::default()
+        }
     }
 
     #[test]

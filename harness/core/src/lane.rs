@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use deposed_history::{OpType, Value};
 use tokio::sync::{oneshot, watch};
 
-use crate::FaultError;
+use crate::{FaultError, LoadControl};
 
 /// A source of faults that runs concurrently with clients and other lanes.
 #[async_trait]
@@ -21,6 +21,12 @@ pub trait Lane: Send {
     /// Measures the healthy cluster. Called after setup, before any lane is driven.
     async fn baseline(&mut self) -> Result<(), FaultError> {
         Ok(())
+    }
+
+    /// Returns the link to the clients if this lane directs the run, as that of a scenario does.
+    /// The workload then ends when the lane does.
+    fn load_control(&self) -> Option<LoadControl> {
+        None
     }
 
     /// Injects and heals until `stop` is set. Heals any active fault before returning, even if

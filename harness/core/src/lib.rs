@@ -8,12 +8,14 @@ mod endpoint;
 mod excerpt;
 pub mod generator;
 mod lane;
+mod load_control;
 mod machine;
 mod nemesis;
 pub mod plan;
 mod records;
 mod remote;
 mod remote_clock;
+pub mod scenario;
 mod schedule;
 mod service;
 mod shell;
@@ -28,6 +30,7 @@ pub use endpoint::{ClientKind, Endpoint, EndpointConfig, NodeStatus, Probe, Read
 pub use excerpt::{TRUNCATED, excerpt};
 pub use generator::{Context, Generator, Next, Thread};
 pub use lane::{EventSender, Lane, NemesisEvent, NotRecorded, Stop, StopSender};
+pub use load_control::LoadControl;
 pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};
 pub use nemesis::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, TargetBias,
@@ -42,7 +45,7 @@ pub use service::{
 };
 pub use shell::quote;
 pub use system::{
-    CustomFault, FaultScripts, OpSet, Primaries, Primary, RunDefaults, StoreBuild, System,
-    SystemInfo, SystemSource,
+    CustomFault, FaultScripts, OpSet, Operation, Primaries, Primary, RunDefaults, StoreBuild,
+    System, SystemInfo, SystemSource,
 };
 pub use workload::{Generators, Workload, WorkloadOption, WorkloadOptions};

@@ -8,6 +8,7 @@ pub use deposed_history::Effect;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
+use crate::scenario::Roles;
 use crate::{Cluster, MachineError, Remote, RemoteError, System, SystemError};
 
 /// A fault injector. Its lane calls `choose`, `inject`, `verify` (twice) and `heal`, for one
@@ -126,6 +127,8 @@ pub struct ClusterView {
     pub primaries: Vec<String>,
     /// The preference to apply if the user named no target.
     pub bias: TargetBias,
+    /// The nodes of the roles in a scenario.
+    pub roles: Roles,
 }
 
 /// A preference among targets, for faults that were specified without one.

@@ -242,11 +242,14 @@ impl Plan {
         claims.filter(move |claim| claim.checker.as_deref().is_none_or(|name| name == checker))
     }
 
-    /// The distinct fault specifications, taken from the schedule in a replay. Empty for `none`.
+    /// The distinct fault specifications, also of a scenario or a schedule. Empty for `none`.
     pub fn fault_specs(&self) -> Vec<&str> {
-        let mut specs: Vec<&str> = match &self.faults.schedule {
-            Some(schedule) => schedule.iter().map(|injection| injection.fault.as_str()).collect(),
-            None => self.faults.faults.iter().map(|spec| spec.trim()).collect(),
+        let mut specs: Vec<&str> = match (&self.faults.scenario, &self.faults.schedule) {
+            (Some(scenario), _) => scenario.faults().collect(),
+            (None, Some(schedule)) => {
+                schedule.iter().map(|injection| injection.fault.as_str()).collect()
+            }
+            (None, None) => self.faults.faults.iter().map(|spec| spec.trim()).collect(),
         };
         let mut seen = std::collections::BTreeSet::from(["", "none"]);
         specs.retain(|spec| seen.insert(spec));
@@ -255,6 +258,10 @@ impl Plan {
 
     /// The workload and faults as in the path of the run directory: `register+partition+kill`.
     pub fn cell(&self) -> String {
-        [vec![self.workload.name.as_str()], self.fault_specs()].concat().join("+")
+        let faults = match &self.faults.scenario {
+            Some(scenario) => vec![scenario.name.as_str()],
+            None => self.fault_specs(),
+        };
+        [vec![self.workload.name.as_str()], faults].concat().join("+")
     }
 }

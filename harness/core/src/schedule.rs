@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::Choice;
+use crate::scenario::Scenario;
 
 /// The file in a run directory that lists the run's injections, one JSON object per line.
 pub const SCHEDULE_FILE: &str = "schedule.jsonl";
@@ -26,14 +27,18 @@ pub struct FaultPlan {
     /// Injections to replay. When present, `faults`, `interval` and `duration` are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Vec<Injection>>,
+    /// A scenario to run. When present, all other fields are ignored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scenario: Option<Scenario>,
 }
 
 impl FaultPlan {
     /// Returns whether the plan injects no faults.
     pub fn is_empty(&self) -> bool {
-        match &self.schedule {
-            Some(schedule) => schedule.is_empty(),
-            None => self.faults.iter().all(|fault| matches!(fault.trim(), "" | "none")),
+        match (&self.scenario, &self.schedule) {
+            (Some(scenario), _) => scenario.faults().next().is_none(),
+            (None, Some(schedule)) => schedule.is_empty(),
+            (None, None) => self.faults.iter().all(|fault| matches!(fault.trim(), "" | "none")),
         }
     }
 }

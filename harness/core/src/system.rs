@@ -184,6 +184,10 @@ pub struct SystemInfo {
     pub crash_patterns: Vec<String>,
     /// The settings of a run without flags.
     pub defaults: RunDefaults,
+    /// The size of the smallest cluster that the store supports, if it is declared.
+    pub min_nodes: Option<usize>,
+    /// Option values, by name, that make rare work such as snapshots happen in a short run.
+    pub stress: BTreeMap<String, String>,
     /// The time the store normally needs to replace a failed leader.
     pub failover_time: Option<Duration>,
     /// Values, such as passwords, that must not appear in any output. None is empty.
@@ -267,6 +271,8 @@ pub struct CustomFault {
     pub about: String,
     /// The default target, such as `one` or `primaries`.
     pub target: Option<String>,
+    /// The kind of administrative operation that this is, if it is one.
+    pub operation: Option<Operation>,
     /// Whether the target is out of service until the fault is healed.
     pub disruptive: bool,
     /// Whether the fault can destroy data, and so needs consent on an attached system.
@@ -275,6 +281,19 @@ pub struct CustomFault {
     pub timeout: Duration,
     /// The scripts for each node that can be a target, by node name.
     pub scripts: BTreeMap<String, FaultScripts>,
+}
+
+/// A kind of administrative operation: a command from the store's manual that a healthy cluster
+/// must survive. None may change the data of the workload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Operation {
+    /// Adds data in bulk.
+    Load,
+    /// Deletes what a `Load` added.
+    Delete,
+    /// Anything else, such as a compaction, a switchover or a change of configuration.
+    Maintenance,
 }
 
 /// The scripts of a [`CustomFault`] for one node. They run there as root and contain no secrets.

@@ -127,7 +127,10 @@ fn apply_defaults(plan: &mut Plan, defaults: &RunDefaults) {
     if plan.workload.name.is_empty() {
         plan.workload.name = defaults.workload.as_deref().unwrap_or(DEFAULT_WORKLOAD).into();
     }
-    if plan.faults.faults.is_empty() && plan.faults.schedule.is_none() {
+    if plan.faults.faults.is_empty()
+        && plan.faults.schedule.is_none()
+        && plan.faults.scenario.is_none()
+    {
         plan.faults.faults = if defaults.faults.is_empty() {
             DEFAULT_FAULTS.map(Into::into).into()
         } else {

@@ -497,7 +497,13 @@ impl Driver<'_> {
         let nodes = self.run.cx.node_names();
         let primaries = self.run.primaries().await;
         let available = self.run.locks.available(self.fault.kind.exclusion, &nodes);
-        ClusterView { nodes, available, primaries, bias: TargetBias::default() }
+        ClusterView {
+            nodes,
+            available,
+            primaries,
+            bias: TargetBias::default(),
+            ..ClusterView::default()
+        }
     }
 
     fn lock(&self, choice: Choice) -> Result<Choice> {

@@ -44,6 +44,7 @@ impl Store {
             name: "flag".into(),
             about: String::new(),
             target: None,
+            operation: None,
             disruptive: false,
             destructive: false,
             timeout: Duration::from_secs(10),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_core::{OpSet, Package, RunDefaults, SystemSource};
+use deposed_core::{OpSet, Operation, Package, RunDefaults, SystemSource};
 use indexmap::IndexMap;
 use serde::{Deserialize, Deserializer, de};
 use toml::Spanned;
@@ -26,6 +26,7 @@ pub(super) struct SystemFile {
     pub(super) supports: Option<Spanned<OpSet>>,
     pub(super) version: Option<Template>,
     pub(super) failover_time: Option<Template>,
+    pub(super) min_nodes: Option<usize>,
     #[serde(default)]
     pub(super) defaults: RunDefaults,
     #[serde(default)]
@@ -65,6 +66,8 @@ pub struct SystemOption {
     /// The permitted values. If empty, any value is permitted.
     #[serde(default)]
     pub values: Vec<String>,
+    /// A value that makes rare work, such as a snapshot, happen in a short run.
+    pub stress: Option<String>,
     /// Whether the value is kept out of all output. By default, this depends on the option's name.
     pub secret: Option<bool>,
 }
@@ -180,6 +183,7 @@ pub(super) struct FaultSection {
     pub(super) about: String,
     pub(super) role: Option<Spanned<String>>,
     pub(super) target: Option<String>,
+    pub(super) operation: Option<Operation>,
     pub(super) inject: Template,
     pub(super) verify: Template,
     pub(super) heal: Option<Template>,

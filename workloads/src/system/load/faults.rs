@@ -17,6 +17,7 @@ pub(super) fn declare(file: &SystemFile) -> Vec<CustomFault> {
         name: name.clone(),
         about: section.about.clone(),
         target: section.target.clone(),
+        operation: section.operation,
         disruptive: section.disruptive,
         destructive: section.destructive,
         timeout: section.timeout.unwrap_or(DEFAULT_TIMEOUT),
@@ -42,6 +43,13 @@ pub(super) fn render(
         }
         if section.heal.is_some() != section.verify_healed.is_some() {
             r.error(&format!("faults.{name}"), at, "`heal` and `verify_healed` require each other");
+        }
+        if section.operation.is_some() && section.heal.is_some() {
+            r.error(
+                &format!("faults.{name}"),
+                at,
+                "an `operation` is over when `inject` ends, so it has no `heal`",
+            );
         }
         if !r.has_role(section.role.as_ref()) {
             continue;

@@ -66,7 +66,10 @@ pub fn load_source(
         }
         errors.push(locate(source, offset, &message));
     }
-    let mut refuse = |message| errors.push(format!("{}: {message}", source.label));
+    let mut refuse = |message: &str| errors.push(format!("{}: {message}", source.label));
+    if let Some(min) = file.min_nodes.filter(|min| nodes.len() < *min) {
+        refuse(&format!("the store needs at least {min} nodes, not {}", nodes.len()));
+    }
     let installs = |config: &NodeConfig| !config.files.is_empty() || !config.install.is_empty();
     if summary.info.attached
         && (configs.iter().any(installs)
@@ -108,6 +111,8 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         packages: file.install.packages.clone(),
         crash_patterns: file.logs.crash.iter().map(|pattern| pattern.get_ref().clone()).collect(),
         defaults: file.defaults.clone(),
+        min_nodes: file.min_nodes,
+        stress: options::stress(file),
         failover_time: None,
         secrets: options::secrets(file, &options.set, &[]),
         attached: file.is_attached(),

@@ -60,6 +60,10 @@ pub(super) fn resolve(
             // A line break would add a directive to a configuration file.
             errors.push(format!("{system}: option `{name}` must not contain control characters"));
         }
+        let is_permitted = |value| option.values.is_empty() || option.values.contains(value);
+        if !option.stress.iter().all(is_permitted) {
+            errors.push(format!("{system}: `stress` of option `{name}` is not among its `values`"));
+        }
         values.insert(name.clone(), value.clone());
     }
     for name in set.keys().filter(|name| !file.options.contains_key(*name)) {
@@ -70,6 +74,12 @@ pub(super) fn resolve(
         ));
     }
     (values, errors)
+}
+
+/// Returns the `stress` value of each option that has one.
+pub(super) fn stress(file: &SystemFile) -> BTreeMap<String, String> {
+    let options = file.options.iter();
+    options.filter_map(|(name, option)| Some((name.clone(), option.stress.clone()?))).collect()
 }
 
 /// Collects the values of secret options, of client settings and environment variables that are

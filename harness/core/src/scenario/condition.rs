@@ -1,0 +1,57 @@
+//! The conditions that a scenario can wait for.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use humantime_serde::re::humantime::{format_duration, parse_duration};
+
+use super::Role;
+
+/// A condition of a [`Step::Wait`](super::Step::Wait).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Condition {
+    /// `2s`: this time has passed since the step began.
+    Time(Duration),
+    /// `writes:N`: this many writes were acknowledged since the step began.
+    Writes(u64),
+    /// `failover`: a node leads that did not lead when the scenario began, or when this condition
+    /// was last met.
+    Failover,
+    /// `ready:ROLE`: all services on the nodes of a role are ready.
+    Ready(Role),
+    /// `fired:NAME`: the trigger of the named injection has fired.
+    Fired(String),
+}
+
+impl FromStr for Condition {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parsed = match text.split_once(':') {
+            Some(("writes", count)) => count.parse().ok().map(Self::Writes),
+            Some(("ready", role)) => Some(Self::Ready(role.parse()?)),
+            Some(("fired", name)) => Some(Self::Fired(name.to_owned())),
+            None if text == "failover" => Some(Self::Failover),
+            _ => parse_duration(text).ok().map(Self::Time),
+        };
+        parsed.ok_or_else(|| {
+            format!(
+                "unknown condition `{text}`; expected failover, writes:N, ready:ROLE, fired:NAME \
+                 or a duration such as 2s"
+            )
+        })
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Time(time) => format_duration(*time).fmt(f),
+            Self::Writes(count) => write!(f, "writes:{count}"),
+            Self::Failover => f.write_str("failover"),
+            Self::Ready(role) => write!(f, "ready:{role}"),
+            Self::Fired(name) => write!(f, "fired:{name}"),
+        }
+    }
+}

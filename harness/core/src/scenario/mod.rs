@@ -1,0 +1,144 @@
+//! Scenarios: faults that are injected and healed in a given order, on nodes named by role, with
+//! waits for conditions in between. The user's reference is `harness/docs/scenarios.md`.
+
+mod condition;
+mod role;
+mod simplify;
+mod step;
+
+use serde::{Deserialize, Serialize};
+
+pub use condition::Condition;
+pub use role::{Role, Roles, Victim};
+pub use step::Step;
+
+/// A sequence of steps that takes the place of a fault schedule. The workload ends with the last
+/// step, and the faults that are then still active are healed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Scenario {
+    /// A short name for reports, such as `catch-up`.
+    #[serde(default)]
+    pub name: String,
+    /// A one-line description.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub about: String,
+    /// The rule that selects the node of [`Role::Victim`].
+    #[serde(default)]
+    pub victim: Victim,
+    /// The steps in order.
+    pub steps: Vec<Step>,
+}
+
+impl Scenario {
+    /// Returns the fault specification of each [`Step::Inject`], in order.
+    pub fn faults(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().filter_map(|step| match step {
+            Step::Inject { fault, .. } => Some(fault.as_str()),
+            _ => None,
+        })
+    }
+
+    /// Returns the position of the latest step before `position` that injects a fault as `name`.
+    pub fn injection(&self, name: &str, position: usize) -> Option<usize> {
+        let is_named = |step: &Step| matches!(step, Step::Inject { name: n, .. } if n == name);
+        self.steps[..position].iter().rposition(is_named)
+    }
+
+    /// Returns one message for each step that cannot work in its place. Fault specifications are
+    /// not checked, because they depend on the system.
+    pub fn errors(&self) -> Vec<String> {
+        let (mut errors, mut active, mut paused) = (Vec::new(), Vec::new(), false);
+        errors.extend(self.steps.is_empty().then(|| "the scenario has no steps".to_owned()));
+        for (number, step) in (1..).zip(&self.steps) {
+            let mut report = |error| errors.push(format!("step {number} ({step}): {error}"));
+            let inactive = |name: &str, active: &[&str]| {
+                let known = if active.is_empty() { "none".into() } else { active.join(", ") };
+                format!("no active fault is named `{name}`; active here: {known}")
+            };
+            match step {
+                Step::Inject { name, .. } if active.contains(&&**name) => {
+                    report(format!("`{name}` is still active; heal it, or give this one a `name`"));
+                }
+                Step::Inject { name, .. } => active.push(&**name),
+                Step::Heal { name } if active.contains(&&**name) => active.retain(|n| n != name),
+                Step::Heal { name } => report(inactive(name, &active)),
+                Step::Wait { any, .. } => {
+                    for condition in any {
+                        match condition {
+                            Condition::Fired(name) if !active.contains(&&**name) => {
+                                report(inactive(name, &active));
+                            }
+                            Condition::Writes(_) if paused => {
+                                report("the clients are paused; resume them first".into());
+                            }
+                            _ => {}
+                        }
+                    }
+                }
+                Step::PauseClients => paused = true,
+                Step::ResumeClients => paused = false,
+            }
+        }
+        errors
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    pub(super) fn scenario(steps: Value) -> Scenario {
+        serde_json::from_value(json!({ "steps": steps })).unwrap()
+    }
+
+    #[test]
+    fn every_kind_of_step_survives_the_plan() {
+        let steps = json!([
+            { "inject": "kill:victim" },
+            { "inject": "kill:victim after rename */a", "name": "crash" },
+            { "heal": "kill:victim" },
+            { "wait": ["fired:crash", "ready:others", "failover"], "within": "3s" },
+            { "wait": "writes:20" },
+            { "clients": "pause" },
+            { "wait": "1s 500ms" },
+            { "clients": "resume" },
+        ]);
+        let scenario = scenario(steps.clone());
+        assert_eq!(scenario.errors(), [""; 0]);
+        assert_eq!(json!(scenario.steps), steps);
+    }
+
+    #[test]
+    fn malformed_steps_say_what_is_expected() {
+        for (step, expected) in [
+            (json!({}), "exactly one of"),
+            (json!({ "inject": "kill", "heal": "kill" }), "exactly one of"),
+            (json!({ "heal": "kill", "within": "1s" }), "`within` belongs to `wait`"),
+            (json!({ "wait": "1s", "name": "a" }), "`name` belongs to `inject`"),
+            (json!({ "wait": [] }), "at least one condition"),
+            (json!({ "wait": "ready:n1" }), "victim, leader"),
+            (json!({ "wait": "election" }), "writes:N"),
+        ] {
+            let error = serde_json::from_value::<Step>(step).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn steps_that_cannot_work_in_their_place_are_reported() {
+        let errors = scenario(json!([
+            { "heal": "pause" },
+            { "inject": "kill:victim" },
+            { "inject": "kill:victim after rename a" },
+            { "wait": "fired:crash" },
+            { "clients": "pause" },
+            { "wait": "writes:1" },
+        ]))
+        .errors();
+        let numbers = Vec::from_iter(errors.iter().map(|error| &error[..6]));
+        assert_eq!(numbers, ["step 1", "step 3", "step 4", "step 6"], "{errors:?}");
+    }
+}

@@ -1,0 +1,165 @@
+//! One step of a scenario, and its syntax in files.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Condition;
+
+/// One step of a [`Scenario`](super::Scenario). A step begins when the one before it is complete.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Written", into = "Written")]
+pub enum Step {
+    /// Injects a fault, which stays active until it is healed. A fault with a trigger is only
+    /// armed. An administrative operation runs to its end.
+    Inject {
+        /// The specification, as for `--faults`. Its target may be a [`Role`](super::Role).
+        fault: String,
+        /// The name by which later steps refer to the injection.
+        name: String,
+    },
+    /// Heals a fault and starts the services that it stopped, without waiting until they are ready.
+    Heal {
+        /// The name of the injection.
+        name: String,
+    },
+    /// Waits for the first of several conditions. If none is met in time, the scenario ends early.
+    Wait {
+        /// The conditions.
+        any: Vec<Condition>,
+        /// The time limit. By default it is the end of the run.
+        within: Option<Duration>,
+    },
+    /// Stops invoking client operations, and waits for those in flight.
+    PauseClients,
+    /// Invokes client operations again.
+    ResumeClients,
+}
+
+impl Step {
+    /// Injects `fault` under its default name: the specification without its trigger.
+    pub fn inject(fault: impl Into<String>) -> Self {
+        let fault = fault.into();
+        Self::Inject { name: without_trigger(&fault).to_owned(), fault }
+    }
+
+    /// Heals the injection called `name`.
+    pub fn heal(name: impl Into<String>) -> Self {
+        Self::Heal { name: name.into() }
+    }
+
+    /// Waits for one condition, at most until the end of the run.
+    pub fn wait(condition: Condition) -> Self {
+        Self::Wait { any: vec![condition], within: None }
+    }
+}
+
+/// Returns the part of a fault specification that precedes its trigger.
+pub(super) fn without_trigger(fault: &str) -> &str {
+    fault.split_whitespace().next().unwrap_or_default()
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Inject { fault, .. } => write!(f, "inject {fault}"),
+            Self::Heal { name } => write!(f, "heal {name}"),
+            Self::Wait { any, .. } => {
+                let conditions = Vec::from_iter(any.iter().map(Condition::to_string));
+                write!(f, "wait for {}", conditions.join(" or "))
+            }
+            Self::PauseClients => f.write_str("pause the clients"),
+            Self::ResumeClients => f.write_str("resume the clients"),
+        }
+    }
+}
+
+/// A step as a table, such as `{ wait = "failover", within = "10s" }`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Written {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    inject: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    heal: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wait: Option<Conditions>,
+    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    within: Option<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clients: Option<Clients>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged, expecting = "expected a condition in quotes, or a list of them")]
+enum Conditions {
+    One(String),
+    Any(Vec<String>),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Clients {
+    Pause,
+    Resume,
+}
+
+impl TryFrom<Written> for Step {
+    type Error = String;
+
+    fn try_from(written: Written) -> Result<Self, String> {
+        let Written { inject, name, heal, wait, within, clients } = written;
+        if name.is_some() && inject.is_none() {
+            return Err("`name` belongs to `inject`".into());
+        }
+        if within.is_some() && wait.is_none() {
+            return Err("`within` belongs to `wait`".into());
+        }
+        Ok(match (inject, heal, wait, clients) {
+            (Some(fault), None, None, None) => match name {
+                Some(name) => Self::Inject { fault, name },
+                None => Self::inject(fault),
+            },
+            (None, Some(name), None, None) => Self::Heal { name },
+            (None, None, Some(conditions), None) => {
+                let texts = match conditions {
+                    Conditions::One(text) => vec![text],
+                    Conditions::Any(texts) => texts,
+                };
+                if texts.is_empty() {
+                    return Err("`wait` needs at least one condition".into());
+                }
+                let any = texts.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
+                Self::Wait { any, within }
+            }
+            (None, None, None, Some(Clients::Pause)) => Self::PauseClients,
+            (None, None, None, Some(Clients::Resume)) => Self::ResumeClients,
+            _ => return Err("a step has exactly one of `inject`, `heal`, `wait`, `clients`".into()),
+        })
+    }
+}
+
+impl From<Step> for Written {
+    fn from(step: Step) -> Self {
+        let empty = Self::default();
+        match step {
+            Step::Inject { fault, name } => {
+                let name = (name != without_trigger(&fault)).then_some(name);
+                Self { inject: Some(fault), name, ..empty }
+            }
+            Step::Heal { name } => Self { heal: Some(name), ..empty },
+            Step::Wait { any, within } => {
+                let conditions = match &any[..] {
+                    [only] => Conditions::One(only.to_string()),
+                    any => Conditions::Any(any.iter().map(Condition::to_string).collect()),
+                };
+                Self { wait: Some(conditions), within, ..empty }
+            }
+            Step::PauseClients => Self { clients: Some(Clients::Pause), ..empty },
+            Step::ResumeClients => Self { clients: Some(Clients::Resume), ..empty },
+        }
+    }
+}
