@@ -17,7 +17,7 @@ pub enum Target {
     Minority,
     /// A random smallest majority: 2 of 3, 3 of 5.
     Majority,
-    /// The nodes that claim to be leader.
+    /// The nodes that claim to be leader, in one group if the store has several.
     Primaries,
     /// Every node.
     All,

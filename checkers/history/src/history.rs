@@ -66,6 +66,7 @@ impl HistoryBuilder {
             wall: op.wall,
             index: Some(op.index),
             node: op.node.as_ref().map(|node| arena.strings.intern(node)),
+            server: arena.pack(&op.server),
             location: None,
         };
         self.push_event(&event);
@@ -344,6 +345,11 @@ impl<'h> OpRef<'h> {
         self.history.columns.node.get(self.at()).map(|node| self.history.text(node))
     }
 
+    /// The undecoded [`Server`](crate::Server) that the reply names, or nil.
+    pub(crate) fn server(self) -> ValueRef<'h> {
+        self.history.arena.view(self.history.columns.server.get(self.at()).unwrap_or(Word::NIL))
+    }
+
     /// An owned copy.
     pub fn to_op(self) -> Op {
         Op {
@@ -356,6 +362,7 @@ impl<'h> OpRef<'h> {
             value: self.value().to_value(),
             error: self.error().to_value(),
             node: self.node().map(Into::into),
+            server: self.server().to_value(),
         }
     }
 }

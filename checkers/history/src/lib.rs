@@ -31,7 +31,10 @@ pub use payload::fault::{
     Coverage, Effect, Episode, Evidence, FaultAction, FaultEvent, Moment, coverage, episodes,
 };
 pub use payload::fencing::{self, LogEvent};
-pub use payload::monitor::{Failover, Leader, Leadership, ServiceChange, failovers, leadership};
+pub use payload::leadership::{
+    Failover, Leader, Leadership, Server, failovers, groups, leadership,
+};
+pub use payload::monitor::ServiceChange;
 pub use storage::strings::Symbol;
 pub use storage::view::{ListRef, MapRef, ValueRef};
 pub use storage::word::{Word, Words};

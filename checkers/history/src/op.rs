@@ -106,6 +106,8 @@ pub struct Op {
     pub error: Value,
     /// The node the client was talking to.
     pub node: Option<Arc<str>>,
+    /// The [`Server`](crate::Server) that the reply names, or `Nil`.
+    pub server: Value,
 }
 
 /// The `error` of a `fail` whose comparison was evaluated and found false.
@@ -124,6 +126,7 @@ impl Op {
             value,
             error: Value::Nil,
             node: None,
+            server: Value::Nil,
         }
     }
 }

@@ -53,7 +53,10 @@ pub(crate) fn history(script: &str) -> History {
             "no-restart" => ops
                 .extend(fault(FaultAction::Heal, json!({ node: { "failed_restart": "bad log" } }))),
             "final" => ops.push(deposed_history::fencing::LogEvent::FinalPhase.to_op()),
-            "lead" => ops.push(Leadership::op(&[Leader { node: node.into(), epoch: None }])),
+            "lead" => {
+                let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
+                ops.push(Leadership { leaders, ..Leadership::default() }.to_op());
+            }
             "die" => ops.push(
                 ServiceChange {
                     node: node.into(),

@@ -105,7 +105,7 @@ impl Timeline {
             lost: lost.filter_map(|&position| history.call_at(position)).map(write).collect(),
             fenced: fenced_writes(history).map(write).collect(),
         };
-        for change in failovers(&polls) {
+        for change in failovers(history) {
             timeline.add_failover(change, faults, service);
         }
         timeline.attribute_losses();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use deposed_history::Value;
+use deposed_history::{Server, Value};
 
 use crate::Node;
 
@@ -64,6 +64,12 @@ pub trait Client: Send {
     /// Performs an operation and returns its completed value: `["k", 5]` for a read of
     /// `["k", nil]`, or the argument itself if the operation has no result.
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError>;
+
+    /// Returns the node that served the last operation, if that succeeded and the store says so.
+    /// This shows two primaries at once, and which of them took the writes after a failover.
+    fn server(&self) -> Option<Server<'_>> {
+        None
+    }
 
     /// Closes the connection. A client may also be dropped without being closed.
     async fn close(&mut self) {}

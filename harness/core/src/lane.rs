@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use deposed_history::{OpType, Value};
 use tokio::sync::{oneshot, watch};
 
-use crate::{FaultError, LoadControl};
+use crate::{Activity, FaultError, LoadControl};
 
 /// A source of faults that runs concurrently with clients and other lanes.
 #[async_trait]
@@ -66,13 +66,25 @@ pub struct NotRecorded {
 #[derive(Clone)]
 pub struct EventSender {
     deliver: Arc<dyn Fn(NemesisEvent) + Send + Sync>,
+    activity: Activity,
 }
 
 impl EventSender {
     /// Creates a sender that passes each event to `deliver`, which must not block and must
     /// eventually call [`NemesisEvent::answer`].
     pub fn new(deliver: impl Fn(NemesisEvent) + Send + Sync + 'static) -> Self {
-        Self { deliver: Arc::new(deliver) }
+        Self { deliver: Arc::new(deliver), activity: Activity::default() }
+    }
+
+    /// Lets the lanes that hold this sender observe the clients.
+    #[must_use]
+    pub fn with_activity(self, activity: Activity) -> Self {
+        Self { activity, ..self }
+    }
+
+    /// Returns the progress of the clients whose history this sender leads to.
+    pub const fn activity(&self) -> &Activity {
+        &self.activity
     }
 
     /// Records a nemesis event and returns once it is in the history. The action that it announces

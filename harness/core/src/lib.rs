@@ -1,6 +1,7 @@
 //! The interfaces that the parts of deposed share: the test [`plan`], [`generator`]s, and the traits
 //! for systems, clients, workloads, faults and remote commands.
 
+mod activity;
 mod client;
 mod clock_error;
 mod cluster;
@@ -8,6 +9,7 @@ mod endpoint;
 mod excerpt;
 pub mod generator;
 mod lane;
+mod leadership;
 mod load_control;
 mod machine;
 mod nemesis;
@@ -22,6 +24,7 @@ mod shell;
 mod system;
 mod workload;
 
+pub use activity::{AcknowledgedWrite, Activity};
 pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use clock_error::wrong_times;
 pub use cluster::{Cluster, Node};
@@ -30,6 +33,7 @@ pub use endpoint::{ClientKind, Endpoint, EndpointConfig, NodeStatus, Probe, Read
 pub use excerpt::{TRUNCATED, excerpt};
 pub use generator::{Context, Generator, Next, Thread};
 pub use lane::{EventSender, Lane, NemesisEvent, NotRecorded, Stop, StopSender};
+pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
 pub use load_control::LoadControl;
 pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};
 pub use nemesis::{
@@ -45,7 +49,7 @@ pub use service::{
 };
 pub use shell::quote;
 pub use system::{
-    CustomFault, FaultScripts, OpSet, Operation, Primaries, Primary, RunDefaults, StoreBuild,
-    System, SystemInfo, SystemSource,
+    CustomFault, FaultScripts, OpSet, Operation, RunDefaults, StoreBuild, System, SystemInfo,
+    SystemSource,
 };
 pub use workload::{Generators, Workload, WorkloadOption, WorkloadOptions};

@@ -123,7 +123,8 @@ pub struct ClusterView {
     pub nodes: Vec<String>,
     /// The nodes that no conflicting fault holds.
     pub available: Vec<String>,
-    /// The nodes that claim to be leader, highest epoch first.
+    /// The nodes that claim to be leader, highest epoch first. In a store with several groups,
+    /// those of the one group that this injection should target.
     pub primaries: Vec<String>,
     /// The preference to apply if the user named no target.
     pub bias: TargetBias,

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::service::lifecycle;
 use crate::{
-    ClientFactory, Cluster, LogFile, Node, NodeState, Records, Remote, Service, SystemError,
+    ClientFactory, Cluster, LogFile, Node, NodeState, Primaries, Records, Remote, Service,
+    SystemError,
 };
 
 /// Names of operations, such as `read` and `cas`, that a system supports or a workload requires.
@@ -244,22 +245,6 @@ pub struct StoreBuild {
     pub node_dir: String,
     /// The directory of the executables on the nodes.
     pub node_bin: String,
-}
-
-/// Leader discovery.
-#[async_trait]
-pub trait Primaries: Send + Sync {
-    /// The nodes that claim to lead. Nodes that do not answer within two seconds are ignored.
-    async fn primaries(&self, cluster: &Cluster) -> Result<Vec<Primary>, SystemError>;
-}
-
-/// A node that claims to lead.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Primary {
-    /// The node.
-    pub node: Node,
-    /// The term, timeline or similar number that grows with each election, if the store has one.
-    pub epoch: Option<u64>,
 }
 
 /// A fault that a system defines by shell commands, such as a compaction or a switchover.

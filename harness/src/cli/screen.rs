@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use deposed_analysis::Ending;
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
-use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Leadership, Op};
+use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Leader, Leadership, Op};
 use deposed_report::check_line;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
@@ -199,8 +199,13 @@ impl State {
     fn show_nemesis(&mut self, op: &Op) {
         let history = History::from_ops(Header::default(), [op]);
         if let Some(Leadership { leaders, .. }) = Leadership::parse(history.op(0)) {
-            let names =
-                leaders.iter().map(|leader| &*leader.node).collect::<Vec<_>>().join(" and ");
+            let of_group = |claims: &[Leader]| {
+                let nodes = Vec::from_iter(claims.iter().map(|claim| &*claim.node)).join(" and ");
+                let group = claims[0].group.as_ref().map(|group| format!(" ({group})"));
+                nodes + &group.unwrap_or_default()
+            };
+            let groups = leaders.chunk_by(|a, b| a.group == b.group);
+            let names = groups.map(of_group).collect::<Vec<_>>().join(", ");
             if !names.is_empty() && names != self.leaders {
                 self.print(&clock(op.time), &format!("leader {names}"), None);
                 self.leaders = names;

@@ -1,13 +1,16 @@
 //! The interpreter's event loop, which puts all events of a run into one total order.
 
 use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use deposed_core::generator::Threads;
 use deposed_core::{
-    ClientError, Generator, Invocation, NemesisEvent, Next, Node, NotRecorded, Thread,
+    AcknowledgedWrite, ClientError, Generator, Invocation, NemesisEvent, Next, Node, NotRecorded,
+    Thread,
 };
-use deposed_history::{LogEvent, Op, OpType, PRECONDITION, Process, Value};
+use deposed_history::{
+    Header, History, Leadership, LogEvent, Op, OpType, PRECONDITION, Process, Server, Value,
+};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
@@ -15,6 +18,7 @@ use super::clock::nanos;
 use super::inbox::{Completion, Message, Reply};
 use super::lanes::Lanes;
 use super::stats::Stats;
+use super::takeover::{Release, Takeovers};
 use super::worker::{Worker, WorkerContext};
 use super::{
     Clock, Ended, EventSink, Finals, Interrupt, InterruptLevel, Outcome, Phase, Recorder,
@@ -61,6 +65,7 @@ pub(super) struct Interpreter {
     interrupt: Interrupt,
     stats: Stats,
     next_progress: u64,
+    takeovers: Takeovers,
 
     generator: Box<dyn Generator>,
     /// A failure of the generator or a client, after which nothing more is invoked.
@@ -123,6 +128,7 @@ impl Interpreter {
             heal_limit: nanos(spec.heal_limit),
             final_limit: nanos(spec.final_limit),
             stats: Stats::new(now),
+            takeovers: Takeovers::default(),
             next_progress: now + PROGRESS_NS,
             clock,
             context,
@@ -170,6 +176,7 @@ impl Interpreter {
         loop {
             self.take_messages();
             self.expire();
+            self.free_clients_of_former_leaders();
             let ended = self.reason_to_end(end);
             let answer = if ended.is_none() { self.fill_free_threads() } else { Idle::Wait(None) };
             if let Err(NotRecorded { reason }) = self.commit() {
@@ -261,7 +268,7 @@ impl Interpreter {
     fn drain_step(&mut self) {
         self.take_messages();
         if self.interrupt.level() == InterruptLevel::HealOnly {
-            self.abandon_where(|_| true, "before the run was interrupted");
+            self.abandon_where(|_, _| true, "before the run was interrupted");
         }
         self.expire();
         // A recording error is reported at the end. Healing must continue regardless.
@@ -322,11 +329,14 @@ impl Interpreter {
             ..Op::new(event.kind, Process::Nemesis, &event.f, event.value.clone())
         };
         self.recorder.append(&mut op);
+        if let Some(poll) = Leadership::parse(History::from_ops(Header::default(), [&op]).op(0)) {
+            self.takeovers.observe(&poll);
+        }
         (self.sink)(RunEvent::Fault { op });
         self.unacknowledged.push(event);
     }
 
-    fn completed(&mut self, Completion { thread, ticket, at, reply }: Completion) {
+    fn completed(&mut self, Completion { thread, ticket, at, reply, server }: Completion) {
         let current = &self.slots[thread].in_flight;
         if current.as_ref().is_none_or(|flight| flight.ticket != ticket) {
             return; // The worker was abandoned and its operation has already timed out.
@@ -347,7 +357,7 @@ impl Interpreter {
             Reply::NoClient(why) => (OpType::Fail, None, format!("no client: {why}").into()),
             Reply::Panicked(why) => (OpType::Info, None, format!("the client {why}").into()),
         };
-        self.end(thread, at, kind, value, error);
+        self.end(thread, at, kind, value, error, server);
     }
 
     /// Gives up on operations whose deadline has passed.
@@ -357,16 +367,29 @@ impl Interpreter {
             return;
         }
         let limit = format!("within {:?}", self.op_timeout);
-        self.abandon_where(|flight| flight.deadline <= now, &limit);
+        self.abandon_where(|_, flight| flight.deadline <= now, &limit);
         let in_flight = self.slots.iter().filter_map(|slot| slot.in_flight.as_ref());
         self.next_deadline = in_flight.map(|flight| flight.deadline).min().unwrap_or(u64::MAX);
     }
 
+    /// Gives up on operations that keep their clients from reaching a new leader.
+    fn free_clients_of_former_leaders(&mut self) {
+        let now = self.clock.now();
+        let Some(Release { successor, former, patience, .. }) = self.takeovers.due(now) else {
+            return;
+        };
+        let is_stuck = |node: &Node, flight: &InFlight| {
+            former.iter().all(|name| *name != *node.name)
+                && flight.invoked_at.saturating_add(patience) <= now
+        };
+        self.abandon_where(is_stuck, &format!("when {successor} had taken over"));
+    }
+
     /// Abandons the operations selected by `over` and replaces their workers.
-    fn abandon_where(&mut self, over: impl Fn(&InFlight) -> bool, limit: &str) {
+    fn abandon_where(&mut self, over: impl Fn(&Node, &InFlight) -> bool, limit: &str) {
         for thread in 0..self.slots.len() {
             let slot = &mut self.slots[thread];
-            if !slot.in_flight.as_ref().is_some_and(&over) {
+            if !slot.in_flight.as_ref().is_some_and(|flight| over(&slot.node, flight)) {
                 continue;
             }
             let fresh = Worker::start(&self.context, thread, slot.node.clone());
@@ -376,12 +399,20 @@ impl Interpreter {
             } else {
                 (OpType::Info, format!("no answer {limit}"))
             };
-            self.end(thread, self.clock.stamp(), kind, None, error.into());
+            self.end(thread, self.clock.stamp(), kind, None, error.into(), Value::Nil);
         }
     }
 
     /// Records the completion of a thread's operation. `value` defaults to that of the invocation.
-    fn end(&mut self, thread: Thread, at: Stamp, kind: OpType, value: Option<Value>, error: Value) {
+    fn end(
+        &mut self,
+        thread: Thread,
+        at: Stamp,
+        kind: OpType,
+        value: Option<Value>,
+        error: Value,
+        server: Value,
+    ) {
         let slot = &mut self.slots[thread];
         let flight = slot.in_flight.take().expect("an operation that ends was in flight");
         let mut op = Op {
@@ -394,7 +425,19 @@ impl Interpreter {
             value: value.unwrap_or(flight.op.value),
             error,
             node: Some(Arc::clone(&slot.node.name)),
+            server,
         };
+        if kind == OpType::Ok && !op.f.contains("read") {
+            let age = Duration::from_nanos(self.clock.now().saturating_sub(flight.invoked_at));
+            let primary = Server::of_op(&op).filter(|server| server.leader);
+            let write = AcknowledgedWrite {
+                invoked: Instant::now() - age,
+                client_node: Arc::clone(&slot.node.name),
+                primary: primary.map(|server| server.node.into()),
+            };
+            self.takeovers.acknowledge(&write);
+            self.lanes.activity.acknowledge(write);
+        }
         self.threads.end(thread, kind);
         self.recorder.append(&mut op);
         self.stats.completed(&op, op.time.saturating_sub(flight.invoked_at));
@@ -447,6 +490,7 @@ impl Interpreter {
             value: invocation.value.clone(),
             error: Value::Nil,
             node: Some(Arc::clone(&self.slots[thread].node.name)),
+            server: Value::Nil,
         };
         self.recorder.append(&mut op);
         self.update_generator(thread, &op);

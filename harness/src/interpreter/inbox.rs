@@ -39,4 +39,6 @@ pub(super) struct Completion {
     /// Taken just after the client returned.
     pub(super) at: Stamp,
     pub(super) reply: Reply,
+    /// The server that the reply names, as in [`deposed_history::Op::server`].
+    pub(super) server: Value,
 }

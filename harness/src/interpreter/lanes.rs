@@ -2,7 +2,7 @@
 
 use std::sync::mpsc;
 
-use deposed_core::{EventSender, FaultError, Lane, Stop, StopSender};
+use deposed_core::{Activity, EventSender, FaultError, Lane, Stop, StopSender};
 use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinSet};
@@ -44,6 +44,8 @@ struct Running {
 pub(super) struct Lanes {
     lanes: Vec<Running>,
     stop: StopSender,
+    /// What the lanes see of the clients.
+    pub(super) activity: Activity,
     /// Aborts the monitor when dropped.
     _monitor: JoinSet<()>,
 }
@@ -60,6 +62,8 @@ impl Lanes {
         let to_loop = inbox.clone();
         // An event sent after the run has ended is dropped, which the lane sees as an error.
         let events = EventSender::new(move |event| drop(to_loop.send(Message::Nemesis(event))));
+        let activity = Activity::of_clients();
+        let events = events.with_activity(activity.clone());
         let mut _monitor = JoinSet::new();
         if let Some(monitor) = monitor {
             let events = events.clone();
@@ -81,6 +85,7 @@ impl Lanes {
         Self {
             lanes: lanes.into_iter().enumerate().map(start).collect(),
             stop: stop_sender,
+            activity,
             _monitor,
         }
     }

@@ -21,6 +21,7 @@ mod inbox;
 mod lanes;
 mod recorder;
 mod stats;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod worker;

@@ -6,6 +6,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use deposed_core::{Client, ClientError, ClientFactory, Invocation, Node, Thread};
+use deposed_history::Server;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc as requests;
 use tokio::task::JoinHandle;
@@ -124,6 +125,8 @@ impl WorkerTask {
         while let Some(request) = requests.recv().await {
             let Some(reply) = self.perform(&request).await else { return };
             let at = self.clock.stamp();
+            let succeeded = self.client.as_ref().filter(|_| matches!(reply, Reply::Done(Ok(_))));
+            let server = succeeded.and_then(|client| client.server()).map(Server::to_value).into();
             let broken = match &reply {
                 Reply::Done(Err(ClientError::Indefinite(_) | ClientError::Protocol(_))) => {
                     self.client.take()
@@ -134,7 +137,8 @@ impl WorkerTask {
                 }
                 Reply::Done(_) | Reply::NoClient(_) => None,
             };
-            let completion = Completion { thread: self.thread, ticket: request.ticket, at, reply };
+            let completion =
+                Completion { thread: self.thread, ticket: request.ticket, at, reply, server };
             if self.inbox.send(Message::Completed(completion)).is_err() {
                 break; // The run is over.
             }

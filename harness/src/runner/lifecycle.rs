@@ -343,6 +343,10 @@ impl Runner<'_, '_> {
         let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
         let clients = StartedClients::start(factory, &nodes, plan.load.concurrency).await;
         prepared.clients = Arc::new(clients.map_err(|reason| Ending::Client { reason })?);
+        // Only a broken query fails here. A store may elect its first leader when clients arrive.
+        if let Some(primaries) = self.deployment.system.primaries() {
+            primaries.primaries(&self.deployment.cluster).await.map_err(infrastructure)?;
+        }
         for lane in &mut prepared.lanes {
             let measured = lane.baseline().await;
             self.unsupported = matches!(measured, Err(FaultError::Unsupported(_)));

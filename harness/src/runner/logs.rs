@@ -180,6 +180,7 @@ impl Lane for Watched {
 
     async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<(), FaultError> {
         let Self { lane, collector } = *self;
+        let activity = events.activity().clone();
         let intercept = EventSender::new(move |event| {
             let op = Op::new(event.kind, Process::Nemesis, &event.f, event.value.clone());
             let begun = episodes(&History::from_ops(Header::default(), [&op])).pop();
@@ -191,6 +192,6 @@ impl Lane for Watched {
                 event.answer(events.record_nemesis(&op.f, op.kind, op.value).await);
             });
         });
-        lane.drive(intercept, stop).await
+        lane.drive(intercept.with_activity(activity), stop).await
     }
 }

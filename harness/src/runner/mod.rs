@@ -6,6 +6,7 @@ mod conformance;
 mod deployment;
 mod heal;
 mod lab;
+mod leaders;
 mod lifecycle;
 mod logs;
 mod monitor;

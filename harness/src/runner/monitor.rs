@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use deposed_core::{EventSender, FaultError, Lane, Remote, Stop};
-use deposed_history::{Leader, Leadership, Op, ServiceChange};
+use deposed_history::{Op, ServiceChange};
 use tokio::time::sleep;
 
 use super::deployment::{Deployment, on_each};
+use super::leaders::record_primaries;
 
-const LEADER_INTERVAL: Duration = Duration::from_millis(400);
 const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A lane that injects nothing and only observes.
@@ -23,7 +23,7 @@ impl Lane for Monitor {
     async fn drive(self: Box<Self>, events: EventSender, mut stop: Stop) -> Result<(), FaultError> {
         let liveness = on_each(&self.0.cluster, |remote| self.poll_services(remote, &events));
         tokio::select! {
-            _ = futures_util::future::join(self.poll_leaders(&events), liveness) => {}
+            _ = futures_util::future::join(record_primaries(&self.0, &events), liveness) => {}
             () = stop.wait() => {}
         }
         Ok(())
@@ -31,24 +31,6 @@ impl Lane for Monitor {
 }
 
 impl Monitor {
-    async fn poll_leaders(&self, events: &EventSender) {
-        let Some(primaries) = self.0.system.primaries() else { return };
-        let mut previous = None;
-        loop {
-            let found = primaries.primaries(&self.0.cluster).await.unwrap_or_default();
-            let mut leaders: Vec<_> = found
-                .iter()
-                .map(|p| Leader { node: p.node.name.to_string(), epoch: p.epoch })
-                .collect();
-            leaders.sort_by(|a, b| a.node.cmp(&b.node));
-            if previous.as_ref() != Some(&leaders) {
-                record(events, Leadership::op(&leaders)).await;
-                previous = Some(leaders);
-            }
-            sleep(LEADER_INTERVAL).await;
-        }
-    }
-
     async fn poll_services(&self, remote: &dyn Remote, events: &EventSender) {
         let services = self.0.system.services(remote.node());
         // Setup has just seen every service running.

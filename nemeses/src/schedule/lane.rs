@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use deposed_agent::{Spec, UndoScript};
 use deposed_core::{
     Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, Injection, Lane,
-    Nemesis, Stop, TargetBias,
+    Nemesis, Primary, Stop, TargetBias,
 };
 use deposed_history::{FaultAction, FaultEvent};
 use futures_util::future::join_all;
@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::groups::{names, replaced, targeted};
 use super::locks::TargetLocks;
 use super::replay::by_role;
 use super::restart::{Restart, restart};
@@ -34,6 +35,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(400);
 const PRIMARIES_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time a fault stays active after a failover, so that both leaders get client requests.
 const AFTER_FAILOVER: Duration = Duration::from_secs(2);
+/// The writes that a new leader must acknowledge before its predecessor is let back.
+const WRITES_THROUGH_SUCCESSOR: usize = 10;
 /// The delay from which a replayed injection is reported as late.
 const REPLAY_TOLERANCE: Duration = Duration::from_secs(1);
 /// The number of attempts to heal after the run has ended.
@@ -97,19 +100,23 @@ impl Coordinator {
         }
     }
 
-    /// Returns the current primaries, highest epoch first, or none if they cannot be determined.
-    async fn primaries(&self) -> Vec<String> {
+    /// Returns the current primaries by group, highest epoch first, or none if they are not known.
+    async fn primaries(&self) -> Vec<Primary> {
         let Some(source) = self.cx.system.primaries() else { return Vec::new() };
         let answer = timeout(PRIMARIES_TIMEOUT, source.primaries(&self.cx.cluster)).await;
         let mut primaries = answer.ok().and_then(Result::ok).unwrap_or_default();
         self.leader_seen.fetch_or(!primaries.is_empty(), Ordering::Relaxed);
-        primaries.sort_by_key(|primary| Reverse(primary.epoch));
-        primaries.iter().map(|primary| primary.node.name.to_string()).collect()
+        primaries.sort_by_key(|primary| (primary.group.clone(), Reverse(primary.epoch)));
+        primaries
     }
 
-    /// Waits until a node outside `former` is primary.
-    async fn await_new_primary(&self, former: &[String]) {
-        while self.primaries().await.iter().all(|node| former.contains(node)) {
+    /// Waits until each group of `former` has a primary, whether the same or another.
+    async fn await_primaries(&self, former: &[Primary]) {
+        loop {
+            let current = self.primaries().await;
+            if former.iter().all(|old| current.iter().any(|new| new.group == old.group)) {
+                return;
+            }
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -152,6 +159,8 @@ impl Lane for FaultLane {
             stop,
             start: Instant::now(),
             history_closed: false,
+            primaries: Vec::new(),
+            injections: 0,
         };
         driver.record(&driver.event(0, &[], Value::Null), FaultAction::Plan, None).await;
         match &run.replay {
@@ -175,6 +184,9 @@ struct Driver<'a> {
     stop: Stop,
     start: Instant,
     history_closed: bool,
+    /// The primaries of all groups at the time of the last view.
+    primaries: Vec<Primary>,
+    injections: usize,
 }
 
 /// An injection whose targets are locked.
@@ -183,8 +195,9 @@ struct Planned {
     duration: Duration,
     choice: Choice,
     primaries: Vec<String>,
-    /// Whether to hold the fault beyond `duration`, until there is a new leader.
-    until_failover: bool,
+    /// The primaries that the fault should depose. If there are any, it is held beyond `duration`,
+    /// until one of them has a successor and clients have written through it.
+    deposes: Vec<Primary>,
     deviation: Option<String>,
 }
 
@@ -236,7 +249,8 @@ impl Driver<'_> {
             rotation.advance(&mut rng);
             (self.rng, never_injected) = (rng, None);
             let disabled = self.fault.nemesis.disabled_nodes(&view, &choice);
-            let hits_leader = view.primaries.iter().any(|node| disabled.contains(node));
+            let deposes = replaced(&self.primaries, &disabled);
+            let hits_leader = !deposes.is_empty();
             let hits_majority = disabled.len() * 2 > view.nodes.len();
             let until_failover =
                 hits_leader && !hits_majority && turn.is_some() && !timing.exact_duration;
@@ -249,13 +263,13 @@ impl Driver<'_> {
                 duration = duration.max(timing.detection_wait(at, id));
             }
             next = at + duration + gap;
-            let (leader_known, primaries) = (!view.primaries.is_empty(), view.primaries);
+            let (leader_known, former) = (!view.primaries.is_empty(), self.primaries.clone());
             self.episode(Planned {
                 at,
                 duration,
                 choice,
-                primaries,
-                until_failover,
+                primaries: names(&former),
+                deposes: if until_failover { deposes } else { Vec::new() },
                 deviation: None,
             })
             .await?;
@@ -263,7 +277,7 @@ impl Driver<'_> {
                 if hits_leader || (hits_majority && leader_known) {
                     self.wait(
                         self.start.elapsed() + timing.failover_limit,
-                        run.await_new_primary(&[]),
+                        run.await_primaries(&former),
                     )
                     .await;
                 }
@@ -310,7 +324,7 @@ impl Driver<'_> {
                 _ if view.primaries.is_empty() && !recorded.primaries.is_empty() => {
                     Err(FaultError::NoTarget("there is no leader".into()))
                 }
-                _ => Ok(by_role(recorded, &view.primaries)),
+                _ => Ok(by_role(recorded, &names(&self.primaries))),
             };
             match choice.and_then(|choice| self.lock(choice)) {
                 Ok(choice) => {
@@ -320,8 +334,8 @@ impl Driver<'_> {
                         at,
                         duration,
                         choice,
-                        primaries: view.primaries,
-                        until_failover: false,
+                        primaries: names(&self.primaries),
+                        deposes: Vec::new(),
                         deviation,
                     });
                 }
@@ -337,6 +351,7 @@ impl Driver<'_> {
     /// Performs one injection, from announcing it to releasing its lock.
     async fn episode(&mut self, planned: Planned) -> Result<()> {
         let choice = &planned.choice;
+        self.injections += 1;
         let id = self.run.next_id.fetch_add(1, Ordering::Relaxed);
         let name = format!(
             "{}-{id}",
@@ -402,10 +417,8 @@ impl Driver<'_> {
         self.record(event, FaultAction::Inject, Some(evidence)).await;
 
         let mut end = applied_at + planned.duration;
-        if planned.until_failover {
-            let limit = applied_at + run.timing.failover_wait(applied_at, event.id);
-            self.wait(limit, run.await_new_primary(&planned.primaries)).await;
-            end = end.max(limit.min(self.start.elapsed() + AFTER_FAILOVER));
+        if !planned.deposes.is_empty() {
+            end = end.max(self.outlast_failover(&planned.deposes, applied_at, event.id).await);
         }
         self.sleep_until(end).await;
 
@@ -415,6 +428,26 @@ impl Driver<'_> {
             let evidence = conclude(self.fault.nemesis.verify(&run.cx, choice, name).await);
             self.record(event, FaultAction::Hold, Some(evidence)).await;
         }
+    }
+
+    /// Waits until one of `former` has a successor and clients have written through it: only then
+    /// has the old leader anything to overwrite. Returns the run time at which the fault may end.
+    async fn outlast_failover(&mut self, former: &[Primary], since: Duration, id: u64) -> Duration {
+        let Coordinator { cx, timing, .. } = self.run;
+        let Some(source) = cx.system.primaries() else { return since };
+        let mut successor = None;
+        let election =
+            async { successor = Some(source.await_successor(&cx.cluster, former).await) };
+        self.wait(since + timing.failover_wait(since, id), election).await;
+        let elected = self.start.elapsed();
+        let Some(successor) = successor else { return elected };
+
+        let limit = elected + timing.failover_wait(elected, id);
+        let (activity, former) = (self.events.activity().clone(), names(former));
+        let successor = Some(&*successor.node.name);
+        self.wait(limit, activity.writes_through(successor, &former, WRITES_THROUGH_SUCCESSOR))
+            .await;
+        self.start.elapsed().max(limit.min(elected + AFTER_FAILOVER))
     }
 
     /// Appends an injection that was held for `duration` to the run's schedule.
@@ -493,9 +526,12 @@ impl Driver<'_> {
         }
     }
 
-    async fn view(&self) -> ClusterView {
+    async fn view(&mut self) -> ClusterView {
         let nodes = self.run.cx.node_names();
-        let primaries = self.run.primaries().await;
+        self.primaries = self.run.primaries().await;
+        let in_use = self.events.activity().last_primary();
+        let turn = self.index as usize + self.injections;
+        let primaries = names(targeted(&self.primaries, in_use.as_deref(), turn));
         let available = self.run.locks.available(self.fault.kind.exclusion, &nodes);
         ClusterView {
             nodes,

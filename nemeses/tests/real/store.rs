@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_core::{
     Client, ClientError, ClientFactory, Cluster, CustomFault, FaultContext, FaultScripts, Node,
-    Primaries, Primary, Readiness, Service, System, SystemError, SystemInfo, quote,
+    Primaries, PrimariesAnswer, Primary, Readiness, Service, System, SystemInfo, quote,
 };
 
 use crate::namespaces::Namespaces;
@@ -120,9 +120,13 @@ impl System for Store {
 
 #[async_trait]
 impl Primaries for Store {
-    async fn primaries(&self, cluster: &Cluster) -> Result<Vec<Primary>, SystemError> {
+    async fn ask(&self, cluster: &Cluster, _: &dyn deposed_core::Remote) -> PrimariesAnswer {
         let leader = cluster.nodes().nth(*self.leader.lock().unwrap());
-        Ok(Vec::from_iter(leader.map(|node| Primary { node: node.clone(), epoch: None })))
+        Ok(Vec::from_iter(leader.map(|node| Primary {
+            node: node.clone(),
+            epoch: None,
+            group: None,
+        })))
     }
 }
 

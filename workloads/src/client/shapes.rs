@@ -7,7 +7,7 @@
 use std::mem::discriminant;
 
 use deposed_core::Invocation;
-use deposed_history::Value;
+use deposed_history::{Server, Value};
 
 use super::operation::{Operation, split_key};
 
@@ -107,6 +107,22 @@ pub(super) fn check_reply(op: &Invocation, value: Option<Value>) -> Result<Value
     }
 }
 
+/// Adds the server to the result of an operation on a log or a volume, where the fencing checker
+/// expects it. Other results, and those that name a server already, are returned unchanged.
+pub(super) fn with_server(op: &Invocation, mut value: Value, server: Option<Server<'_>>) -> Value {
+    use Operation::{Append, FencedWrite, ReadLog, ReadVolume};
+    if let Some(Value::Map(server)) = server.map(Server::to_value)
+        && let Ok(Append { .. } | ReadLog { .. } | FencedWrite { .. } | ReadVolume) =
+            Operation::parse(op)
+        && let Value::List(pair) = &mut value
+        && let [_, Value::Map(result)] = &mut pair[..]
+        && result.iter().all(|(field, _)| field.as_str() != Some("node"))
+    {
+        result.extend(server);
+    }
+    value
+}
+
 fn int(value: &Value) -> bool {
     value.as_int().is_some()
 }
@@ -186,6 +202,18 @@ mod tests {
             assert_eq!(check_reply(&op, Some(parse(reply))), Ok(parse(reply)));
             assert_eq!(check_reply(&op, None).is_ok(), shape.reply.is_empty(), "{op:?}");
             assert!(check_reply(&op, Some("junk".into())).is_err(), "{op:?}");
+        }
+    }
+
+    #[test]
+    fn the_server_joins_the_results_of_logs_only() {
+        let server = Some(Server { node: "n2", epoch: Some(5), leader: true });
+        for (name, request, epoch) in [
+            ("append", r#"["log-0",{"id":"a1"}]"#, Some(5)),
+            ("put-leased", r#"["leased-0",{"lease_ms":3000}]"#, None),
+        ] {
+            let value = with_server(&Invocation::new(name, parse(request)), parse(request), server);
+            assert_eq!(value.as_list().unwrap()[1].get("epoch").and_then(Value::as_int), epoch);
         }
     }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_checkers::Guarantees;
 use deposed_core::{
-    Client, ClientError, ClientFactory, Cluster, Command, CustomFault, Endpoint, Node, NodeClock,
-    NodeState, Package, Primaries, Primary, Probe, ReadRecords, Records, Remote, Service,
-    StoreBuild, System, SystemError, SystemInfo, preflight_services, quote, run_step,
+    Client, ClientError, ClientFactory, Cluster, Command, CustomFault, Endpoint, NoAnswer, Node,
+    NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary, Probe, ReadRecords,
+    Records, Remote, Service, StoreBuild, System, SystemError, SystemInfo, excerpt,
+    preflight_services, quote, run_step,
 };
 use deposed_history::Op;
-use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::schema::SystemOption;
@@ -109,32 +109,23 @@ impl DescribedSystem {
             SystemError::Unsupported(format!("{} was not loaded for {}", self.name(), node.name))
         })
     }
+}
 
-    /// Asks one node for the primaries it knows of. Returns `None` if it cannot say.
-    async fn query_primaries(
-        &self,
-        cluster: &Cluster,
-        remote: &dyn Remote,
-    ) -> Option<Vec<Primary>> {
-        let config = self.config(remote.node()).ok()?;
-        let PrimaryQuery::Command(script) = config.primaries.as_ref()? else {
-            let status = config.probe()?.status().await.ok()?;
-            return status
-                .primary
-                .then(|| vec![Primary { node: remote.node().clone(), epoch: status.epoch }]);
-        };
-        let output = remote.run(Command::new(script).deadline(PRIMARIES_TIMEOUT)).await.ok()?;
-        let mut primaries = Vec::new();
-        for line in output.lines() {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            let epoch = words.get(1).and_then(|word| word.parse().ok());
-            let named = cluster.nodes().filter(|node| {
-                words.contains(&&*node.name) || words.contains(&&*node.addr.to_string())
-            });
-            primaries.extend(named.map(|node| Primary { node: node.clone(), epoch }));
-        }
-        Some(primaries)
+/// Parses a line `NODE [EPOCH] [group=NAME]`. Other words are ignored, so that the output of a
+/// store's own tools needs little filtering.
+fn primaries_in(line: &str, cluster: &Cluster) -> Vec<Primary> {
+    let (groups, words): (Vec<&str>, Vec<&str>) =
+        line.split_whitespace().partition(|word| word.starts_with("group="));
+    let group = groups.first().and_then(|word| word.strip_prefix("group="));
+    // A node that could not look its group up would otherwise found a group of its own.
+    if group == Some("") {
+        return Vec::new();
     }
+    let epoch = words.get(1).and_then(|word| word.parse().ok());
+    let named = cluster
+        .nodes()
+        .filter(|node| words.contains(&&*node.name) || words.contains(&&*node.addr.to_string()));
+    named.map(|node| Primary { node: node.clone(), epoch, group: group.map(Into::into) }).collect()
 }
 
 #[async_trait]
@@ -304,20 +295,38 @@ impl System for DescribedSystem {
 
 #[async_trait]
 impl Primaries for DescribedSystem {
-    async fn primaries(&self, cluster: &Cluster) -> Result<Vec<Primary>, SystemError> {
-        let queries = cluster
-            .remotes()
-            .iter()
-            .map(|remote| timeout(PRIMARIES_TIMEOUT, self.query_primaries(cluster, &**remote)));
-        let answers: Vec<Primary> =
-            join_all(queries).await.into_iter().flatten().flatten().flatten().collect();
-        let latest = |node: &Node| {
-            answers
-                .iter()
-                .filter(|primary| primary.node == *node)
-                .max_by_key(|primary| primary.epoch)
+    async fn ask(&self, cluster: &Cluster, remote: &dyn Remote) -> PrimariesAnswer {
+        let config = self.config(remote.node()).map_err(|e| NoAnswer::Broken(e.to_string()))?;
+        let query = async {
+            match (&config.primaries, config.probe()) {
+                (Some(PrimaryQuery::Command(script)), _) => {
+                    let command = Command::new(script).deadline(PRIMARIES_TIMEOUT);
+                    let output = remote.exec(command).await.map_err(|_| NoAnswer::Silent)?;
+                    let text = output.text();
+                    match output.status {
+                        0 => Ok(text.lines().flat_map(|l| primaries_in(l, cluster)).collect()),
+                        // The shell could not find or execute a program.
+                        126 | 127 => Err(NoAnswer::Broken(format!(
+                            "the command of [primaries] cannot run: {}; fix `primaries.run`, or \
+                             install what it needs",
+                            excerpt(String::from_utf8_lossy(&output.stderr).trim(), 200)
+                        ))),
+                        _ => Ok(Vec::new()),
+                    }
+                }
+                (Some(PrimaryQuery::Client), Some(probe)) => {
+                    let status = probe.status().await.map_err(|_| NoAnswer::Silent)?;
+                    let (node, epoch) = (remote.node().clone(), status.epoch);
+                    Ok(Vec::from_iter(status.primary.then_some(Primary {
+                        node,
+                        epoch,
+                        group: None,
+                    })))
+                }
+                _ => Ok(Vec::new()),
+            }
         };
-        Ok(cluster.nodes().filter_map(latest).cloned().collect())
+        timeout(PRIMARIES_TIMEOUT, query).await.unwrap_or(Err(NoAnswer::Silent))
     }
 }
 

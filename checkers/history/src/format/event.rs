@@ -22,6 +22,7 @@ pub(super) enum Field {
     Value,
     Error,
     Node,
+    Server,
     #[serde(other)]
     Unknown,
 }
@@ -60,6 +61,7 @@ pub(super) struct Fields {
     pub(super) key: Option<Word>,
     pub(super) value: Option<Word>,
     pub(super) error: Option<Word>,
+    pub(super) server: Option<Word>,
     time: Option<u64>,
     wall: Option<i64>,
     index: Option<u64>,
@@ -144,7 +146,8 @@ impl ParsedBlock {
         };
         self.process.record(fields.process.is_some(), location);
         let process = fields.process.unwrap_or(Process::Client(0));
-        let [mut value, error] = [fields.value, fields.error].map(|word| word.unwrap_or(Word::NIL));
+        let [mut value, error, server] =
+            [fields.value, fields.error, fields.server].map(|word| word.unwrap_or(Word::NIL));
         if process.client().is_some() {
             self.key.record(fields.key.is_some(), location);
             if let Some(key) = fields.key {
@@ -162,6 +165,7 @@ impl ParsedBlock {
             wall,
             index,
             node,
+            server,
             location,
         });
     }

@@ -3,4 +3,5 @@
 pub(crate) mod crash_point;
 pub(crate) mod fault;
 pub mod fencing;
+pub(crate) mod leadership;
 pub(crate) mod monitor;

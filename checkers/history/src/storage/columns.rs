@@ -25,6 +25,7 @@ pub(crate) struct Event {
     /// If absent, see [`Columns::assign_missing_indices`].
     pub(crate) index: Option<u64>,
     pub(crate) node: Option<Symbol>,
+    pub(crate) server: Word,
     pub(crate) location: Option<Location>,
 }
 
@@ -55,6 +56,7 @@ pub(crate) struct Columns {
     pub(crate) wall: Runs<Option<i64>>,
     pub(crate) node: Runs<Option<Symbol>>,
     pub(crate) error: Runs<Option<Word>>,
+    pub(crate) server: Runs<Option<Word>>,
     /// Index minus position, which is constant while indices are consecutive.
     index_offset: Runs<Option<u64>>,
     /// Line minus position, and column: constant while each event has its own line.
@@ -81,6 +83,7 @@ impl Columns {
         self.wall.push(at, event.wall);
         self.node.push(at, event.node);
         self.error.push(at, Some(event.error).filter(|error| !error.is_nil()));
+        self.server.push(at, Some(event.server).filter(|server| !server.is_nil()));
         let offset = |n: u64| n.wrapping_sub(at as u64);
         self.index_offset.push(at, event.index.map(offset));
         self.location_offset.push(at, event.location.map(|(line, column)| (offset(line), column)));

@@ -15,7 +15,7 @@ fn missing_failover(Run { plan, history, .. }: Run<'_>) -> Option<Gap> {
     let default = plan.workload.tests_failover && !plan.faults.is_empty();
     let required = plan.required.failovers.unwrap_or(default.into());
     let polls = leadership(history);
-    let (reason, advice) = match failovers(&polls).len() as u64 {
+    let (reason, advice) = match failovers(history).len() as u64 {
         seen if seen >= required => return None,
         _ if polls.iter().all(|poll| poll.leaders.is_empty()) => (
             "no leader was ever observed, so no failover can be shown",

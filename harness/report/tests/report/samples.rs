@@ -66,7 +66,7 @@ impl Script {
 
     fn leaders(&mut self, at: u64, leaders: &[(&str, u64)]) {
         let leaders = leaders.iter().map(|(node, epoch)| json!({ "node": node, "epoch": epoch }));
-        self.nemesis(at, OpType::Info, "leaders", leaders.collect());
+        self.nemesis(at, OpType::Info, "leaders", json!({ "leaders": Vec::from_iter(leaders) }));
     }
 
     fn fault(&mut self, name: &str, from: u64, to: u64, node: &str, figures: &Value) {

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use deposed_core::{
     Client, ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, NodeStatus, Probe,
 };
-use deposed_history::Value;
+use deposed_history::{Server, Value};
 use redis::{Cmd, FromRedisValue, cmd};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -130,6 +130,11 @@ impl Client for RedisClient {
             sleep(FAILURE_DELAY).await;
         }
         result
+    }
+
+    fn server(&self) -> Option<Server<'_>> {
+        let link = self.link.as_ref()?;
+        Some(Server { node: &link.node, epoch: link.master.epoch.try_into().ok(), leader: true })
     }
 }
 

@@ -84,6 +84,7 @@ impl Endpoint for StandbyEndpoint {
             home,
             leader: home,
             leader_since: Instant::now(),
+            served_by: None,
         };
         let opened = client.links[home].open(self.timeout).await;
         opened.map_err(|error| ClientError::Definite(error.to_string()))?;
@@ -131,6 +132,8 @@ struct StandbyClient {
     /// The cached leader.
     leader: usize,
     leader_since: Instant,
+    /// The store node that served the last operation.
+    served_by: Option<Server>,
 }
 
 #[async_trait]
@@ -164,7 +167,16 @@ impl Client for StandbyClient {
             Operation::Renew { token, .. } => json!({ "token": token, "lease_ms": lease_ms }),
             _ => serde_json::Value::Null,
         };
+        // The volume is not a store node, and its replies carry the token of a lock.
+        let is_store_node = !matches!(request, Request::VolumeWrite { .. });
+        self.served_by = is_store_node.then_some(server);
         Ok(Operation::complete(op, result.into()))
+    }
+
+    fn server(&self) -> Option<deposed_history::Server<'_>> {
+        let Server { node, token } = self.served_by.as_ref()?;
+        let leader = *token != 0;
+        Some(deposed_history::Server { node, epoch: leader.then_some(*token), leader })
     }
 
     async fn close(&mut self) {

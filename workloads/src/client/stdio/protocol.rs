@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{Client, ClientError, Invocation, Node, OpSet};
-use deposed_history::{PRECONDITION, Value};
+use deposed_history::{PRECONDITION, Server, Value};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 
 use super::spec::ClientSpec;
-use crate::client::shapes::check_reply;
+use crate::client::shapes::{check_reply, with_server};
 
 pub(super) const VERSION: u32 = 1;
 /// The time allowed for the handshake. Interpreters start slowly on a busy machine.
@@ -74,6 +74,25 @@ struct Reply {
     #[serde(default, deserialize_with = "present")]
     value: Option<Value>,
     error: Option<String>,
+    node: Option<String>,
+    epoch: Option<u64>,
+    #[serde(default)]
+    role: Role,
+}
+
+#[derive(Deserialize, Default, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+enum Role {
+    #[default]
+    Leader,
+    Follower,
+}
+
+impl Reply {
+    fn server(&self) -> Option<Server<'_>> {
+        let leader = self.role == Role::Leader;
+        Some(Server { node: self.node.as_deref()?, epoch: self.epoch, leader })
+    }
 }
 
 #[derive(Deserialize)]
@@ -96,7 +115,7 @@ pub(super) async fn handshake(
     spec: &ClientSpec,
     process: u32,
 ) -> Result<Box<dyn Client>, ClientError> {
-    let ClientSpec { supports, op_timeout, .. } = spec.clone();
+    let ClientSpec { supports, op_timeout, nodes, .. } = spec.clone();
     let line = match program.exchange(&Hello::line(spec, process), HELLO_TIMEOUT).await {
         Ok(line) => line,
         // Not a protocol error: a program may exit because its node is down.
@@ -116,13 +135,22 @@ pub(super) async fn handshake(
         let why = format!("`{command}` started with `{line}`: {problem}; expected {expected}");
         return Err(ClientError::Protocol(with_stderr(why, &mut *program).await));
     }
-    Ok(Box::new(ProgramClient { program: Some(program), op_timeout, last_id: 0, suspended: false }))
+    Ok(Box::new(ProgramClient {
+        program: Some(program),
+        op_timeout,
+        nodes,
+        last_id: 0,
+        last_reply: None,
+        suspended: false,
+    }))
 }
 
 struct ProgramClient {
     program: Option<Box<dyn Program>>,
     op_timeout: Duration,
+    nodes: Vec<Node>,
     last_id: u64,
+    last_reply: Option<Reply>,
     suspended: bool,
 }
 
@@ -151,9 +179,11 @@ impl Client for ProgramClient {
             Ok(line) => line,
             Err(why) => return Err(ClientError::Indefinite(with_stderr(why, &mut *program).await)),
         };
-        let result = decode_reply(op, id, &line).map_err(|why| {
+        let violation = |why| {
             ClientError::Protocol(format!("the reply to {request} was `{}`: {why}", excerpt(&line)))
-        })?;
+        };
+        let reply = self.last_reply.insert(parse_reply(id, &line, &self.nodes).map_err(violation)?);
+        let result = outcome(op, reply).map_err(violation)?;
         self.suspended = op.then_suspend && result.is_ok();
         if self.suspended {
             program.set_suspended(true).await;
@@ -164,6 +194,10 @@ impl Client for ProgramClient {
         result
     }
 
+    fn server(&self) -> Option<Server<'_>> {
+        self.last_reply.as_ref()?.server()
+    }
+
     async fn close(&mut self) {
         if let Some(mut program) = self.take_program().await {
             program.close().await;
@@ -171,22 +205,33 @@ impl Client for ProgramClient {
     }
 }
 
-/// Decodes the outcome of an operation, or explains how the line violates the protocol.
-fn decode_reply(
-    op: &Invocation,
-    id: u64,
-    line: &str,
-) -> Result<Result<Value, ClientError>, String> {
-    let reply: Reply = serde_json::from_str(line).map_err(|error| {
+/// Parses the reply to request `id`, or explains how the line violates the protocol.
+fn parse_reply(id: u64, line: &str, nodes: &[Node]) -> Result<Reply, String> {
+    let mut reply: Reply = serde_json::from_str(line).map_err(|error| {
         let example = json!({ "id": id, "type": "ok" });
         format!("{error}; a reply looks like {example}, and logging belongs on standard error")
     })?;
     if reply.id != id {
         return Err(format!("its id must be {id}"));
     }
-    let error = reply.error.unwrap_or_else(|| "no reason given".into());
+    if let Some(word) = &mut reply.node {
+        let node = nodes.iter().find(|node| *node.name == *word || node.addr.to_string() == *word);
+        let node = node.ok_or("`node` must be the name or address of one of the `nodes`")?;
+        *word = node.name.to_string();
+    } else if reply.epoch.is_some() {
+        return Err("`epoch` needs `node`, the node that served the operation".into());
+    }
+    Ok(reply)
+}
+
+/// Takes the outcome of an operation from its reply, or explains why it has the wrong shape.
+fn outcome(op: &Invocation, reply: &mut Reply) -> Result<Result<Value, ClientError>, String> {
+    let error = reply.error.take().unwrap_or_else(|| "no reason given".into());
     Ok(match reply.r#type {
-        ReplyType::Ok => Ok(check_reply(op, reply.value)?),
+        ReplyType::Ok => {
+            let value = check_reply(op, reply.value.take())?;
+            Ok(with_server(op, value, reply.server()))
+        }
         ReplyType::Fail if error == PRECONDITION => Err(ClientError::Precondition),
         ReplyType::Fail => Err(ClientError::Definite(error)),
         ReplyType::Info => Err(ClientError::Indefinite(error)),

@@ -55,7 +55,13 @@ pub async fn serve_client(
             },
         };
         send(match result {
-            Ok(value) => json!({ "id": id, "type": "ok", "value": value }),
+            Ok(value) => {
+                let server = client.as_ref().and_then(|client| client.server());
+                let mut reply = server.map_or(json!({}), |server| json!(server.to_value()));
+                (reply["id"], reply["type"], reply["value"]) =
+                    (json!(id), json!("ok"), json!(value));
+                reply
+            }
             Err(ClientError::Protocol(error)) => json!({ "error": error }),
             Err(ClientError::Indefinite(error)) => {
                 json!({ "id": id, "type": "info", "error": error })

@@ -190,5 +190,31 @@ async fn primaries_are_merged_and_a_silent_node_is_ignored() {
     let run = "case {{ node.index }} in 0) exec sleep 60;; 1) echo {{ node.addr }} 7;; 2) echo {{ nodes[1].name }} 6;; esac";
     let system = f.load(&format!("primaries.run = '{run}'\n[service]\n{IDLE}")).unwrap();
     let primaries = system.primaries().unwrap().primaries(&f.cluster).await.unwrap();
-    assert_eq!(primaries, [Primary { node: f.nodes[1].clone(), epoch: Some(7) }]);
+    assert_eq!(primaries, [Primary { node: f.nodes[1].clone(), epoch: Some(7), group: None }]);
+}
+
+#[tokio::test]
+async fn primaries_are_kept_apart_by_group_and_outdated_reports_are_dropped() {
+    let f = Fixture::new(2);
+    let run = "echo {{ nodes[1].name }} 4 group=a; echo {{ nodes[1 - node.index].name }} group=b; \
+               [ {{ node.index }} = 1 ] || echo {{ node.name }} 2 group=b";
+    let system = f.load(&format!("primaries.run = '{run}'\n[service]\n{IDLE}")).unwrap();
+    let primary = |index: usize, epoch, group: &str| Primary {
+        node: f.nodes[index].clone(),
+        epoch: Some(epoch),
+        group: Some(group.into()),
+    };
+    let primaries = system.primaries().unwrap().primaries(&f.cluster).await.unwrap();
+    assert_eq!(primaries, [primary(1, 4, "a"), primary(0, 2, "b")]);
+}
+
+#[tokio::test]
+async fn a_primaries_command_that_cannot_run_is_an_error() {
+    let f = Fixture::new(1);
+    for (program, is_broken) in [("false", false), ("no-such-program", true)] {
+        let run = format!("primaries.run = '{program} && echo {{{{ node.name }}}}'");
+        let system = f.load(&format!("{run}\n[service]\n{IDLE}")).unwrap();
+        let error = system.primaries().unwrap().primaries(&f.cluster).await.err();
+        assert_eq!(error.is_some_and(|error| error.to_string().contains(program)), is_broken);
+    }
 }

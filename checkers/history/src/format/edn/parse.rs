@@ -53,6 +53,7 @@ impl EventParser for EdnParser<'_> {
             match field {
                 Field::Key => fields.key = Some(self.value(arena, 1)?),
                 Field::Value => fields.value = Some(self.value(arena, 1)?),
+                Field::Server => fields.server = Some(self.value(arena, 1)?),
                 Field::Error => fields.error = Some(self.value(arena, 1)?),
                 _ => self.scalar_field(field, arena, fields)?,
             }

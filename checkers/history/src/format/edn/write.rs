@@ -90,6 +90,9 @@ fn write_event(out: &mut Vec<u8>, op: &Op, timed: bool) -> io::Result<()> {
     if let Some(node) = &op.node {
         write_value(out, ", :node ", &Value::Str(node.clone()))?;
     }
+    if !op.server.is_nil() {
+        write_value(out, ", :server ", &op.server)?;
+    }
     out.write_all(b"}\n")
 }
 

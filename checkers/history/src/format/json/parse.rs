@@ -85,6 +85,7 @@ impl<'de> Visitor<'de> for EventVisitor<'_> {
             match field {
                 Field::Key => fields.key = Some(map.next_value_seed(&mut values)?),
                 Field::Value => fields.value = Some(map.next_value_seed(&mut values)?),
+                Field::Server => fields.server = Some(map.next_value_seed(&mut values)?),
                 Field::Error => fields.error = Some(map.next_value_seed(&mut values)?),
                 _ => {
                     let raw = map.next_value::<&RawValue>()?.get();

@@ -43,7 +43,7 @@ pub fn write_header(out: &mut Vec<u8>, header: &Header) {
     write_line(out, header).expect("writing to a Vec cannot fail");
 }
 
-/// Appends the line of one event. Absent `wall`, `error` and `node` fields are omitted.
+/// Appends the line of one event. Absent `wall`, `error`, `node` and `server` fields are omitted.
 pub fn write_op(out: &mut Vec<u8>, op: &Op) {
     write_line(out, &JsonEvent { op, timed: true }).expect("writing to a Vec cannot fail");
 }
@@ -80,6 +80,9 @@ impl Serialize for JsonEvent<'_> {
         }
         if let Some(node) = &op.node {
             map.serialize_entry("node", node)?;
+        }
+        if !op.server.is_nil() {
+            map.serialize_entry("server", &op.server)?;
         }
         map.end()
     }

@@ -126,6 +126,7 @@ impl Assembly {
                 node: event.node.map(|node| relocation.symbol(node)),
                 value: relocation.word(event.value),
                 error: relocation.word(event.error),
+                server: relocation.word(event.server),
                 ..*event
             });
         }

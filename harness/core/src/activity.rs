@@ -1,0 +1,113 @@
+//! The progress of the clients, for lanes that hold a fault until the store has taken writes.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
+
+use tokio::sync::broadcast::{self, error::RecvError};
+
+/// The number of writes that a slow observer can fall behind before it misses some.
+const BACKLOG: usize = 1024;
+
+/// A write that the store acknowledged.
+#[derive(Debug, Clone)]
+pub struct AcknowledgedWrite {
+    /// The time of its invocation.
+    pub invoked: Instant,
+    /// The node of the client.
+    pub client_node: Arc<str>,
+    /// The primary that acknowledged it, if the reply names one.
+    pub primary: Option<Arc<str>>,
+}
+
+impl AcknowledgedWrite {
+    /// Returns whether the write avoided the nodes `former` and, if it is given, went through
+    /// `successor`. A reply that names no primary is attributed to the node of its client.
+    pub fn went_through(&self, successor: Option<&str>, former: &[String]) -> bool {
+        match (&self.primary, successor) {
+            (Some(primary), Some(successor)) => **primary == *successor,
+            (primary, _) => {
+                let node = primary.as_ref().unwrap_or(&self.client_node);
+                former.iter().all(|name| *name != **node)
+            }
+        }
+    }
+}
+
+/// A live view of the writes of a run. The default is that of a run without clients.
+#[derive(Debug, Clone, Default)]
+pub struct Activity(Option<Arc<Shared>>);
+
+#[derive(Debug)]
+struct Shared {
+    writes: broadcast::Sender<AcknowledgedWrite>,
+    last_primary: Mutex<Option<Arc<str>>>,
+}
+
+impl Activity {
+    /// Creates the view of a run whose writes are reported with [`Activity::acknowledge`].
+    pub fn of_clients() -> Self {
+        let writes = broadcast::Sender::new(BACKLOG);
+        Self(Some(Arc::new(Shared { writes, last_primary: Mutex::default() })))
+    }
+
+    /// Reports an acknowledged write. Never blocks.
+    pub fn acknowledge(&self, write: AcknowledgedWrite) {
+        if let Some(shared) = &self.0 {
+            let mut last = shared.last_primary.lock().unwrap_or_else(PoisonError::into_inner);
+            last.clone_from(&write.primary);
+            // An error means that nobody is waiting.
+            let _ = shared.writes.send(write);
+        }
+    }
+
+    /// Returns the primary that acknowledged the latest write, if its reply named one.
+    pub fn last_primary(&self) -> Option<Arc<str>> {
+        self.0.as_ref()?.last_primary.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Waits, without a time limit, until `count` writes that are invoked from now on
+    /// [went through](AcknowledgedWrite::went_through) `successor` and not `former`. With `None`
+    /// and no nodes, every write counts. Returns at once in a run without clients.
+    pub async fn writes_through(&self, successor: Option<&str>, former: &[String], count: usize) {
+        let Some(shared) = &self.0 else { return };
+        let (start, mut writes, mut seen) = (Instant::now(), shared.writes.subscribe(), 0);
+        while seen < count {
+            match writes.recv().await {
+                Ok(write) if write.invoked >= start && write.went_through(successor, former) => {
+                    seen += 1;
+                }
+                Ok(_) | Err(RecvError::Lagged(_)) => {}
+                Err(RecvError::Closed) => return,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn only_new_writes_through_the_successor_count() {
+        let (activity, former) = (Activity::of_clients(), ["n1".to_owned()]);
+        let earlier = Instant::now() - Duration::from_millis(1);
+        let mut waiting = Box::pin(activity.writes_through(Some("n2"), &former, 2));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        for (invoked, client_node, primary, is_enough) in [
+            (earlier, "n2", Some("n2"), false),
+            (Instant::now(), "n2", Some("n1"), false),
+            (Instant::now(), "n2", Some("n3"), false),
+            (Instant::now(), "n1", None, false),
+            (Instant::now(), "n1", Some("n2"), false),
+            (Instant::now(), "n3", None, true),
+        ] {
+            let (client_node, primary) = (client_node.into(), primary.map(Into::into));
+            activity.acknowledge(AcknowledgedWrite { invoked, client_node, primary });
+            assert_eq!(waiting.as_mut().now_or_never().is_some(), is_enough);
+        }
+    }
+}

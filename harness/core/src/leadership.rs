@@ -1,0 +1,110 @@
+//! Leader discovery: asking the nodes who leads, and merging their answers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use deposed_history::Leader;
+use futures_util::future::join_all;
+
+use crate::{Cluster, Node, Remote, SystemError};
+
+/// The time between the starts of two polls for the primaries.
+pub const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(400);
+
+/// Leader discovery.
+#[async_trait]
+pub trait Primaries: Send + Sync {
+    /// Asks one node for the primaries that it knows of. Must return within two seconds.
+    async fn ask(&self, cluster: &Cluster, remote: &dyn Remote) -> PrimariesAnswer;
+
+    /// Asks all nodes, and [merges](Primary::merge) their answers.
+    ///
+    /// # Errors
+    /// If no primary was found and the query is [broken](NoAnswer::Broken) on some node.
+    async fn primaries(&self, cluster: &Cluster) -> Result<Vec<Primary>, SystemError> {
+        let remotes = cluster.remotes().iter();
+        let answers = join_all(remotes.map(|remote| self.ask(cluster, &**remote))).await;
+        let primaries = Primary::merge(cluster.nodes().zip(&answers));
+        for (remote, answer) in cluster.remotes().iter().zip(answers) {
+            if let (true, Err(NoAnswer::Broken(reason))) = (primaries.is_empty(), answer) {
+                return Err(SystemError::refused(&**remote, reason));
+            }
+        }
+        Ok(primaries)
+    }
+
+    /// Waits, without a time limit, until another node leads the group of one of `former`. The
+    /// nodes of `former` do not count as successors in their own groups.
+    async fn await_successor(&self, cluster: &Cluster, former: &[Primary]) -> Primary {
+        let succeeds = |new: &Primary| {
+            let same_group = || former.iter().filter(|old| old.group == new.group);
+            same_group().next().is_some()
+                && same_group().all(|old| {
+                    old.node != new.node && old.epoch.zip(new.epoch).is_none_or(|(a, b)| a <= b)
+                })
+        };
+        loop {
+            let primaries = self.primaries(cluster).await.unwrap_or_default();
+            if let Some(successor) = primaries.into_iter().find(succeeds) {
+                return successor;
+            }
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// The primaries that one node knows of. A replica that knows of none answers with an empty list.
+pub type PrimariesAnswer = Result<Vec<Primary>, NoAnswer>;
+
+/// The reason why a node did not say who leads.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NoAnswer {
+    /// The node or the store did not reply in time, as is normal during a fault.
+    Silent,
+    /// The query itself cannot work. The text says why and how to fix it.
+    Broken(String),
+}
+
+/// A node that claims to lead.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Primary {
+    /// The node.
+    pub node: Node,
+    /// The term, timeline or similar number that grows with each election, if the store has one.
+    pub epoch: Option<u64>,
+    /// The shard or replication group that it leads. `None` in a store that has only one.
+    pub group: Option<String>,
+}
+
+impl Primary {
+    /// Merges the answers of several nodes into one claim for each group and node, in that order.
+    ///
+    /// A claim has the latest epoch that any node gave for it. What others say about a node is out
+    /// of date, and dropped, if the node itself names only other primaries for that group.
+    pub fn merge<'a>(
+        answers: impl IntoIterator<Item = (&'a Node, &'a PrimariesAnswer)>,
+    ) -> Vec<Self> {
+        let answers: BTreeMap<&str, &Vec<Self>> = (answers.into_iter())
+            .filter_map(|(node, answer)| Some((&*node.name, answer.as_ref().ok()?)))
+            .collect();
+        let is_denied = |claim: &Self| {
+            let own = answers.get(&*claim.node.name).into_iter().copied().flatten();
+            let own: Vec<&Self> = own.filter(|known| known.group == claim.group).collect();
+            !own.is_empty() && own.iter().all(|known| known.node != claim.node)
+        };
+        let mut claims = BTreeMap::new();
+        for claim in answers.values().copied().flatten().filter(|claim| !is_denied(claim)) {
+            let latest = claims.entry((&claim.group, &claim.node.name)).or_insert(claim);
+            if claim.epoch > latest.epoch {
+                *latest = claim;
+            }
+        }
+        claims.into_values().cloned().collect()
+    }
+
+    /// Returns the claim as a history records it.
+    pub fn to_leader(&self) -> Leader {
+        Leader { node: self.node.name.to_string(), epoch: self.epoch, group: self.group.clone() }
+    }
+}

@@ -1,0 +1,103 @@
+//! Decides when to free the clients that still wait for a leader that has been replaced.
+//!
+//! A paused or isolated leader answers nothing, so within moments every client waits for it. If they
+//! all waited for their timeout, the fault could end before the successor had taken a single write,
+//! and the old leader would have nothing to overwrite.
+
+use std::collections::BTreeMap;
+
+use deposed_core::AcknowledgedWrite;
+use deposed_history::Leadership;
+
+/// The time for which a store may still answer the requests that it held during the election.
+const GRACE_NS: u64 = 200_000_000;
+/// The age from which an operation is given up at first. It doubles with each further attempt, so
+/// that a store that is merely slow can finish its operations.
+const PATIENCE_NS: u64 = 500_000_000;
+
+/// The takeovers of a run, as far as they concern waiting clients.
+#[derive(Debug, Default)]
+pub(super) struct Takeovers {
+    /// The nodes that claimed each group when it last had a primary.
+    claimants: BTreeMap<Option<String>, Vec<String>>,
+    /// The latest takeover, until its successor has acknowledged a write.
+    unused: Option<Release>,
+}
+
+/// The order to give up operations.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Release {
+    pub(super) successor: String,
+    /// The replaced primaries. Their own clients keep waiting, to see what they do on their return.
+    pub(super) former: Vec<String>,
+    /// Operations that have waited at least this many nanoseconds are given up.
+    pub(super) patience: u64,
+    due: u64,
+}
+
+impl Takeovers {
+    /// Notes a poll of the primaries.
+    pub(super) fn observe(&mut self, poll: &Leadership) {
+        let mut claimants: BTreeMap<Option<String>, Vec<String>> = BTreeMap::new();
+        for leader in &poll.leaders {
+            claimants.entry(leader.group.clone()).or_default().push(leader.node.clone());
+        }
+        for (group, nodes) in claimants {
+            let Some(former) = self.claimants.insert(group, nodes.clone()) else { continue };
+            if let Some(successor) = nodes.into_iter().find(|node| !former.contains(node)) {
+                let due = poll.time + GRACE_NS;
+                self.unused = Some(Release { successor, former, patience: PATIENCE_NS, due });
+            }
+        }
+    }
+
+    /// Notes an acknowledged write.
+    pub(super) fn acknowledge(&mut self, write: &AcknowledgedWrite) {
+        self.unused.take_if(|release| write.went_through(None, &release.former));
+    }
+
+    /// Returns the order that is due at `now`, in nanoseconds since the start of the run.
+    pub(super) fn due(&mut self, now: u64) -> Option<Release> {
+        let next = self.unused.as_mut().filter(|release| release.due <= now)?;
+        let release = next.clone();
+        next.patience = next.patience.saturating_mul(2);
+        next.due = now.saturating_add(next.patience + GRACE_NS);
+        Some(release)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use deposed_history::Leader;
+
+    use super::*;
+
+    const SECOND: u64 = 1_000_000_000;
+
+    #[test]
+    fn clients_are_freed_after_a_takeover_until_a_write_succeeds() {
+        let mut takeovers = Takeovers::default();
+        let mut poll = |seconds: u64, nodes: &str| {
+            let leader = |node: &str| Leader { node: node.into(), ..Leader::default() };
+            let leaders = nodes.split_whitespace().map(leader).collect();
+            takeovers.observe(&Leadership {
+                time: seconds * SECOND,
+                leaders,
+                ..Default::default()
+            });
+            takeovers.due((seconds + 1) * SECOND).map(|release| (release.former, release.patience))
+        };
+        assert_eq!([poll(0, "n1"), poll(1, ""), poll(2, "n1"), poll(3, "")], [const { None }; 4]);
+        assert_eq!(poll(4, "n2"), Some((vec!["n1".into()], SECOND / 2)));
+        assert_eq!(poll(5, "n2"), None);
+        assert_eq!(poll(6, "n2"), Some((vec!["n1".into()], SECOND)));
+        for (primary, seconds, is_due) in [("n1", 20, true), ("n2", 40, false)] {
+            let (client_node, primary) = ("n3".into(), Some(primary.into()));
+            let write = AcknowledgedWrite { invoked: Instant::now(), client_node, primary };
+            takeovers.acknowledge(&write);
+            assert_eq!(takeovers.due(seconds * SECOND).is_some(), is_due);
+        }
+    }
+}
