@@ -16,7 +16,7 @@ use tokio::sync::OnceCell;
 
 use crate::Result;
 use crate::evidence::{SETTLE_TIME, ensure, eventually, on_nodes, sh};
-use crate::kind::{Built, FaultArgs, NemesisKind};
+use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
 
@@ -33,7 +33,9 @@ const RATE_TOLERANCE: f64 = 1e-3;
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 pub(crate) fn kind() -> NemesisKind {
-    NemesisKind::new("clock", "offset the store's wall clock", build).with_options(&OPTIONS)
+    NemesisKind::new("clock", "offset the store's wall clock", build)
+        .with_options(&OPTIONS)
+        .excluding(Exclusion::NodesAndTracer)
 }
 
 fn build(args: &FaultArgs<'_>) -> Built {

@@ -85,11 +85,15 @@ pub(crate) fn observed(summary: impl Into<String>, figures: Value) -> Observatio
     Observation { holds: true, summary: summary.into(), figures }
 }
 
-/// Combines per-node results. The evidence is proven only if every node confirms it.
+/// Combines per-node results. The evidence is proven only if every node confirms it, except for
+/// nodes on which nothing was changed. If that is all of them, the fault was skipped.
 pub(crate) fn combine(results: Vec<(String, Result<Observation>)>) -> Evidence {
     let (mut summaries, mut errors, mut figures) = (Vec::new(), Vec::new(), json!({}));
+    let is_skipped = |(_, result): &(_, _)| matches!(result, Err(FaultError::NoTarget(_)));
+    let skipped = !results.is_empty() && results.iter().all(is_skipped);
     for (node, result) in results {
         match result {
+            Err(FaultError::NoTarget(reason)) => summaries.push(format!("{node}: {reason}")),
             Ok(observation) => {
                 summaries.push(format!("{node}: {}", observation.summary));
                 figures[node] = observation.figures;
@@ -98,7 +102,7 @@ pub(crate) fn combine(results: Vec<(String, Result<Observation>)>) -> Evidence {
         }
     }
     let (effect, parts) = if errors.is_empty() {
-        (Effect::Proven, summaries)
+        (if skipped { Effect::Skipped } else { Effect::Proven }, summaries)
     } else {
         (Effect::Indeterminate, errors)
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use deposed_core::{Nemesis, Node, System};
+use deposed_core::{Nemesis, Node, System, Trigger};
 
 use crate::agents::Agents;
 use crate::syntax::{Keyword, closest};
@@ -32,6 +32,8 @@ pub struct NemesisKind {
     pub destroys_data: bool,
     /// Whether the fault is a single event, which by default is not held.
     pub instantaneous: bool,
+    /// Whether a [`Trigger`] may follow the specification.
+    pub takes_trigger: bool,
     /// The constructor. It validates the arguments and must not touch the nodes.
     pub build: Arc<dyn Fn(&FaultArgs<'_>) -> Built + Send + Sync>,
 }
@@ -52,6 +54,7 @@ impl NemesisKind {
             excuses_crash: false,
             destroys_data: false,
             instantaneous: false,
+            takes_trigger: false,
             build: Arc::new(build),
         }
     }
@@ -59,6 +62,14 @@ impl NemesisKind {
     pub(crate) fn with_options(mut self, options: &[Keyword]) -> Self {
         self.arguments = [options, &self.arguments].concat();
         self
+    }
+
+    pub(crate) fn taking_trigger(self) -> Self {
+        Self { takes_trigger: true, ..self }
+    }
+
+    pub(crate) fn excluding(self, exclusion: Exclusion) -> Self {
+        Self { exclusion, ..self }
     }
 
     pub(crate) fn restarting(self) -> Self {
@@ -79,6 +90,11 @@ impl NemesisKind {
 pub enum Exclusion {
     /// The services on the chosen nodes.
     Nodes,
+    /// The right to trace the services on the chosen nodes, since a thread has only one tracer.
+    /// Faults that need no tracer may hit the same services.
+    Tracer,
+    /// Both [`Exclusion::Nodes`] and [`Exclusion::Tracer`].
+    NodesAndTracer,
     /// The chosen machines, which become unreachable for all other faults.
     Machines,
     /// A cluster-wide resource with this name, such as the firewall.
@@ -94,12 +110,15 @@ pub struct SharedState {
     pub damaged: Arc<Mutex<BTreeSet<String>>>,
 }
 
-/// The input to a nemesis constructor: a specification `FAULT[:ARGUMENT][@QUALIFIER]` in context.
+/// The input to a nemesis constructor: a specification `FAULT[:ARGUMENT][@QUALIFIER] [TRIGGER]` in
+/// context.
 pub struct FaultArgs<'a> {
     /// The text between the first `:` and the `@`.
     pub argument: Option<&'a str>,
     /// The text after the `@`: service names, or a port for partitions.
     pub qualifier: Option<&'a str>,
+    /// The trigger, if the kind takes one.
+    pub trigger: Option<&'a Trigger>,
     /// The nodes of the cluster.
     pub nodes: &'a [Node],
     /// The system under test.

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use deposed_core::{
-    FaultContext, FaultError, FaultPlan, Lane, Nemesis, Node, SCHEDULE_FILE, System,
+    FaultContext, FaultError, FaultPlan, Lane, Nemesis, Node, SCHEDULE_FILE, System, Trigger,
 };
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 
-use crate::kind::{FaultArgs, NemesisKind, SharedState};
+use crate::kind::{Exclusion, FaultArgs, NemesisKind, SharedState};
 use crate::schedule::lane::{Coordinator, Fault, FaultLane};
 use crate::schedule::preset::Preset;
 use crate::schedule::timing::Timing;
@@ -57,6 +57,27 @@ impl Nemeses {
     /// Resolves a former fault name to the one that histories use.
     pub fn canonical_name(name: &str) -> &str {
         if name == "power-cut" { "disk-power-loss" } else { name }
+    }
+
+    /// Gives `trigger` to each of `specs` whose kind takes one, replacing any that it has.
+    ///
+    /// # Errors
+    /// If there is no such specification.
+    pub fn set_trigger(&self, specs: &mut [String], trigger: &Trigger) -> Result<(), String> {
+        let mut result = Err(format!("--at needs --faults with {}", self.trigger_takers()));
+        for spec in specs {
+            let head = split(spec.trim(), ' ').0;
+            let name = head.split([':', '@']).next();
+            if self.kinds.iter().any(|kind| kind.takes_trigger && Some(&*kind.name) == name) {
+                (*spec, result) = (format!("{head} {trigger}"), Ok(()));
+            }
+        }
+        result
+    }
+
+    fn trigger_takers(&self) -> String {
+        let kinds = self.kinds.iter().filter(|kind| kind.takes_trigger);
+        Vec::from_iter(kinds.map(|kind| format!("`{}`", kind.name))).join(" or ")
     }
 
     /// Checks a plan without touching any node, and returns the names of its faults.
@@ -177,7 +198,8 @@ impl Nemeses {
         system: &dyn System,
         shared: &SharedState,
     ) -> Result<Fault, String> {
-        let (head, qualifier) = split(spec, '@');
+        let (head, trigger) = split(spec, ' ');
+        let (head, qualifier) = split(head, '@');
         let (name, argument) = split(head, ':');
         if name == "none" || Preset::named(name).is_some() {
             return Err(format!("`{name}` cannot be combined with other faults or arguments"));
@@ -187,7 +209,19 @@ impl Nemeses {
         let kind = kinds()
             .find(|kind| kind.name == Self::canonical_name(name))
             .ok_or_else(|| unknown("fault", name, kinds().map(|kind| &*kind.name)))?;
-        let nemesis = (kind.build)(&FaultArgs { argument, qualifier, nodes, system, shared })?;
+        let trigger = trigger.map(str::parse::<Trigger>).transpose().map_err(|e| e.to_string())?;
+        let mut kind = kind.clone();
+        if trigger.is_some() {
+            if !kind.takes_trigger {
+                return Err(format!("only {} can wait for a trigger", self.trigger_takers()));
+            }
+            if kind.exclusion == Exclusion::Nodes {
+                kind.exclusion = Exclusion::NodesAndTracer;
+            }
+        }
+        let trigger = trigger.as_ref();
+        let nemesis =
+            (kind.build)(&FaultArgs { argument, qualifier, trigger, nodes, system, shared })?;
 
         let info = system.info();
         let words = || {
@@ -204,13 +238,7 @@ impl Nemeses {
             return Err("this fault can destroy the data of the attached store; pass --allow-data-loss to consent".into());
         }
         let names_nodes = words().any(|word| nodes.iter().any(|node| *node.name == *word));
-        Ok(Fault {
-            spec: spec.to_owned(),
-            kind: kind.clone(),
-            nemesis,
-            names_nodes,
-            names_primaries,
-        })
+        Ok(Fault { spec: spec.to_owned(), kind, nemesis, names_nodes, names_primaries })
     }
 }
 

@@ -61,6 +61,9 @@ pub(super) struct PlanArgs {
     /// Faults to inject, a preset, or none: see `deposed list faults` [default: the system's]
     #[arg(long, value_name = "FAULT[:TARGET],…", value_delimiter = ',', help_heading = "Faults")]
     faults: Vec<String>,
+    /// Make `kill` and `hold` wait for a file operation or log line: 'after rename */currentEpoch'
+    #[arg(long, value_name = "TRIGGER", conflicts_with = "schedule", help_heading = "Faults")]
+    at: Option<deposed_core::Trigger>,
     /// Mean time between injections of each fault; faults may then overlap [default: they take turns]
     #[arg(long, alias = "fault-every", value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
     fault_interval: Option<Duration>,
@@ -125,6 +128,11 @@ impl PlanArgs {
         if !self.faults.is_empty() {
             (faults.faults, faults.schedule) = (self.faults, None);
             required.faults.clear();
+        }
+        if let Some(trigger) = &self.at {
+            deposed_nemeses::Nemeses::builtin()
+                .set_trigger(&mut faults.faults, trigger)
+                .map_err(|error| Failure::usage(anyhow::anyhow!(error)))?;
         }
         if faults.schedule.is_some() && self.fault_interval.or(self.fault_duration).is_some() {
             return Err(Failure::usage(anyhow::anyhow!(

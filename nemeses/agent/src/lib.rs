@@ -29,6 +29,7 @@ mod registry;
 mod serve;
 mod state_dir;
 mod sys;
+pub mod trace;
 mod undo_script;
 mod watchdog;
 

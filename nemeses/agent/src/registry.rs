@@ -96,6 +96,8 @@ primitives! {
     SystemClock(crate::clock::system::SystemClock),
     /// Processes are killed (SIGKILL), and later started again.
     Kill(crate::process::kill::Kill),
+    /// Lists the crash points of services, or kills or holds them at one.
+    Trace(crate::trace::Trace),
     /// Packets from some addresses are dropped or refused.
     Cut(crate::network::cut::Cut),
     /// A cut that comes and goes.

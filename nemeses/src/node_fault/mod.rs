@@ -43,6 +43,8 @@ pub(crate) trait NodeFault: Send + Sync + 'static {
     /// The state kept for each node from injection to healing.
     type State: Default + Send + Sync;
     const SCOPE: Scope = Scope::Processes;
+    /// Whether the fault leaves out nodes on which its services are not running.
+    const NEEDS_PROCESSES: bool = !matches!(Self::SCOPE, Scope::Node);
 
     /// Returns whether the fault takes its nodes out of service, so that a failover is expected.
     fn disables_node(&self) -> bool {
@@ -76,6 +78,12 @@ pub(crate) trait NodeFault: Send + Sync + 'static {
 
     async fn inject(&self, node: &TargetNode, state: &mut Self::State) -> Result<()>;
 
+    /// See [`Nemesis::has_fired`].
+    async fn has_fired(&self, _node: &TargetNode, _state: &mut Self::State) -> Result<bool> {
+        Ok(true)
+    }
+
+    /// [`FaultError::NoTarget`] means that the fault turned out to change nothing on this node.
     async fn verify(&self, node: &TargetNode, state: &mut Self::State) -> Result<Observation>;
 
     async fn heal(&self, node: &TargetNode, _state: &mut Self::State) -> Result<Observation> {
@@ -263,7 +271,7 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
             on_nodes(&choice.nodes, |node| self.resolve(cx, node, true)).await?.into_values()
         {
             (node.injection, node.parameters) = (name.to_owned(), choice.parameters.clone());
-            if F::SCOPE == Scope::Node || !node.processes().is_empty() {
+            if !F::NEEDS_PROCESSES || !node.processes().is_empty() {
                 self.active.push((node, F::State::default()));
             }
         }
@@ -279,6 +287,12 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
         by_node(&self.active, results)
             .into_iter()
             .try_for_each(|(node, result)| result.map_err(|error| at_node(&node, error)))
+    }
+
+    async fn has_fired(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<bool> {
+        let steps: Vec<_> =
+            self.active.iter_mut().map(|(node, state)| self.fault.has_fired(node, state)).collect();
+        join_all(steps).await.into_iter().try_fold(true, |all, fired| Ok(fired? && all))
     }
 
     async fn verify(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<Evidence> {

@@ -6,15 +6,22 @@ mod pause;
 mod slow;
 mod status;
 mod supervisor;
+mod trace;
 
-use crate::kind::NemesisKind as Kind;
+use crate::kind::{Exclusion, NemesisKind as Kind};
 use crate::node_fault::adapt;
 
 pub(crate) fn kinds() -> Vec<Kind> {
     vec![
         Kind::new("kill", "kill the store with SIGKILL, then restart it", |args| {
-            adapt(kill::Kill, args, args.argument)
+            match args.trigger.cloned() {
+                Some(trigger) => {
+                    adapt(trace::Triggered { trigger, kills: true }, args, args.argument)
+                }
+                None => adapt(kill::Kill, args, args.argument),
+            }
         })
+        .taking_trigger()
         .restarting(),
         Kind::new("restart", "kill and restart the store in a tight loop", |args| {
             adapt(kill::CrashLoop, args, args.argument)
@@ -26,6 +33,13 @@ pub(crate) fn kinds() -> Vec<Kind> {
         Kind::new("freeze", "suspend the store with the cgroup freezer", |args| {
             adapt(pause::PauseMethod::Freezer, args, args.argument)
         }),
+        Kind::new("hold", "stop one thread of the store at a file operation", trace::hold)
+            .taking_trigger()
+            .excluding(Exclusion::Tracer),
+        Kind::new("trace", "list the store's crash points, for use with --at", |args| {
+            adapt(trace::List, args, args.argument)
+        })
+        .excluding(Exclusion::Tracer),
         Kind::new("slow", "let the store run only a tenth of the time", |args| {
             adapt(slow::Slow, args, args.argument)
         }),

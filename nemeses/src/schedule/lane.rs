@@ -32,6 +32,7 @@ use crate::agents::Agents;
 use crate::kind::NemesisKind;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
+const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const PRIMARIES_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time a fault stays active after a failover, so that both leaders get client requests.
 const AFTER_FAILOVER: Duration = Duration::from_secs(2);
@@ -371,9 +372,12 @@ impl Driver<'_> {
             true => Err(FaultError::NoTarget("the history is closed".into())),
             false => self.inject(choice, &name).await,
         };
-        let skipped = matches!(applied, Err(FaultError::NoTarget(_)));
+        let mut skipped = matches!(applied, Err(FaultError::NoTarget(_)));
         match applied {
-            Ok(()) => self.hold(&planned, &event, &name).await,
+            Ok(()) => {
+                self.await_trigger(choice, &name).await;
+                skipped = self.hold(&planned, &event, &name).await == Effect::Skipped;
+            }
             Err(error) => {
                 let effect = if skipped { Effect::Skipped } else { Effect::Indeterminate };
                 self.record(
@@ -406,15 +410,30 @@ impl Driver<'_> {
         self.fault.nemesis.inject(&self.run.cx, choice, name).await
     }
 
-    /// Keeps an applied fault active, and records evidence at the start and at the end.
-    async fn hold(&mut self, planned: &Planned, event: &FaultEvent, name: &str) {
+    /// Waits until a fault that was only armed has struck, for as long as no other needs a turn.
+    async fn await_trigger(&mut self, choice: &Choice, name: &str) {
+        let limit = self.run.timing.trigger_wait().map(|wait| self.start.elapsed() + wait);
+        // An error shows again in the evidence.
+        while let Ok(false) = self.fault.nemesis.has_fired(&self.run.cx, choice, name).await
+            && limit.is_none_or(|limit| self.start.elapsed() < limit)
+            && self.sleep_until(self.start.elapsed() + TRIGGER_POLL_INTERVAL).await
+        {}
+    }
+
+    /// Keeps an applied fault active, and records evidence at the start and at the end. Returns the
+    /// first conclusion, at once if the fault turns out to have been skipped.
+    async fn hold(&mut self, planned: &Planned, event: &FaultEvent, name: &str) -> Effect {
         let (run, choice) = (self.run, &planned.choice);
         let (applied_at, outages) = (self.start.elapsed(), run.locks.outages(&choice.nodes));
         let mut evidence = conclude(self.fault.nemesis.verify(&run.cx, choice, name).await);
         if let Some(deviation) = &planned.deviation {
             evidence.summary += &format!(" (replay {deviation})");
         }
+        let effect = evidence.effect;
         self.record(event, FaultAction::Inject, Some(evidence)).await;
+        if effect == Effect::Skipped {
+            return effect;
+        }
 
         let mut end = applied_at + planned.duration;
         if !planned.deposes.is_empty() {
@@ -428,6 +447,7 @@ impl Driver<'_> {
             let evidence = conclude(self.fault.nemesis.verify(&run.cx, choice, name).await);
             self.record(event, FaultAction::Hold, Some(evidence)).await;
         }
+        effect
     }
 
     /// Waits until one of `former` has a successor and clients have written through it: only then

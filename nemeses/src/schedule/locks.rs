@@ -29,7 +29,9 @@ impl State {
     fn is_free(&self, wanted: Exclusion, node: &String) -> bool {
         self.by_lane.values().all(|lock| match (lock.exclusion, wanted) {
             (Exclusion::Cluster(_), _) => lock.exclusion != wanted,
-            (Exclusion::Nodes, Exclusion::Cluster(_)) => true,
+            (Exclusion::Nodes | Exclusion::NodesAndTracer, Exclusion::Cluster(_))
+            | (Exclusion::Tracer, Exclusion::Nodes | Exclusion::Machines | Exclusion::Cluster(_))
+            | (Exclusion::Nodes, Exclusion::Tracer) => true,
             _ => !lock.nodes.contains(node),
         })
     }
@@ -100,6 +102,18 @@ mod tests {
         assert!(locks.available(FIREWALL, &nodes).is_empty());
         assert_eq!(locks.available(Exclusion::Nodes, &nodes), nodes[2..]);
         assert_eq!((locks.outages(&nodes), locks.outages(&nodes[1..])), (1, 0));
+    }
+
+    #[test]
+    fn a_hold_excludes_only_other_tracers() {
+        let (locks, nodes) = (TargetLocks::default(), ["n1", "n2"].map(String::from));
+        assert!(locks.try_lock(0, Exclusion::Tracer, &nodes[..1]));
+        for free in [Exclusion::Nodes, Exclusion::Machines, FIREWALL] {
+            assert_eq!(locks.available(free, &nodes), nodes);
+        }
+        for taken in [Exclusion::Tracer, Exclusion::NodesAndTracer] {
+            assert_eq!(locks.available(taken, &nodes), nodes[1..]);
+        }
     }
 
     #[test]

@@ -110,6 +110,11 @@ impl Timing {
         self.interval.is_none()
     }
 
+    /// Returns how long a trigger stays armed, or `None` if that keeps no other fault waiting.
+    pub(crate) fn trigger_wait(&self) -> Option<Duration> {
+        (self.takes_turns() && self.lanes > 1).then(|| self.end / (self.lanes * 2))
+    }
+
     /// Returns the time of a lane's first injection. Lanes are staggered in the order listed.
     pub(crate) fn first_start(&self, lane: u32) -> Duration {
         let room = self.end.saturating_sub(self.warm_up + self.duration + OVERHEAD);

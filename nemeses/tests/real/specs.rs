@@ -46,7 +46,8 @@ fn the_documentation_covers_every_fault_and_its_examples_are_valid() {
     let examples = Vec::from_iter(text.lines().filter_map(|line| line.strip_prefix("--faults ")));
     assert!(!examples.is_empty());
     for example in examples {
-        validate(example.split(' ').next().unwrap(), 5).unwrap();
+        let faults = example.strip_prefix('\'').map_or(example.split(' '), |rest| rest.split('\''));
+        validate({ faults }.next().unwrap(), 5).unwrap();
     }
 }
 

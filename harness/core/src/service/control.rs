@@ -140,6 +140,14 @@ impl Service {
         self.unit.is_some().then(|| self.control("suppress_restart"))
     }
 
+    /// The directory in which the service's main process registers, and waits for a tracer, before
+    /// it runs its command. A systemd unit has none.
+    pub fn run_directory(&self) -> Option<String> {
+        self.unit
+            .is_none()
+            .then(|| format!("/run/deposed/services/{}/{}", self.state.id, self.name))
+    }
+
     /// Lists the live processes.
     pub async fn processes(&self, remote: &dyn Remote) -> Result<ProcessSet, SystemError> {
         let output = self.run(remote, "inspect").await?;
@@ -188,7 +196,8 @@ impl Service {
         steps
     }
 
-    pub(super) fn log_file(&self) -> String {
+    /// The file that receives the service's output.
+    pub fn log_file(&self) -> String {
         format!("{}/{}.log", self.log_dir, self.name)
     }
 

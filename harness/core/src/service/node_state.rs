@@ -15,7 +15,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeState {
     /// `SYSTEM/NODE`. The node's name is included because several nodes may share a machine.
-    id: String,
+    pub(super) id: String,
 }
 
 impl NodeState {

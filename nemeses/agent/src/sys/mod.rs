@@ -7,4 +7,5 @@ pub(crate) mod nftables;
 pub(crate) mod pid_file;
 pub(crate) mod process;
 pub(crate) mod process_tree;
+pub(crate) mod ptrace;
 pub(crate) mod tool;

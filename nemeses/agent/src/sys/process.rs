@@ -43,6 +43,12 @@ fn fields(path: &str) -> Option<Vec<String>> {
     Some(rest.split_whitespace().map(str::to_owned).collect())
 }
 
+/// Returns a field of the `status` file of a process or thread.
+pub(crate) fn status_field(pid: u32, name: &str) -> Option<String> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim().into()))
+}
+
 pub(crate) fn signal_all<'a>(
     processes: impl IntoIterator<Item = &'a Process>,
     signal: Signal,

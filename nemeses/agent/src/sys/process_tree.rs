@@ -55,17 +55,23 @@ pub(crate) fn session_of(process: Process) -> Option<u32> {
 
 /// Returns the members of `sessions` and all their descendants.
 pub(crate) fn members(sessions: &BTreeSet<u32>) -> Vec<Member> {
-    select(&all(), sessions)
+    select(&all(), |stat| sessions.contains(&stat.session))
 }
 
-fn select(all: &[Stat], sessions: &BTreeSet<u32>) -> Vec<Member> {
+/// Returns those of `roots` that are alive, and all their descendants.
+pub(crate) fn with_descendants(roots: &[Process]) -> Vec<Process> {
+    let members = select(&all(), |stat| roots.contains(&stat.member.process));
+    members.iter().map(|member| member.process).collect()
+}
+
+fn select(all: &[Stat], is_root: impl Fn(&Stat) -> bool) -> Vec<Member> {
     let parents: BTreeMap<u32, &Stat> =
         all.iter().map(|stat| (stat.member.process.pid, stat)).collect();
     let belongs = |stat: &&Stat| {
         let mut stat = *stat;
         // The depth limit guards against a cycle of reused pids.
         for _ in 0..64 {
-            if sessions.contains(&stat.session) {
+            if is_root(stat) {
                 return true;
             }
             match parents.get(&stat.parent) {
@@ -99,8 +105,10 @@ mod tests {
     fn descendants_in_other_sessions_are_members() {
         let all =
             [stat(1, 0, 1), stat(10, 1, 10), stat(11, 10, 10), stat(12, 11, 12), stat(13, 1, 13)];
-        let pids: Vec<u32> =
-            select(&all, &BTreeSet::from([10])).iter().map(|member| member.process.pid).collect();
+        let pids: Vec<u32> = select(&all, |stat| stat.session == 10)
+            .iter()
+            .map(|member| member.process.pid)
+            .collect();
         assert_eq!(pids, [10, 11, 12]);
         assert_eq!(
             all[1].member,

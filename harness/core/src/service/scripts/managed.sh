@@ -42,7 +42,11 @@ become() {
         die "deposed: cannot join the cgroup $cgroup"
     read -r stat </proc/$$/stat
     set -- ${stat##*) }
+    # A tracer that waits for this start keeps the gate locked until it has found `main` and attached.
+    gated=
+    [ ! -e "$run/gate" ] || { gated=yes && exec 9<"$run/gate"; }
     echo "$$ ${20} $cgroup" >"$run/main.new" && mv "$run/main.new" "$run/main" && cd "${data:-/}" || exit 1
+    [ -z "$gated" ] || { flock -w 10 9; exec 9<&-; }
     export DEPOSED_SERVICE="$run" HOME="${HOME:-/root}" PATH
     set -- sh -c "$command"
     if [ -n "$user" ]; then

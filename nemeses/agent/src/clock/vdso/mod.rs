@@ -12,7 +12,6 @@ mod arch;
 mod error;
 mod image;
 mod patch;
-mod ptrace;
 mod tracee;
 
 pub use error::Error;

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use super::arch::{self, Registers};
 use super::error::Error;
-use super::ptrace::{self, Tid, Wait};
+use crate::sys::process::status_field;
+use crate::sys::ptrace::{self, Tid, Wait};
 
 /// The timeout for a thread to stop, which disk I/O or vfork can delay.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -345,7 +346,5 @@ fn is_zombie(pid: u32, tid: Tid) -> bool {
 
 /// Returns the pid of a process's tracer, or 0.
 fn tracer(pid: u32) -> u32 {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("TracerPid:"));
-    line.and_then(|text| text.trim().parse().ok()).unwrap_or(0)
+    status_field(pid, "TracerPid").and_then(|text| text.parse().ok()).unwrap_or(0)
 }

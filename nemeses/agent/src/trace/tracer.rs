@@ -1,0 +1,274 @@
+//! The tracer process. Each service is traced by a thread of its own, which stops the service's
+//! threads on entry to and return from every system call.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::time::Instant;
+
+use nix::sys::signal::{SigSet, Signal, kill};
+use nix::unistd::{Pid, gettid};
+use wildmatch::WildMatch;
+
+use super::operation::{Decoder, Operation};
+use super::{
+    Action, Call, Hit, Point, Report, SeenPoint, Trace, TracedService, Trigger, When, subject,
+};
+use crate::sys::process::status_field;
+use crate::sys::ptrace::{self, Event, SyscallStop, Tid};
+use crate::sys::{files, process_tree};
+use crate::{AgentError, Process, Result};
+
+/// The number of distinct points that are listed, of files and of log lines each. A service that
+/// puts variable words into its log cannot crowd out its file operations.
+const POINT_LIMIT: usize = 500;
+
+/// Traces until SIGTERM. Creates `ready` once every service is traced or will be when it starts.
+pub(super) fn run(trace: &Trace, report: &Path, ready: &Path) -> Result<()> {
+    let failed = |error| AgentError::new("wait for SIGTERM", error);
+    let terminate = SigSet::from(Signal::SIGTERM);
+    terminate.thread_block().map_err(failed)?;
+    let tracer = Arc::new(Tracer::new(trace, report));
+    tracer.save(&tracer.state())?;
+    let (sender, attached) = mpsc::channel();
+    for service in &trace.services {
+        let (tracer, service, sender) = (tracer.clone(), service.clone(), sender.clone());
+        std::thread::spawn(move || {
+            if let Err(error) = tracer.follow(&service, || drop(sender.send(Ok(())))) {
+                tracer.state().report.failure = Some(error.to_string());
+                drop(sender.send(Err(error)));
+                let _ = kill(Pid::this(), Signal::SIGTERM);
+            }
+        });
+    }
+    attached.iter().take(trace.services.len()).collect::<Result<()>>()?;
+    fs::write(ready, "").map_err(AgentError::at("create", ready))?;
+    terminate.wait().map_err(failed)?;
+    let mut state = tracer.state();
+    state.report.finished = state.report.failure.is_none();
+    let saved = tracer.save(&state);
+    // The state stays locked until the process exits, so that no trigger fires after this report.
+    std::mem::forget(state);
+    saved
+}
+
+struct Tracer {
+    action: Action,
+    trigger: Option<(Trigger, WildMatch)>,
+    nodes: Vec<String>,
+    report: PathBuf,
+    start: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    report: Report,
+    /// The position of each point in the report.
+    positions: HashMap<Point, usize>,
+    /// The number of calls that have matched the trigger.
+    matches: u32,
+    /// The traced threads of all services.
+    threads: BTreeMap<Tid, Process>,
+    /// The threads inside a call that fires the trigger if it succeeds.
+    pending: BTreeMap<Tid, Hit>,
+}
+
+impl Tracer {
+    fn new(trace: &Trace, report: &Path) -> Self {
+        let trigger = match &trace.action {
+            Action::List => None,
+            Action::Hold(trigger) | Action::Kill { trigger, .. } => Some(trigger),
+        };
+        let mut state = State::default();
+        state.report.tracer = Process::of(std::process::id());
+        Self {
+            action: trace.action.clone(),
+            trigger: trigger.map(|trigger| (trigger.clone(), WildMatch::new(&trigger.pattern))),
+            nodes: trace.nodes.clone(),
+            report: report.to_owned(),
+            start: Instant::now(),
+            state: state.into(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn save(&self, state: &State) -> Result<()> {
+        files::write_json(&self.report, &state.report)
+            .map_err(AgentError::at("write", &self.report))
+    }
+
+    /// Traces a service through its restarts, until the trigger has fired and no thread is held.
+    fn follow(&self, service: &TracedService, ready: impl FnOnce()) -> Result<()> {
+        let mut _gate = service.restarts.close_gate()?;
+        self.attach(&service.processes)?;
+        ready();
+        loop {
+            let decoder = Decoder::new(service, self.trigger.as_ref().map(|(t, _)| t.call));
+            let failed = |error| AgentError::new("wait for traced threads", error);
+            while let Some((tid, event)) = ptrace::next_event().map_err(failed)? {
+                self.handle(tid, event, &decoder)?;
+            }
+            let processes = loop {
+                if self.state().report.hit.is_some() {
+                    return Ok(());
+                }
+                match service.restarts.poll() {
+                    processes if processes.is_empty() => {}
+                    processes => break processes,
+                }
+            };
+            self.attach(&processes)?;
+            // Replacing the gate lets this start through, and holds back the next.
+            _gate = service.restarts.close_gate()?;
+        }
+    }
+
+    /// Attaches to all threads of `roots` and of their descendants. The kernel attaches to those
+    /// that they create from then on.
+    fn attach(&self, roots: &[Process]) -> Result<()> {
+        let mut seen = BTreeSet::new();
+        loop {
+            let before = seen.len();
+            for process in process_tree::with_descendants(roots) {
+                let tasks = fs::read_dir(format!("/proc/{}/task", process.pid));
+                for task in tasks.into_iter().flatten().flatten() {
+                    let tid = task.file_name().to_string_lossy().parse();
+                    if let Some(tid) = tid.ok().filter(|tid| seen.insert(*tid)) {
+                        self.attach_thread(tid)?;
+                    }
+                }
+            }
+            if seen.len() == before {
+                return Ok(());
+            }
+        }
+    }
+
+    fn attach_thread(&self, tid: Tid) -> Result<()> {
+        let pid = tid.cast_unsigned();
+        if let Err(error) = ptrace::seize_with_descendants(tid) {
+            let reason = match status_field(pid, "TracerPid").as_deref() {
+                _ if Process::of(pid).is_none() => return Ok(()),
+                Some(tracer) if tracer == gettid().to_string() => return Ok(()),
+                None | Some("0") => error.to_string(),
+                Some(tracer) => format!("process {tracer} already traces it"),
+            };
+            return Err(AgentError::new(format!("trace thread {tid}"), reason));
+        }
+        // This fails only if the thread has exited, which is reported as an event.
+        let _ = ptrace::interrupt(tid);
+        self.state().threads.extend(Process::of(pid).map(|thread| (tid, thread)));
+        Ok(())
+    }
+
+    /// Handles one event. Requests may fail at any time because the thread has been killed; its
+    /// exit is then the next event.
+    fn handle(&self, tid: Tid, event: Event, decoder: &Decoder) -> Result<()> {
+        let stop = (event == Event::Syscall).then(|| ptrace::syscall_stop(tid).ok()).flatten();
+        let operation = match stop {
+            Some(SyscallStop::Entry { number, arguments }) => {
+                decoder.decode(tid, number, arguments)
+            }
+            _ => None,
+        };
+        let mut state = self.state();
+        if event == Event::Exit {
+            state.threads.remove(&tid);
+            state.pending.remove(&tid);
+            let _ = ptrace::consume(tid);
+            return Ok(());
+        }
+        let signal = if let Event::Signal(signal) = event { signal } else { 0 };
+        if state.report.hit.is_some() {
+            let _ = match self.action {
+                // A process that was forked just before the trigger fired.
+                Action::Kill { .. } => {
+                    kill(Pid::from_raw(tid), Signal::SIGKILL).map_err(Into::into)
+                }
+                _ => ptrace::detach_with(tid, signal),
+            };
+            return Ok(());
+        }
+        if !state.threads.contains_key(&tid) {
+            state.threads.extend(Process::of(tid.cast_unsigned()).map(|thread| (tid, thread)));
+        }
+        let hit = match (operation, stop) {
+            (Some(operation), _) => self.observe(&mut state, tid, operation),
+            (None, Some(SyscallStop::Exit { failed })) => {
+                state.pending.remove(&tid).filter(|_| !failed)
+            }
+            _ => None,
+        };
+        if let Some(hit) = hit {
+            return self.fire(&mut state, tid, hit);
+        }
+        let _ = match event {
+            Event::GroupStop => ptrace::listen(tid),
+            _ => ptrace::resume_to_syscall(tid, signal),
+        };
+        Ok(())
+    }
+
+    /// Counts a call that a thread is entering. Returns a hit if the trigger fires now.
+    fn observe(&self, state: &mut State, tid: Tid, operation: Operation) -> Option<Hit> {
+        let Operation { call, text, absolute, renamed_from } = operation;
+        let is_log = call == Call::Log;
+        let subject = match is_log {
+            true => subject::of_log_line(&text, &self.nodes)?,
+            false => subject::of_path(&text, &self.nodes),
+        };
+        let point = Point { call, subject };
+        let Some((trigger, pattern)) = &self.trigger else {
+            self.count(state, point);
+            return None;
+        };
+        let forms = [&*point.subject, &text, &absolute.to_string_lossy()];
+        forms.iter().find(|form| pattern.matches(form))?;
+        state.matches = state.matches.saturating_add(1);
+        let hit = Hit { when: trigger.when, point, path: (!is_log).then_some(text), renamed_from };
+        match trigger.when {
+            _ if state.matches < trigger.nth => None,
+            When::Before => Some(hit),
+            When::After => {
+                state.pending.insert(tid, hit);
+                None
+            }
+        }
+    }
+
+    fn count(&self, State { report, positions, .. }: &mut State, point: Point) {
+        let is_log = |point: &Point| point.call == Call::Log;
+        if let Some(&position) = positions.get(&point) {
+            report.crash_points[position].count += 1;
+        } else if positions.keys().filter(|p| is_log(p) == is_log(&point)).count() < POINT_LIMIT {
+            positions.insert(point.clone(), report.crash_points.len());
+            let first_ms = self.start.elapsed().as_millis() as u64;
+            report.crash_points.push(SeenPoint { point, count: 1, first_ms });
+        } else {
+            report.uncounted += 1;
+        }
+    }
+
+    /// Acts on a trigger. The thread `tid` is stopped at its call, and is not resumed.
+    fn fire(&self, state: &mut State, tid: Tid, hit: Hit) -> Result<()> {
+        let kills = matches!(self.action, Action::Kill { .. });
+        let affected = state.threads.iter().filter(|(other, _)| kills || **other == tid);
+        state.report.threads = affected.map(|(_, thread)| *thread).collect();
+        state.report.hit = Some(hit);
+        // The undo needs the report to start the service again, so it is written first. No thread
+        // gets past its next system call meanwhile.
+        self.save(state).inspect_err(|_| state.report.hit = None)?;
+        if kills {
+            state.report.threads.iter().try_for_each(|thread| thread.signal_alone(Signal::SIGKILL))
+        } else {
+            // Otherwise the stop would be reported again and again.
+            ptrace::consume(tid)
+                .map_err(|error| AgentError::new(format!("hold thread {tid}"), error))
+        }
+    }
+}

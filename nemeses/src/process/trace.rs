@@ -1,0 +1,218 @@
+//! Faults that trace the store: `kill` with a trigger, `hold`, and `trace`, which lists the crash
+//! points that a trigger can name.
+
+use async_trait::async_trait;
+use deposed_agent::trace::{self, Action, Report, Restarts, TracedService};
+use deposed_agent::{Observation, Spec};
+use deposed_core::FaultError;
+use deposed_history::{CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, When};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use crate::Result;
+use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
+use crate::kind::{Built, FaultArgs};
+use crate::network::sockets::require_ss;
+use crate::node_fault::{NodeFault, TargetNode, TargetService, adapt};
+
+/// Builds the `hold` fault. Without a trigger it holds the next sync of any file.
+pub(super) fn hold(args: &FaultArgs<'_>) -> Built {
+    let any_sync = CrashPoint { call: PointCall::Sync, subject: "*".into() };
+    let trigger = args.trigger.cloned().unwrap_or_else(|| any_sync.trigger(When::Before, 1));
+    adapt(Triggered { trigger, kills: false }, args, args.argument)
+}
+
+/// Kills the services, or holds one thread, at a trigger. Proven if the tracer names the call, and
+/// the services are down or the thread is stopped.
+pub(super) struct Triggered {
+    pub(super) trigger: Trigger,
+    pub(super) kills: bool,
+}
+
+/// The tracer's last report, once the fault has been undone.
+type Undone = Option<Report>;
+
+#[async_trait]
+impl NodeFault for Triggered {
+    type State = Undone;
+    const NEEDS_PROCESSES: bool = false;
+
+    fn disables_node(&self) -> bool {
+        self.kills
+    }
+
+    async fn check(&self, node: &TargetNode) -> Result<()> {
+        if self.kills {
+            require_ss(&*node.remote).await?;
+        }
+        List.check(node).await
+    }
+
+    async fn inject(&self, node: &TargetNode, _: &mut Undone) -> Result<()> {
+        let trigger = trace::Trigger {
+            when: convert(self.trigger.when)?,
+            nth: self.trigger.nth.get(),
+            call: convert(self.trigger.call)?,
+            pattern: self.trigger.pattern.clone(),
+        };
+        let (suppress_restart, start) = (node.suppress_restart_script(), node.start_script());
+        let action = match self.kills {
+            true => Action::Kill { trigger, suppress_restart, start },
+            false => Action::Hold(trigger),
+        };
+        node.apply(spec(node, action)).await
+    }
+
+    async fn has_fired(&self, node: &TargetNode, undone: &mut Undone) -> Result<bool> {
+        Ok(report(node, undone).await?.hit.is_some())
+    }
+
+    async fn verify(&self, node: &TargetNode, undone: &mut Undone) -> Result<Observation> {
+        let mut report = report(node, undone).await?;
+        if report.hit.is_none() {
+            // The trigger could still fire at any moment. Only the report of its undo is final.
+            report = undo(node, undone).await?;
+        }
+        let Some(hit) = convert::<Option<Hit>>(&report.hit)? else {
+            ensure!(report.finished, "the tracer ended early");
+            return Err(FaultError::NoTarget(format!("`{}` was never reached", self.trigger)));
+        };
+        match (self.kills, &undone) {
+            (true, None) => node.ensure_down().await?,
+            (false, None) => ensure_held(node, &report, true).await?,
+            (true, Some(_)) => {}
+            (false, Some(_)) => {
+                let reason = format!("`{}` was reached too late to hold it", self.trigger);
+                return Err(FaultError::NoTarget(reason));
+            }
+        }
+        let summary = format!("{} {hit}", if self.kills { "killed" } else { "one thread held" });
+        Ok(observed(summary, json!(TraceFigures { hit: Some(hit), crash_points: None })))
+    }
+
+    async fn heal(&self, node: &TargetNode, undone: &mut Undone) -> Result<Observation> {
+        let report = undo(node, undone).await?;
+        let summary = match (&report.hit, self.kills) {
+            (None, _) => "disarmed",
+            (Some(_), true) => "started",
+            (Some(_), false) => {
+                ensure_held(node, &report, false).await?;
+                "released"
+            }
+        };
+        Ok(observed(summary, json!({})))
+    }
+}
+
+/// Lists crash points, in the evidence of its healing. Proven if every process has a tracer.
+pub(super) struct List;
+
+#[async_trait]
+impl NodeFault for List {
+    type State = Undone;
+    const NEEDS_PROCESSES: bool = false;
+
+    fn disables_node(&self) -> bool {
+        false
+    }
+
+    async fn check(&self, node: &TargetNode) -> Result<()> {
+        node.agent.check(spec(node, Action::List)).await.map_err(|error| match error {
+            FaultError::Unsupported(reason) => {
+                FaultError::TracingForbidden { node: node.name.clone(), reason }
+            }
+            other => other,
+        })
+    }
+
+    async fn inject(&self, node: &TargetNode, _: &mut Undone) -> Result<()> {
+        node.apply(spec(node, Action::List)).await
+    }
+
+    async fn verify(&self, node: &TargetNode, _: &mut Undone) -> Result<Observation> {
+        node.observe().await?;
+        eventually(SETTLE_TIME, || async {
+            let untraced = node.grep_processes("status", "^TracerPid:\\s0$").await?;
+            ensure!(untraced.is_empty(), "pids {:?} are not traced", untraced.keys());
+            Ok(observed("listing crash points", json!({})))
+        })
+        .await
+    }
+
+    async fn heal(&self, node: &TargetNode, undone: &mut Undone) -> Result<Observation> {
+        let report = undo(node, undone).await?;
+        if !report.finished {
+            return Ok(observed(
+                "the tracer ended early, and its crash points are lost",
+                json!({}),
+            ));
+        }
+        let points: Vec<SeenPoint> = convert(&report.crash_points)?;
+        let lines = points.iter().filter(|seen| seen.point.call == PointCall::Log).count();
+        let mut summary =
+            format!("crash points: {} in files, {lines} in the log", points.len() - lines);
+        if report.uncounted > 0 {
+            summary += &format!(", and {} calls at further points", report.uncounted);
+        }
+        Ok(observed(summary, json!(TraceFigures { hit: None, crash_points: Some(points) })))
+    }
+}
+
+fn spec(node: &TargetNode, action: Action) -> Spec {
+    let traced = |TargetService { service, processes, .. }: &TargetService| TracedService {
+        processes: processes.clone(),
+        data: service.data.as_ref().map(Into::into),
+        logs: [service.log_file()].into_iter().chain(service.logs.iter().cloned()).collect(),
+        restarts: match service.run_directory() {
+            Some(directory) => Restarts::Gated(directory.into()),
+            None => Restarts::Polled(service.list_script()),
+        },
+    };
+    Spec::Trace(trace::Trace {
+        name: node.injection.clone(),
+        services: node.services.iter().map(traced).collect(),
+        nodes: node.cx.node_names(),
+        action,
+    })
+}
+
+async fn report(node: &TargetNode, undone: &Undone) -> Result<Report> {
+    match undone {
+        Some(report) => Ok(report.clone()),
+        None => convert(node.observe().await?.figures),
+    }
+}
+
+/// Undoes the fault unless that has been done, and returns the tracer's last report.
+async fn undo(node: &TargetNode, undone: &mut Undone) -> Result<Report> {
+    if undone.is_none() {
+        *undone = Some(convert(node.undo().await?.figures)?);
+    }
+    report(node, undone).await
+}
+
+/// Fails unless the report's thread is (if `expected`) or is not stopped by a tracer. A thread that
+/// another fault has killed meanwhile never ran again, and contradicts neither.
+async fn ensure_held(node: &TargetNode, report: &Report, expected: bool) -> Result<()> {
+    for tid in report.threads.iter().map(|thread| thread.pid) {
+        eventually(SETTLE_TIME, || async {
+            let line = node.sh(format!("grep -s ^State: /proc/{tid}/status; true")).await?;
+            let state = line.split_whitespace().nth(1).filter(|state| !"ZX".contains(state));
+            ensure!(
+                state.is_none_or(|state| (state == "t") == expected),
+                "thread {tid} is {} held",
+                if expected { "not" } else { "still" }
+            );
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Converts between a type of the agent, which depends on no other crate, and its counterpart in
+/// histories. They have the same JSON form.
+fn convert<T: DeserializeOwned>(value: impl Serialize) -> Result<T> {
+    Ok(serde_json::from_value(serde_json::to_value(value)?)?)
+}
