@@ -111,7 +111,7 @@ impl Anomaly {
 }
 
 /// Introduces the witness member with a 1-based number: `Let T2 = process 3 read 5 (ops 4 to 7).`
-pub(crate) fn introduction(history: &History, number: usize, invoke: u32, did: &str) -> String {
+pub fn introduction(history: &History, number: usize, invoke: u32, did: &str) -> String {
     let (op, end) = (history.op(invoke), history.call_at(invoke).and_then(Call::complete));
     let ops = match end {
         Some(end) => format!("ops {} to {}", op.index(), history.op(end).index()),
@@ -248,7 +248,8 @@ impl Analysis {
 
     /// Keeps only the anomalies that an independent verifier confirms within the budget. If there
     /// were some and none is confirmed, the verdict becomes `unknown`.
-    pub(crate) fn verified(
+    #[must_use]
+    pub fn verified(
         mut self,
         history: &History,
         budget: &Budget,

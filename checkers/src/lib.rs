@@ -25,7 +25,7 @@ mod random;
 mod registry;
 pub mod transactions;
 
-pub use analysis::{Analysis, Anomaly, Edge, EdgeKind, Undecided, Verdict};
+pub use analysis::{Analysis, Anomaly, Edge, EdgeKind, Undecided, Verdict, introduction};
 pub use budget::{Budget, Exhausted};
 pub use distribution::Distribution;
 pub use fencing::{FENCING_NAMES, Fencing};

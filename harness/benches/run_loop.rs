@@ -65,6 +65,8 @@ fn spec(generator: Box<dyn Generator>, time_limit: Duration) -> RunSpec {
         concurrency: PROCESSES,
         rate: None,
         op_timeout: RunSpec::OP_TIMEOUT,
+        start_limit: RunSpec::START_LIMIT,
+        start_time: Duration::ZERO,
         time_limit,
         heal_limit: RunSpec::HEAL_LIMIT,
         final_limit: RunSpec::FINAL_LIMIT,

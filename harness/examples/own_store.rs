@@ -11,7 +11,7 @@
 //! Faults and checkers are added in the same way, with `with_nemesis` and `with_checker`.
 
 use deposed::checkers::{Checker, Guarantees, ModelOptions, checker};
-use deposed::core::generator::from_iter;
+use deposed::core::generator::{from_iter, once, reserve};
 use deposed::core::*;
 use deposed::history::Value;
 use deposed::{Registry, async_trait};
@@ -90,10 +90,14 @@ impl Workload for ReadWrite {
         false
     }
 
-    fn generators(&self, _: &WorkloadOptions) -> Generators {
+    fn generators(&self, options: &WorkloadOptions) -> Generators {
         let pair =
             |n| [Invocation::new("write", Value::Int(n)), Invocation::new("read", Value::Nil)];
-        Generators { main: from_iter((1..).flat_map(pair)).boxed(), final_reads: None }
+        // After healing, a write and then a read on every thread show that the store has recovered.
+        let read = || once(Invocation::new("read", Value::Nil)).boxed();
+        let reads = reserve((1..options.concurrency).map(|_| (1, read())).collect(), read());
+        let final_phase = once(Invocation::new("write", Value::Int(0))).then(reads).boxed();
+        Generators { main: from_iter((1..).flat_map(pair)).boxed(), final_phase }
     }
 
     fn checkers(&self, _: &Guarantees) -> Vec<Box<dyn Checker>> {

@@ -35,6 +35,8 @@ pub use payload::leadership::{
     Failover, Leader, Leadership, Server, failovers, groups, leadership,
 };
 pub use payload::monitor::ServiceChange;
+pub use payload::replica::{ReplicaState, StateQuery, StateSample, state_samples};
+pub use payload::stall::{Stall, StallCause, stalls};
 pub use storage::strings::Symbol;
 pub use storage::view::{ListRef, MapRef, ValueRef};
 pub use storage::word::{Word, Words};

@@ -15,7 +15,9 @@ use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Figures, Undecided};
 /// Checks committed `list-append` and `rw-register` transactions against the final reads.
 ///
 /// An append is lost if no final read of its key has it. A register write may have been overwritten,
-/// so it is lost only if every final read finds the key absent. Keys without a final read are skipped.
+/// so it is lost only if every final read finds the key absent, or if every final value is one that a
+/// committed transaction overwrote and this write overwrote one of them. Keys without a final read
+/// are skipped.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TxnDurability {
     /// Whether durability is waived, so that lost writes are reported but permitted.
@@ -50,6 +52,16 @@ pub(super) fn committed_steps<'h>(
     steps.into_iter().flat_map(|steps| steps.iter()).filter_map(decode).collect()
 }
 
+/// Returns `(key, old, new)` for each register value that a transaction read or wrote before it wrote
+/// its last value of that key.
+fn overwrites<'h>(steps: &[(&str, ValueRef<'h>, ValueRef<'h>)]) -> Vec<[ValueRef<'h>; 3]> {
+    let overwrite = |(at, &(_, key, old)): (usize, &(&str, ValueRef<'h>, ValueRef<'h>))| {
+        let &(.., new) = steps[at + 1..].iter().rfind(|later| (later.0, later.1) == ("w", key))?;
+        (!old.is_nil() && old != new).then_some([key, old, new])
+    };
+    steps.iter().enumerate().filter_map(overwrite).collect()
+}
+
 impl TxnDurability {
     fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
         let start = final_phase(history).unwrap_or(u32::MAX);
@@ -57,6 +69,8 @@ impl TxnDurability {
             history.calls().split_at(history.calls().partition_point(|call| call.invoke < start));
         // `seen` holds each list element with its key, and each key that exists with `None`.
         let (mut last_read, mut seen) = (FxHashMap::default(), FxHashSet::default());
+        // The last read of each final value of a register, by key and value.
+        let mut registers = FxHashMap::default();
         let mut memory = Reservation::new(budget);
         for call in budget.pace(finals) {
             let call = call?;
@@ -65,15 +79,37 @@ impl TxnDurability {
             {
                 last_read.insert(key, call.invoke);
                 seen.extend((!value.is_nil()).then_some((key, None)));
+                if !value.is_nil() && value.as_list().is_none() {
+                    registers.insert((key, value), call.invoke);
+                }
                 let elements = value.as_list().into_iter().flat_map(|list| list.iter());
                 seen.extend(elements.map(|element| (key, Some(element))));
             }
-            memory.hold(((last_read.len() + seen.len()) * BYTES_PER_ENTRY) as u64)?;
+            memory.hold(
+                ((last_read.len() + seen.len() + 2 * registers.len()) * BYTES_PER_ENTRY) as u64,
+            )?;
         }
+        let mut current: FxHashSet<_> = registers.keys().copied().collect();
+        for call in budget.pace(main).filter(|_| !registers.is_empty()) {
+            let call = call?;
+            if call.complete() < Some(start) {
+                for [key, old, _] in overwrites(&committed_steps(history, call)) {
+                    current.remove(&(key, old));
+                }
+            }
+        }
+        // If one replica has a value that may be the latest, the others merely lag or diverge.
+        let has_current: FxHashSet<_> = current.into_iter().map(|(key, _)| key).collect();
         let (mut figures, mut anomalies) = (Figures::default(), Vec::new());
         for call in budget.pace(main) {
             let call = call?;
             let mut writes = committed_steps(history, call);
+            let reverted = overwrites(&writes).into_iter().find(|&[key, old, new]| {
+                registers.contains_key(&(key, old))
+                    && !registers.contains_key(&(key, new))
+                    && !has_current.contains(&key)
+                    && call.complete() < Some(start)
+            });
             writes.retain(|(f, key, _)| {
                 *f != "r" && last_read.contains_key(key) && call.complete() < Some(start)
             });
@@ -86,6 +122,15 @@ impl TxnDurability {
                 if anomalies.len() < LISTED_MAX {
                     anomalies.push(explain(history, call.invoke, last_read[&key], key, value));
                 }
+            } else if let Some([key, old, new]) = reverted {
+                figures.lost_writes.push(call.invoke);
+                if anomalies.len() < LISTED_MAX {
+                    let read = registers[&(key, old)];
+                    let mut anomaly = explain(history, call.invoke, read, key, new);
+                    let why = format!("T2 found {old}, which T1 had overwritten.");
+                    anomaly.sentences.insert(2, why);
+                    anomalies.push(anomaly);
+                }
             }
         }
         let (checked, lost) = (figures.acknowledged_writes, figures.lost_writes.len() as u64);
@@ -95,7 +140,7 @@ impl TxnDurability {
             format!("{lost} lost")
         } else {
             figures.acknowledged_writes = 0;
-            "no key has vanished".into()
+            "no key has vanished or reverted".into()
         };
         let untested = (checked == 0 && !self.permits_loss)
             .then(|| Undecided::untested(history, "no final read covers a committed write"));

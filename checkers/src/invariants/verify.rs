@@ -52,20 +52,32 @@ pub(super) fn lost_transaction(history: &History, anomaly: &Anomaly) -> bool {
     let Some(writer) = history.call_at(write).filter(|call| call.complete() < Some(start)) else {
         return false;
     };
+    // Whether a transaction saw or wrote `old`, and then wrote something else to the key.
+    let overwrote = |call: &Call, key, old| {
+        let steps = committed_steps(history, call).into_iter().filter(|step| step.1 == key);
+        let last = steps.skip_while(|step| step.2 != old).filter(|step| step.0 == "w").last();
+        call.complete() < Some(start) && last.is_some_and(|step| step.2 != old)
+    };
     committed_steps(history, &writer).into_iter().any(|(f, key, written)| {
-        let mut witnessed = false;
+        let mut finals = Vec::new();
         for call in history.calls().iter().filter(|call| call.invoke > start) {
-            for (_, _, value) in committed_steps(history, call)
-                .into_iter()
-                .filter(|step| (step.0, step.1) == ("r", key))
-            {
-                if !(f == "append" && !has(value, written) || f == "w" && value.is_nil()) {
-                    return false;
-                }
-                witnessed |= call.invoke == read;
-            }
+            let steps = committed_steps(history, call).into_iter();
+            let reads = steps.filter(|step| (step.0, step.1) == ("r", key));
+            finals.extend(reads.map(|step| (call.invoke, step.2)));
         }
-        witnessed
+        let Some(&(_, witnessed)) = finals.iter().find(|(at, _)| *at == read) else { return false };
+        let values: FxHashSet<_> = finals.into_iter().map(|(_, value)| value).collect();
+        let mut present = values.into_iter().filter(|value| !value.is_nil());
+        let is_old = |value| history.calls().iter().any(|call| overwrote(call, key, value));
+        match f {
+            "append" => present.all(|list| !has(list, written)),
+            "w" if witnessed.is_nil() => present.next().is_none(),
+            "w" => {
+                overwrote(&writer, key, witnessed)
+                    && present.all(|value| value != written && is_old(value))
+            }
+            _ => false,
+        }
     })
 }
 

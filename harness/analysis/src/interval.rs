@@ -41,6 +41,17 @@ impl Interval {
         self.from <= other.to && other.from <= self.to
     }
 
+    /// Returns the parts of this interval outside `holes`, which are disjoint and in order.
+    pub fn without(self, holes: &[Self]) -> Vec<Self> {
+        let (mut parts, mut from) = (Vec::new(), self.from);
+        for hole in holes.iter().filter(|hole| hole.overlaps(self)) {
+            parts.extend((from < hole.from).then_some(Self { from, to: hole.from }));
+            from = hole.to;
+        }
+        parts.extend((from <= self.to).then_some(Self { from, to: self.to }));
+        parts
+    }
+
     /// Merges intervals into disjoint ones, in order.
     pub fn union(intervals: impl IntoIterator<Item = Self>) -> Vec<Self> {
         let mut intervals = Vec::from_iter(intervals);

@@ -30,6 +30,9 @@ pub struct Metrics {
     pub latency_p99_ns: Option<u64>,
     /// Successful operations per second of the load phase.
     pub throughput: f64,
+    /// The time in which the controller was stalled or all clients were restarting, in nanoseconds.
+    /// No other figure includes it.
+    pub stalled_ns: u64,
     /// The number of violations, by anomaly name.
     pub violations: BTreeMap<String, u64>,
     /// The number of waived and otherwise permitted anomalies, by name.
@@ -64,7 +67,12 @@ impl Metrics {
             lost_writes: (verified || lost > 0).then_some(lost),
             latency_p50_ns: percentile(&service.latencies, 50),
             latency_p99_ns: percentile(&service.latencies, 99),
-            throughput: round(service.latencies.len() as f64 * 1e9 / service.end.max(1) as f64, 2),
+            throughput: round(
+                service.latencies.len() as f64 * 1e9
+                    / service.end.saturating_sub(service.stalled).max(1) as f64,
+                2,
+            ),
+            stalled_ns: service.stalled,
             ..Self::default()
         };
         for finding in findings {

@@ -1,7 +1,7 @@
 //! Availability and latency as the clients experienced them while the load was running.
 
 use deposed_history::fencing::{LogEvent, STALE_TOKEN};
-use deposed_history::{Call, History, Outcome, PRECONDITION, Process, ValueRef};
+use deposed_history::{Call, History, Outcome, PRECONDITION, Process, ValueRef, stalls};
 
 use crate::interval::{Interval, SECOND};
 use crate::run::Run;
@@ -11,10 +11,12 @@ use crate::run::Run;
 pub(crate) struct Service {
     /// The end of the load phase.
     pub(crate) end: u64,
-    /// The intervals between served writes, which together cover the load phase.
+    /// The intervals between served writes, which together cover the load phase except its stalls.
     pub(crate) write_gaps: Vec<Interval>,
     /// The latencies of successful operations in nanoseconds, ascending.
     pub(crate) latencies: Vec<u64>,
+    /// The time in the load phase for which deposed itself could not test, in nanoseconds.
+    pub(crate) stalled: u64,
     pub(crate) availability: Option<f64>,
     /// Whether any operation succeeded in the final phase.
     pub(crate) has_final_reads: bool,
@@ -29,7 +31,13 @@ impl Service {
         let ops = history.calls();
         let (load, finals) = ops.split_at(ops.partition_point(|op| op.invoke < final_phase));
         let last = load.iter().map(|op| Interval::of_operation(history, op).to).max();
-        let end = last.unwrap_or(0).min(run.plan.limits.time.as_nanos() as u64);
+        let planned = run.plan.limits.time.as_nanos() as u64;
+        let end = last.unwrap_or(0).min(planned);
+
+        let stalls = stalls(history).into_iter().map(|s| Interval { from: s.from, to: s.to });
+        let stalls: Vec<_> = stalls.collect();
+        let is_stalled =
+            |time: Interval| stalls.iter().any(|s| s.from < time.to && time.from < s.to);
 
         // A second counts only if it shows something: a pending write, or an unserved operation.
         let mut seconds: Vec<Option<bool>> = vec![None; end.div_ceil(SECOND) as usize];
@@ -44,7 +52,12 @@ impl Service {
                 }
             }
             writes.extend((write && served && time.to < end).then_some(time.to));
-            latencies.extend((op.outcome() == Outcome::Ok).then_some(time.length()));
+            latencies.extend(
+                (op.outcome() == Outcome::Ok && !is_stalled(time)).then_some(time.length()),
+            );
+        }
+        for (from, second) in (0..).step_by(SECOND as usize).zip(&mut seconds) {
+            second.take_if(|up| !*up && is_stalled(Interval { from, to: from + SECOND }));
         }
         writes.sort_unstable();
         latencies.sort_unstable();
@@ -52,7 +65,11 @@ impl Service {
         let up = seconds.iter().filter(|up| **up == Some(true)).count();
         Self {
             end,
-            write_gaps: writes.windows(2).map(|w| Interval { from: w[0], to: w[1] }).collect(),
+            write_gaps: writes
+                .windows(2)
+                .flat_map(|w| Interval { from: w[0], to: w[1] }.without(&stalls))
+                .collect(),
+            stalled: stalls.iter().map(|s| s.to.min(planned).saturating_sub(s.from)).sum(),
             latencies,
             availability: (observed > 0).then(|| up as f64 / observed as f64),
             has_final_reads: finals.iter().any(|op| op.outcome() == Outcome::Ok),

@@ -15,12 +15,14 @@ mod machine;
 mod nemesis;
 pub mod plan;
 mod records;
+pub mod recovery;
 mod remote;
 mod remote_clock;
 pub mod scenario;
 mod schedule;
 mod service;
 mod shell;
+mod state;
 mod system;
 mod workload;
 
@@ -48,6 +50,7 @@ pub use service::{
     preflight_services, run_step,
 };
 pub use shell::quote;
+pub use state::{StateDetail, StateProbe, sample_positions, sample_states};
 pub use system::{
     CustomFault, FaultScripts, OpSet, Operation, RunDefaults, StoreBuild, System, SystemInfo,
     SystemSource,

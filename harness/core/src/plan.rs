@@ -176,6 +176,9 @@ pub struct Limits {
     /// Time after which an operation counts as indeterminate.
     #[serde(with = "humantime_serde")]
     pub op_timeout: Duration,
+    /// See [`Limits::recovery_time()`]. Resolving a plan derives it from the store's failover time.
+    #[serde(with = "humantime_serde")]
+    pub recovery_time: Option<Duration>,
     /// Time budget of each checker.
     #[serde(with = "humantime_serde")]
     pub check_time: Duration,
@@ -185,11 +188,27 @@ pub struct Limits {
     pub check_threads: Option<usize>,
 }
 
+impl Limits {
+    /// The least recovery time, unless the user sets one.
+    const RECOVERY_TIME: Duration = Duration::from_secs(15);
+
+    /// The time for which the final phase repeats operations that fail.
+    pub fn recovery_time(&self) -> Duration {
+        self.recovery_time.unwrap_or(Self::RECOVERY_TIME)
+    }
+
+    /// The time for which replicas that have stopped changing may disagree: twice the recovery time.
+    pub fn convergence_time(&self) -> Duration {
+        self.recovery_time().saturating_mul(2)
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
             time: Duration::from_secs(60),
             op_timeout: Duration::from_secs(5),
+            recovery_time: None,
             check_time: Duration::from_secs(60),
             check_memory_bytes: 4 << 30,
             check_threads: None,

@@ -148,6 +148,11 @@ pub trait System: Send + Sync {
         None
     }
 
+    /// The probe for the replicas' positions and digests.
+    fn state_probe(&self) -> Option<&dyn crate::StateProbe> {
+        None
+    }
+
     /// Faults specific to this system.
     fn custom_faults(&self) -> &[CustomFault] {
         &[]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use deposed_checkers::{Checker, Guarantees};
-use serde::{Deserialize, Serialize};
 
+use crate::plan::Limits;
 use crate::{Generator, OpSet};
 
 /// A kind of test: generators of client operations, and checkers for the resulting history.
@@ -62,8 +62,10 @@ pub trait Workload: Send + Sync {
 pub struct Generators {
     /// The main phase. It is endless; the runner stops it at the time limit.
     pub main: Box<dyn Generator>,
-    /// The operations to perform after all faults are healed and the store has recovered.
-    pub final_reads: Option<Box<dyn Generator>>,
+    /// The operations to perform after all faults are healed and the store is ready. To demonstrate
+    /// recovery, every kind of operation has to succeed in it and every serving node has to answer.
+    /// It does not get the threads of nodes that are known to be down.
+    pub final_phase: Box<dyn Generator>,
 }
 
 /// The declaration of an integer option of a workload.
@@ -79,14 +81,15 @@ pub struct WorkloadOption {
     pub range: (u64, u64),
 }
 
-/// The parameters of a workload in one run, as stored in the plan.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+/// The parameters of a workload in one run.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WorkloadOptions {
     /// The number of worker threads.
     pub concurrency: usize,
     /// The number of nodes that clients connect to. Thread `t` uses node `t % nodes`.
     pub nodes: usize,
+    /// The limits of the run, among them the times for which the final phase waits.
+    pub limits: Limits,
     /// The values of the workload's own options, by name.
     pub values: BTreeMap<String, u64>,
     /// The number of the first key, as in `k7`.
@@ -122,7 +125,7 @@ impl WorkloadOptions {
             }
             values.insert(name.clone(), value);
         }
-        Ok(Self { concurrency, nodes, values, first_key: 0 })
+        Ok(Self { concurrency, nodes, limits: Limits::default(), values, first_key: 0 })
     }
 
     /// Returns the value of an option, or its default.

@@ -84,7 +84,7 @@ pub fn analyze(
             Err(error) => record.missing.push(format!("this binary cannot check the run: {error}")),
         }
     }
-    let checks: Vec<Check> = (checkers(&plan, &record).iter().chain(&selected))
+    let checks: Vec<Check> = (checkers(&plan, &record, &history).iter().chain(&selected))
         .filter(|checker| only.is_empty() || only.iter().any(|name| name == checker.name()))
         .map(|checker| run_checker(&history, &**checker, &plan.limits, events))
         .collect();

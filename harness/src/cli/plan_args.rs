@@ -54,6 +54,10 @@ pub(super) struct PlanArgs {
     /// Time after which an operation counts as indeterminate [default: 5s]
     #[arg(long, alias = "op-deadline", value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
     op_timeout: Option<Duration>,
+    /// Time that the healed store gets to serve again; its replicas get twice as long to agree
+    /// [default: three failover times, and at least 15s]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
+    recovery_time: Option<Duration>,
     /// Random seed for operations and faults [default: random]
     #[arg(long, value_parser = seed, help_heading = "Workload")]
     seed: Option<u64>,
@@ -123,6 +127,7 @@ impl PlanArgs {
         load.on_nodes = self.clients.map_or(load.on_nodes, |place| place == "on-nodes");
         limits.time = self.time.unwrap_or(limits.time);
         limits.op_timeout = self.op_timeout.unwrap_or(limits.op_timeout);
+        limits.recovery_time = self.recovery_time.or(limits.recovery_time);
         limits.check_time = self.check_time.unwrap_or(limits.check_time);
 
         if !self.faults.is_empty() {

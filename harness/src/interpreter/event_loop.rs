@@ -9,7 +9,8 @@ use deposed_core::{
     Thread,
 };
 use deposed_history::{
-    Header, History, Leadership, LogEvent, Op, OpType, PRECONDITION, Process, Server, Value,
+    Header, History, Leadership, LogEvent, Op, OpType, PRECONDITION, Process, Server, Stall,
+    StallCause, Value,
 };
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
@@ -32,10 +33,14 @@ const WAIT_NS_MAX: u64 = 100_000_000;
 /// Time between two [`RunEvent::Progress`].
 const PROGRESS_NS: u64 = 500_000_000;
 
+/// The shortest delay that is recorded as a stall.
+const STALL_NS_MIN: u64 = 1_000_000_000;
+
 /// The state of one logical client thread.
 struct Slot {
     node: Node,
     worker: Worker,
+    has_client: bool,
     in_flight: Option<InFlight>,
 }
 
@@ -78,6 +83,10 @@ pub(super) struct Interpreter {
     slots: Vec<Slot>,
     next_ticket: u64,
     op_timeout: Duration,
+    start_limit: Duration,
+    start_time: u64,
+    /// The last time at which the loop was seen to run.
+    awake_at: u64,
     /// No operation in flight has an earlier deadline.
     next_deadline: u64,
     /// Invocations that are dispatched once the recorder has flushed them.
@@ -105,7 +114,12 @@ impl Interpreter {
         let now = clock.now();
         let slots = (0..spec.concurrency).map(|thread| {
             let node = spec.nodes[thread % spec.nodes.len()].clone();
-            Slot { worker: Worker::start(&context, thread, node.clone()), node, in_flight: None }
+            Slot {
+                worker: Worker::start(&context, thread, node.clone()),
+                node,
+                has_client: false,
+                in_flight: None,
+            }
         });
         Self {
             slots: slots.collect(),
@@ -121,6 +135,9 @@ impl Interpreter {
             threads: Threads::new(spec.concurrency),
             next_ticket: 0,
             op_timeout: spec.op_timeout,
+            start_limit: spec.start_limit,
+            start_time: nanos(spec.start_time),
+            awake_at: now,
             next_deadline: u64::MAX,
             recorded: Vec::new(),
             unacknowledged: Vec::new(),
@@ -149,6 +166,7 @@ impl Interpreter {
         self.settle();
         self.recover();
         let finals = self.finals();
+        self.finish_monitor();
         self.report_progress();
         let outcome = Outcome {
             ended: self.failure.unwrap_or(ended),
@@ -264,11 +282,24 @@ impl Interpreter {
         if ended == Ended::Exhausted { Finals::Complete } else { Finals::Incomplete }
     }
 
+    /// Lets the monitor make its last observations, unless the run is being cut short.
+    fn finish_monitor(&mut self) {
+        let end = self.clock.now().saturating_add(self.final_limit);
+        while self.interrupt.level() == InterruptLevel::None
+            && self.failure.is_none()
+            && self.clock.now() < end
+            && self.lanes.stop_monitor()
+        {
+            self.wait(end);
+            self.drain_step();
+        }
+    }
+
     /// Records pending events without invoking new operations.
     fn drain_step(&mut self) {
         self.take_messages();
         if self.interrupt.level() == InterruptLevel::HealOnly {
-            self.abandon_where(|_, _| true, "before the run was interrupted");
+            self.abandon_where(|_, _| true, ["before the run was interrupted"; 2]);
         }
         self.expire();
         // A recording error is reported at the end. Healing must continue regardless.
@@ -285,8 +316,50 @@ impl Interpreter {
         if until > now
             && let Ok(message) = self.inbox.recv_timeout(Duration::from_nanos(until - now))
         {
+            self.notice_stall();
             self.take(message);
         }
+    }
+
+    /// Records the time since the last call if the loop cannot have been running, and gives it back
+    /// to the operations in flight.
+    fn notice_stall(&mut self) {
+        let now = self.clock.now();
+        let from = std::mem::replace(&mut self.awake_at, now);
+        if self.record_stall(Stall { cause: StallCause::Controller, from, to: now }) {
+            for flight in self.slots.iter_mut().filter_map(|slot| slot.in_flight.as_mut()) {
+                flight.deadline = flight.deadline.saturating_add(now - from);
+            }
+        }
+    }
+
+    /// Records a stall, unless it is too short to matter.
+    fn record_stall(&mut self, stall: Stall) -> bool {
+        let matters = stall.to - stall.from >= STALL_NS_MIN;
+        if matters {
+            self.recorder.append(&mut Op { wall: Some(self.clock.stamp().wall), ..stall.to_op() });
+        }
+        matters
+    }
+
+    /// Starts the time limit of an operation that has been waiting for its client.
+    fn client_started(&mut self, thread: Thread, ticket: u64) {
+        if self.slots[thread].in_flight.as_ref().is_none_or(|flight| flight.ticket != ticket) {
+            return;
+        }
+        let now = self.clock.now();
+        // A start that takes longer than it does against a healthy store is waiting for the store.
+        let from = self.slots.iter().try_fold(now.saturating_sub(self.start_time), |from, slot| {
+            Some(from.max(slot.in_flight.as_ref().filter(|_| !slot.has_client)?.invoked_at))
+        });
+        if let Some(from) = from {
+            self.record_stall(Stall { cause: StallCause::ClientStart, from, to: now });
+        }
+        let (slot, deadline) =
+            (&mut self.slots[thread], now.saturating_add(nanos(self.op_timeout)));
+        slot.has_client = true;
+        slot.in_flight.as_mut().expect("it was checked above").deadline = deadline;
+        self.next_deadline = self.next_deadline.min(deadline);
     }
 
     fn report_progress(&mut self) {
@@ -297,6 +370,7 @@ impl Interpreter {
     }
 
     fn take_messages(&mut self) {
+        self.notice_stall();
         while let Ok(message) = self.inbox.try_recv() {
             self.take(message);
         }
@@ -305,13 +379,26 @@ impl Interpreter {
     fn take(&mut self, message: Message) {
         match message {
             Message::Completed(completion) => self.completed(completion),
+            Message::ClientStarted { thread, ticket } => self.client_started(thread, ticket),
             Message::Nemesis(event) => self.record_lane_event(event),
+            // The phase may have been given up already.
+            Message::Recovered(_) if self.recovered != Recovered::Unknown => {}
             Message::Recovered(result) => {
                 self.recovered = match result.and_then(|inner| inner) {
-                    Ok(()) => Recovered::Yes,
+                    Ok(down) => {
+                        let is_up = |thread: Thread| {
+                            !down.iter().any(|name| **name == *self.slots[thread].node.name)
+                        };
+                        // If no node is ready, the final operations show what the store still does.
+                        if self.threads.idle() && (0..self.slots.len()).any(is_up) {
+                            self.threads.retain(is_up);
+                        }
+                        Recovered::Yes
+                    }
                     Err(reason) => Recovered::No { reason },
                 };
             }
+            Message::MonitorEnded => self.lanes.monitor_ended(),
             Message::LaneEnded { lane, result } => {
                 let lane = self.lanes.end(lane, result);
                 let time = self.clock.now();
@@ -366,8 +453,8 @@ impl Interpreter {
         if now < self.next_deadline {
             return;
         }
-        let limit = format!("within {:?}", self.op_timeout);
-        self.abandon_where(|_, flight| flight.deadline <= now, &limit);
+        let limits = [self.start_limit, self.op_timeout].map(|limit| format!("within {limit:?}"));
+        self.abandon_where(|_, flight| flight.deadline <= now, [&limits[0], &limits[1]]);
         let in_flight = self.slots.iter().filter_map(|slot| slot.in_flight.as_ref());
         self.next_deadline = in_flight.map(|flight| flight.deadline).min().unwrap_or(u64::MAX);
     }
@@ -382,11 +469,12 @@ impl Interpreter {
             former.iter().all(|name| *name != *node.name)
                 && flight.invoked_at.saturating_add(patience) <= now
         };
-        self.abandon_where(is_stuck, &format!("when {successor} had taken over"));
+        self.abandon_where(is_stuck, [format!("when {successor} had taken over").as_str(); 2]);
     }
 
-    /// Abandons the operations selected by `over` and replaces their workers.
-    fn abandon_where(&mut self, over: impl Fn(&Node, &InFlight) -> bool, limit: &str) {
+    /// Abandons the operations selected by `over` and replaces their workers. `limits` word the
+    /// reason for a client that has not started, and for one that has.
+    fn abandon_where(&mut self, over: impl Fn(&Node, &InFlight) -> bool, limits: [&str; 2]) {
         for thread in 0..self.slots.len() {
             let slot = &mut self.slots[thread];
             if !slot.in_flight.as_ref().is_some_and(|flight| over(&slot.node, flight)) {
@@ -394,6 +482,7 @@ impl Interpreter {
             }
             let fresh = Worker::start(&self.context, thread, slot.node.clone());
             let untouched = std::mem::replace(&mut slot.worker, fresh).abandon();
+            let limit = limits[usize::from(std::mem::take(&mut slot.has_client))];
             let (kind, error) = if untouched {
                 (OpType::Fail, format!("no client: not connected and ready {limit}"))
             } else {
@@ -438,6 +527,8 @@ impl Interpreter {
             self.takeovers.acknowledge(&write);
             self.lanes.activity.acknowledge(write);
         }
+        // The worker discards its client after an indeterminate result.
+        slot.has_client &= kind != OpType::Info;
         self.threads.end(thread, kind);
         self.recorder.append(&mut op);
         self.stats.completed(&op, op.time.saturating_sub(flight.invoked_at));
@@ -494,7 +585,8 @@ impl Interpreter {
         };
         self.recorder.append(&mut op);
         self.update_generator(thread, &op);
-        let deadline = at.time.saturating_add(nanos(self.op_timeout));
+        let limit = if self.slots[thread].has_client { self.op_timeout } else { self.start_limit };
+        let deadline = at.time.saturating_add(nanos(limit));
         self.next_deadline = self.next_deadline.min(deadline);
         let ticket = self.next_ticket;
         self.next_ticket += 1;

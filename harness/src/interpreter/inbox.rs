@@ -11,10 +11,14 @@ use super::Stamp;
 pub(super) enum Message {
     /// A worker's operation ended.
     Completed(Completion),
+    /// A worker has started a client for the request with this ticket.
+    ClientStarted { thread: Thread, ticket: u64 },
     /// A lane wants an event recorded.
     Nemesis(NemesisEvent),
     /// The recovery step finished. The outer error is a panic.
-    Recovered(Result<Result<(), String>, String>),
+    Recovered(Result<Result<Vec<String>, String>, String>),
+    /// The monitor has made its last observations.
+    MonitorEnded,
     /// A lane ended. The outer error is a panic.
     LaneEnded { lane: usize, result: Result<Result<(), FaultError>, String> },
 }

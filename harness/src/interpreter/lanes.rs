@@ -48,6 +48,8 @@ pub(super) struct Lanes {
     pub(super) activity: Activity,
     /// Aborts the monitor when dropped.
     _monitor: JoinSet<()>,
+    /// Present until the monitor has ended.
+    stop_monitor: Option<StopSender>,
 }
 
 impl Lanes {
@@ -65,14 +67,15 @@ impl Lanes {
         let activity = Activity::of_clients();
         let events = events.with_activity(activity.clone());
         let mut _monitor = JoinSet::new();
-        if let Some(monitor) = monitor {
-            let events = events.clone();
+        let stop_monitor = monitor.map(|monitor| {
+            let (events, inbox, (sender, stop)) = (events.clone(), inbox.clone(), Stop::channel());
             let task = async move {
-                let (_never_set, stop) = Stop::channel();
-                drop(monitor.drive(events, stop).await);
+                drop(catch_async_panic(monitor.drive(events, stop)).await);
+                let _ = inbox.send(Message::MonitorEnded);
             };
             _monitor.spawn_on(task, runtime);
-        }
+            sender
+        });
         let start = |(position, lane): (usize, Box<dyn Lane>)| {
             let name = lane.name();
             let (events, stop, inbox) = (events.clone(), stop.clone(), inbox.clone());
@@ -87,12 +90,22 @@ impl Lanes {
             stop: stop_sender,
             activity,
             _monitor,
+            stop_monitor,
         }
     }
 
     /// Asks all lanes to heal and finish.
     pub(super) fn stop(&self) {
         self.stop.set();
+    }
+
+    /// Asks the monitor to make its last observations. Returns whether it is still running.
+    pub(super) fn stop_monitor(&self) -> bool {
+        self.stop_monitor.as_ref().inspect(|stop| stop.set()).is_some()
+    }
+
+    pub(super) fn monitor_ended(&mut self) {
+        self.stop_monitor = None;
     }
 
     /// Whether all have ended.

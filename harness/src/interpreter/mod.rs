@@ -9,6 +9,11 @@
 //! never decrease ([`Recorder::append`]). The thread does not depend on the async runtime, so a
 //! client that blocks cannot stall it.
 //!
+//! # Stalls
+//!
+//! Time in which the thread did not run, or in which every client was being restarted, is recorded
+//! as a [`Stall`](deposed_history::Stall), so that it is not blamed on the store.
+//!
 //! # Termination
 //!
 //! Every phase is bounded by a limit in [`RunSpec`]. A panic in a client, lane or generator ends
@@ -47,8 +52,9 @@ pub use lanes::{LaneEnd, LaneOutcome};
 pub use recorder::{RecordError, Recorder};
 pub use stats::{Counts, Latency, Progress, Totals};
 
-/// A future that resolves when the system serves again, or fails if it does not recover.
-pub type Recovery = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+/// A future that waits until the system is ready again, and returns the names of the nodes that are
+/// not. The final operations do not wait for those once more.
+pub type Recovery = Pin<Box<dyn Future<Output = Result<Vec<String>, String>> + Send>>;
 
 /// The inputs of the interpreter.
 pub struct RunSpec {
@@ -58,7 +64,8 @@ pub struct RunSpec {
     pub recovery: Option<Recovery>,
     /// Operations after everything was healed: final reads.
     pub final_generator: Option<Box<dyn Generator>>,
-    /// A lane that only observes. It runs through all phases and is then aborted.
+    /// A lane that only observes. It is stopped after the final operations, and may then take as
+    /// long as `final_limit` for its last observations.
     pub monitor: Option<Box<dyn Lane>>,
     /// Creates a client for each process.
     pub clients: Arc<dyn ClientFactory>,
@@ -70,6 +77,10 @@ pub struct RunSpec {
     pub rate: Option<f64>,
     /// Time after which an operation counts as indeterminate.
     pub op_timeout: Duration,
+    /// Time limit for starting a client, which does not count towards `op_timeout`.
+    pub start_limit: Duration,
+    /// Time that a client takes to start against a healthy store.
+    pub start_time: Duration,
     /// Duration of the main phase.
     pub time_limit: Duration,
     /// Time limit for the lanes to heal, and again for the system to recover.
@@ -83,6 +94,8 @@ pub struct RunSpec {
 impl RunSpec {
     /// The default for [`RunSpec::op_timeout`].
     pub const OP_TIMEOUT: Duration = Duration::from_secs(5);
+    /// The default for [`RunSpec::start_limit`].
+    pub const START_LIMIT: Duration = Duration::from_secs(30);
     /// The default for [`RunSpec::heal_limit`].
     pub const HEAL_LIMIT: Duration = Duration::from_secs(180);
     /// The default for [`RunSpec::final_limit`].

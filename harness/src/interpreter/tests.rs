@@ -49,6 +49,7 @@ enum Connect {
     Works,
     Refused,
     Hangs,
+    Slow,
     Panics,
 }
 
@@ -71,6 +72,10 @@ impl ClientFactory for Factory {
             Connect::Works => Ok(Box::new(Scripted)),
             Connect::Refused => Err(ClientError::Indefinite("refused".into())),
             Connect::Hangs => std::future::pending().await,
+            Connect::Slow => {
+                tokio::time::sleep(Duration::from_millis(1200)).await;
+                Ok(Box::new(Scripted))
+            }
             Connect::Panics => panic!("no route"),
         }
     }
@@ -143,6 +148,8 @@ fn spec(generator: Box<dyn Generator>, clients: Arc<dyn ClientFactory>) -> RunSp
         concurrency: 1,
         rate: None,
         op_timeout: Duration::from_millis(300),
+        start_limit: Duration::from_millis(400),
+        start_time: Duration::ZERO,
         time_limit: Duration::from_secs(10),
         heal_limit: Duration::from_secs(2),
         final_limit: Duration::from_secs(2),
@@ -274,7 +281,7 @@ async fn an_operation_past_its_deadline_is_indeterminate_and_its_process_is_not_
 async fn without_a_connection_an_operation_has_definitely_not_happened() {
     for (connect, error) in [
         (Connect::Refused, "no client: refused"),
-        (Connect::Hangs, "no client: not connected and ready within 300ms"),
+        (Connect::Hangs, "no client: not connected and ready within 400ms"),
         (Connect::Panics, "no client: panicked: no route"),
     ] {
         let run = plain(spec(ops(&["ok", "ok"]), Factory::new(connect))).await;
@@ -343,6 +350,46 @@ async fn final_operations_that_never_succeed_are_cut_short() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn final_operations_leave_out_nodes_that_are_down() {
+    let spec = RunSpec {
+        concurrency: 6,
+        recovery: Some(Box::pin(async { Ok(vec!["n2".into()]) })),
+        final_generator: Some(endless("nap").limit(20).boxed()),
+        ..spec(ops(&["ok"]), Factory::new(Connect::Works))
+    };
+    let run = plain(spec).await;
+    let finals = lines(run.dir.path()).into_iter().filter(|line| line.f == "nap");
+    let nodes: std::collections::BTreeSet<_> = finals.map(|line| line.node).collect();
+    assert_eq!(Vec::from_iter(nodes), ["n1", "n3"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_client_may_start_slowly_and_that_time_is_marked() {
+    let spec = RunSpec {
+        start_limit: RunSpec::START_LIMIT,
+        start_time: Duration::from_millis(1200),
+        ..spec(ops(&["lose", "ok"]), Factory::new(Connect::Slow))
+    };
+    let run = plain(spec).await;
+    let history = fs::read_to_string(run.dir.path().join(HISTORY)).unwrap();
+    assert_eq!(history.matches("client-start").count(), 2, "{history}");
+    assert_eq!(completions(run.dir.path()).last().unwrap().1, "ok");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_controller_is_marked_and_times_no_operation_out() {
+    // The generator runs on the interpreter's thread.
+    let stalling = once(op("nap")).inspect(|event| {
+        if event.kind == OpType::Invoke {
+            std::thread::sleep(Duration::from_millis(1100));
+        }
+    });
+    let run = plain(spec(stalling.boxed(), Factory::new(Connect::Works))).await;
+    let events: Vec<_> = lines(run.dir.path()).into_iter().map(|l| l.f + " " + &l.kind).collect();
+    assert_eq!(events, ["nap invoke", "stall info", "nap ok"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn final_operations_wait_until_the_system_has_recovered() {
     let with = |recovery: Recovery| RunSpec {
         heal_limit: Duration::from_millis(300),
@@ -352,7 +399,7 @@ async fn final_operations_wait_until_the_system_has_recovered() {
     };
     let run = plain(with(Box::pin(async {
         tokio::time::sleep(Duration::from_millis(200)).await;
-        Ok(())
+        Ok(Vec::new())
     })))
     .await;
     assert_eq!(run.outcome.recovered, Recovered::Yes);

@@ -153,7 +153,7 @@ impl WorkerTask {
 
     /// Performs a request. Returns `None` if it timed out while connecting.
     async fn perform(&mut self, request: &Request) -> Option<Reply> {
-        if let Err(reason) = self.connect(request.process).await {
+        if let Err(reason) = self.connect(request).await {
             return Some(Reply::NoClient(reason));
         }
         let client = self.client.as_mut().expect("it is connected");
@@ -164,15 +164,19 @@ impl WorkerTask {
         Some(result.map_or_else(Reply::Panicked, Reply::Done))
     }
 
-    async fn connect(&mut self, process: u32) -> Result<(), ClientError> {
+    async fn connect(&mut self, request: &Request) -> Result<(), ClientError> {
         if self.client.is_none() {
             if let Some(failed_at) = self.failed_at {
                 sleep_until(failed_at + CONNECT_SPACING).await;
             }
             self.failed_at = Some(Instant::now());
-            let client = catch_async_panic(self.clients.connect(&self.node, process)).await;
+            let client = catch_async_panic(self.clients.connect(&self.node, request.process)).await;
             self.client = Some(client.map_err(ClientError::Definite)??);
             self.failed_at = None;
+            // If the run is over, sending the completion notices it.
+            let _ = self
+                .inbox
+                .send(Message::ClientStarted { thread: self.thread, ticket: request.ticket });
         }
         Ok(())
     }

@@ -209,6 +209,10 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
     if plan.load.concurrency == 0 {
         plan.load.concurrency = CLIENTS_PER_NODE * nodes;
     }
+    // A store that is ready may still need a few elections before it serves.
+    let elections = system.info().failover_time.unwrap_or_default() * 3;
+    let recovery_time = elections.max(plan.limits.recovery_time());
+    plan.limits.recovery_time.get_or_insert(recovery_time);
     if plan.load.rate.is_some_and(|rate| !(rate.is_finite() && rate > 0.0)) {
         errors.push("--rate: expected a positive number, or max".into());
     }

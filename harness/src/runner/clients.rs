@@ -8,18 +8,21 @@ use std::time::Duration;
 use deposed_core::{Client, ClientError, ClientFactory, Node};
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::interpreter::RunSpec;
 use crate::panic::catch_async_panic;
 
 /// Time limit for starting one client, over all attempts.
-const START_LIMIT: Duration = Duration::from_secs(30);
+const START_LIMIT: Duration = RunSpec::START_LIMIT;
 const ATTEMPTS: u32 = 3;
 
 /// A factory that hands out the clients it has already started before it creates new ones.
 pub(super) struct StartedClients {
     factory: Arc<dyn ClientFactory>,
     by_process: Mutex<BTreeMap<u32, Box<dyn Client>>>,
+    /// The longest time that a client took to start.
+    pub(super) start_time: Duration,
 }
 
 impl StartedClients {
@@ -30,14 +33,16 @@ impl StartedClients {
         nodes: &[Node],
         threads: usize,
     ) -> Result<Self, String> {
-        let mut by_process = BTreeMap::new();
+        let (mut by_process, mut start_time) = (BTreeMap::new(), Duration::ZERO);
         let assigned: Vec<(u32, &Node)> = (0..).zip(nodes.iter().cycle().take(threads)).collect();
         // One client per node at a time, so that start-up neither overloads the controller nor
         // repeats the same error for every thread.
         for round in assigned.chunks(nodes.len()) {
+            let began = Instant::now();
             let started =
                 join_all(round.iter().map(|&(process, node)| start_one(&*factory, node, process)))
                     .await;
+            start_time = start_time.max(began.elapsed());
             let mut failed: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
             for (&(process, node), client) in round.iter().zip(started) {
                 match client {
@@ -55,7 +60,7 @@ impl StartedClients {
                 return Err(errors.collect::<Vec<_>>().join("\n"));
             }
         }
-        Ok(Self { factory, by_process: Mutex::new(by_process) })
+        Ok(Self { factory, by_process: Mutex::new(by_process), start_time })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use deposed_analysis::Ending;
 use deposed_checkers::Verdict;
@@ -198,6 +199,8 @@ struct Runner<'a, 'nodes> {
 struct Prepared {
     lanes: Vec<Box<dyn Lane>>,
     clients: Arc<dyn ClientFactory>,
+    /// The time that a client takes to start, once that has been measured.
+    start_time: Duration,
 }
 
 impl Runner<'_, '_> {
@@ -324,7 +327,7 @@ impl Runner<'_, '_> {
             Arc::new(self.deployment.clone())
         };
         done("");
-        Ok(Prepared { lanes, clients })
+        Ok(Prepared { lanes, clients, start_time: Duration::ZERO })
     }
 
     /// Starts the system, and verifies that clients work before any fault is injected.
@@ -342,7 +345,8 @@ impl Runner<'_, '_> {
         self.dir.write_json("plan.json", &plan)?;
         let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
         let clients = StartedClients::start(factory, &nodes, plan.load.concurrency).await;
-        prepared.clients = Arc::new(clients.map_err(|reason| Ending::Client { reason })?);
+        let clients = clients.map_err(|reason| Ending::Client { reason })?;
+        (prepared.start_time, prepared.clients) = (clients.start_time, Arc::new(clients));
         // Only a broken query fails here. A store may elect its first leader when clients arrive.
         if let Some(primaries) = self.deployment.system.primaries() {
             primaries.primaries(&self.deployment.cluster).await.map_err(infrastructure)?;
@@ -363,12 +367,16 @@ impl Runner<'_, '_> {
     }
 
     /// Runs clients and faults, waits for recovery and performs the final reads.
-    async fn run_workload(&mut self, Prepared { lanes, clients }: Prepared) -> Result<(), Ending> {
+    async fn run_workload(
+        &mut self,
+        Prepared { lanes, clients, start_time }: Prepared,
+    ) -> Result<(), Ending> {
         let Test { plan, workload, .. } = self.test;
         let (nodes, concurrency) = (self.deployment.client_nodes(), plan.load.concurrency);
         let generators = workload.generators(&WorkloadOptions {
             concurrency,
             nodes: nodes.len(),
+            limits: plan.limits,
             values: plan.workload.options.clone(),
             first_key: plan.workload.first_key,
         });
@@ -376,23 +384,29 @@ impl Runner<'_, '_> {
         let recovery = async move {
             // Errors recur in the heal phase, which reports them.
             heal_all(&deployment.cluster).await;
-            sender.send(deployment.await_recovery().await).map_err(|_| "the run has ended".into())
+            let unready = deployment.await_recovery().await;
+            let down =
+                unready.iter().filter(|(_, error)| matches!(error, SystemError::NotReady { .. }));
+            let down = down.map(|(node, _)| node.clone()).collect();
+            sender.send(unready).map(|()| down).map_err(|_| "the run has ended".into())
         };
         let controls = self.deployment.cluster.remotes().iter().filter_map(|r| r.machine_control());
         let boot_time = controls.map(|control| control.boot_timeout()).max().unwrap_or_default();
         let spec = RunSpec {
             generator: generators.main,
             recovery: Some(Box::pin(recovery)),
-            final_generator: generators.final_reads,
-            monitor: Some(Box::new(Monitor(self.deployment.clone()))),
+            final_generator: Some(generators.final_phase),
+            monitor: Some(Box::new(Monitor(self.deployment.clone(), plan.limits))),
             clients,
             nodes,
             concurrency,
             rate: plan.load.rate,
             op_timeout: plan.limits.op_timeout,
+            start_limit: RunSpec::START_LIMIT,
+            start_time,
             time_limit: plan.limits.time,
             heal_limit: RunSpec::HEAL_LIMIT + boot_time,
-            final_limit: RunSpec::FINAL_LIMIT,
+            final_limit: RunSpec::FINAL_LIMIT + 4 * plan.limits.recovery_time(),
             seed: plan.seed,
         };
         let lanes = lanes.into_iter().map(|lane| self.logs.watch(lane)).collect();

@@ -11,6 +11,7 @@ mod lifecycle;
 mod logs;
 mod monitor;
 mod node_lock;
+mod replicas;
 mod testbed;
 
 pub use conformance::{ConformanceCheck, check_conformance};

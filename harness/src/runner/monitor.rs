@@ -1,18 +1,22 @@
 //! Polls leadership and service liveness throughout a run, and records every change.
 
+use std::future::pending;
 use std::time::{Duration, Instant};
 
+use deposed_core::plan::Limits;
 use deposed_core::{EventSender, FaultError, Lane, Remote, Stop};
 use deposed_history::{Op, ServiceChange};
+use futures_util::future::join3;
 use tokio::time::sleep;
 
 use super::deployment::{Deployment, on_each};
 use super::leaders::record_primaries;
+use super::replicas;
 
 const LIVENESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A lane that injects nothing and only observes.
-pub(super) struct Monitor(pub(super) Deployment);
+pub(super) struct Monitor(pub(super) Deployment, pub(super) Limits);
 
 #[async_trait::async_trait]
 impl Lane for Monitor {
@@ -20,11 +24,11 @@ impl Lane for Monitor {
         "monitor".into()
     }
 
-    async fn drive(self: Box<Self>, events: EventSender, mut stop: Stop) -> Result<(), FaultError> {
+    async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<(), FaultError> {
         let liveness = on_each(&self.0.cluster, |remote| self.poll_services(remote, &events));
         tokio::select! {
-            _ = futures_util::future::join(record_primaries(&self.0, &events), liveness) => {}
-            () = stop.wait() => {}
+            _ = join3(record_primaries(&self.0, &events), liveness, pending::<()>()) => {}
+            () = replicas::sample(&self.0, self.1.convergence_time(), &events, stop) => {}
         }
         Ok(())
     }

@@ -63,6 +63,8 @@ async fn record(dir: &Path, seen: &Path, lanes: Vec<Box<dyn Lane>>) -> Outcome {
         concurrency: 20,
         rate: None,
         op_timeout: RunSpec::OP_TIMEOUT,
+        start_limit: RunSpec::START_LIMIT,
+        start_time: Duration::ZERO,
         time_limit: Duration::from_secs(20),
         heal_limit: RunSpec::HEAL_LIMIT,
         final_limit: RunSpec::FINAL_LIMIT,

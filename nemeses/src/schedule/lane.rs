@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use deposed_agent::{Spec, UndoScript};
 use deposed_core::{
     Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, Injection, Lane,
-    Nemesis, Primary, Stop, TargetBias,
+    Nemesis, Primary, StateDetail, Stop, TargetBias, sample_states,
 };
 use deposed_history::{FaultAction, FaultEvent};
 use futures_util::future::join_all;
@@ -366,6 +366,7 @@ impl Driver<'_> {
             set_field(&mut parameters, "deviation", deviation.as_str());
         }
         let event = self.event(id, &choice.nodes, parameters);
+        self.sample_positions(&choice.nodes).await;
         self.record(&event, FaultAction::Inject, None).await;
 
         let applied = match self.history_closed {
@@ -503,10 +504,23 @@ impl Driver<'_> {
             self.restart_services(&choice.nodes, &mut evidence).await;
         }
         self.record(event, FaultAction::Heal, Some(evidence)).await;
+        self.sample_positions(&choice.nodes).await;
         healed.then_some(()).ok_or_else(|| FaultError::NotHealed {
             fault: name.to_owned(),
             nodes: choice.nodes.join(" "),
         })
+    }
+
+    /// Records the positions of nodes that this fault is about to stop, or has just restarted.
+    async fn sample_positions(&self, nodes: &[String]) {
+        let cx = &self.run.cx;
+        if let Some(probe) = cx.system.state_probe().filter(|_| self.fault.kind.restarts_services) {
+            let remotes: Vec<_> =
+                nodes.iter().filter_map(|node| Some(&**cx.remote(node).ok()?)).collect();
+            let sampling = sample_states(probe, remotes, StateDetail::Position, &self.events);
+            // A node that does not answer at once must not hold up the schedule.
+            let _ = tokio::time::timeout(Duration::from_millis(500), sampling).await;
+        }
     }
 
     /// Makes one attempt to remove the fault. On success, discards the journaled undo scripts.

@@ -17,6 +17,7 @@ use deposed_history::Op;
 use tokio::time::timeout;
 
 use super::schema::SystemOption;
+use super::state::StateCommands;
 use super::store_build;
 use crate::client::{ClientSpec, OnNodes};
 
@@ -56,6 +57,7 @@ pub(super) struct NodeConfig {
     pub(super) init: Option<String>,
     pub(super) version: Option<String>,
     pub(super) primaries: Option<PrimaryQuery>,
+    pub(super) state: Option<StateCommands>,
     /// The path and contents of the script behind the custom faults.
     pub(super) fault_commands: Option<(String, String)>,
     pub(super) serves_clients: bool,
@@ -104,7 +106,7 @@ impl DescribedSystem {
         &self.guarantees
     }
 
-    fn config(&self, node: &Node) -> Result<&NodeConfig, SystemError> {
+    pub(super) fn config(&self, node: &Node) -> Result<&NodeConfig, SystemError> {
         self.nodes.iter().find(|config| config.client.node.name == node.name).ok_or_else(|| {
             SystemError::Unsupported(format!("{} was not loaded for {}", self.name(), node.name))
         })
@@ -266,6 +268,10 @@ impl System for DescribedSystem {
 
     fn primaries(&self) -> Option<&dyn Primaries> {
         self.nodes.iter().any(|config| config.primaries.is_some()).then_some(self)
+    }
+
+    fn state_probe(&self) -> Option<&dyn deposed_core::StateProbe> {
+        self.nodes.iter().any(|config| config.state.is_some()).then_some(self)
     }
 
     fn custom_faults(&self) -> &[CustomFault] {

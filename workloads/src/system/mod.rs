@@ -7,6 +7,7 @@ mod described;
 mod load;
 mod schema;
 mod source;
+mod state;
 mod store_build;
 
 pub use described::{DescribedSystem, SystemSummary};

@@ -45,6 +45,7 @@ pub(super) struct SystemFile {
     #[serde(default)]
     pub(super) logs: LogsSection,
     pub(super) primaries: Option<Spanned<PrimariesSection>>,
+    pub(super) state: Option<StateSection>,
     pub(super) client: Spanned<ClientSection>,
     #[serde(default)]
     pub(super) faults: IndexMap<String, Spanned<FaultSection>>,
@@ -160,6 +161,16 @@ pub(super) struct LogsSection {
 pub(super) struct PrimariesSection {
     pub(super) run: Option<Template>,
     pub(super) client: bool,
+    pub(super) role: Option<Spanned<String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StateSection {
+    pub(super) position: Template,
+    pub(super) digest: Option<Template>,
+    #[serde(default)]
+    pub(super) linearizable: bool,
     pub(super) role: Option<Spanned<String>>,
 }
 

@@ -13,7 +13,7 @@ use rand::RngExt;
 use serde_json::json;
 
 use super::definition::{Definition, option, read_percent};
-use super::final_reads::{track_key, with_final_reads};
+use super::final_phase::{ReadBack, single, track_key, with_final_phase};
 
 const ACCOUNTS: WorkloadOption = option("accounts", 8, 2, "Number of accounts");
 const READS: WorkloadOption = read_percent(50);
@@ -72,14 +72,18 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let read = move || {
         Invocation::new("bank-read", json!({ "accounts": accounts }).into()).recorded_as("read")
     };
+    let transfer = |from: usize, to: usize, amount: i32| {
+        let transfer = json!({ "from": from, "to": to, "amount": amount });
+        Invocation::new("bank-transfer", transfer.into()).recorded_as("transfer")
+    };
     let main = from_fn(move |_, rng| {
         if rng.random_range(0..100) < reads {
             return Some(read());
         }
         let from = rng.random_range(..accounts);
         let to = (from + rng.random_range(1..accounts)) % accounts;
-        let transfer = json!({ "from": from, "to": to, "amount": rng.random_range(1..=100) });
-        Some(Invocation::new("bank-transfer", transfer.into()).recorded_as("transfer"))
+        Some(transfer(from, to, rng.random_range(1..=100)))
     });
-    with_final_reads(main, track_key, move |_| read())
+    let read_back = ReadBack::new(track_key, move |_| read());
+    with_final_phase(options, main, single(move || transfer(0, 1, 1)), Some(read_back))
 }

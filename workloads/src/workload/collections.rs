@@ -6,8 +6,8 @@ use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
 
-use super::definition::{Definition, read_percent};
-use super::final_reads::{Expected, with_final_reads};
+use super::definition::{Definition, Sequence, read_percent};
+use super::final_phase::{Expected, ReadBack, single, with_final_phase};
 
 const SET_READS: WorkloadOption = read_percent(10);
 const COUNTER_READS: WorkloadOption = read_percent(50);
@@ -48,41 +48,43 @@ pub(super) const COUNTER: Definition = Definition {
 };
 
 fn set(options: &WorkloadOptions) -> Generators {
-    let (reads, mut size) = (options.get(SET_READS), 0_usize);
+    let (reads, mut size, elements) = (options.get(SET_READS), 0_usize, Sequence::default());
     let read = || Invocation::new("set-read", Value::Nil).recorded_as("read");
+    let add = move || Invocation::new("set-add", (elements.next() + 1).into()).recorded_as("add");
+    let script = single(add.clone());
     let main = from_fn(move |_, rng| {
         if rng.random_range(..100 * size.max(SMALL_SET)) < reads * SMALL_SET {
             return Some(read());
         }
         size += 1;
-        Some(Invocation::new("set-add", (size as i64).into()).recorded_as("add"))
+        Some(add())
     });
-    with_final_reads(main, track_elements, move |_| read())
+    with_final_phase(options, main, script, Some(ReadBack::new(track_elements, move |_| read())))
 }
 
 fn queue(options: &WorkloadOptions) -> Generators {
-    let (dequeues, mut count) = (options.get(DEQUEUES), 0_i64);
+    let (dequeues, elements) = (options.get(DEQUEUES), Sequence::default());
     let dequeue = || Invocation::new("dequeue", Value::Nil);
+    let enqueue = move || Invocation::new("enqueue", (elements.next() + 1).into());
+    let script = single(enqueue.clone());
     let main = from_fn(move |_, rng| {
-        if rng.random_range(0..100) < dequeues {
-            return Some(dequeue());
-        }
-        count += 1;
-        Some(Invocation::new("enqueue", count.into()))
+        Some(if rng.random_range(0..100) < dequeues { dequeue() } else { enqueue() })
     });
-    with_final_reads(main, track_elements, move |_| dequeue())
+    with_final_phase(options, main, script, Some(ReadBack::new(track_elements, move |_| dequeue())))
 }
 
 fn counter(options: &WorkloadOptions) -> Generators {
     let reads = options.get(COUNTER_READS);
     let read = || Invocation::new("counter-read", Value::Nil).recorded_as("read");
+    let add = |amount: i64| Invocation::new("counter-add", amount.into()).recorded_as("add");
     let main = from_fn(move |_, rng| {
-        if rng.random_range(0..100) < reads {
-            return Some(read());
-        }
-        Some(Invocation::new("counter-add", rng.random_range(1..=5_i64).into()).recorded_as("add"))
+        Some(if rng.random_range(0..100) < reads { read() } else { add(rng.random_range(1..=5)) })
     });
-    with_final_reads(main, track_sum, move |_| read())
+    let read_back = ReadBack {
+        is_complete: |count, sum| sum.iter().all(|sum| sum.as_int() <= count.as_int()),
+        ..ReadBack::new(track_sum, move |_| read())
+    };
+    with_final_phase(options, main, single(move || add(1)), Some(read_back))
 }
 
 /// Expects the sum of the acknowledged increments, as the only element.

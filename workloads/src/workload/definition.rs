@@ -1,5 +1,8 @@
 //! The declarative form in which bundled workloads are written, and helpers for their generators.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
 use deposed_checkers::{Checker, Guarantees};
 use deposed_core::{Generators, Invocation, OpSet, Workload, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, Value};
@@ -98,6 +101,25 @@ pub(super) fn numbered_keys(
     first: u64,
 ) -> impl Iterator<Item = Value> + Send {
     (first..).map(move |number| format!("{prefix}{number}").into())
+}
+
+/// The numbers 0, 1, 2, ..., shared by the phases of a workload so that each is used once.
+#[derive(Clone, Default)]
+pub(super) struct Sequence(Arc<AtomicI64>);
+
+impl Sequence {
+    pub(super) fn starting_at(first: i64) -> Self {
+        Self(Arc::new(first.into()))
+    }
+
+    pub(super) fn next(&self) -> i64 {
+        self.0.fetch_add(1, Ordering::Relaxed)
+    }
+}
+
+/// Returns the key for the next step of a script: that of its earlier steps, or else a fresh one.
+pub(super) fn script_key(done: &[Op], fresh: &mut impl Iterator<Item = Value>) -> Option<Value> {
+    done.first().map(|first| key_and_payload(first).0.clone()).or_else(|| fresh.next())
 }
 
 pub(super) fn read(key: &Value) -> Invocation {

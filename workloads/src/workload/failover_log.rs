@@ -4,9 +4,6 @@
 //! short logs and looks for stale reads; most of its clients only read, so that appends blocked on a
 //! deposed primary do not stop the reads.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use deposed_checkers::Fencing;
 use deposed_core::generator::{from_fn, independent, reserve};
 use deposed_core::{Generator, Generators, Invocation, WorkloadOption, WorkloadOptions};
@@ -16,9 +13,9 @@ use serde_json::json;
 
 use super::definition::Property::{Keyed, NumbersKeys, TestsFailover};
 use super::definition::{
-    Definition, key_and_payload, numbered_keys, ops_per_key, read, read_percent,
+    Definition, Sequence, key_and_payload, numbered_keys, ops_per_key, read, read_percent,
 };
-use super::final_reads::{Expected, with_final_reads};
+use super::final_phase::{Expected, ReadBack, with_final_phase};
 
 const LONG: WorkloadOption = ops_per_key(500);
 const SHORT: WorkloadOption = ops_per_key(60);
@@ -48,22 +45,35 @@ fn generators(
     ops_per_log: usize,
     reads: usize,
 ) -> Generators {
-    let count = Arc::new(AtomicU64::new(0));
-    let logs = numbered_keys("log-", options.first_key);
+    let ids = Sequence::default();
+    let entry = move || {
+        let n = ids.next();
+        Value::from(json!({ "id": format!("a{n}"), "value": n }))
+    };
+    let (final_entry, mut logs) = (entry.clone(), numbered_keys("log-final-", options.first_key));
+    let script = move |done: &[Op]| match done {
+        [] => Some(Invocation::new("append", Value::pair(logs.next()?, final_entry()))),
+        _ => None,
+    };
     // All threads share one log, so that the clients of all nodes meet on it.
-    let main = independent(options.concurrency.max(1), logs, move |_| {
-        let count = count.clone();
-        let appends = from_fn(move |_, rng| {
-            if rng.random_range(0..100) < reads {
-                return Some(Invocation::new("read", Value::Nil));
-            }
-            let n = count.fetch_add(1, Ordering::Relaxed);
-            Some(Invocation::new("append", json!({ "id": format!("a{n}"), "value": n }).into()))
-        });
-        let reads = from_fn(|_, _| Some(Invocation::new("read", Value::Nil)));
-        reserve(vec![(writers, appends.boxed())], reads.boxed()).limit(ops_per_log).boxed()
-    });
-    with_final_reads(main, track_appends, read)
+    let main = independent(
+        options.concurrency.max(1),
+        numbered_keys("log-", options.first_key),
+        move |_| {
+            let entry = entry.clone();
+            let appends = from_fn(move |_, rng| {
+                if rng.random_range(0..100) < reads {
+                    return Some(Invocation::new("read", Value::Nil));
+                }
+                Some(Invocation::new("append", entry()))
+            });
+            let reads = from_fn(|_, _| Some(Invocation::new("read", Value::Nil)));
+            reserve(vec![(writers, appends.boxed())], reads.boxed())
+                .limit_unrefused(ops_per_log)
+                .boxed()
+        },
+    );
+    with_final_phase(options, main, script, Some(ReadBack::new(track_appends, read)))
 }
 
 /// Expects every append that did not fail or time out. The id is taken from the invocation, because

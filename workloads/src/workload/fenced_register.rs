@@ -5,13 +5,13 @@
 
 use deposed_checkers::Fencing;
 use deposed_core::generator::from_fn;
-use deposed_core::{Generator, Generators, Invocation, WorkloadOption};
+use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
 use rand::RngExt;
 use serde_json::json;
 
 use super::definition::Property::{Keyed, NeedsAuditLog, TestsFailover};
-use super::definition::{Definition, read, read_percent};
-use super::final_reads::{track_key, with_final_reads};
+use super::definition::{Definition, Sequence, read, read_percent};
+use super::final_phase::{ReadBack, single, track_key, with_final_phase};
 
 const READS: WorkloadOption = read_percent(20);
 
@@ -21,7 +21,7 @@ pub(super) const FENCED_REGISTER: Definition = Definition {
     options: &[READS],
     requires: &["fenced-write", "read"],
     properties: &[Keyed, NeedsAuditLog, TestsFailover],
-    generators: |o| with_final_reads(operations("volume", o.get(READS)), track_key, read),
+    generators: |o| generators(o, "volume", o.get(READS)),
     checkers: |guarantees| vec![Box::new(Fencing::new(guarantees))],
 };
 
@@ -31,7 +31,7 @@ pub(super) const EXTERNAL_CALLS: Definition = Definition {
     options: &[],
     requires: &["fenced-write"],
     properties: &[Keyed, NeedsAuditLog, TestsFailover],
-    generators: |_| Generators { main: operations("external", 0).boxed(), final_reads: None },
+    generators: |o| generators(o, "external", 0),
     checkers: |guarantees| {
         // No system can make a service that ignores tokens reject stale ones.
         let mut guarantees = guarantees.clone();
@@ -40,14 +40,22 @@ pub(super) const EXTERNAL_CALLS: Definition = Definition {
     },
 };
 
-fn operations(resource: &'static str, read_percent: usize) -> impl Generator {
-    let mut count = 0_i64;
-    from_fn(move |_, rng| {
-        if rng.random_range(0..100) < read_percent {
-            return Some(read(&resource.into()));
-        }
-        count += 1;
-        let write = json!([resource, { "token": null, "id": format!("w{count}"), "value": count }]);
-        Some(Invocation::new("fenced-write", write.into()))
-    })
+/// A `read_percent` of 0 means that the resource cannot be read.
+fn generators(
+    options: &WorkloadOptions,
+    resource: &'static str,
+    read_percent: usize,
+) -> Generators {
+    let ids = Sequence::default();
+    let write = move || {
+        let n = ids.next() + 1;
+        let write = json!([resource, { "token": null, "id": format!("w{n}"), "value": n }]);
+        Invocation::new("fenced-write", write.into())
+    };
+    let script = single(write.clone());
+    let main = from_fn(move |_, rng| {
+        Some(if rng.random_range(0..100) < read_percent { read(&resource.into()) } else { write() })
+    });
+    let read_back = (read_percent > 0).then(|| ReadBack::new(track_key, read));
+    with_final_phase(options, main, script, read_back)
 }

@@ -4,13 +4,14 @@
 //! until it is gone.
 
 use deposed_checkers::LeaseExpiry;
-use deposed_core::{Generator, Generators, Invocation, WorkloadOption};
+use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
 use super::definition::Property::{Keyed, NumbersKeys};
-use super::definition::{Definition, MS, int_field, key_and_payload, option, read};
+use super::definition::{Definition, MS, int_field, key_and_payload, numbered_keys, option, read};
+use super::final_phase::with_final_phase;
 use super::per_thread::{PerThread, Script};
 
 const LEASE_MS: WorkloadOption = option("lease-ms", 3000, 1, "Requested length of a lease");
@@ -28,12 +29,29 @@ pub(super) const LEASE_EXPIRY: Definition = Definition {
     options: &[LEASE_MS],
     requires: &["put-leased", "read"],
     properties: &[Keyed, NumbersKeys],
-    generators: |options| {
-        let script = Leases { lease_ms: options.get(LEASE_MS) as u32, last_key: options.first_key };
-        Generators { main: PerThread::new(script).boxed(), final_reads: None }
-    },
+    generators,
     checkers: |_| vec![Box::new(LeaseExpiry { late_max_ns: MAX_LATE_NS })],
 };
+
+fn generators(options: &WorkloadOptions) -> Generators {
+    let (lease_ms, mut keys) =
+        (options.get(LEASE_MS) as u32, numbered_keys("leased-final-", options.first_key));
+    let script = move |done: &[Op]| match done {
+        [] => Some(put(keys.next()?, lease_ms)),
+        [put] => Some(read(key_and_payload(put).0)),
+        _ => None,
+    };
+    with_final_phase(
+        options,
+        PerThread::new(Leases { lease_ms, last_key: options.first_key }),
+        script,
+        None,
+    )
+}
+
+fn put(key: Value, lease_ms: u32) -> Invocation {
+    Invocation::new("put-leased", Value::pair(key, json!({ "lease_ms": lease_ms })))
+}
 
 struct Leases {
     lease_ms: u32,
@@ -49,8 +67,7 @@ impl Script for Leases {
             return read(key);
         }
         self.last_key += 1;
-        let put = json!([format!("leased-{}", self.last_key), { "lease_ms": self.lease_ms }]);
-        Invocation::new("put-leased", put.into())
+        put(format!("leased-{}", self.last_key).into(), self.lease_ms)
     }
 
     fn complete(&mut self, state: &mut Self::State, time: u64, event: &Op) -> u64 {

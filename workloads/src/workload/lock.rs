@@ -3,9 +3,6 @@
 //! A resource has the same key as its lock. Some holders are suspended, heartbeats included, until
 //! their lease has expired, and then carry on writing like a process after a long GC pause.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use deposed_checkers::Fencing;
 use deposed_core::generator::independent;
 use deposed_core::{Generator, Generators, Invocation, WorkloadOption, WorkloadOptions};
@@ -15,7 +12,10 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
 use super::definition::Property::{Keyed, NumbersKeys};
-use super::definition::{Definition, MS, int_field, numbered_keys, ops_per_key, option};
+use super::definition::{
+    Definition, MS, Sequence, int_field, numbered_keys, ops_per_key, option, script_key,
+};
+use super::final_phase::with_final_phase;
 use super::per_thread::{PerThread, Script};
 
 const CLIENTS: WorkloadOption = option("clients-per-key", 5, 2, "Clients that contend for a lock");
@@ -42,19 +42,38 @@ pub(super) const LOCK: Definition = Definition {
 };
 
 fn generators(options: &WorkloadOptions) -> Generators {
-    let script = Contenders { options: options.clone(), write_count: Arc::default() };
+    let ids = Sequence::default();
+    let contenders = Contenders { options: options.clone(), ids: ids.clone() };
+    let ops_per_key = options.get(OPS_PER_KEY);
     let main =
         independent(options.get(CLIENTS), numbered_keys("lock-", options.first_key), move |_| {
-            PerThread::new(script.clone()).limit(script.options.get(OPS_PER_KEY)).boxed()
+            PerThread::new(contenders.clone()).limit_unrefused(ops_per_key).boxed()
         });
-    Generators { main: main.boxed(), final_reads: None }
+    // The locks of the main phase may still be held.
+    let mut locks = numbered_keys("lock-final-", options.first_key);
+    let script = move |done: &[Op]| {
+        let token = || int_field(&done[0], "token");
+        let (name, argument) = match done.len() {
+            0 => ("acquire", json!(null)),
+            1 => ("renew", json!({ "token": token()? })),
+            2 => ("fenced-write", guarded_write(token()?, ids.next())),
+            3 => ("release", json!({ "token": token()? })),
+            _ => return None,
+        };
+        Some(Invocation::new(name, Value::pair(script_key(done, &mut locks)?, argument)))
+    };
+    with_final_phase(options, main, script, None)
+}
+
+fn guarded_write(token: i64, n: i64) -> serde_json::Value {
+    json!({ "token": token, "id": format!("g{n}"), "value": n })
 }
 
 /// The operations on one lock. [`independent`] adds the key to their values.
 #[derive(Clone)]
 struct Contenders {
     options: WorkloadOptions,
-    write_count: Arc<AtomicU64>,
+    ids: Sequence,
 }
 
 #[derive(Default)]
@@ -87,8 +106,7 @@ impl Script for Contenders {
             return Invocation::new("renew", json!({ "token": token }).into());
         }
         client.writes_left -= 1;
-        let n = self.write_count.fetch_add(1, Ordering::Relaxed);
-        let mut write = json!({ "token": token, "id": format!("g{n}"), "value": n });
+        let mut write = guarded_write(token, self.ids.next());
         if time < client.valid_until {
             write["believed_valid"] = true.into();
         }

@@ -5,7 +5,7 @@ mod collections;
 mod definition;
 mod failover_log;
 mod fenced_register;
-mod final_reads;
+mod final_phase;
 mod lease_expiry;
 mod lock;
 mod per_thread;

@@ -18,8 +18,10 @@ use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha8Rng;
 
 use super::definition::Property::{Keyed, NumbersKeys, RetiresKeys};
-use super::definition::{Definition, key_and_payload, numbered_keys, ops_per_key, option, read};
-use super::final_reads::{track_key, with_final_reads};
+use super::definition::{
+    Definition, key_and_payload, numbered_keys, ops_per_key, option, read, script_key,
+};
+use super::final_phase::{ReadBack, track_key, with_final_phase};
 
 const WRITERS: WorkloadOption =
     option("clients-per-key", 5, 1, "Maximum number of writers that share a key");
@@ -57,7 +59,9 @@ fn generators(options: &WorkloadOptions) -> Generators {
         let active = active.clone();
         move |key| {
             let (key, active) = (key.clone(), active.clone());
-            Writers { key, active, values, written: 0, seen: None }.limit(ops_per_key).boxed()
+            Writers { key, active, values, written: 0, seen: None }
+                .limit_unrefused(ops_per_key)
+                .boxed()
         }
     });
     let first_key = Value::from(format!("k{}", options.first_key));
@@ -65,7 +69,17 @@ fn generators(options: &WorkloadOptions) -> Generators {
         let active = active.lock().expect("not poisoned");
         Some(read(active.values().choose(rng).unwrap_or(&first_key)))
     });
-    with_final_reads(reserve(vec![(writers, writes.boxed())], reads.boxed()), track_key, read)
+    let mut keys = numbered_keys("k-final-", options.first_key);
+    let script = move |done: &[Op]| {
+        let key = script_key(done, &mut keys)?;
+        match done.len() {
+            0 => Some(Invocation::new("write", Value::pair(key, 1))),
+            1 => Some(Invocation::new("cas", Value::pair(key, Value::pair(1, 2)))),
+            _ => None,
+        }
+    };
+    let main = reserve(vec![(writers, writes.boxed())], reads.boxed());
+    with_final_phase(options, main, script, Some(ReadBack::new(track_key, read)))
 }
 
 /// The writers' operations on one key. [`independent`] adds the key to their values.

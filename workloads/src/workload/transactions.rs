@@ -3,15 +3,20 @@
 //! These are the workloads of Elle (Kingsbury and Alvaro, VLDB 2020). Every write to a key is
 //! unique, so the checker can infer dependencies from the values that were read.
 
+use std::collections::BTreeSet;
+
 use deposed_checkers::{Checker, Guarantees, ListAppend, RwRegister, TxnDurability};
-use deposed_core::generator::from_fn;
-use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
+use deposed_core::recovery::is_refusal;
+use deposed_core::{
+    Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
+};
 use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
 
 use super::definition::Property::NumbersKeys;
-use super::definition::{Definition, option, read_percent};
-use super::final_reads::{Expected, RECENT_KEYS, with_final_reads};
+use super::definition::{Definition, Sequence, option, read_percent};
+use super::final_phase::{Expected, RECENT_KEYS, ReadBack, includes, single, with_final_phase};
 
 const KEYS: WorkloadOption = WorkloadOption {
     name: "keys",
@@ -33,7 +38,7 @@ pub(super) const LIST_APPEND: Definition = Definition {
     options: &[KEYS, WRITES_PER_KEY, LENGTH, KEYS_PER_TXN, READS],
     requires: &["list-txn"],
     properties: &[NumbersKeys],
-    generators: |options| generators(options.clone(), "list-txn", "append"),
+    generators: |options| generators(options, LISTS),
     checkers: |guarantees| {
         vec![Box::new(ListAppend { consistency: guarantees.level() }), durability(guarantees)]
     },
@@ -43,7 +48,7 @@ pub(super) const RW_REGISTER: Definition = Definition {
     name: "rw-register",
     about: "transactions over registers must satisfy the consistency level",
     requires: &["register-txn"],
-    generators: |options| generators(options.clone(), "register-txn", "w"),
+    generators: |options| generators(options, REGISTERS),
     checkers: |guarantees| {
         vec![Box::new(RwRegister { consistency: guarantees.level() }), durability(guarantees)]
     },
@@ -54,46 +59,133 @@ fn durability(guarantees: &Guarantees) -> Box<dyn Checker> {
     Box::new(TxnDurability { permits_loss: !guarantees.durability })
 }
 
-fn generators(options: WorkloadOptions, name: &'static str, write: &'static str) -> Generators {
-    let txn = move |steps| Invocation::new(name, Value::List(steps)).recorded_as("txn");
-    let step = |f: &str, key: Value, value: Value| Value::List(vec![f.into(), key, value]);
-    let first_key = options.first_key as i64;
-    let mut next_key = first_key + options.get(KEYS) as i64;
-    // The keys in use, each with its number of writes.
-    let mut pool: Vec<(i64, i64)> = (first_key..next_key).map(|key| (key, 0)).collect();
-    let main = from_fn(move |_, rng| {
+/// The type of the objects that transactions work on.
+#[derive(Clone, Copy)]
+struct Objects {
+    /// The operation's name in the client protocol.
+    name: &'static str,
+    /// The function of a step that writes.
+    write: &'static str,
+    track: fn(&mut Expected, &Op),
+    is_complete: fn(&Value, &BTreeSet<Value>) -> bool,
+}
+
+const LISTS: Objects =
+    Objects { name: "list-txn", write: "append", track: track_appends, is_complete: includes };
+const REGISTERS: Objects = Objects {
+    name: "register-txn",
+    write: "w",
+    track: track_overwritten,
+    is_complete: |value, overwritten| !overwritten.contains(value),
+};
+
+impl Objects {
+    fn txn(self, steps: Vec<Value>) -> Invocation {
+        Invocation::new(self.name, Value::List(steps)).recorded_as("txn")
+    }
+}
+
+fn step(f: &str, key: impl Into<Value>, value: impl Into<Value>) -> Value {
+    Value::List(vec![f.into(), key.into(), value.into()])
+}
+
+/// Returns the key and value of each step of a transaction, and whether the step writes.
+fn steps(event: &Op) -> impl Iterator<Item = (&Value, &Value, bool)> {
+    event.value.as_list().unwrap_or_default().iter().filter_map(|step| match step.as_list()? {
+        [f, key, value] => Some((key, value, f.as_str() != Some("r"))),
+        _ => None,
+    })
+}
+
+fn generators(options: &WorkloadOptions, objects: Objects) -> Generators {
+    let keys = Sequence::starting_at(options.first_key as i64);
+    let pool = (0..options.get(KEYS)).map(|_| PoolKey::fresh(&keys)).collect();
+    let main = Transactions { options: options.clone(), objects, keys: keys.clone(), pool };
+    let script = single(move || objects.txn(vec![step(objects.write, keys.next(), 1)]));
+    let read = Box::new(move |key: &Value| objects.txn(vec![step("r", key.clone(), Value::Nil)]));
+    let read_back = ReadBack { track: objects.track, read, is_complete: objects.is_complete };
+    with_final_phase(options, main, script, Some(read_back))
+}
+
+struct Transactions {
+    options: WorkloadOptions,
+    objects: Objects,
+    keys: Sequence,
+    pool: Vec<PoolKey>,
+}
+
+/// A key in use.
+struct PoolKey {
+    key: i64,
+    /// The number of writes so far, which is also the last value written.
+    writes: i64,
+    /// The writes among them that the store refused. They do not use up the key.
+    refused: i64,
+}
+
+impl PoolKey {
+    fn fresh(keys: &Sequence) -> Self {
+        Self { key: keys.next(), writes: 0, refused: 0 }
+    }
+}
+
+impl Generator for Transactions {
+    fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        let Self { options, objects, keys, pool } = self;
         let length = rng.random_range(1..=options.get(LENGTH));
         let slots: Vec<usize> = (0..length.min(options.get(KEYS_PER_TXN)))
             .map(|_| rng.random_range(..pool.len()))
             .collect();
-        let steps = slots.iter().cycle().take(length).map(|&slot| {
-            let (key, writes) = &mut pool[slot];
-            if rng.random_range(0..100) < options.get(READS) {
-                return step("r", (*key).into(), Value::Nil);
-            }
-            *writes += 1;
-            step(write, (*key).into(), (*writes).into())
-        });
-        let steps = steps.collect();
-        for slot in slots {
-            if pool[slot].1 >= options.get(WRITES_PER_KEY) as i64 {
-                pool[slot] = (next_key, 0);
-                next_key += 1;
+        for &slot in &slots {
+            if pool[slot].writes - pool[slot].refused >= options.get(WRITES_PER_KEY) as i64 {
+                pool[slot] = PoolKey::fresh(keys);
             }
         }
-        Some(txn(steps))
-    });
-    with_final_reads(main, track_writes, move |key| txn(vec![step("r", key.clone(), Value::Nil)]))
+        let steps = slots.iter().cycle().take(length).map(|&slot| {
+            let PoolKey { key, writes, .. } = &mut pool[slot];
+            if rng.random_range(0..100) < options.get(READS) {
+                return step("r", *key, Value::Nil);
+            }
+            *writes += 1;
+            step(objects.write, *key, *writes)
+        });
+        let op = objects.txn(steps.collect());
+        Next::Op { op, thread: cx.free[rng.random_range(..cx.free.len())] }
+    }
+
+    fn update(&mut self, _cx: &Context<'_>, _thread: Thread, event: &Op) {
+        for (key, ..) in steps(event).filter(|&(.., writes)| writes && is_refusal(event)) {
+            if let Some(used) = self.pool.iter_mut().find(|used| key.as_int() == Some(used.key)) {
+                used.refused += 1;
+            }
+        }
+    }
 }
 
-/// Expects the committed writes of the recent keys. A long run has too many keys to read them all.
-fn track_writes(expected: &mut Expected, event: &Op) {
-    for step in event.value.as_list().unwrap_or_default() {
-        let Some([f, key, value]) = step.as_list() else { continue };
-        let committed = event.kind == OpType::Ok && f.as_str() != Some("r");
-        expected.entry(key.clone()).or_default().extend(committed.then(|| value.clone()));
-        if let Some(old) = expected.len().checked_sub(RECENT_KEYS + 1) {
-            expected[old].clear();
+/// Returns what is expected of a key. Only recent keys count: a long run has too many to read.
+fn expected_of<'e>(expected: &'e mut Expected, key: &Value) -> &'e mut BTreeSet<Value> {
+    if let Some(old) = expected.len().checked_sub(RECENT_KEYS + 1) {
+        expected[old].clear();
+    }
+    expected.entry(key.clone()).or_default()
+}
+
+/// Notes the committed appends, which a list must include.
+fn track_appends(expected: &mut Expected, event: &Op) {
+    for (key, value, writes) in steps(event) {
+        let committed = writes && event.kind == OpType::Ok;
+        expected_of(expected, key).extend(committed.then(|| value.clone()));
+    }
+}
+
+/// Notes the values that a register must no longer have: those which a committed transaction saw or
+/// wrote before it wrote another, and nil.
+fn track_overwritten(expected: &mut Expected, event: &Op) {
+    for (number, (key, value, writes)) in steps(event).enumerate() {
+        let overwritten = expected_of(expected, key);
+        if writes && event.kind == OpType::Ok {
+            let earlier = steps(event).take(number).filter(|step| step.0 == key && step.1 != value);
+            overwritten.extend(earlier.map(|step| step.1.clone()).chain([Value::Nil]));
         }
     }
 }

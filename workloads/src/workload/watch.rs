@@ -17,7 +17,6 @@ use serde_json::json;
 
 use super::definition::Property::Keyed;
 use super::definition::{Definition, int_field, key_and_payload, option};
-use super::final_reads::MAX_LAG_NS;
 
 const WATCHERS: WorkloadOption = option("watchers-per-node", 1, 1, "Watching clients on each node");
 const KEY: &str = "watched";
@@ -39,8 +38,8 @@ fn generators(options: &WorkloadOptions) -> Generators {
         (options.get(WATCHERS) * options.nodes).min(options.concurrency.saturating_sub(1));
     let main = Phase { watchers, ..Phase::default() };
     let last = Phase { is_final: true, ..main.clone() };
-    let last = last.stagger(FINAL_RATE).time_limit(std::time::Duration::from_nanos(2 * MAX_LAG_NS));
-    Generators { main: main.boxed(), final_reads: Some(last.boxed()) }
+    let last = last.stagger(FINAL_RATE).time_limit(options.limits.convergence_time());
+    Generators { main: main.boxed(), final_phase: last.boxed() }
 }
 
 #[derive(Clone, Default)]
@@ -64,7 +63,8 @@ struct Progress {
 
 impl Generator for Phase {
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
-        if self.is_final && self.finished.len() == self.watchers {
+        let watchers = cx.threads.partition_point(|&thread| thread < self.watchers);
+        if self.is_final && self.finished.len() == watchers {
             return Next::Done;
         }
         let has_work = |thread: &&Thread| match &self.final_value {

@@ -37,24 +37,47 @@ pub(crate) fn run(
     ops_max: usize,
     mut store: impl FnMut(&Invocation) -> Result<Value, ClientError>,
 ) -> Vec<Op> {
-    let options =
-        WorkloadOptions { concurrency: 6, nodes: 3, values: BTreeMap::new(), first_key: 0 };
+    run_on_nodes(name, ops_max, |op, _| store(op))
+}
+
+/// The circumstances of a simulated request.
+#[derive(Clone, Copy)]
+pub(crate) struct Request {
+    /// The node, from 0 to 2.
+    pub(crate) node: usize,
+    /// The seconds since the final phase began, if it has.
+    pub(crate) final_s: Option<f64>,
+}
+
+/// Like [`run`], for a store whose behaviour depends on the node or the time.
+pub(crate) fn run_on_nodes(
+    name: &str,
+    ops_max: usize,
+    mut store: impl FnMut(&Invocation, Request) -> Result<Value, ClientError>,
+) -> Vec<Op> {
+    let options = WorkloadOptions { concurrency: 6, nodes: 3, ..WorkloadOptions::default() };
     let generators = workload(name).unwrap().generators(&options);
-    let mut phase = |mut generator: Box<dyn Generator>, ops_max| {
-        simulate(&mut generator, Simulation { threads: 6, seed: 1, ops_max }, |op, _| {
-            let (kind, value) = match store(op) {
-                Ok(value) => (OpType::Ok, value),
-                Err(ClientError::Definite(_) | ClientError::Precondition) => {
-                    (OpType::Fail, op.value.clone())
-                }
-                Err(error) => panic!("{op:?}: {error}"),
-            };
-            Reply { after: Duration::from_millis(5), kind, value }
-        })
+    let mut phase = |mut generator: Box<dyn Generator>, ops_max, is_final: bool| {
+        simulate(
+            &mut generator,
+            Simulation { threads: 6, seed: 1, ops_max },
+            |op, (thread, time), _| {
+                let request =
+                    Request { node: thread % 3, final_s: is_final.then(|| time as f64 / 1e9) };
+                let (kind, value) = match store(op, request) {
+                    Ok(value) => (OpType::Ok, value),
+                    Err(ClientError::Definite(_) | ClientError::Precondition) => {
+                        (OpType::Fail, op.value.clone())
+                    }
+                    Err(error) => panic!("{op:?}: {error}"),
+                };
+                Reply { after: Duration::from_millis(5), kind, value }
+            },
+        )
     };
-    let mut ops = phase(generators.main.stagger(300.0).boxed(), ops_max);
+    let mut ops = phase(generators.main.stagger(300.0).boxed(), ops_max, false);
     let end = ops.last().unwrap().time + 1;
-    let final_reads = generators.final_reads.map(|reads| phase(reads, 10_000)).unwrap_or_default();
+    let final_reads = phase(generators.final_phase, 10_000, true);
     let final_phase = [LogEvent::FinalPhase.to_op()].into_iter().chain(final_reads);
     ops.extend(final_phase.map(|op| Op { time: op.time + end, ..op }));
     (0..).zip(&mut ops).for_each(|(index, op)| op.index = index);

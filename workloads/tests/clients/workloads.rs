@@ -9,7 +9,7 @@ use deposed_workloads::client::{ClientSource, exercise};
 use deposed_workloads::{workload, workloads};
 use serde_json::json;
 
-use crate::support::{check, connect, invoke, run, spec};
+use crate::support::{check, connect, invoke, run, run_on_nodes, spec};
 
 const REFERENCE: &str = include_str!("../../examples/client.py");
 
@@ -72,12 +72,12 @@ async fn the_conformance_check_covers_every_operation_and_explains_mismatches() 
 fn lost_transactions_are_found_at_any_level_and_lag_is_not_loss() {
     const COUNT: usize = 40;
     for name in ["list-append", "rw-register"] {
-        // After the main phase, the store is empty for this many reads.
-        for empty_reads in [0, 30, usize::MAX] {
-            let (mut data, mut served, mut writers) = (BTreeMap::<Value, Vec<Value>>::new(), 0, 0);
-            let ops = run(name, COUNT, |op| {
-                served += 1;
-                if served > COUNT && served - COUNT <= empty_reads {
+        // After the main phase, the store is empty for this many seconds.
+        for empty_s in [0.0, 3.0, f64::MAX] {
+            let (mut data, mut writers) = (BTreeMap::<Value, Vec<Value>>::new(), 0);
+            let ops = run_on_nodes(name, COUNT, |op, request| {
+                let reads = op.value.as_list().unwrap()[0].as_list().unwrap()[2].is_nil();
+                if reads && request.final_s.is_some_and(|s| s < empty_s) {
                     return Ok(op.value.clone());
                 }
                 let before = data.clone();
@@ -94,15 +94,12 @@ fn lost_transactions_are_found_at_any_level_and_lag_is_not_loss() {
                     Value::List(step)
                 });
                 let result = Value::List(steps.collect());
-                writers += u64::from(data != before);
+                writers += u64::from(data != before && request.final_s.is_none());
                 Ok(result)
             });
             let analysis = check(name, &ops, &["consistency=serializable"]);
-            let expected = if empty_reads == usize::MAX {
-                (Verdict::Invalid, writers)
-            } else {
-                (Verdict::Valid, 0)
-            };
+            let expected =
+                if empty_s == f64::MAX { (Verdict::Invalid, writers) } else { (Verdict::Valid, 0) };
             assert_eq!(
                 (analysis.verdict, analysis.anomaly_count),
                 expected,
@@ -124,50 +121,113 @@ fn a_bank_that_keeps_nothing_is_not_valid() {
 
 #[test]
 fn a_store_that_recovers_late_still_gets_time_to_catch_up() {
-    let (mut elements, mut served) = (Vec::new(), 0);
-    let ops = run("set", 20, |op| {
-        served += 1;
-        elements.extend(op.value.as_int());
-        // Final reads fail for 18 s, and then lag for 5 s.
-        match served {
-            _ if !op.value.is_nil() => Ok(op.value.clone()),
-            21..57 => Err(ClientError::Definite("down".into())),
-            57..67 => Ok(json!([]).into()),
-            _ => Ok(json!(elements).into()),
+    let mut elements = Vec::new();
+    // The store is down for 14 s, and then lags for 5 s.
+    let ops = run_on_nodes("set", 20, |op, request| match request.final_s {
+        Some(..14.0) => Err(ClientError::Definite("down".into())),
+        _ if !op.value.is_nil() => {
+            elements.extend(op.value.as_int());
+            Ok(op.value.clone())
         }
+        Some(..19.0) => Ok(json!([]).into()),
+        _ => Ok(json!(elements).into()),
     });
     assert_eq!(check("set", &ops, &["linearizable_reads=false"]).verdict, Verdict::Valid);
 }
 
-/// Runs `failover-log` on a store whose first `lagging` reads return nothing, or fail.
-fn run_with_lag(mut lagging: usize, fail: bool) -> Vec<Op> {
-    let mut ids = Vec::new();
-    run("failover-log", 20, |op| {
-        if let Some(id) = op.value.as_list().unwrap()[1].get("id") {
-            ids.push(id.as_str().unwrap().to_owned());
-            return Ok(op.value.clone());
-        }
-        lagging = lagging.saturating_sub(1);
-        match (lagging, fail) {
-            (0, _) => Ok(json!(["log-0", { "values": ids }]).into()),
-            (_, false) => Ok(json!(["log-0", { "values": [] }]).into()),
-            (_, true) => Err(ClientError::Definite("down".into())),
-        }
-    })
+fn final_phase(ops: &[Op]) -> &[Op] {
+    &ops[ops.iter().position(|op| &*op.f == "final-phase").unwrap()..]
 }
 
 #[test]
 fn final_reads_wait_for_a_bounded_time() {
-    for (lagging, fail, verdict, seconds) in [
-        (0, false, Verdict::Valid, 0..1),
-        (12, false, Verdict::Valid, 4..7),
-        (12, true, Verdict::Valid, 4..7),
-        (usize::MAX, false, Verdict::Invalid, 10..11),
-        (usize::MAX, true, Verdict::Unknown, 20..21),
+    const EVER: f64 = f64::MAX;
+    // For this many seconds, final reads on these nodes return nothing, or fail.
+    for (lag_s, nodes, fail, verdict, seconds) in [
+        (0.0, 0..3, false, Verdict::Valid, 0..1),
+        (5.0, 0..3, false, Verdict::Valid, 5..8),
+        (5.0, 0..3, true, Verdict::Valid, 5..8),
+        (20.0, 2..3, false, Verdict::Valid, 20..23),
+        (EVER, 0..3, false, Verdict::Invalid, 10..13),
+        (EVER, 0..3, true, Verdict::Unknown, 15..18),
+        // Divergence is not loss. The analysis of the run reports it.
+        (EVER, 2..3, false, Verdict::Valid, 30..33),
     ] {
-        let ops = run_with_lag(lagging, fail);
-        assert!(seconds.contains(&(ops.last().unwrap().time / 1_000_000_000)), "{lagging} {fail}");
+        let mut logs = BTreeMap::<Value, Vec<String>>::new();
+        let ops = run_on_nodes("failover-log", 20, |op, request| {
+            let [key, entry] = op.value.as_list().unwrap() else { panic!("{op:?}") };
+            let ids = logs.entry(key.clone()).or_default();
+            if let Some(id) = entry.get("id") {
+                ids.push(id.as_str().unwrap().to_owned());
+                return Ok(op.value.clone());
+            }
+            let lags = nodes.contains(&request.node) && request.final_s.is_some_and(|s| s < lag_s);
+            match (lags, fail) {
+                (false, _) => Ok(Value::pair(key.clone(), json!({ "values": ids }))),
+                (true, false) => Ok(Value::pair(key.clone(), json!({ "values": [] }))),
+                (true, true) => Err(ClientError::Definite("down".into())),
+            }
+        });
+        let took = ops.last().unwrap().time / 1_000_000_000;
+        assert!(seconds.contains(&took), "{lag_s} {nodes:?} {fail}: {took}");
         assert_eq!(check("failover-log", &ops, &["linearizable_reads=false"]).verdict, verdict);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_final_phase_shows_every_operation_and_every_node_without_waiting() {
+    for workload in workloads().iter().filter(|workload| workload.name() != "watch") {
+        let (name, mut client) = (workload.name(), python(REFERENCE).await);
+        // In the second run only n1 serves, like the primary of an active/standby pair.
+        for serving in [3, 1] {
+            let ops = run_on_nodes(name, 100, |op, request| match request.node < serving {
+                true => invoke(&mut *client, op),
+                false => Err(ClientError::Definite("standby".into())),
+            });
+            let finals = final_phase(&ops);
+            let ok = || finals.iter().filter(|op| op.kind == OpType::Ok);
+            let kinds: BTreeSet<_> = ok().map(|op| &op.f).collect();
+            let nodes: BTreeSet<_> = ok().map(|op| op.process.client().unwrap() % 3).collect();
+            assert_eq!((kinds.len(), nodes.len()), (workload.requires().len(), serving), "{name}");
+            assert!(ops.last().unwrap().time - finals[0].time < 500_000_000, "{name} {serving}");
+            client = python(REFERENCE).await;
+        }
+    }
+}
+
+#[test]
+fn a_register_that_ends_with_an_overwritten_value_has_lost_a_write() {
+    // For this many seconds, final reads return the first value that a key had.
+    for (lag_s, verdict) in [(5.0, Verdict::Valid), (f64::MAX, Verdict::Invalid)] {
+        let mut versions = BTreeMap::<Value, Vec<Value>>::new();
+        let ops = run_on_nodes("rw-register", 100, |op, request| {
+            let steps = op.value.as_list().unwrap().iter().map(|step| {
+                let mut step = step.as_list().unwrap().to_vec();
+                let versions = versions.entry(step[1].clone()).or_default();
+                let lags = request.final_s.is_some_and(|s| s < lag_s);
+                let current = if lags { versions.first() } else { versions.last() };
+                match step[2] {
+                    Value::Nil => step[2] = current.cloned().unwrap_or_default(),
+                    _ => versions.push(step[2].clone()),
+                }
+                Value::List(step)
+            });
+            Ok(Value::List(steps.collect()))
+        });
+        let analysis = check("rw-register", &ops, &["consistency=snapshot-isolation"]);
+        assert_eq!((analysis.verdict, analysis.undecided.len()), (verdict, 0), "{analysis:?}");
+    }
+}
+
+#[test]
+fn refused_operations_do_not_use_up_a_key() {
+    for (name, keys_in_use) in [("register", 1), ("failover-log", 1), ("list-append", 5)] {
+        let ops = run(name, 1200, |_| Err(ClientError::Definite("connection refused".into())));
+        let main = &ops[..ops.len() - final_phase(&ops).len()];
+        let first = |op: &Op| op.value.as_list().unwrap()[0].clone();
+        let key = |first: Value| first.as_list().map_or(first.clone(), |step| step[1].clone());
+        let keys: BTreeSet<_> = main.iter().map(first).map(key).collect();
+        assert_eq!(keys.len(), keys_in_use, "{name}");
     }
 }
 

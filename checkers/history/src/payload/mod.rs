@@ -5,3 +5,5 @@ pub(crate) mod fault;
 pub mod fencing;
 pub(crate) mod leadership;
 pub(crate) mod monitor;
+pub(crate) mod replica;
+pub(crate) mod stall;

@@ -7,6 +7,7 @@ mod ending;
 mod faults;
 mod leadership;
 mod recovery;
+mod stalls;
 
 use std::fmt;
 
@@ -47,6 +48,7 @@ impl fmt::Display for Gap {
 pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
     let sources = [
         ending::gaps,
+        stalls::gaps,
         crashes::gaps,
         recovery::gaps,
         faults::gaps,

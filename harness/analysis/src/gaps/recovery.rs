@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use deposed_core::recovery::ServingNodes;
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, Episode, History, OpType, PRECONDITION, leadership};
+use deposed_history::{Call, Episode, History, OpRef, OpType, Outcome, PRECONDITION, leadership};
 
 use super::Gap;
 use crate::{Assessment, Ending, Run, is_served, is_write};
@@ -19,40 +20,125 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     if run.record.ending != Ending::Normal {
         return Vec::new();
     }
-    let mut gaps = Vec::from_iter(failed_final_reads(run.history));
-    gaps.extend(writes_stopped(run, &assessment.faults));
-    gaps.extend(unserved_nodes(run));
-    gaps.iter().map(Gap::new).collect()
-}
-
-/// Reports final operations whose last attempt failed. A readiness check may pass on a store that
-/// serves nothing, and a history without reads after the faults satisfies most models.
-fn failed_final_reads(history: &History) -> Option<String> {
-    let start = final_phase(history)?;
-    let mut last_attempts = BTreeMap::new();
-    for call in history.calls().iter().filter(|call| call.invoke > start) {
-        let op = history.op(call.invoke);
-        if op.process().client().is_some() {
-            let keyed = op.pair().filter(|_| history.header().keyed);
-            let object = keyed.map_or(op.value(), |(key, _)| key).to_string();
-            last_attempts.insert((op.f(), object), call.complete().unwrap_or(call.invoke));
-        }
+    let (start, calls) = (final_phase(run.history), run.history.calls());
+    let (load, finals) =
+        calls.split_at(calls.partition_point(|c| start.is_none_or(|at| c.invoke < at)));
+    let mut gaps = Vec::from_iter(start.and_then(|_| not_recovered(run, load, finals)));
+    if gaps.is_empty() {
+        gaps.extend(writes_stopped(run, load, &assessment.faults));
+        gaps.extend(only_after_healing(run.history, load, finals));
     }
-    let attempts = last_attempts.values().map(|&position| history.op(position));
-    let failed: Vec<_> = attempts.filter(|op| op.kind() != OpType::Ok).collect();
-    let error = failed.last()?.error().as_str().unwrap_or("no reply");
-    Some(format!(
-        "the store did not recover: {} of {} final reads kept failing after all faults were healed: {error}",
-        failed.len(),
-        last_attempts.len()
-    ))
+    gaps.extend(unserved_nodes(run).iter().map(Gap::new));
+    gaps
 }
 
-/// Reports a store that stopped serving writes for good. Readiness checks and final reads
-/// pass on a read-only store, and later faults test nothing.
-fn writes_stopped(Run { plan, history, .. }: Run<'_>, episodes: &[Episode]) -> Option<String> {
-    let writes = || history.calls().iter().filter(|call| is_write(history, call));
-    let end = |call: &Call| history.op(call.complete().unwrap_or(call.invoke)).time();
+/// Reports the first way in which the final phase failed to demonstrate recovery. A readiness check
+/// may pass on a store that serves nothing, or only some kinds of operation.
+fn not_recovered(run: Run<'_>, load: &[Call], finals: &[Call]) -> Option<Gap> {
+    let problem = failing_operations(run.history, load, finals)
+        .or_else(|| silent_nodes(run, finals))
+        .or_else(|| unread_keys(run.history, finals))?;
+    let gap =
+        Gap::new(format!("the store did not recover after all faults were healed: {problem}"));
+    Some(gap.advice("if it only needs longer, raise --recovery-time"))
+}
+
+/// A kind of operation: its function, and whether it writes.
+fn kind<'h>(history: &'h History, call: &Call) -> (&'h str, bool) {
+    (history.op(call.invoke).f(), is_write(history, call))
+}
+
+fn succeeded<'h>(history: &'h History, calls: &[Call]) -> BTreeSet<(&'h str, bool)> {
+    let ok = calls.iter().filter(|call| call.outcome() == Outcome::Ok);
+    ok.map(|call| kind(history, call)).collect()
+}
+
+fn end<'h>(history: &'h History, call: &Call) -> OpRef<'h> {
+    history.op(call.complete().unwrap_or(call.invoke))
+}
+
+fn error<'h>(history: &'h History, call: &Call) -> &'h str {
+    end(history, call).error().as_str().unwrap_or("no reply")
+}
+
+/// Names a kind of operation that succeeded under load, but never in the final phase.
+fn failing_operations(history: &History, load: &[Call], finals: &[Call]) -> Option<String> {
+    let failing = &succeeded(history, load) - &succeeded(history, finals);
+    // A kind that was not attempted depends on one that was, as a release does on an acquire.
+    let attempted = || finals.iter().filter(|call| failing.contains(&kind(history, call)));
+    Some(match attempted().rfind(|call| is_write(history, call)).or(attempted().next_back()) {
+        Some(last) => {
+            let (f, error) = (kind(history, last).0, error(history, last));
+            format!("no {f} succeeded again; the last error was: {error}")
+        }
+        None => format!("the final phase attempted no {}", failing.first()?.0),
+    })
+}
+
+/// Names the nodes that served, and then failed until the end. A standby may refuse by design.
+fn silent_nodes(Run { plan, history, record, .. }: Run<'_>, finals: &[Call]) -> Option<String> {
+    let (mut serving, mut served) = (ServingNodes::default(), BTreeSet::new());
+    for call in history.calls() {
+        let op = end(history, call);
+        let Some(node) = op.node() else { continue };
+        if serving.is_open(&node) {
+            serving.observe(node, &op.to_op());
+        }
+        served.extend(is_served(history, call).then_some(node));
+    }
+    if !serving.all_serve(plan.cluster.client_nodes.len()) {
+        return None;
+    }
+    // A node that never became ready is accounted for with the crashes.
+    served.retain(|node| !record.not_recovered.contains_key(*node));
+    let silence = |node: &str| {
+        let own: Vec<_> = finals.iter().filter(|c| end(history, c).node() == Some(node)).collect();
+        let answered = own.iter().rposition(|call| is_served(history, call));
+        let failures = &own[answered.map_or(0, |last| last + 1)..];
+        let (Some(first), Some(last)) = (failures.first(), failures.last()) else {
+            return own.is_empty().then_some("the final phase sent it no operation");
+        };
+        let lasted = end(history, last).time().saturating_sub(end(history, first).time());
+        (answered.is_none() || Duration::from_nanos(lasted) >= plan.limits.recovery_time())
+            .then(|| error(history, last))
+    };
+    let (nodes, errors): (Vec<_>, Vec<_>) =
+        served.into_iter().filter_map(|node| Some((node, silence(node)?))).unzip();
+    Some(format!("{} no longer served clients: {}", nodes.join(" and "), errors.first()?))
+}
+
+/// Counts the objects that no node would read, however often it was asked.
+fn unread_keys(history: &History, finals: &[Call]) -> Option<String> {
+    let mut attempts = BTreeMap::<_, Vec<&Call>>::new();
+    for call in finals.iter().filter(|call| !is_write(history, call)) {
+        let op = history.op(call.invoke);
+        let keyed = op.pair().filter(|_| history.header().keyed);
+        let object = keyed.map_or(op.value(), |(key, _)| key).to_string();
+        attempts.entry((op.f(), object)).or_default().push(call);
+    }
+    let is_unread =
+        |calls: &&Vec<&Call>| calls.len() > 1 && calls.iter().all(|c| c.outcome() != Outcome::Ok);
+    let unread: Vec<_> = attempts.values().filter(is_unread).collect();
+    let error = error(history, unread.last()?.last()?);
+    Some(format!("{} of {} final reads kept failing: {error}", unread.len(), attempts.len()))
+}
+
+/// Reports a kind of write that succeeded only in the final phase, where nothing puts it to the test.
+fn only_after_healing(history: &History, load: &[Call], finals: &[Call]) -> Option<Gap> {
+    let late = &succeeded(history, finals) - &succeeded(history, load);
+    let last = load.iter().rfind(|c| is_write(history, c) && late.contains(&kind(history, c)))?;
+    let (f, error) = (kind(history, last).0, error(history, last));
+    Some(Gap::new(format!("no {f} succeeded under load; the last error was: {error}")))
+}
+
+/// Reports a store that served no writes for the rest of the load, so that later faults tested nothing.
+fn writes_stopped(
+    Run { plan, history, .. }: Run<'_>,
+    load: &[Call],
+    episodes: &[Episode],
+) -> Option<Gap> {
+    let writes = || load.iter().filter(|call| is_write(history, call));
+    let end = |call: &Call| end(history, call).time();
     let last_served = writes().filter(|call| is_served(history, call)).map(end).max()?;
     let first_refused =
         writes().map(|call| history.op(call.invoke).time()).find(|&time| time > last_served)?;
@@ -66,12 +152,12 @@ fn writes_stopped(Run { plan, history, .. }: Run<'_>, episodes: &[Episode]) -> O
     let fault_free = Duration::from_nanos(fault_free + last_refused.saturating_sub(since));
     let (shortest, longest) = RECOVERY_TIME;
     (fault_free > (plan.limits.time / 3).clamp(shortest, longest)).then(|| {
-        format!(
-            "the store did not recover: it served no write after {} s, although {} s without any \
-             fault followed; if it only needs longer, raise --time",
+        let gap = Gap::new(format!(
+            "the store served no write after {} s, although {} s of load without any fault followed",
             last_served / 1_000_000_000,
             fault_free.as_secs()
-        )
+        ));
+        gap.advice("if it only needs longer, raise --time")
     })
 }
 
@@ -126,15 +212,34 @@ mod tests {
     }
 
     #[test]
-    fn final_reads_must_succeed_eventually() {
+    fn every_kind_of_operation_and_every_node_must_serve_again() {
+        let refusals = "refuse:n2 ".repeat(9);
         for (script, expected) in [
-            ("refuse:n1", ""),
-            ("final: refuse:n1 ok:n2", ""),
-            ("final: refuse:n1 refuse:n2", "1 of 1 final reads kept failing"),
-            ("corrupt:n1 no-restart:n1 final: unreachable:n1", "final reads kept failing"),
+            ("ok-write:n1 ok:n1 ok:n2", ""),
+            ("refuse-write:n1 refuse:n2 ok-write:n2 ok:n1 ok:n2", ""),
+            (
+                "refuse-write:n1 ok:n1 ok:n2",
+                "no write succeeded again; the last error was: read-only",
+            ),
+            ("ok:n1 ok:n2", "attempted no write"),
+            ("ok-write:n1 refuse:n1 refuse:n2", "no read succeeded again"),
+            ("ok-write:n1 ok:n1 refuse:n2", "n2 no longer served clients: read-only"),
+            ("ok-write:n1 ok:n1", "n2 no longer served clients: the final phase sent it no"),
+            (&format!("ok-write:n1 ok:n1 ok:n2 {refusals}"), "n2 no longer served"),
         ] {
-            assert_gap(&format!("ok:n1 ok:n2 {script}"), expected);
+            assert_gap(&format!("ok:n1 ok:n2 ok-write:n1 final: {script}"), expected);
         }
+    }
+
+    #[test]
+    fn a_deposed_primary_may_refuse_if_standbys_do() {
+        assert_gap("lead:n1 ok:n1 refuse:n2 lead:n2 ok:n2 final: refuse:n1 ok:n2", "");
+    }
+
+    #[test]
+    fn a_write_after_healing_does_not_stand_in_for_the_load() {
+        let script = "ok:n1 ok:n2 refuse-write:n1 final: ok-write:n1 ok:n1 ok:n2";
+        assert_gap(script, "no write succeeded under load");
     }
 
     #[test]
@@ -145,7 +250,7 @@ mod tests {
             (format!("kill:n1 heal:n1 {refusals} ok-write:n1"), ""),
             (format!("kill:n1 {refusals} heal:n1 refuse-write:n1"), ""),
         ] {
-            let script = format!("ok:n1 ok:n2 ok-write:n1 {script} final: ok:n1");
+            let script = format!("ok:n1 ok:n2 ok-write:n1 {script} final: ok-write:n1 ok:n1 ok:n2");
             assert_gap(&script, expected);
         }
     }

@@ -6,17 +6,19 @@ use deposed_history::Op;
 use rand_chacha::ChaCha8Rng;
 
 use super::{Context, Generator, Next, Thread, nanos, sooner};
+use crate::recovery::is_refusal;
 
-/// See [`Generator::limit`].
+/// See [`Generator::limit`] and [`Generator::limit_unrefused`].
 #[derive(Debug, Clone)]
 pub struct Limit<G> {
     inner: G,
     left: usize,
+    counts_refusals: bool,
 }
 
 impl<G: Generator> Limit<G> {
-    pub(super) const fn new(inner: G, ops_max: usize) -> Self {
-        Self { inner, left: ops_max }
+    pub(super) const fn new(inner: G, ops_max: usize, counts_refusals: bool) -> Self {
+        Self { inner, left: ops_max, counts_refusals }
     }
 }
 
@@ -33,6 +35,7 @@ impl<G: Generator> Generator for Limit<G> {
     }
 
     fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
+        self.left += usize::from(!self.counts_refusals && is_refusal(event));
         self.inner.update(cx, thread, event);
     }
 }

@@ -120,7 +120,16 @@ pub trait Generator: Send {
     where
         Self: Sized,
     {
-        Limit::new(self, ops_max)
+        Limit::new(self, ops_max, true)
+    }
+
+    /// Stops after `ops_max` operations that the store did not refuse, so that an outage does not
+    /// use up a key.
+    fn limit_unrefused(self, ops_max: usize) -> Limit<Self>
+    where
+        Self: Sized,
+    {
+        Limit::new(self, ops_max, false)
     }
 
     /// Stops once `limit` has passed since the first poll. Operations in flight are not affected.

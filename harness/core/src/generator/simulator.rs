@@ -33,8 +33,8 @@ pub struct Simulation {
     pub ops_max: usize,
 }
 
-/// Runs a generator against a function that replies to each operation, and returns the history. The
-/// result is deterministic. The simulation ends when the generator is done or blocked forever, or
+/// Runs a generator against a function that replies to each operation, given its thread and time in
+/// nanoseconds, and returns the history. The result is deterministic. The simulation ends when the generator is done or blocked forever, or
 /// after `ops_max` operations.
 ///
 /// # Panics
@@ -42,7 +42,7 @@ pub struct Simulation {
 pub fn simulate(
     generator: &mut dyn Generator,
     simulation: Simulation,
-    mut store: impl FnMut(&Invocation, &mut ChaCha8Rng) -> Reply,
+    mut store: impl FnMut(&Invocation, (Thread, u64), &mut ChaCha8Rng) -> Reply,
 ) -> Vec<Op> {
     let mut rng = ChaCha8Rng::seed_from_u64(simulation.seed);
     let mut threads = Threads::new(simulation.threads);
@@ -74,7 +74,7 @@ pub fn simulate(
                 invoked += 1;
                 threads.begin(thread);
                 let process = Process::Client(threads.process(thread));
-                let reply = store(&op, &mut rng);
+                let reply = store(&op, (thread, time), &mut rng);
                 let event = |time, kind, value| Op {
                     index: history.len() as u64,
                     time,

@@ -19,8 +19,8 @@ fn repeat(f: &'static str) -> Box<dyn Generator> {
 }
 
 /// A store in which every operation succeeds after `ms` milliseconds.
-fn ok_after(ms: u64) -> impl FnMut(&Invocation, &mut ChaCha8Rng) -> Reply {
-    move |op, _| Reply {
+fn ok_after(ms: u64) -> impl FnMut(&Invocation, (Thread, u64), &mut ChaCha8Rng) -> Reply {
+    move |op, _, _| Reply {
         after: Duration::from_millis(ms),
         kind: OpType::Ok,
         value: op.value.clone(),
@@ -28,7 +28,7 @@ fn ok_after(ms: u64) -> impl FnMut(&Invocation, &mut ChaCha8Rng) -> Reply {
 }
 
 /// A store with random outcomes and latencies of up to 50 ms.
-fn random_reply(op: &Invocation, rng: &mut ChaCha8Rng) -> Reply {
+fn random_reply(op: &Invocation, _: (Thread, u64), rng: &mut ChaCha8Rng) -> Reply {
     Reply {
         after: Duration::from_micros(rng.random_range(0..50_000)),
         kind: [OpType::Ok, OpType::Fail, OpType::Info][rng.random_range(0..3)],
@@ -183,7 +183,7 @@ fn phases_wait_for_every_thread() {
     let start_of_second = |history: &[Op]| {
         invocations(history).find(|op| &*op.f == "second").map(|op| op.time).unwrap()
     };
-    let slow_first = |op: &Invocation, _: &mut ChaCha8Rng| Reply {
+    let slow_first = |op: &Invocation, _, _: &mut ChaCha8Rng| Reply {
         after: Duration::from_millis(if &*op.f == "first" { 100 } else { 1 }),
         kind: OpType::Ok,
         value: Value::Nil,
@@ -213,7 +213,7 @@ fn a_mix_is_not_held_up_by_a_part_that_is_pending() {
 fn a_stall_is_not_made_up_by_a_burst() {
     // The only thread is held for a second: 1,000 operations that were due are not performed.
     let mut first = true;
-    let store = |_: &Invocation, _: &mut ChaCha8Rng| {
+    let store = |_: &Invocation, _, _: &mut ChaCha8Rng| {
         let after = if std::mem::take(&mut first) { 1_000 } else { 0 };
         Reply { after: Duration::from_millis(after), kind: OpType::Ok, value: Value::Nil }
     };

@@ -40,6 +40,13 @@ impl Threads {
         self.all.len() - self.free.len()
     }
 
+    /// Takes the threads for which `keep` is false away from the generators. All must be idle.
+    pub fn retain(&mut self, keep: impl Fn(Thread) -> bool) {
+        assert!(self.idle(), "a busy thread cannot be taken away");
+        self.all.retain(|&thread| keep(thread));
+        self.free.clone_from(&self.all);
+    }
+
     /// Marks a thread as busy.
     ///
     /// # Panics
@@ -62,7 +69,7 @@ impl Threads {
             Err(position) => self.free.insert(position, thread),
         }
         if kind == OpType::Info {
-            self.processes[thread] += self.all.len() as u32;
+            self.processes[thread] += self.processes.len() as u32;
         }
     }
 }

@@ -76,6 +76,14 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
     if report.verdict() != Verdict::Invalid {
         facts.push(("Result", report.headline().into()));
     }
+    if report.metrics.stalled_ns > 0 {
+        let stalled = duration(report.metrics.stalled_ns);
+        let text = format!(
+            "For {stalled} the controller was stalled or all clients were restarting. That time \
+             counts neither as an outage nor as testing."
+        );
+        facts.push(("Stalls", text.into()));
+    }
     if let Some(finding) = report.main_finding() {
         facts.push(("What broke", what_broke(report, finding).into()));
         facts.push(("Under which fault", circumstances(report, finding).into()));

@@ -17,6 +17,7 @@ use super::described::{
 };
 use super::schema::{SystemFile, locate};
 use super::source::{LoadError, find_system};
+use super::state::StateCommands;
 pub use options::SystemOptions;
 use template::Renderer;
 
@@ -187,6 +188,12 @@ fn render_node(
         (None, true) => Some(PrimaryQuery::Client),
         _ => r.check("primaries", at, Err("needs exactly one of `run` and `client`".into())),
     });
+    let state = file.state.as_ref().filter(|state| r.has_role(state.role.as_ref()));
+    let state = state.map(|state| StateCommands {
+        position: r.command("state.position", &state.position),
+        digest: state.digest.as_ref().map(|digest| r.command("state.digest", digest)),
+        linearizable: state.linearizable,
+    });
     let fault_commands = faults::render(file, custom_faults, r);
     let serves_clients = r.has_role(file.client.get_ref().role.as_ref());
     let client_log = services.first_mut().map_or("/dev/null".to_owned(), |service| {
@@ -203,6 +210,7 @@ fn render_node(
         init,
         version,
         primaries,
+        state,
         fault_commands,
         serves_clients,
         client,

@@ -1,0 +1,320 @@
+//! Checks the samples of the replicas' committed positions and digests.
+//!
+//! A restarted node may report an older position while it replays its log or catches up, so one
+//! low sample proves nothing. A position has gone back only if
+//!
+//! - the probe is linearizable, and a later query got a lower answer; or
+//! - the store acknowledged a later write, and then every replica was below the position, with no
+//!   fault in between. The replica that committed the write must have had everything before it; or
+//! - after recovery, a node stays below its own earlier position for the convergence time.
+//!
+//! A node that stays below another's position for that time has diverged, and so have two nodes that
+//! end with different digests at one position.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Undecided, introduction};
+use deposed_core::recovery::STABLE_READS;
+use deposed_history::fencing::final_phase;
+use deposed_history::{
+    Call, Effect, Episode, History, Outcome, ReplicaState, StateSample, episodes, state_samples,
+};
+
+use crate::{Ending, RunRecord, is_write};
+
+/// The checker for the samples of a system's `[state]` probe.
+pub(super) struct Positions<'a> {
+    /// The time for which a replica at rest may stay behind.
+    pub(super) limit: Duration,
+    pub(super) record: &'a RunRecord,
+}
+
+impl Checker for Positions<'_> {
+    fn name(&self) -> &str {
+        "positions"
+    }
+
+    fn check(&self, history: &History, budget: &Budget) -> Analysis {
+        let samples = state_samples(history).unwrap_or_default();
+        let nodes = samples.iter().map(|sample| &*sample.state.node).collect();
+        let samples = Samples { history, all: &samples, nodes };
+        let regression = samples.stale_answer().or_else(|| samples.all_went_back());
+        let (mut anomalies, mut undecided) = (Vec::from_iter(regression), Vec::new());
+        // After a regression, lag is only its consequence.
+        for node in samples.nodes.iter().filter(|_| anomalies.is_empty()).collect::<Vec<_>>() {
+            match samples.stays_behind(node, self.limit) {
+                Some(Ok(anomaly)) => anomalies.push(anomaly),
+                Some(Err(lag)) => undecided.push(lag),
+                None => {}
+            }
+        }
+        anomalies.extend(samples.digest_mismatch());
+        if self.record.ending == Ending::Normal {
+            undecided.extend(samples.missing(self.record));
+        }
+        let summary = format!("{} samples of {} replicas", samples.all.len(), samples.nodes.len());
+        Analysis::from_findings(self.name(), summary, anomalies, undecided).verified(
+            history,
+            budget,
+            |anomaly| verify(history, anomaly),
+        )
+    }
+}
+
+struct Samples<'a> {
+    history: &'a History,
+    /// In the order of their answers.
+    all: &'a [StateSample],
+    /// The nodes that ever answered.
+    nodes: BTreeSet<&'a str>,
+}
+
+impl<'a> Samples<'a> {
+    /// Returns each sample that set a new record, in order.
+    fn records(&self) -> Vec<&'a StateSample> {
+        let mut highest = None;
+        let is_record = |sample: &&StateSample| {
+            let before = highest;
+            highest = highest.max(Some(sample.state.position));
+            highest > before
+        };
+        self.all.iter().filter(is_record).collect()
+    }
+
+    /// Finds the first linearizable answer that is lower than one given before its query.
+    fn stale_answer(&self) -> Option<Anomaly> {
+        let records = self.records();
+        self.all.iter().filter(|sample| sample.linearizable).find_map(|low| {
+            let high = highest_before(&records, low.asked)?;
+            let why = "T2 was requested after T1 was received, and the probe is linearizable.";
+            (low.state.position < high.state.position).then(|| self.went_back(high, low, why))
+        })
+    }
+
+    /// Finds the first query to which every replica gave an answer that predates a committed write.
+    fn all_went_back(&self) -> Option<Anomaly> {
+        let (history, records) = (self.history, self.records());
+        let mut faults = episodes(history);
+        faults.retain(|fault| fault.effect() != Effect::Skipped);
+        let mut queries = BTreeMap::<u32, Vec<&StateSample>>::new();
+        self.all.iter().for_each(|sample| queries.entry(sample.asked).or_default().push(sample));
+        let committed = |call: &&Call| call.outcome() == Outcome::Ok && is_write(history, call);
+        let writes: Vec<_> = history.calls().iter().filter(committed).collect();
+        queries.into_iter().find_map(|(asked, answers)| {
+            let begun = &writes[..writes.partition_point(|write| write.invoke < asked)];
+            let write = begun.iter().rfind(|write| write.complete() < Some(asked))?.invoke;
+            let high = highest_before(&records, write)?;
+            let low = answers.iter().max_by_key(|sample| sample.state.position)?;
+            let (from, to) =
+                (history.op(write).time(), history.op(answers.last()?.answered).time());
+            let overlaps =
+                |e: &Episode| e.begin.time <= to && e.healed.is_none_or(|end| from <= end.time);
+            if answers.len() < self.nodes.len()
+                || low.state.position >= high.state.position
+                || faults.iter().any(overlaps)
+            {
+                return None;
+            }
+            let why = "T3 began after T1 and was acknowledged before T2 was requested, yet no \
+                       replica was ahead of T2, and no fault was active.";
+            let mut anomaly = self.went_back(high, low, why);
+            anomaly.sentences.insert(2, introduction(history, 3, write, "wrote"));
+            anomaly.witness.push(write);
+            Some(anomaly)
+        })
+    }
+
+    /// Judges a node that is behind at the end. The error means that it may only be slow.
+    fn stays_behind(&self, node: &str, limit: Duration) -> Option<Result<Anomaly, Undecided>> {
+        let start = final_phase(self.history)?;
+        let own = || self.all.iter().filter(|sample| sample.state.node == node);
+        let last = own().next_back()?;
+        let is_ahead = |sample: &&StateSample| sample.state.position > last.state.position;
+        let ahead = self.all.iter().filter(|sample| sample.asked > start).find(is_ahead)?;
+        let since = || own().filter(|sample| sample.asked > ahead.answered);
+        if since().count() < STABLE_READS {
+            return None;
+        }
+        let same = since().rev().take_while(|sample| sample.state.position == last.state.position);
+        let same: Vec<_> = same.collect();
+        let time = |position| Duration::from_nanos(self.history.op(position).time());
+        let lasted = time(last.asked).saturating_sub(time(same.last()?.answered));
+        if lasted < limit || same.len() < STABLE_READS {
+            let reason = format!(
+                "{node} was still behind {} at the end; if it only needs longer to catch up, raise \
+                 --recovery-time",
+                ahead.state.node
+            );
+            let window = (ahead.answered, last.answered);
+            return Some(Err(Undecided { key: None, window, reason, known: None }));
+        }
+        let seconds = lasted.as_secs();
+        let why = format!("All faults were healed, and {node} stayed there for {seconds} s.");
+        Some(Ok(match own().rfind(is_ahead) {
+            Some(before) => self.went_back(before, last, &why),
+            None => {
+                let (other, position) = (&ahead.state.node, last.state.position);
+                let summary = format!("{node} stays at position {position}, behind {other}");
+                self.anomaly("replica-divergence", summary, [ahead, last], &why)
+            }
+        }))
+    }
+
+    /// Reports a probe that never worked, or a running replica that did not answer it at the end.
+    fn missing(&self, record: &RunRecord) -> Option<Undecided> {
+        let end = self.history.calls().last().map_or(0, |call| call.invoke);
+        let answered = |node: &str| self.all.iter().any(|s| s.state.node == node && s.asked >= end);
+        let mut running =
+            self.nodes.iter().filter(|node| !record.not_recovered.contains_key(**node));
+        let reason = match running.find(|node| !answered(node)) {
+            _ if self.nodes.is_empty() => "no node ever answered the [state] probe; its commands \
+                must succeed, and print POSITION and POSITION DIGEST"
+                .into(),
+            node => format!("{} did not answer the [state] probe after recovery", node?),
+        };
+        let window = (end, self.history.len() as u32 - 1);
+        Some(Undecided { key: None, window, reason, known: None })
+    }
+
+    fn digest_mismatch(&self) -> Option<Anomaly> {
+        let mut first_at = BTreeMap::new();
+        // Only last answers count: a probe may have caught a node in the middle of a change.
+        let last = |node: &&str| self.all.iter().rfind(|sample| sample.state.node == *node);
+        self.nodes.iter().filter_map(last).filter(|s| s.state.digest.is_some()).find_map(|other| {
+            let ReplicaState { node, position, digest, .. } = &other.state;
+            let one: &StateSample = first_at.entry(position).or_insert(other);
+            (one.state.digest != *digest).then(|| {
+                let first = &one.state.node;
+                let summary =
+                    format!("{first} and {node} have different data at position {position}");
+                let why = "Replicas that have applied the same changes must hold the same data.";
+                self.anomaly("digest-mismatch", summary, [one, other], why)
+            })
+        })
+    }
+
+    fn went_back(&self, high: &StateSample, low: &StateSample, why: &str) -> Anomaly {
+        let [from, to] = [high, low].map(|s| format!("{} on {}", s.state.position, s.state.node));
+        let summary = format!("the committed position went back from {from} to {to}");
+        self.anomaly("position-regression", summary, [high, low], why)
+    }
+
+    fn anomaly(&self, kind: &str, summary: String, pair: [&StateSample; 2], why: &str) -> Anomaly {
+        let introduce = |(number, sample): (usize, &StateSample)| {
+            let ReplicaState { node, position, digest, .. } = &sample.state;
+            let digest = digest.as_ref().map_or(String::new(), |d| format!(" and digest {d}"));
+            let index = self.history.op(sample.answered).index();
+            format!("Let T{number} = {node} reported position {position}{digest} (op {index}).")
+        };
+        let sentences = (1..).zip(pair).map(introduce).chain([why.to_owned()]).collect();
+        let witness = pair.map(|sample| sample.answered).into();
+        Anomaly { name: kind.into(), key: None, summary, sentences, witness, edges: Vec::new() }
+    }
+}
+
+/// Returns the highest sample that was answered before an event, given the records.
+fn highest_before<'s>(records: &[&'s StateSample], event: u32) -> Option<&'s StateSample> {
+    records[..records.partition_point(|record| record.answered < event)].last().copied()
+}
+
+/// Verifies the order and the values of a witness.
+fn verify(history: &History, anomaly: &Anomaly) -> bool {
+    let samples = state_samples(history).unwrap_or_default();
+    let sample = |n: usize| samples.iter().find(|s| anomaly.witness.get(n) == Some(&s.answered));
+    let (Some(one), Some(other)) = (sample(0), sample(1)) else { return false };
+    if anomaly.name == "digest-mismatch" {
+        let digests = one.state.digest.as_ref().zip(other.state.digest.as_ref());
+        return one.state.position == other.state.position && digests.is_some_and(|(a, b)| a != b);
+    }
+    let is_lower = |sample: &StateSample| sample.state.position < one.state.position;
+    let is_proven = match anomaly.witness.get(2).and_then(|&at| history.call_at(at)) {
+        Some(write) => {
+            let answers = || samples.iter().filter(|sample| sample.asked == other.asked);
+            (write.outcome() == Outcome::Ok && write.complete() < Some(other.asked))
+                && one.answered < write.invoke
+                && answers().all(is_lower)
+                && samples.iter().all(|s| answers().any(|a| a.state.node == s.state.node))
+        }
+        None => {
+            let is_last = !samples
+                .iter()
+                .any(|s| s.state.node == other.state.node && s.answered > other.answered);
+            other.linearizable || is_last && final_phase(history).is_some_and(|at| at < other.asked)
+        }
+    };
+    is_proven && one.answered < other.asked && is_lower(other)
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_checkers::Verdict;
+    use deposed_history::{Header, Op, StateQuery};
+
+    use super::*;
+    use crate::script::history;
+
+    /// Returns the name of the first anomaly, or else the verdict, with a limit of 10 s. A word such
+    /// as `5,7a,` is a query: n1 is at 5, n2 at 7 with digest `a`, and n3 is silent. Other words are
+    /// those of [`history`]. Each word takes 3 s.
+    fn outcome(script: &str, linearizable: bool) -> String {
+        let mut ops = Vec::new();
+        for (id, word) in (0..).zip(script.split(' ')) {
+            let mut events = vec![StateQuery { id, linearizable }.to_op()];
+            for (n, answer) in (1..).zip(word.split(',')).filter(|(_, answer)| !answer.is_empty()) {
+                let Ok(position) = answer[..1].parse() else { break };
+                let digest = Some(answer[1..].to_owned()).filter(|digest| !digest.is_empty());
+                events.push(
+                    ReplicaState { query: id, node: format!("n{n}"), position, digest }.to_op(),
+                );
+            }
+            if word.contains(':') {
+                events = history(&word.replace('+', " ")).ops().map(|op| op.to_op()).collect();
+            }
+            ops.extend(events.into_iter().map(|op| Op { time: id * 3 * crate::SECOND, ..op }));
+        }
+        let checker = Positions { limit: Duration::from_secs(10), record: &RunRecord::default() };
+        let analysis =
+            checker.check(&History::from_ops(Header::default(), &ops), &Budget::unlimited());
+        match analysis.verdict {
+            Verdict::Invalid => analysis.anomalies[0].name.clone(),
+            verdict => verdict.to_string(),
+        }
+    }
+
+    #[test]
+    fn replaying_a_log_and_catching_up_are_not_regressions() {
+        for (script, expected) in [
+            ("5,5 5,2 6,6", "valid"),
+            ("5,5 2,2 5,5", "valid"),
+            ("5,5 ok-write:n1 6,2", "valid"),
+            ("5,5 ok-write:n1 ,2 6,6", "valid"),
+            ("5,5 ok-write:n1 6,", "unknown"),
+            (",", "unknown"),
+            ("5,5 refuse-write:n1 2,2", "valid"),
+            ("5,5 ok-write:n1 kill:n1+heal:n1 2,2", "valid"),
+            ("5,5 kill:n1+heal:n1 ok-write:n1 2,2", "position-regression"),
+            ("final: 5,4 6,5 7,6 8,7 9,8", "valid"),
+            ("final: 9,1 9,1 9,1 9,1 9,1 9,1 9,9", "valid"),
+            ("final: 9,1 9,2 9,3 9,4 9,5 9,6", "unknown"),
+            ("final: 9,1 9,1 9,1 9,1 9,1 9,1", "replica-divergence"),
+            ("5,5 final: 9,1 9,1 9,1 9,1 9,1 9,1", "position-regression"),
+            ("5a,5a,6b", "valid"),
+            ("5a,5b 5a,5a", "valid"),
+            ("5a,5a,5b", "digest-mismatch"),
+        ] {
+            assert_eq!(outcome(script, false), expected, "{script}");
+        }
+    }
+
+    #[test]
+    fn linearizable_answers_never_fall_below_those_of_earlier_queries() {
+        for n in 0..3_u32.pow(6) {
+            let p: Vec<_> = (0..6).map(|i| n / 3_u32.pow(i) % 3).collect();
+            let falls = (0..6).any(|a| (0..6).any(|b| a / 2 < b / 2 && p[b] < p[a]));
+            let script = format!("{},{} {},{} {},{}", p[0], p[1], p[2], p[3], p[4], p[5]);
+            let expected = if falls { "position-regression" } else { "valid" };
+            assert_eq!(outcome(&script, true), expected, "{script}");
+        }
+    }
+}

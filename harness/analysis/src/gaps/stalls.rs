@@ -1,0 +1,61 @@
+//! The gap of a run that deposed itself was unable to drive for much of its time.
+
+use std::time::Duration;
+
+use deposed_history::{StallCause, stalls};
+
+use super::Gap;
+use crate::{Assessment, SECOND};
+
+pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
+    let run = assessment.run;
+    let planned = run.plan.limits.time;
+    let mut stalls = stalls(run.history);
+    stalls.retain(|stall| Duration::from_nanos(stall.from) < planned);
+    let total = stalls
+        .iter()
+        .map(|s| Duration::from_nanos(s.to).min(planned) - Duration::from_nanos(s.from));
+    let total: Duration = total.sum();
+    let longest = stalls.iter().max_by_key(|stall| stall.to - stall.from);
+    let gap = longest.filter(|_| 2 * total > planned).map(|longest| {
+        let (cause, advice) = match longest.cause {
+            StallCause::Controller => ("the controller was stalled", "do not suspend or overload it"),
+            StallCause::ClientStart => ("all clients were restarting", "raise --concurrency"),
+        };
+        let (lost, at) = (total.as_secs(), longest.from / SECOND);
+        let reason = format!(
+            "{lost} of {} s tested nothing: {cause} from {at} s on, which says nothing about the store",
+            planned.as_secs()
+        );
+        Gap::new(reason).advice(advice)
+    });
+    Vec::from_iter(gap)
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_history::{Header, History, Op, Stall};
+
+    use super::*;
+    use crate::script::{history, plan};
+    use crate::{Run, RunRecord};
+
+    #[test]
+    fn a_stall_is_neither_an_outage_nor_testing() {
+        for (seconds, gaps) in [(5, 0), (9, 1)] {
+            // A write is in flight throughout the stall.
+            let script = history("ok-write:n1 ok-write:n2 ok-write:n1");
+            let mut ops: Vec<Op> = script.ops().map(|op| op.to_op()).collect();
+            ops.iter_mut().for_each(|op| op.time = op.index.div_ceil(2) * SECOND / 2);
+            let (from, to) = (ops[4].time, ops[4].time + seconds * SECOND);
+            ops[5].time = to;
+            ops.insert(5, Stall { cause: StallCause::Controller, from, to }.to_op());
+            let history = &History::from_ops(Header::default(), &ops);
+            let (plan, record) = (&plan(), &RunRecord::default());
+            let assessment = Assessment::new(Run { plan, record, history, checks: &[] });
+            assert_eq!((assessment.metrics.availability, assessment.gaps.len()), (Some(1.0), gaps));
+            assert_eq!(assessment.metrics.latency_p99_ns, Some(SECOND / 2));
+            assert_eq!(assessment.metrics.stalled_ns, seconds * SECOND);
+        }
+    }
+}

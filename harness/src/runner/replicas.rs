@@ -1,0 +1,70 @@
+//! Samples the replicas' positions during a run, and awaits their convergence at its end.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use deposed_core::recovery::STABLE_READS;
+use deposed_core::{EventSender, StateDetail, Stop, sample_states};
+use tokio::time::{Instant, sleep};
+
+use super::deployment::Deployment;
+
+/// The least and the greatest pause between two samples under load.
+const INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(4));
+/// The least and the greatest pause while replicas catch up.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+
+/// Samples positions until `stop` is set, and then takes the final samples. A replica that stays
+/// behind is awaited until its position has not changed for `convergence_time`.
+pub(super) async fn sample(
+    Deployment { system, cluster }: &Deployment,
+    convergence_time: Duration,
+    events: &EventSender,
+    mut stop: Stop,
+) {
+    let Some(probe) = system.state_probe() else { return stop.wait().await };
+    let remotes = || cluster.remotes().iter().map(|remote| &**remote).collect::<Vec<_>>();
+    let round = |detail| sample_states(probe, remotes(), detail, events);
+    let under_load = async {
+        let mut took = Duration::ZERO;
+        loop {
+            // On a slow node, sampling must not take the CPU from the store.
+            sleep((took * 20).clamp(INTERVAL.0, INTERVAL.1)).await;
+            let began = Instant::now();
+            round(StateDetail::Position).await;
+            took = began.elapsed();
+        }
+    };
+    tokio::select! {
+        () = under_load => {}
+        () = stop.wait() => {}
+    }
+
+    let replicas = remotes().into_iter().filter(|remote| probe.covers(*remote)).count();
+    let (mut highest, mut behind, mut changed_at) = (Vec::new(), BTreeMap::new(), Instant::now());
+    loop {
+        let began = Instant::now();
+        let states = round(StateDetail::Digest).await;
+        let agree = states.is_sorted_by(|a, b| (a.position, &a.digest) == (b.position, &b.digest));
+        if states.len() == replicas && agree {
+            return;
+        }
+        // Positions may keep moving on an idle store, so the target is what was seen a while ago.
+        highest.push(states.iter().map(|state| state.position).max());
+        let earlier = &highest[..highest.len().saturating_sub(STABLE_READS - 1)];
+        let target = earlier.iter().copied().max().flatten();
+        let lagging = states.into_iter().filter(|state| Some(state.position) < target);
+        let lagging: BTreeMap<_, _> = lagging.map(|state| (state.node, state.position)).collect();
+        if lagging != behind {
+            (behind, changed_at) = (lagging, Instant::now());
+        }
+        // A linearizable probe has nothing to wait for: lag is already a violation.
+        let is_decided = behind.is_empty()
+            || probe.is_linearizable()
+            || began.saturating_duration_since(changed_at) >= convergence_time;
+        if !earlier.is_empty() && is_decided {
+            return;
+        }
+        sleep((changed_at.elapsed() / 3).clamp(BACKOFF.0, BACKOFF.1)).await;
+    }
+}

@@ -1,0 +1,255 @@
+//! Final reads: every key that was written is read back through every node.
+//!
+//! Keys are read in rounds. A key is read again while its replicas disagree or lack acknowledged
+//! writes. Time counts from the last change in any answer, so that a replica which is still
+//! catching up is taken for neither lost nor diverged.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use deposed_core::recovery::{Observation, STABLE_READS};
+use deposed_core::{Context, Generator, Invocation, Next, Thread};
+use deposed_history::{Op, OpType, Value};
+use indexmap::IndexMap;
+use rand_chacha::ChaCha8Rng;
+
+use super::{Notes, backoff};
+use crate::workload::definition::{MS, key_and_payload};
+
+/// The time for which writes are awaited that every replica lacks.
+const MAX_LAG_NS: u64 = 10_000 * MS;
+/// Keys without expected elements, such as registers, are read only if they are this recent.
+pub(in crate::workload) const RECENT_KEYS: usize = 1000;
+
+/// The keys in order of first use, each with the values by which a final read is judged.
+pub(in crate::workload) type Expected = IndexMap<Value, BTreeSet<Value>>;
+
+/// The way in which a workload's data is read back.
+pub(in crate::workload) struct ReadBack {
+    /// Sees each event before the final reads, and notes what to expect.
+    pub(in crate::workload) track: fn(&mut Expected, &Op),
+    /// Builds the read of a key.
+    pub(in crate::workload) read: Box<dyn Fn(&Value) -> Invocation + Send>,
+    /// Whether the contents of a key reflect all acknowledged writes, given what was noted.
+    pub(in crate::workload) is_complete: fn(&Value, &BTreeSet<Value>) -> bool,
+}
+
+impl ReadBack {
+    /// Reads back collections, which must include the tracked elements.
+    pub(in crate::workload) fn new(
+        track: fn(&mut Expected, &Op),
+        read: impl Fn(&Value) -> Invocation + Send + 'static,
+    ) -> Self {
+        Self { track, read: Box::new(read), is_complete: includes }
+    }
+}
+
+/// Tracks the key of an event without expecting any elements.
+pub(in crate::workload) fn track_key(expected: &mut Expected, event: &Op) {
+    expected.entry(key_and_payload(event).0.clone()).or_default();
+}
+
+/// Whether a collection contains all the expected elements.
+pub(in crate::workload) fn includes(contents: &Value, expected: &BTreeSet<Value>) -> bool {
+    let seen: BTreeSet<&Value> = contents.as_list().unwrap_or_default().iter().collect();
+    expected.iter().all(|element| seen.contains(element))
+}
+
+pub(super) struct FinalReads {
+    notes: Notes,
+    read_back: ReadBack,
+    stage: Stage,
+    /// The keys that are still being read.
+    keys: Vec<Key>,
+    readers: Vec<Reader>,
+    /// The index of the key that each busy thread is reading.
+    in_flight: BTreeMap<Thread, usize>,
+    round_began: u64,
+    /// The last time that a node gave a new answer, and the rounds that have begun since.
+    changed_at: u64,
+    quiet_rounds: usize,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Stage {
+    NotBegun,
+    Rounds,
+    Closing,
+}
+
+struct Key {
+    key: Value,
+    expected: BTreeSet<Value>,
+    /// The last answer of each node.
+    answers: Vec<Option<Answer>>,
+}
+
+#[derive(Clone, Copy)]
+struct Answer {
+    hash: u64,
+    is_complete: bool,
+    /// Whether the node has failed to read the key since.
+    is_withdrawn: bool,
+}
+
+/// The reads through one node.
+#[derive(Clone, Default)]
+struct Reader {
+    /// The indices of the keys that are left in this round.
+    queue: VecDeque<usize>,
+    idle_until: u64,
+    has_answered: bool,
+    failing_since: Option<u64>,
+    is_given_up: bool,
+}
+
+impl Key {
+    /// Returns the answers that still stand, by node.
+    fn current(&self, readers: &[Reader]) -> Vec<(usize, Answer)> {
+        let answers = self.answers.iter().enumerate().filter_map(|(node, a)| Some((node, (*a)?)));
+        answers.filter(|(node, a)| !a.is_withdrawn && !readers[*node].is_given_up).collect()
+    }
+}
+
+impl FinalReads {
+    pub(super) fn new(notes: Notes, read_back: ReadBack) -> Self {
+        Self {
+            readers: vec![Reader::default(); notes.nodes],
+            notes,
+            read_back,
+            stage: Stage::NotBegun,
+            keys: Vec::new(),
+            in_flight: BTreeMap::new(),
+            round_began: 0,
+            changed_at: 0,
+            quiet_rounds: 0,
+        }
+    }
+
+    fn begin(&mut self, &Context { time, threads, .. }: &Context<'_>) {
+        for (node, reader) in self.readers.iter_mut().enumerate() {
+            reader.is_given_up = !threads.contains(&node);
+        }
+        let expected = std::mem::take(&mut self.notes.seen().expected);
+        let answers = vec![None; self.readers.len()];
+        self.keys = (expected.into_iter().rev().enumerate())
+            .filter(|(age, (_, expected))| *age < RECENT_KEYS || !expected.is_empty())
+            .map(|(_, (key, expected))| Key { key, expected, answers: answers.clone() })
+            .collect();
+        (self.stage, self.changed_at) = (Stage::Rounds, time);
+        self.begin_round(time);
+    }
+
+    fn begin_round(&mut self, at: u64) {
+        self.round_began = at;
+        self.quiet_rounds += 1;
+        for reader in self.readers.iter_mut().filter(|reader| !reader.is_given_up) {
+            (reader.queue, reader.idle_until) = ((0..self.keys.len()).collect(), at);
+        }
+    }
+
+    /// Drops the keys that are settled, and begins another round for the rest.
+    fn end_round(&mut self, time: u64) {
+        let quiet = self.round_began.saturating_sub(self.changed_at);
+        let lasted = |limit: u64| quiet >= limit && self.quiet_rounds >= STABLE_READS;
+        let convergence_ns = self.notes.convergence_ns;
+        let can_read = self.readers.iter().any(|reader| !reader.is_given_up);
+        self.keys.retain(|key| match &key.current(&self.readers)[..] {
+            [] => can_read && !lasted(self.notes.recovery_ns),
+            [(_, first), rest @ ..] if rest.iter().all(|(_, other)| other.hash == first.hash) => {
+                !first.is_complete && !lasted(MAX_LAG_NS.min(convergence_ns))
+            }
+            _ => true,
+        });
+        if !self.keys.is_empty() && !lasted(convergence_ns) {
+            return self.begin_round(time + backoff(time - self.changed_at));
+        }
+        // The rest has diverged. Checkers judge durability by the last read, so it goes through a
+        // replica that has everything, if there is one.
+        self.stage = Stage::Closing;
+        for (index, key) in self.keys.iter().enumerate() {
+            let current = key.current(&self.readers);
+            if let Some(&(node, _)) = current.iter().find(|(_, answer)| answer.is_complete) {
+                self.readers[node].queue.push_back(index);
+            }
+        }
+    }
+
+    fn answered(&mut self, time: u64, node: usize, index: usize, event: &Op) {
+        let (reader, key) = (&mut self.readers[node], &mut self.keys[index]);
+        (reader.has_answered, reader.failing_since) = (true, None);
+        let is_new = match Observation::of(event) {
+            // A queue is read by dequeuing until it is empty.
+            None if !event.value.is_nil() => {
+                key.expected.remove(&event.value);
+                reader.queue.push_front(index);
+                true
+            }
+            found => {
+                let contents = found.map(|found| found.contents).unwrap_or_default();
+                let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&contents);
+                let is_complete = (self.read_back.is_complete)(&contents, &key.expected);
+                let answer = Answer { hash, is_complete, is_withdrawn: false };
+                key.answers[node].replace(answer).is_none_or(|before| before.hash != hash)
+            }
+        };
+        if is_new {
+            (self.changed_at, self.quiet_rounds) = (time, 0);
+        }
+    }
+
+    fn failed(&mut self, time: u64, node: usize, index: usize) {
+        let reader = &mut self.readers[node];
+        if let Some(answer) = &mut self.keys[index].answers[node] {
+            answer.is_withdrawn = true;
+        }
+        if !self.notes.all_nodes_serve() {
+            // A standby refuses by design. It is asked again in the next round.
+            if !reader.has_answered {
+                reader.queue.clear();
+            }
+            return;
+        }
+        let waited = time - *reader.failing_since.get_or_insert(time);
+        reader.is_given_up |= waited >= self.notes.recovery_ns;
+        reader.idle_until = time + backoff(waited);
+        reader.queue.push_back(index);
+        if reader.is_given_up {
+            reader.queue.clear();
+        }
+    }
+}
+
+impl Generator for FinalReads {
+    fn next(&mut self, cx: &Context<'_>, _rng: &mut ChaCha8Rng) -> Next {
+        while self.in_flight.is_empty() && self.readers.iter().all(|r| r.queue.is_empty()) {
+            match self.stage {
+                Stage::NotBegun => self.begin(cx),
+                Stage::Rounds => self.end_round(cx.time),
+                Stage::Closing => return Next::Done,
+            }
+        }
+        for &thread in cx.free {
+            let reader = &mut self.readers[thread % self.notes.nodes];
+            if reader.idle_until <= cx.time
+                && let Some(index) = reader.queue.pop_front()
+            {
+                self.in_flight.insert(thread, index);
+                return Next::Op { op: (self.read_back.read)(&self.keys[index].key), thread };
+            }
+        }
+        let waiting = self.readers.iter().filter(|reader| !reader.queue.is_empty());
+        Next::Pending { until: waiting.map(|r| r.idle_until).filter(|&at| at > cx.time).min() }
+    }
+
+    fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
+        if event.kind != OpType::Invoke
+            && let Some(index) = self.in_flight.remove(&thread)
+        {
+            match event.kind {
+                OpType::Ok => self.answered(cx.time, thread % self.notes.nodes, index, event),
+                _ => self.failed(cx.time, thread % self.notes.nodes, index),
+            }
+        }
+    }
+}
