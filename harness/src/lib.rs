@@ -8,6 +8,7 @@
 //! whole command line. `examples/own_store.rs` is a complete program.
 
 pub mod analysis;
+pub mod bisect;
 mod child;
 pub mod cli;
 pub mod cluster;
@@ -20,6 +21,7 @@ mod panic;
 pub mod plan;
 pub mod redact;
 mod registry;
+mod replay;
 pub mod run_dir;
 pub mod runner;
 pub mod shrink;

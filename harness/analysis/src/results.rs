@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 use deposed_checkers::Verdict;
+use deposed_core::plan::Plan;
 use deposed_history::Coverage;
 use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
 use crate::counts::Counts;
 use crate::excerpt::LogExcerpt;
+use crate::finding_record::FindingRecord;
 use crate::metrics::Metrics;
 use crate::run::{Check, Ending};
+use crate::signature::short_digest;
 use crate::strength::Strength;
 
 /// The schema version of `results.json` that this build writes.
@@ -31,6 +34,9 @@ pub struct Results {
     pub title: String,
     /// The reason for the verdict, as the report words it.
     pub reason: String,
+    /// The anomalies by signature, most important first.
+    #[serde(default)]
+    pub findings: Vec<FindingRecord>,
     /// The number of times that the primary changed. Zero if leadership could not be observed.
     #[serde(default)]
     pub failovers: u64,
@@ -71,6 +77,8 @@ pub struct RunName {
     pub system: String,
     /// The version of the store, if known.
     pub version: Option<String>,
+    /// Eight hexadecimal digits that differ between builds of the store, even of one version.
+    pub build: Option<String>,
     /// The workload and faults, such as `register+partition`.
     pub cell: String,
 }
@@ -87,11 +95,13 @@ impl Assessment<'_> {
                 seed: plan.seed,
                 system: plan.system.name.clone(),
                 version: plan.system_version().map(str::to_owned),
+                build: build_id(plan),
                 cell: plan.cell(),
             },
             verdict: self.verdict(),
             title,
             reason,
+            findings: self.finding_records(),
             failovers: self.timeline.failovers.len() as u64,
             gaps: self.gaps.iter().map(ToString::to_string).collect(),
             ending: self.run.record.ending.clone(),
@@ -104,4 +114,16 @@ impl Assessment<'_> {
             logs,
         }
     }
+}
+
+/// Derives an id from the checksums of the store's files or else the versions of its packages.
+fn build_id(plan: &Plan) -> Option<String> {
+    let system = &plan.system;
+    let mut parts = Vec::from_iter(system.uploads_sha256.as_deref());
+    if let Some(build) = &system.build {
+        parts.push(&build.sha256);
+    } else if let Some(node) = plan.environment.as_ref()?.nodes.values().next() {
+        parts.extend(node.packages.values().map(String::as_str));
+    }
+    (!parts.is_empty()).then(|| short_digest(&parts))
 }

@@ -75,6 +75,8 @@ pub struct SystemPlan {
     pub source: Option<SystemSource>,
     /// Derived: the version and checksum of the build selected by `version` or `path`.
     pub build: Option<StoreBuild>,
+    /// Derived: the SHA-256 of the files that a system from a directory uploads.
+    pub uploads_sha256: Option<String>,
     /// Derived: all options, including defaults.
     pub options: BTreeMap<String, String>,
     /// Derived: the guarantees that are checked.

@@ -186,6 +186,8 @@ pub struct SystemInfo {
     pub supports: OpSet,
     /// The packages that every node needs.
     pub packages: Vec<crate::Package>,
+    /// The user's files that are copied to the nodes, which may be the store itself.
+    pub uploads: BTreeSet<PathBuf>,
     /// Regular expressions that identify a crash in the logs.
     pub crash_patterns: Vec<String>,
     /// The settings of a run without flags.

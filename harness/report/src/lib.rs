@@ -9,17 +9,20 @@
 //! 3. `document` arranges text and plots in a model that is independent of the output format.
 //! 4. `render` writes the formats and escapes all text.
 //!
-//! [`dashboard`] reports on suites over time.
+//! [`dashboard`] reports on suites over time, and [`scorecard`] on a validation of one store.
 //!
 //! The crate reads no file, clock or network, so the same run always gives the same bytes.
 
 pub mod dashboard;
 mod document;
+mod hit_rate;
 mod plot;
 mod render;
+pub mod scorecard;
 mod summary;
 mod text;
 
+pub use hit_rate::HitRate;
 pub use render::OutputFile;
 pub use render::picture::Picture;
 pub use render::terminal::{Line, check_line};

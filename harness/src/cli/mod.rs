@@ -1,5 +1,6 @@
 //! The command line: the only place that reads argv, prints and decides the exit code.
 
+mod bisect;
 mod check;
 mod client;
 mod compare;
@@ -13,6 +14,7 @@ mod list;
 mod new;
 mod output;
 mod plan_args;
+mod replay;
 mod report;
 mod run;
 mod run_log;
@@ -55,6 +57,7 @@ enum Command {
     Run(Box<run::Args>),
     Check(check::Args),
     Shrink(shrink::Args),
+    Bisect(bisect::Args),
     Report(report::Args),
     Compare(compare::Args),
     List(list::Args),
@@ -98,7 +101,8 @@ pub fn main(registry: Registry) -> ExitCode {
     let done = match cli.command {
         Command::Run(args) => run::main(&args, &registry),
         Command::Check(args) => check::main(&args, &registry),
-        Command::Shrink(args) => shrink::main(args),
+        Command::Shrink(args) => shrink::main(&args),
+        Command::Bisect(args) => bisect::main(&args),
         Command::Report(args) => report::main(&args),
         Command::Compare(args) => compare::main(&args),
         Command::List(args) => list::main(&args, &registry),

@@ -11,7 +11,7 @@ use indicatif::HumanBytes;
 use super::{ResultsArgs, duration, note, out};
 use crate::suite::dir::SUITES_DIR;
 use crate::suite::prune::{self, Candidate, StoredRun};
-use crate::suite::publish::Archive;
+use crate::suite::publish::write_dashboard;
 use crate::{Failure, exit};
 
 /// The output format of a listing.
@@ -44,7 +44,7 @@ pub(super) struct ListArgs {
     /// Only runs with this verdict
     #[arg(long, value_parser = ["valid", "invalid", "unknown", "unchecked"])]
     verdict: Option<String>,
-    /// Only runs that found this anomaly, even if it was permitted
+    /// Only runs that found this anomaly, given by its name or id, even if it was permitted
     #[arg(long, value_name = "NAME")]
     anomaly: Option<String>,
     /// Only runs newer than this, e.g. 12h or 7d
@@ -77,7 +77,7 @@ pub(super) fn list(args: &ListArgs) -> Result<u8, Failure> {
             && args
                 .anomaly
                 .as_ref()
-                .is_none_or(|name| run.violations.contains(name) || run.permitted.contains(name))
+                .is_none_or(|name| run.findings.iter().any(|found| found.signature.matches(name)))
             && args.since.is_none_or(|age| run.created >= ago(age))
     });
     let runs: Vec<_> = matching.take(args.limit.unwrap_or(usize::MAX)).collect();
@@ -106,7 +106,7 @@ pub(super) fn list(args: &ListArgs) -> Result<u8, Failure> {
             &system,
             &run.subject.workload,
             &run.faults,
-            &run.violations.join(" "),
+            &violations(run),
         ]
         .map(String::from)
         .to_vec()
@@ -172,7 +172,7 @@ pub(super) fn prune(args: &PruneArgs) -> Result<u8, Failure> {
     errors.iter().for_each(|error| note(&error.to_string()));
     out(&format!(" deleted: {}\n", candidates.len() - errors.len()))?;
     // Links to the deleted reports become links to the attempts' logs.
-    Archive::load(results, &note).write_dashboard()?;
+    write_dashboard(results, &note)?;
     Ok(if errors.is_empty() { exit::VALID } else { exit::INFRASTRUCTURE })
 }
 
@@ -212,4 +212,12 @@ pub(super) fn size(text: &str) -> Result<u64, &'static str> {
     };
     let bytes = "KMGT".chars().zip(1..).find_map(parse).filter(|bytes| *bytes >= 0.0);
     bytes.map(|bytes| bytes as u64).ok_or("expected a size such as 500M or 20G")
+}
+
+/// Lists the names of the anomalies that broke a guarantee in a run.
+fn violations(run: &StoredRun) -> String {
+    let violations = run.findings.iter().filter(|found| found.is_violation());
+    let mut names = Vec::from_iter(violations.map(|found| found.signature.anomaly.as_str()));
+    names.dedup();
+    names.join(" ")
 }

@@ -5,4 +5,5 @@ mod resolve;
 
 pub use deposed_core::plan::*;
 pub use dry_run::dry_run;
+pub(crate) use resolve::uploads_checksum;
 pub use resolve::{Consent, Test, embedded_lab, random_seed, resolve, validate};

@@ -10,6 +10,7 @@ use deposed_core::{Node, RunDefaults, System, Workload, WorkloadOptions};
 use deposed_lab::{LabSpec, MAX_NODES};
 use deposed_nemeses::Nemeses;
 use deposed_workloads::{SystemOptions, fetch_store, load_source, local_store};
+use sha2::{Digest, Sha256};
 
 use crate::redact::{REDACTED, Redactor};
 use crate::{Failure, RegisteredSystem, Registry};
@@ -58,7 +59,9 @@ pub fn embedded_lab(nodes: u8) -> ClusterPlan {
 /// before entering a lab.
 pub fn resolve(mut plan: Plan, registry: &Registry, consent: Consent) -> Result<Test, Failure> {
     plan.system.build = None;
-    let test = validate(plan.clone(), registry, consent)?;
+    let mut test = validate(plan.clone(), registry, consent)?;
+    plan.system.uploads_sha256 = uploads_checksum(&*test.system);
+    test.plan.system.uploads_sha256.clone_from(&plan.system.uploads_sha256);
     let RegisteredSystem::Described(source) = find_system(&plan, registry)? else {
         return Ok(test);
     };
@@ -68,6 +71,17 @@ pub fn resolve(mut plan: Plan, registry: &Registry, consent: Consent) -> Result<
         (None, None) => return Ok(test),
     });
     validate(plan, registry, consent)
+}
+
+/// Computes the SHA-256 of the files that a system uploads. `None` if there are none, or if one
+/// cannot be read, which the run itself reports.
+pub(crate) fn uploads_checksum(system: &dyn System) -> Option<String> {
+    let (paths, mut digest) = (&system.info().uploads, Sha256::new());
+    for path in paths {
+        digest.update(std::fs::read(path).ok()?);
+    }
+    let hexadecimal = digest.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+    (!paths.is_empty()).then_some(hexadecimal)
 }
 
 /// Resolves a plan without fetching the store, and so without any side effect.

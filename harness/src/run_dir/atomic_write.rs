@@ -24,9 +24,9 @@ pub(super) fn replace_file(
     write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
     let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
-    let temporary = path.with_file_name(format!(".{name}.new"));
+    // Several processes, also on different machines, may write the same file at once.
+    let temporary = path.with_file_name(format!(".{name}.{:08x}.new", rand::random::<u32>()));
     let written = || -> io::Result<()> {
-        let _ = fs::remove_file(&temporary);
         let mut file = BufWriter::new(File::create_new(&temporary)?);
         write(&mut file)?;
         file.into_inner()?.sync_all()?;
@@ -55,10 +55,21 @@ mod tests {
         write_atomically(&link, |file| file.write_all(b"new"))?;
         assert_eq!(fs::read(&path)?, b"new");
         assert!(link.is_symlink());
-        std::os::unix::fs::symlink("file", dir.path().join(".link.new"))?;
         replace_file(&link, |file| file.write_all(b"other"))?;
-        assert_eq!(fs::read(&path)?, b"new", "the target of the links is untouched");
+        assert_eq!(fs::read(&path)?, b"new", "the target of the link is untouched");
         assert_eq!(fs::read_dir(dir.path())?.count(), 2, "no temporary file remains");
+        Ok(())
+    }
+
+    #[test]
+    fn a_write_survives_another_that_overtakes_it() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("file");
+        write_atomically(&path, |slow| {
+            write_atomically(&path, |fast| fast.write_all(b"fast"))?;
+            slow.write_all(b"slow")
+        })?;
+        assert_eq!(fs::read(&path)?, b"slow");
         Ok(())
     }
 }

@@ -9,27 +9,31 @@ mod trial;
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
+use deposed_analysis::Signature;
+use deposed_core::scenario::Scenario;
 use deposed_core::{Injection, quote};
+use deposed_report::HitRate;
 use serde::{Deserialize, Serialize};
 pub use trial::Trial;
 
-use self::search::{Candidate, Search};
-use self::trial::{Trials, findings};
+use self::search::{Candidate, Search, confirm};
+use self::trial::Trials;
 use crate::Failure;
 use crate::interrupt::Interrupt;
-use crate::run_dir::RunDir;
+use crate::replay::{Replays, select_finding, signatures};
+use crate::run_dir::{RunDir, io_failure};
 
 const MINIMAL_PLAN: &str = "minimal-plan.json";
 
 /// The settings of a search.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// The anomaly that must recur. By default, the first one that the run reports.
+    /// The name or id of the finding that must recur. By default, the first one that the run reports.
     pub finding: Option<String>,
     /// The time limit. A trial that has started is always finished.
     pub budget: Duration,
     /// The number of runs that measure the reproduction rate.
-    pub runs: usize,
+    pub runs: u32,
     /// Further arguments for each `deposed run`, such as the cluster or secrets. Never stored.
     pub run_args: Vec<String>,
 }
@@ -42,6 +46,8 @@ pub enum Outcome {
     Reproduced,
     /// The finding recurred without any fault.
     NeedsNoFault,
+    /// The finding recurred during the search, but not in the runs that were to confirm a plan.
+    Unconfirmed,
     /// No trial showed the finding.
     DidNotRecur,
 }
@@ -55,19 +61,23 @@ pub struct Shrunk {
     pub summary: String,
     /// The command that runs the minimal plan, if there is one.
     pub command: Option<String>,
-    /// The name of the anomaly.
-    pub finding: String,
+    /// The finding.
+    pub finding: Signature,
+    /// The findings that trials had and the original run had not, each with its first trial.
+    pub other_findings: Vec<(Signature, String)>,
     /// The reason why the search ended early, in which case a smaller schedule may exist.
     pub stopped: Option<String>,
     /// The number of injections in the original run.
     pub original_faults: usize,
-    /// The smallest schedule that showed the finding.
+    /// The minimal plan's schedule. Empty if there is no such plan, or if it has a scenario.
     pub schedule: Vec<Injection>,
-    /// The number of `runs` that showed the finding.
-    pub reproduced: usize,
-    /// The number of runs of the minimal plan after the search. The search's own trials would bias
-    /// the rate upwards and are not counted.
-    pub runs: usize,
+    /// The minimal plan's scenario, if the original run had one.
+    pub scenario: Option<Scenario>,
+    /// The number of injections in the minimal plan.
+    pub faults: usize,
+    /// The runs of the minimal plan after the search. The search's own trials would bias the rate
+    /// upwards and are not counted.
+    pub rate: HitRate,
     /// All trials in order.
     pub trials: Vec<Trial>,
 }
@@ -83,22 +93,71 @@ pub fn shrink(
     interrupt: &Interrupt,
     progress: &dyn Fn(&Trial),
 ) -> Result<Shrunk, Failure> {
-    let finding = select_finding(&findings(&dir.results()?), options.finding.as_deref())?;
-    let plan = dir.plan()?;
-    let schedule = if plan.faults.is_empty() { Vec::new() } else { dir.schedule()? };
-    let original_faults = schedule.len();
-    let original = Candidate { schedule, time_ms: plan.limits.time.as_millis() as u64 };
+    let (results, plan) = (dir.results()?, dir.plan()?);
+    let finding = select_finding(&results, options.finding.as_deref())?;
+    let scenario = plan.faults.scenario.clone();
+    let has_schedule = scenario.is_none() && !plan.faults.is_empty();
+    let schedule = if has_schedule { dir.schedule()? } else { Vec::new() };
+    let original = Candidate { schedule, scenario, time_ms: plan.limits.time.as_millis() as u64 };
+    let original_faults = original.faults();
     let mut trials = Trials {
-        dir,
+        replays: Replays { dir, folder: "shrink", run_args: &options.run_args, interrupt },
         plan,
         finding: &finding,
-        run_args: &options.run_args,
-        interrupt,
         progress,
         overhead: Duration::ZERO,
         done: Vec::new(),
     };
 
+    let (confirmed, stopped) = search_and_confirm(original, &mut trials, options);
+    let stopped = match stopped {
+        Some(failure) if trials.done.is_empty() => return Err(failure),
+        stopped => stopped.map(|failure| failure.to_string()),
+    };
+    let path = dir.file(MINIMAL_PLAN);
+    match &confirmed {
+        Some((candidate, _)) => dir.write_json(MINIMAL_PLAN, &trials.plan_for(candidate))?,
+        // The plan of an earlier search would pass for the result of this one.
+        None if path.exists() => {
+            std::fs::remove_file(&path).map_err(io_failure("delete", &path))?
+        }
+        None => {}
+    }
+    let outcome = match &confirmed {
+        Some((candidate, _)) if candidate.faults() == 0 => Outcome::NeedsNoFault,
+        Some(_) => Outcome::Reproduced,
+        None if trials.done.iter().any(|trial| trial.recurred) => Outcome::Unconfirmed,
+        None => Outcome::DidNotRecur,
+    };
+    let command = format!("deposed run --plan {}", quote(&path.to_string_lossy()));
+    let command = confirmed.is_some().then_some(command);
+    let (minimal, rate) = confirmed.unwrap_or_default();
+    let mut shrunk = Shrunk {
+        outcome,
+        summary: String::new(),
+        command,
+        finding: finding.clone(),
+        other_findings: other_findings(&trials.done, signatures(&results)),
+        stopped,
+        original_faults,
+        faults: minimal.faults(),
+        schedule: minimal.schedule,
+        scenario: minimal.scenario,
+        rate,
+        trials: trials.done,
+    };
+    shrunk.summary = shrunk.describe();
+    dir.write_json("shrink.json", &shrunk)?;
+    Ok(shrunk)
+}
+
+/// Returns the smallest candidate that reproduces the finding, with its rate, and the first failure
+/// that cut the work short.
+fn search_and_confirm(
+    original: Candidate,
+    trials: &mut Trials<'_>,
+    options: &Options,
+) -> (Option<(Candidate, HitRate)>, Option<Failure>) {
     let start = Instant::now();
     let within_budget = |needed: Duration| match start.elapsed() + needed <= options.budget {
         true => Ok(()),
@@ -107,83 +166,58 @@ pub fn shrink(
         ))),
     };
     let mut search = Search::new(original, |candidate: &Candidate, best: &Candidate| {
-        let reserved = (trials.cost(best) * options.runs as u32).min(options.budget / 3);
+        // Leave time to confirm the best candidate and, if that fails, the one before it.
+        let reserved = (trials.cost(best) * 2 * options.runs).min(options.budget / 2);
         within_budget(trials.cost(candidate) + reserved)?;
         trials.run(candidate)
     });
-    let ending = search.minimize();
-    let (best, recurred) = (search.best, search.recurred);
-    let mut stopped = match ending {
-        Err(failure) if trials.done.is_empty() => return Err(failure),
-        ending => ending.err(),
-    };
-    let searched = trials.done.len();
-    if recurred {
-        dir.write_json(MINIMAL_PLAN, &trials.plan_for(&best))?;
-        let measured = (0..options.runs).try_for_each(|_| {
-            within_budget(trials.cost(&best))?;
-            trials.run(&best).map(drop)
-        });
-        stopped = stopped.or(measured.err());
-    }
-
-    let mut shrunk = Shrunk {
-        outcome: match (recurred, best.schedule.is_empty()) {
-            (false, _) => Outcome::DidNotRecur,
-            (true, true) => Outcome::NeedsNoFault,
-            (true, false) => Outcome::Reproduced,
-        },
-        summary: String::new(),
-        command: recurred.then(|| {
-            let path = dir.file(MINIMAL_PLAN);
-            format!("deposed run --plan {}", quote(&path.to_string_lossy()))
-        }),
-        finding: finding.clone(),
-        stopped: stopped.map(|failure| failure.to_string()),
-        original_faults,
-        schedule: best.schedule,
-        reproduced: trials.done[searched..].iter().filter(|trial| trial.recurred).count(),
-        runs: trials.done.len() - searched,
-        trials: trials.done,
-    };
-    shrunk.summary = shrunk.describe();
-    dir.write_json("shrink.json", &shrunk)?;
-    Ok(shrunk)
+    let stopped = search.minimize().err();
+    let (confirmed, cut_short) = confirm(search.finalists(), options.runs, |candidate| {
+        within_budget(trials.cost(candidate))?;
+        trials.run(candidate)
+    });
+    (confirmed, stopped.or(cut_short))
 }
 
-fn select_finding(found: &[String], wanted: Option<&str>) -> Result<String, Failure> {
-    let selected = found.iter().find(|name| wanted.is_none_or(|wanted| wanted == *name));
-    selected.cloned().ok_or_else(|| {
-        Failure::nothing_selected(match found {
-            [] => anyhow!("this run found no anomaly, so there is nothing to shrink"),
-            _ => anyhow!("--finding must be one of this run's anomalies: {}", found.join(", ")),
-        })
-    })
+fn other_findings(trials: &[Trial], mut seen: Vec<Signature>) -> Vec<(Signature, String)> {
+    let mut others = Vec::new();
+    for trial in trials {
+        for signature in &trial.others {
+            if !seen.contains(signature) {
+                seen.push(signature.clone());
+                others.push((signature.clone(), trial.dir.clone()));
+            }
+        }
+    }
+    others
 }
 
 impl Shrunk {
     fn describe(&self) -> String {
-        let Self { finding, reproduced, runs, original_faults, .. } = self;
-        let rate = match runs {
-            0 => "the reproduction rate was not measured".to_owned(),
-            _ => format!("reproduced in {reproduced} of {runs} runs"),
-        };
+        let Self { finding, rate, faults: count, original_faults, .. } = self;
         let mut faults = Vec::from_iter(self.schedule.iter().take(3).map(describe_injection));
         faults.extend((self.schedule.len() > 3).then(|| "and more".to_owned()));
+        faults.extend(self.scenario.iter().map(|scenario| {
+            format!("{} steps of the scenario {}", scenario.steps.len(), scenario.name)
+        }));
+        let replays = self.trials.len();
         let mut text = match self.outcome {
-            Outcome::DidNotRecur => {
-                format!("{finding} did not recur in {} replays.", self.trials.len())
-            }
-            Outcome::NeedsNoFault => format!("{finding} needs no fault; {rate}."),
+            Outcome::DidNotRecur => format!("{finding} did not recur in {replays} replays."),
+            Outcome::Unconfirmed => format!(
+                "{finding} recurred in {} of {replays} replays, but no plan was confirmed to reproduce it. Raise --runs and --budget.",
+                self.trials.iter().filter(|trial| trial.recurred).count()
+            ),
+            Outcome::NeedsNoFault => format!("{finding} needs no fault; reproduced in {rate}."),
             Outcome::Reproduced => format!(
-                "{finding} recurs with {} of {original_faults} faults ({}); {rate}.",
-                self.schedule.len(),
+                "{finding} recurs with {count} of {original_faults} faults ({}); reproduced in {rate}.",
                 faults.join("; ")
             ),
         };
         text.extend(
             self.stopped.iter().map(|reason| format!(" Shrinking stopped early: {reason}.")),
         );
+        let others = self.other_findings.iter();
+        text.extend(others.map(|(other, dir)| format!(" The replay {dir} also found {other}.")));
         text
     }
 }

@@ -1,7 +1,9 @@
 //! The search for a small fault schedule: delta debugging (Zeller and Hildebrandt, 2002), followed
-//! by halving the durations.
+//! by halving the durations. A scenario is instead replaced by simpler ones for as long as one works.
 
 use deposed_core::Injection;
+use deposed_core::scenario::Scenario;
+use deposed_report::HitRate;
 
 /// The fault-free time that a compacted schedule keeps at its start, in milliseconds.
 const WARM_UP_MS: u64 = 2000;
@@ -11,14 +13,24 @@ const MIN_DURATION_MS: u64 = 500;
 /// The number of replays of the original schedule before concluding that a finding does not recur.
 const ORIGINAL_ATTEMPTS: u32 = 3;
 
-/// A fault schedule ordered by start time, and the length of its run.
-#[derive(Debug, Clone, PartialEq)]
+/// A fault schedule ordered by start time, or else a scenario, and the length of its run.
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Candidate {
     pub(super) schedule: Vec<Injection>,
+    pub(super) scenario: Option<Scenario>,
     pub(super) time_ms: u64,
 }
 
 impl Candidate {
+    /// Counts the injections.
+    pub(super) fn faults(&self) -> usize {
+        self.schedule.len() + self.scenario.iter().flat_map(Scenario::faults).count()
+    }
+
+    fn with_schedule(&self, schedule: Vec<Injection>) -> Self {
+        Self { schedule, scenario: None, time_ms: self.time_ms }
+    }
+
     /// Shortens the idle periods. Overlapping faults keep their relative timing.
     fn compacted(mut self) -> Self {
         let (mut removed, mut horizon) = (0, WARM_UP_MS);
@@ -36,7 +48,7 @@ impl Candidate {
         let len = self.schedule.len();
         let select = |part, keep| {
             let indices = (0..len).filter(|index| (index * parts / len == part) == keep);
-            Self { schedule: indices.map(|index| self.schedule[index].clone()).collect(), ..*self }
+            self.with_schedule(indices.map(|index| self.schedule[index].clone()).collect())
         };
         [true, false]
             .into_iter()
@@ -50,15 +62,17 @@ impl Candidate {
 pub(super) struct Search<F> {
     run: F,
     /// The smallest candidate that showed the finding.
-    pub(super) best: Candidate,
+    best: Candidate,
+    /// The candidates that were the best before it, starting with the original.
+    superseded: Vec<Candidate>,
     /// Whether any replay showed the finding.
-    pub(super) recurred: bool,
+    recurred: bool,
     rejected: Vec<Candidate>,
 }
 
 impl<E, F: FnMut(&Candidate, &Candidate) -> Result<bool, E>> Search<F> {
     pub(super) fn new(original: Candidate, run: F) -> Self {
-        Self { run, best: original, recurred: false, rejected: Vec::new() }
+        Self { run, best: original, superseded: Vec::new(), recurred: false, rejected: Vec::new() }
     }
 
     pub(super) fn minimize(&mut self) -> Result<(), E> {
@@ -71,6 +85,7 @@ impl<E, F: FnMut(&Candidate, &Candidate) -> Result<bool, E>> Search<F> {
         if !self.recurred {
             return Ok(());
         }
+        while self.simplify_scenario()? {}
         // The second pass serves findings that need the original timing, or that were missed by chance.
         for compact in [true, false] {
             let mut parts = 2;
@@ -84,7 +99,7 @@ impl<E, F: FnMut(&Candidate, &Candidate) -> Result<bool, E>> Search<F> {
             }
             self.rejected.clear();
         }
-        self.attempt(Candidate { schedule: Vec::new(), ..self.best }, 1)?;
+        self.attempt(self.best.with_schedule(Vec::new()), 1)?;
         if !self.best.schedule.is_empty() {
             self.attempt(self.best.clone().compacted(), 1)?;
         }
@@ -99,6 +114,21 @@ impl<E, F: FnMut(&Candidate, &Candidate) -> Result<bool, E>> Search<F> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the candidates that are worth confirming, smallest first.
+    pub(super) fn finalists(self) -> Vec<Candidate> {
+        let all = [self.best].into_iter().chain(self.superseded.into_iter().rev());
+        all.filter(|_| self.recurred).collect()
+    }
+
+    fn simplify_scenario(&mut self) -> Result<bool, E> {
+        for simpler in self.best.scenario.as_ref().map(Scenario::simpler).unwrap_or_default() {
+            if self.attempt(Candidate { scenario: Some(simpler), ..self.best.clone() }, 1)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn reduce(&mut self, parts: usize, compact: bool) -> Result<bool, E> {
@@ -121,14 +151,34 @@ impl<E, F: FnMut(&Candidate, &Candidate) -> Result<bool, E>> Search<F> {
                 return Ok(false);
             }
         }
-        (self.best, self.recurred) = (candidate, true);
+        self.superseded.push(std::mem::replace(&mut self.best, candidate));
+        self.recurred = true;
         Ok(true)
     }
+}
+
+/// Returns the first finalist that shows the finding in any of `runs` new runs, with its rate. The
+/// search may have adopted a finalist after one lucky run, so its own runs prove too little. Also
+/// returns the error that cut the runs short, if any.
+pub(super) fn confirm<E>(
+    finalists: Vec<Candidate>,
+    runs: u32,
+    mut run: impl FnMut(&Candidate) -> Result<bool, E>,
+) -> (Option<(Candidate, HitRate)>, Option<E>) {
+    for candidate in finalists {
+        let mut rate = HitRate::default();
+        let error = (0..runs).try_for_each(|_| run(&candidate).map(|hit| rate.record(hit))).err();
+        if rate.hits > 0 || error.is_some() {
+            return ((rate.hits > 0).then_some((candidate, rate)), error);
+        }
+    }
+    (None, None)
 }
 
 #[cfg(test)]
 mod tests {
     use deposed_core::Choice;
+    use deposed_core::scenario::{Step, Victim};
 
     use super::*;
 
@@ -141,7 +191,7 @@ mod tests {
             choice: Choice { nodes: Vec::new(), parameters: ().into() },
             primaries: Vec::new(),
         };
-        Candidate { schedule: (0..12).map(injection).collect(), time_ms: 60_000 }
+        Candidate { schedule: (0..12).map(injection).collect(), scenario: None, time_ms: 60_000 }
     }
 
     /// Returns the result as `(fault, at_ms, duration_ms)`, or `None` if nothing recurred.
@@ -179,6 +229,44 @@ mod tests {
     fn needing_no_fault_and_not_recurring_are_results() {
         assert_eq!(shrink(|_| true), Some(Vec::new()));
         assert_eq!(shrink(|_| false), None);
+    }
+
+    #[test]
+    fn a_schedule_that_recurred_only_by_luck_gives_way_to_the_smallest_that_reproduces() {
+        let needs_three = |candidate: &Candidate| {
+            ["0", "1", "2"].iter().all(|id| candidate.schedule.iter().any(|i| i.fault == *id))
+        };
+        let mut is_lucky = true;
+        let mut search = Search::new(storm(), |candidate: &Candidate, _: &Candidate| {
+            let luck = candidate.faults() == 1 && std::mem::take(&mut is_lucky);
+            Ok::<_, ()>(luck || needs_three(candidate))
+        });
+        search.minimize().unwrap();
+        let finalists = search.finalists();
+        assert_eq!(finalists[0].faults(), 1);
+        let (confirmed, _) = confirm(finalists.clone(), 5, |one| Ok::<_, ()>(needs_three(one)));
+        let (candidate, rate) = confirmed.unwrap();
+        assert_eq!((candidate.faults(), rate), (3, HitRate { hits: 5, runs: 5 }));
+        assert_eq!(confirm(finalists.clone(), 5, |_| Ok::<_, ()>(false)), (None, None));
+        assert_eq!(confirm(finalists, 5, |_| Err(())), (None, Some(())));
+    }
+
+    #[test]
+    fn a_scenario_loses_the_faults_that_the_finding_does_not_need() {
+        let episode = |fault: &str| [Step::inject(fault), Step::Heal { name: fault.into() }];
+        let scenario = Scenario {
+            name: "three".into(),
+            about: String::new(),
+            victim: Victim::Follower,
+            steps: ["pause:victim", "kill:leader", "partition:victim"].map(episode).concat(),
+        };
+        let original = Candidate { scenario: Some(scenario), ..Candidate::default() };
+        let mut search = Search::new(original, |candidate: &Candidate, _: &Candidate| {
+            let mut faults = candidate.scenario.iter().flat_map(Scenario::faults);
+            Ok::<_, ()>(faults.any(|fault| fault == "kill:leader"))
+        });
+        search.minimize().unwrap();
+        assert_eq!(search.best.scenario.unwrap().steps, episode("kill:leader"));
     }
 
     #[test]

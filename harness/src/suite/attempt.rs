@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use deposed_analysis::{Ending, RunName};
+use deposed_analysis::{Ending, FindingRecord, RunName};
 use deposed_checkers::{Undecided, Verdict};
 use deposed_report::dashboard::RunSummary;
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,8 @@ struct Results {
     gaps: Vec<String>,
     checks: Vec<Check>,
     #[serde(default)]
+    findings: Vec<FindingRecord>,
+    #[serde(default)]
     metrics: Metrics,
 }
 
@@ -43,7 +45,6 @@ struct Metrics {
     availability: Option<f64>,
     failover_ns: Vec<u64>,
     lost_writes: Option<u64>,
-    violations: BTreeMap<String, u64>,
 }
 
 #[derive(Deserialize)]
@@ -54,15 +55,9 @@ struct Check {
 #[derive(Deserialize)]
 struct Analysis {
     verdict: Verdict,
-    anomalies: Vec<Anomaly>,
     undecided: Vec<Undecided>,
     #[serde(default)]
     figures: Figures,
-}
-
-#[derive(Deserialize)]
-struct Anomaly {
-    name: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -75,7 +70,6 @@ struct Figures {
 
 #[derive(Deserialize)]
 struct Occurrences {
-    count: u64,
     sizes: Durations,
 }
 
@@ -87,12 +81,14 @@ struct Durations {
 
 /// Reads the verdict and summary of a run directory, or `None` if it has no readable results.
 pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
-    let Results { run, verdict, reason, ending, gaps, checks, metrics } =
+    let Results { run, verdict, reason, ending, gaps, checks, findings, metrics } =
         serde_json::from_slice(&std::fs::read(run_dir.join("results.json")).ok()?).ok()?;
     let mut summary = RunSummary {
         seed: run.seed,
         gap: gaps.into_iter().next(),
         version: run.version,
+        build: run.build,
+        findings,
         reason,
         complete: ending == Ending::Normal
             || ending == Ending::Interrupted { by: FAIL_FAST.into() },
@@ -101,38 +97,19 @@ pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
         lost_writes: metrics.lost_writes,
         ..RunSummary::default()
     };
-    for Check { analysis: Analysis { verdict, anomalies, undecided, figures } } in checks {
+    for Check { analysis: Analysis { verdict, undecided, figures } } in checks {
         if verdict == Verdict::Unknown {
             summary.gap = summary.gap.or(undecided.into_iter().next().map(|part| part.reason));
         }
         let Figures { mut measures, violations, permitted } = figures;
-        for anomaly in
-            anomalies.into_iter().filter(|anomaly| !violations.contains_key(&anomaly.name))
-        {
-            *summary.violations.entry(anomaly.name).or_default() += 1;
-        }
-        for (found, counts) in
-            [(permitted, &mut summary.permitted), (violations, &mut summary.violations)]
-        {
-            for (name, Occurrences { count, sizes }) in found {
-                *counts.entry(name.clone()).or_default() += count;
-                measures.insert(name, sizes);
-            }
-        }
+        let occurrences = permitted.into_iter().chain(violations);
+        measures.extend(occurrences.map(|(name, found)| (name, found.sizes)));
         let measured = measures.into_iter().filter(|(_, durations)| durations.count > 0);
         summary
             .longest
             .extend(measured.map(|(name, durations)| (name, durations.max_ns as f64 / 1e9)));
     }
-    // A checker lists only some of its witnesses, and the report has the full count.
-    for (name, count) in &mut summary.violations {
-        *count = metrics.violations.get(name).map_or(*count, |all| *all.max(count));
-    }
-    // The verdict has the last word: figures also count anomalies that failed verification.
-    if verdict != Verdict::Invalid {
-        summary.violations.clear();
-    }
-    if verdict != Verdict::Valid && summary.violations.is_empty() {
+    if verdict != Verdict::Valid && !summary.findings.iter().any(FindingRecord::is_violation) {
         summary.gap.get_or_insert_with(|| summary.reason.clone());
     }
     Some((verdict, summary))

@@ -3,12 +3,13 @@
 //! Attempt `N` at a cell has its output in `cells/<cell>/N.log`, its run directory in `N/`, and,
 //! once it has ended, its record in `N.json`.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use deposed_report::dashboard::{CellResult, Night, Status};
+use deposed_report::dashboard::{CellResult, Night, Occurrence, Status};
 use serde::Serialize;
 
 use super::attempt::{Attempt, summarize};
@@ -21,6 +22,7 @@ use crate::{Failure, exit};
 /// The directory below the results directory that holds all suites.
 pub(crate) const SUITES_DIR: &str = "suites";
 const MANIFEST: &str = "suite.json";
+const PROBLEM: &str = "problem.txt";
 
 /// One execution of a suite on disk.
 #[derive(Debug)]
@@ -78,7 +80,7 @@ impl SuiteDir {
                 (c.number, c.name.clone(), c.subject.clone(), c.portable_args(), c.expect.clone())
             });
             (
-                manifest.name.clone(),
+                (manifest.name.clone(), manifest.label.clone()),
                 manifest.shard.map(|(_, count)| count),
                 cells.collect::<Vec<_>>(),
             )
@@ -87,8 +89,11 @@ impl SuiteDir {
             let repeated =
                 shards[..index].iter().any(|other| other.manifest.shard == manifest.shard);
             if repeated || outline(manifest) != outline(first) {
-                let problem =
-                    if repeated { "repeats a shard" } else { "is a shard of a different suite" };
+                let problem = if repeated {
+                    "repeats a shard"
+                } else {
+                    "is a shard of a different suite or label"
+                };
                 return Err(Failure::usage(anyhow!(
                     "{} {problem}: pass each shard of one execution once",
                     path.display()
@@ -126,8 +131,24 @@ impl SuiteDir {
 
     /// Locks the execution against a second coordinator until the file is closed.
     pub(crate) fn lock(&self) -> Result<File, Failure> {
-        let busy = || Failure::infrastructure(anyhow!("{} is still running", self.path.display()));
-        try_lock(&self.path.join(".lock"))?.ok_or_else(busy)
+        // A process that writes the dashboard holds the lock for an instant, to probe it.
+        for _ in 0..5 {
+            match try_lock(&self.path.join(".lock"))? {
+                Some(lock) => return Ok(lock),
+                None => std::thread::sleep(std::time::Duration::from_millis(50)),
+            }
+        }
+        Err(Failure::infrastructure(anyhow!("{} is still running", self.path.display())))
+    }
+
+    /// Records why the execution could not start or finish, or clears the record.
+    pub(crate) fn set_problem(&self, problem: Option<&str>) -> Result<(), Failure> {
+        let path = self.path.join(PROBLEM);
+        match problem {
+            Some(problem) => write(&path, problem),
+            None if path.exists() => fs::remove_file(&path).map_err(io_failure("delete", &path)),
+            None => Ok(()),
+        }
     }
 
     pub(super) fn cell_dir(&self, cell: &Cell) -> PathBuf {
@@ -163,11 +184,11 @@ impl SuiteDir {
     }
 
     fn evaluate_attempts(&self, cell: &Cell, attempts: &[Attempt]) -> Evaluation {
-        cell.expect.evaluate(attempts, self.manifest.retries, |anomaly, run| {
-            self.manifest
-                .known_issues
-                .iter()
-                .any(|issue| issue.covers(&cell.subject, anomaly, run.version.as_deref()))
+        let Manifest { retries, known_issues, started, .. } = &self.manifest;
+        cell.expect.evaluate(attempts, *retries, |found, run| {
+            let (subject, version) = (&cell.subject, run.version.as_deref());
+            let occurrence = Occurrence { found, subject, version, date: started.date_naive() };
+            known_issues.iter().any(|issue| issue.covers(occurrence))
         })
     }
 
@@ -176,10 +197,10 @@ impl SuiteDir {
         self.manifest.own_cells().filter(|cell| !self.evaluate(cell).finished).collect()
     }
 
-    /// The exit code for the worst cell.
-    pub(crate) fn exit_code(&self) -> u8 {
+    /// The exit code for the status of the execution.
+    pub(crate) fn exit_code(&self, status: Status) -> u8 {
         let is_bug = |attempt: Attempt| attempt.exit == Some(Exit::Code(exit::BUG));
-        match self.night().status() {
+        match status {
             Status::Passed | Status::Known => exit::VALID,
             Status::Failed | Status::Missed => exit::INVALID,
             Status::Unknown | Status::NotRun => exit::UNKNOWN,
@@ -194,12 +215,12 @@ impl SuiteDir {
 
     /// Collects the results of all cells.
     pub(crate) fn night(&self) -> Night {
-        let Manifest { name, started, known_issues, .. } = &self.manifest;
+        let Manifest { name, label, started, known_issues, .. } = &self.manifest;
         let path =
             format!("{SUITES_DIR}/{name}/{}", self.path.file_name().unwrap_or_default().display());
         let result = |cell: &Cell| {
             let attempts = self.attempts(cell);
-            let Evaluation { status, detail, unexpected, .. } =
+            let Evaluation { status, detail, unexpected, retries, .. } =
                 self.evaluate_attempts(cell, &attempts);
             let last = self.cell_dir(cell).join(attempts.len().to_string());
             let file = [last.join("report.html"), last.with_extension("log")]
@@ -208,6 +229,7 @@ impl SuiteDir {
             let link = file.and_then(|file| {
                 Some(format!("{path}/{}", file.strip_prefix(&self.path).ok()?.display()))
             });
+            let running = self.is_running(cell) && is_locked(&self.cell_dir(cell).join(".lock"));
             let Cell { name, about, labels, subject, .. } = cell.clone();
             CellResult {
                 name,
@@ -217,16 +239,24 @@ impl SuiteDir {
                 status,
                 detail,
                 unexpected,
+                reopened: BTreeMap::new(),
+                running,
+                retries,
                 link,
                 attempts: attempts.len(),
                 runs: attempts.into_iter().filter_map(|attempt| attempt.run).collect(),
             }
         };
-        let cells = self.manifest.own_cells().map(result).collect();
+        let cells: Vec<_> = self.manifest.own_cells().map(result).collect();
+        // Slurm tasks go on without their coordinator.
+        let in_progress = is_locked(&self.path.join(".lock")) || cells.iter().any(|c| c.running);
         Night {
             suite: name.clone(),
             path,
             started: *started,
+            label: label.clone(),
+            problem: fs::read_to_string(self.path.join(PROBLEM)).ok(),
+            in_progress,
             cells,
             known_issues: known_issues.clone(),
         }
@@ -242,6 +272,11 @@ pub(super) fn try_lock(path: &Path) -> Result<Option<File>, Failure> {
         Err(TryLockError::WouldBlock) => Ok(None),
         Err(TryLockError::Error(error)) => Err(io_failure("lock", path)(error)),
     }
+}
+
+fn is_locked(path: &Path) -> bool {
+    File::open(path)
+        .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
 pub(super) fn write(path: &Path, text: &str) -> Result<(), Failure> {

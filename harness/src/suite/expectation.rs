@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use deposed_analysis::FindingRecord;
 use deposed_report::dashboard::{RunSummary, Status};
 use serde::{Deserialize, Serialize};
 
@@ -21,8 +22,8 @@ pub(crate) struct Expectation {
     pub(crate) finds: Vec<String>,
     /// The number of seeds that may be tried to find one.
     pub(crate) within: Option<NonZeroU32>,
-    /// The other violations that may accompany `finds`. `None` allows any.
-    allow: Option<Vec<String>>,
+    /// The other violations that may accompany `finds`.
+    allow: Vec<String>,
     /// Anomalies that must not occur, even if they are permitted.
     absent: Vec<String>,
     /// The measure or anomaly whose longest duration is reported, and bounded by the next two.
@@ -31,6 +32,32 @@ pub(crate) struct Expectation {
     window_min: Option<Duration>,
     #[serde(with = "humantime_serde")]
     window_max: Option<Duration>,
+    /// The least fraction of the run in which the store must serve writes.
+    availability_min: Option<Percentage>,
+    /// The longest that a failover may take.
+    #[serde(with = "humantime_serde")]
+    failover_max: Option<Duration>,
+}
+
+/// A fraction that is written as in `99.5%`, so that 1 cannot be mistaken for 100.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "toml::Value", into = "String")]
+struct Percentage(f64);
+
+impl TryFrom<toml::Value> for Percentage {
+    type Error = String;
+
+    fn try_from(value: toml::Value) -> Result<Self, String> {
+        let number = value.as_str().and_then(|text| text.strip_suffix('%')?.trim().parse().ok());
+        (number.filter(|number| (0.0..=100.0).contains(number)).map(Self))
+            .ok_or_else(|| format!("expected a percentage such as \"95%\", but found {value}"))
+    }
+}
+
+impl From<Percentage> for String {
+    fn from(Percentage(percent): Percentage) -> Self {
+        format!("{percent}%")
+    }
 }
 
 /// The state of a cell after some attempts.
@@ -39,7 +66,9 @@ pub(crate) struct Evaluation {
     pub(crate) status: Status,
     pub(crate) detail: String,
     /// The anomalies that the last attempt should not have found.
-    pub(crate) unexpected: Vec<String>,
+    pub(crate) unexpected: Vec<FindingRecord>,
+    /// The outcomes of the attempts that had to be repeated.
+    pub(crate) retries: Vec<String>,
     /// Whether no further attempt is due.
     pub(crate) finished: bool,
     /// The number of attempts that ran to their end.
@@ -52,7 +81,7 @@ impl Expectation {
     /// Describes a contradiction between the fields, if there is one.
     pub(super) fn error(&self) -> Option<&'static str> {
         if self.finds.is_empty()
-            && (self.within.is_some() || self.allow.is_some() || self.window_min.is_some())
+            && (self.within.is_some() || !self.allow.is_empty() || self.window_min.is_some())
         {
             Some("expect: `within`, `allow` and `window-min` need `finds`")
         } else if self.window.is_none() && self.window_min.or(self.window_max).is_some() {
@@ -82,16 +111,20 @@ impl Expectation {
         &self,
         attempts: &[Attempt],
         retries: u32,
-        is_known: impl Fn(&str, &RunSummary) -> bool,
+        is_known: impl Fn(&FindingRecord, &RunSummary) -> bool,
     ) -> Evaluation {
         let mut state = Evaluation { detail: "never started".into(), ..Evaluation::default() };
         let mut cut_off = 0;
-        for Attempt { exit, error, run } in attempts {
+        for (index, Attempt { exit, error, run }) in attempts.iter().enumerate() {
+            // Trying another seed after a miss is no retry.
+            if index > 0 && state.status != Status::Missed {
+                state.retries.push(state.detail.clone());
+            }
             state.unexpected = run.iter().flat_map(|run| self.unexpected(run)).collect();
             (state.status, state.detail, state.finished) = match (run, exit) {
                 // A violation stands however the run ended, and no retry may replace it.
-                (Some(run), _) if state.unexpected.iter().any(|name| !is_known(name, run)) => {
-                    (Status::Failed, counts(run, &state.unexpected), true)
+                (Some(run), _) if state.unexpected.iter().any(|found| !is_known(found, run)) => {
+                    (Status::Failed, counts(&state.unexpected), true)
                 }
                 (Some(run), None | Some(Exit::Stopped | Exit::Code(..=exit::UNKNOWN)))
                     if run.complete =>
@@ -129,20 +162,39 @@ impl Expectation {
         state
     }
 
-    fn unexpected(&self, run: &RunSummary) -> Vec<String> {
-        let found = self.finds.iter().any(|name| run.count(name) > 0);
-        let allowed = |name| {
-            self.finds.contains(name)
-                || self.allow.as_ref().map_or(found, |names| names.contains(name))
+    fn unexpected(&self, run: &RunSummary) -> Vec<FindingRecord> {
+        let is_unexpected = |found: &&FindingRecord| {
+            let name = &found.signature.anomaly;
+            let is_allowed = self.finds.contains(name) || self.allow.contains(name);
+            self.absent.contains(name) || (found.is_violation() && !is_allowed)
         };
-        let violations =
-            run.violations.keys().filter(|name| !allowed(name) && !self.absent.contains(name));
-        violations.chain(self.absent.iter().filter(|name| run.count(name) > 0)).cloned().collect()
+        run.findings.iter().filter(is_unexpected).cloned().collect()
+    }
+
+    /// Evaluates the bounds on availability and failover time. Returns `None` if they are met.
+    fn check_bounds(&self, run: &RunSummary) -> Option<(Status, String)> {
+        let unchecked = |what| (Status::Unknown, format!("{what}, so its bound is unchecked"));
+        let availability = self.availability_min.and_then(|Percentage(min)| {
+            let Some(percent) = run.availability.map(|fraction| fraction * 100.0) else {
+                return Some(unchecked("availability was not measured"));
+            };
+            let shown = (percent * 10.0).floor() / 10.0;
+            (percent < min)
+                .then(|| (Status::Failed, format!("availability was {shown}%, below {min}%")))
+        });
+        let failover = self.failover_max.and_then(|max| match run.failover_seconds {
+            None => Some(unchecked("no failover was measured")),
+            Some(seconds) => (seconds > max.as_secs_f64())
+                .then(|| (Status::Failed, format!("a failover took {seconds:.2} s, over {max:?}"))),
+        });
+        availability.into_iter().chain(failover).max_by_key(|(status, _)| *status)
     }
 
     /// Evaluates a complete run whose only unexpected anomalies are the `known` ones.
-    fn compare(&self, run: &RunSummary, known: &[String]) -> (Status, String) {
-        let found = counts(run, &self.finds);
+    fn compare(&self, run: &RunSummary, known: &[FindingRecord]) -> (Status, String) {
+        let found =
+            counts(run.findings.iter().filter(|one| self.finds.contains(&one.signature.anomaly)));
+        let bounds = self.check_bounds(run);
         let longest = self.window.as_ref().and_then(|name| Some((name, *run.longest.get(name)?)));
         let window = longest
             .map(|(name, seconds)| format!("; {name} up to {seconds:.2} s"))
@@ -150,36 +202,42 @@ impl Expectation {
         let seconds = longest.map_or(0.0, |(_, seconds)| seconds);
         if let Some(max) = self.window_max.filter(|max| seconds > max.as_secs_f64()) {
             (Status::Failed, format!("the window exceeds {max:?}{window}"))
+        } else if let Some(exceeded @ (Status::Failed, _)) = bounds {
+            exceeded
         } else if let Some(gap) = run.gap.as_ref().filter(|_| found.is_empty()) {
             (Status::Unknown, gap.clone())
         } else if found.is_empty() && !self.finds.is_empty() {
             (Status::Missed, format!("did not find {}", self.describe()))
+        } else if let Some(unchecked) = bounds {
+            unchecked
         } else if longest.is_none() && self.window_max.is_some() {
             (Status::Unknown, "`expect.window` was not measured, so its bound is unchecked".into())
         } else if let Some(min) = self.window_min.filter(|min| seconds < min.as_secs_f64()) {
             (Status::Missed, format!("the window is below {min:?}{window}"))
         } else if !known.is_empty() {
-            (Status::Known, counts(run, known))
+            (Status::Known, counts(known))
         } else if !found.is_empty() {
             (Status::Passed, format!("broke as expected: {found}{window}"))
         } else if !self.absent.is_empty() {
             (Status::Passed, format!("held{window}"))
         } else {
-            let permitted = counts(run, &Vec::from_iter(run.permitted.keys().cloned()));
+            let permitted = counts(&run.findings);
             let separator = if permitted.is_empty() { "" } else { "; permitted: " };
             (Status::Passed, format!("valid{separator}{permitted}{window}"))
         }
     }
 }
 
-/// Lists those of the anomalies that occurred: `3 stale-read, 1 crash`.
-fn counts(run: &RunSummary, anomalies: &[String]) -> String {
-    let present = anomalies.iter().filter(|name| run.count(name) > 0);
-    present.map(|name| format!("{} {name}", run.count(name))).collect::<Vec<_>>().join(", ")
+/// Lists findings with their counts: `3 stale-read, 1 crash “out of memory”`.
+fn counts<'a>(findings: impl IntoIterator<Item = &'a FindingRecord>) -> String {
+    let counted = findings.into_iter().map(|found| format!("{} {}", found.count, found.signature));
+    Vec::from_iter(counted).join(", ")
 }
 
 #[cfg(test)]
 mod tests {
+    use deposed_analysis::{Severity, Signature};
+
     use super::*;
 
     /// Builds an attempt from properties joined by `+`. Other words are violations.
@@ -187,7 +245,14 @@ mod tests {
         let mut run = RunSummary {
             complete: true,
             longest: [("w".into(), 2.0)].into(),
+            availability: Some(0.17),
             ..RunSummary::default()
+        };
+        let found = |name, severity| FindingRecord {
+            signature: Signature::new("", name),
+            severity,
+            count: 1,
+            faults: Vec::new(),
         };
         let mut exit = Some(Exit::Code(0));
         for word in words.split('+') {
@@ -198,8 +263,9 @@ mod tests {
                 "hung" => (run.complete, exit) = (false, Some(Exit::TimedOut)),
                 "infra" => exit = Some(Exit::Code(exit::INFRASTRUCTURE)),
                 "bug" => exit = Some(Exit::Code(exit::BUG)),
-                "waived" => run.permitted.extend([(word.into(), 1)]),
-                _ => run.violations.extend([(word.into(), 1)]),
+                "failover" => run.failover_seconds = Some(4.0),
+                "waived" => run.findings.push(found(word, Severity::Permitted)),
+                _ => run.findings.push(found(word, Severity::Violation)),
             }
         }
         Attempt { exit, error: String::new(), run: Some(run) }
@@ -225,11 +291,19 @@ mod tests {
             ("absent = ['waived']", "waived", Status::Failed, true),
             (canary, "valid", Status::Missed, false),
             (canary, "valid valid", Status::Missed, true),
-            (canary, "gap infra a+b", Status::Passed, true),
+            (canary, "gap infra a", Status::Passed, true),
+            (canary, "a+b", Status::Failed, true),
+            (canary, "a+known", Status::Known, true),
             (canary, "waived", Status::Passed, true),
             (canary, "b", Status::Failed, true),
             (canary, "a+cut", Status::NotRun, false),
-            ("finds = ['a']\nallow = []", "a+b", Status::Failed, true),
+            ("finds = ['a']\nallow = ['b']", "a+b", Status::Passed, true),
+            ("availability-min = '17%'", "valid", Status::Passed, true),
+            ("availability-min = '90%'", "valid", Status::Failed, true),
+            ("availability-min = '90%'\nfailover-max = '5s'", "gap", Status::Failed, true),
+            ("failover-max = '5s'", "failover", Status::Passed, true),
+            ("failover-max = '3s'", "failover+known", Status::Failed, true),
+            ("failover-max = '3s'", "valid", Status::Unknown, true),
             ("finds = ['a']\nwindow = 'w'\nwindow-min = '3s'", "a", Status::Missed, true),
             ("window = 'w'\nwindow-max = '1s'", "valid", Status::Failed, true),
             ("window = 'w'\nwindow-max = '3s'", "valid", Status::Passed, true),
@@ -237,8 +311,28 @@ mod tests {
         ] {
             let expectation: Expectation = toml::from_str(expect).unwrap();
             let parsed: Vec<_> = attempts.split_whitespace().map(attempt).collect();
-            let state = expectation.evaluate(&parsed, 1, |name, _| name == "known");
+            let state =
+                expectation.evaluate(&parsed, 1, |found, _| found.signature.anomaly == "known");
             assert_eq!((state.status, state.finished), (status, finished), "{expect}: {attempts}");
         }
+    }
+
+    #[test]
+    fn every_retry_keeps_its_reason() {
+        let canary: Expectation = toml::from_str("finds = ['a']\nwithin = 2").unwrap();
+        let state = canary.evaluate(&["hung", "cut", "valid", "a"].map(attempt), 1, |_, _| false);
+        assert_eq!(state.status, Status::Passed);
+        assert_eq!(state.retries, ["exceeded its timeout", "cut off before its end"]);
+    }
+
+    #[test]
+    fn a_percentage_needs_its_sign_and_survives_the_manifest() {
+        let parse = |value| toml::from_str::<Expectation>(&format!("availability-min = {value}"));
+        for wrong in ["0.9", "90", "'101%'"] {
+            assert!(parse(wrong).unwrap_err().to_string().contains("expected a percentage"));
+        }
+        let expectation = parse("'99.5%'").unwrap();
+        let stored = serde_json::to_string(&expectation).unwrap();
+        assert_eq!(serde_json::from_str::<Expectation>(&stored).unwrap(), expectation);
     }
 }

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use chrono::Utc;
 use deposed_report::dashboard::{KnownIssue, Subject};
 use deposed_workloads::SUITES;
 use serde::Deserialize;
@@ -34,6 +33,9 @@ pub(crate) struct SuiteFile {
     budget: Option<Duration>,
     retries: Option<u32>,
     pub(crate) known_issues: Option<PathBuf>,
+    /// Known issues that are listed in the suite itself.
+    #[serde(default)]
+    issues: Vec<Table>,
     #[serde(default)]
     pub(crate) defaults: Table,
     pub(crate) cells: Vec<Table>,
@@ -88,6 +90,19 @@ impl SuiteFile {
         Ok(file)
     }
 
+    /// Returns the name under which a suite's results are stored, even if its file is invalid.
+    pub(crate) fn name_of(locator: &str) -> String {
+        if let Ok(file) = Self::find(locator) {
+            return file.name;
+        }
+        let text = std::fs::read_to_string(locator).unwrap_or_default();
+        let mut top_level = text.lines().take_while(|line| !line.trim_start().starts_with('['));
+        let declared = top_level
+            .find_map(|line| Some(line.parse::<Table>().ok()?.get("name")?.as_str()?.to_owned()));
+        let stem = Path::new(locator).file_stem().unwrap_or_default().to_string_lossy();
+        slug(declared.as_deref().unwrap_or(&stem))
+    }
+
     /// Expands and validates all cells, and draws their seeds.
     pub(crate) fn plan(&self, planner: Planner<'_>) -> Result<Manifest, Failure> {
         let (mut cells, mut errors) = (Vec::new(), Vec::new());
@@ -122,16 +137,9 @@ impl SuiteFile {
                 errors.join("\n  ")
             )));
         }
-        Ok(Manifest {
-            name: self.name.clone(),
-            id: format!("{:06x}", rand::random::<u32>() >> 8),
-            started: Utc::now(),
-            budget: self.budget,
-            retries: self.retries.unwrap_or(2),
-            known_issues,
-            shard: None,
-            cells,
-        })
+        let manifest = Manifest::new(&self.name);
+        let retries = self.retries.unwrap_or(manifest.retries);
+        Ok(Manifest { budget: self.budget, retries, known_issues, cells, ..manifest })
     }
 
     /// Returns one cell for each seed of a combination.
@@ -228,18 +236,39 @@ impl SuiteFile {
         #[serde(deny_unknown_fields)]
         struct File {
             #[serde(default)]
-            issues: Vec<KnownIssue>,
+            issues: Vec<Table>,
         }
-        let Some(path) = &self.known_issues else { return Ok(Vec::new()) };
-        let File { issues } =
-            read_toml(&self.base.join(path)).map_err(|error| error.to_string())?;
-        match issues.iter().position(|issue| issue.link.is_empty() || issue.reason.is_empty()) {
-            Some(index) => {
-                Err(format!("{}: issue {} needs a link and a reason", path.display(), index + 1))
-            }
-            None => Ok(issues),
+        let mut issues = known_issues(&self.issues, "[[issues]]")?;
+        if let Some(path) = &self.known_issues {
+            let file: File = read_toml(&self.base.join(path)).map_err(|error| error.to_string())?;
+            issues.extend(known_issues(&file.issues, &path.display().to_string())?);
         }
+        Ok(issues)
     }
+}
+
+/// Parses and validates the entries that were listed in `place`.
+fn known_issues(tables: &[Table], place: &str) -> Result<Vec<KnownIssue>, String> {
+    let parse = |table: &Table| {
+        // TOML has its own type for a date without quotes.
+        let mut table = table.clone();
+        if let Some(date @ Value::Datetime(_)) = table.get_mut("expires") {
+            *date = date.as_datetime().map(ToString::to_string).unwrap_or_default().into();
+        }
+        let issue: KnownIssue =
+            table.try_into().map_err(|error| error.to_string().trim().replace('\n', " "))?;
+        if issue.link.is_empty() || issue.reason.is_empty() {
+            Err("it needs a link and a reason".into())
+        } else if let Some(spec) = issue.faults.iter().find(|name| name.contains([':', ','])) {
+            Err(format!("`faults` takes a list of names such as \"kill\", but found {spec:?}"))
+        } else {
+            Ok(issue)
+        }
+    };
+    let numbered = (1..).zip(tables);
+    numbered
+        .map(|(n, table)| parse(table).map_err(|e| format!("{place}: issue {n}: {e}")))
+        .collect()
 }
 
 fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {

@@ -13,6 +13,8 @@ use super::expectation::Expectation;
 pub(crate) struct Manifest {
     pub(crate) name: String,
     pub(crate) id: String,
+    /// The user's name for what is tested, such as a commit.
+    pub(crate) label: Option<String>,
     pub(crate) started: DateTime<Utc>,
     #[serde(with = "humantime_serde")]
     pub(crate) budget: Option<Duration>,
@@ -26,6 +28,21 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
+    /// Creates the manifest of an execution that starts now and has no cells.
+    pub(crate) fn new(name: &str) -> Self {
+        Self {
+            name: name.into(),
+            id: format!("{:06x}", rand::random::<u32>() >> 8),
+            label: None,
+            started: Utc::now(),
+            budget: None,
+            retries: 2,
+            known_issues: Vec::new(),
+            shard: None,
+            cells: Vec::new(),
+        }
+    }
+
     /// The cells of this shard.
     pub(crate) fn own_cells(&self) -> impl Iterator<Item = &Cell> {
         let (number, count) = self.shard.unwrap_or((1, 1));

@@ -5,6 +5,7 @@
 //! of a cell is a pure function of the manifest and of the attempts found on disk.
 
 pub(crate) mod attempt;
+pub(crate) mod builds;
 pub(crate) mod dir;
 pub(crate) mod expectation;
 pub(crate) mod file;

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, Utc};
+use deposed_analysis::FindingRecord;
 use deposed_checkers::Verdict;
 use deposed_report::dashboard::Subject;
 use serde::Serialize;
@@ -26,8 +27,7 @@ pub(crate) struct StoredRun {
     pub(crate) seed: u64,
     /// `None` if the run was never checked.
     pub(crate) verdict: Option<Verdict>,
-    pub(crate) violations: Vec<String>,
-    pub(crate) permitted: Vec<String>,
+    pub(crate) findings: Vec<FindingRecord>,
     pub(crate) path: PathBuf,
 }
 
@@ -54,8 +54,7 @@ impl StoredRun {
                     set: plan.system.set,
                 },
                 verdict,
-                violations: summary.violations.into_keys().collect(),
-                permitted: summary.permitted.into_keys().collect(),
+                findings: summary.findings,
                 path: dir.path().into(),
             })
         };
@@ -131,8 +130,8 @@ pub(crate) fn select(
 fn evidence(results: &Path, runs: &[StoredRun], warn: &dyn Fn(&str)) -> BTreeSet<PathBuf> {
     let mut ends = BTreeMap::new();
     for run in runs {
-        for anomaly in run.violations.iter().chain(&run.permitted) {
-            let signature = (&run.subject, anomaly, run.violations.contains(anomaly));
+        for found in &run.findings {
+            let signature = (&run.subject, &found.signature, found.is_violation());
             ends.entry(signature).or_insert([&run.path; 2])[1] = &run.path;
         }
     }
@@ -141,7 +140,7 @@ fn evidence(results: &Path, runs: &[StoredRun], warn: &dyn Fn(&str)) -> BTreeSet
         .triage()
         .into_iter()
         .flat_map(|suite| suite.findings)
-        .flat_map(|f| [f.first, f.last]);
+        .flat_map(|f| [f.first, f.first_bad, f.last]);
     let linked = sightings
         .filter_map(|seen| Some(results.join(seen.cell.link.as_ref()?).parent()?.to_owned()));
     linked.chain(ends.into_values().flatten().cloned()).collect()

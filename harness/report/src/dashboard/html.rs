@@ -2,35 +2,34 @@
 
 use std::collections::BTreeMap;
 
+use chrono::{DateTime, TimeDelta, Utc};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::night::{CellResult, Night, RunSummary, Status};
 use super::triage::{Finding, Sighting, State, Triage};
 use crate::summary::glossary;
+use crate::text::sentence;
 
 /// The number of nights in a grid. Findings take all nights into account.
 const NIGHTS_SHOWN: usize = 30;
 const POLICY: &str =
     "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; img-src data:";
 
-/// Renders the dashboard. Its links are relative to the results directory.
-pub fn dashboard(suites: &[Triage<'_>]) -> String {
+/// The longest time between two updates of the page while a suite runs.
+pub const HEARTBEAT: TimeDelta = TimeDelta::minutes(5);
+
+/// Renders the dashboard as of the time `now`. Its links are relative to the results directory.
+pub fn dashboard(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
     let mut findings: Vec<_> = suites.iter().flat_map(|suite| &suite.findings).collect();
-    findings.sort_by_key(|finding| (finding.state, finding.known_issue.is_some()));
-    let cells =
-        suites.iter().flat_map(|suite| suite.latest.cells.iter().map(|cell| (suite.latest, cell)));
-    let mut problems: Vec<_> = cells.filter(|(_, cell)| !cell.status.is_green()).collect();
+    findings.sort_by_key(|finding| (finding.state, finding.is_known()));
+    let cells = || {
+        suites.iter().flat_map(|suite| suite.latest.cells.iter().map(|cell| (suite.latest, cell)))
+    };
+    let mut problems: Vec<_> =
+        cells().filter(|(night, cell)| !cell.status.is_green() && !is_due(night, cell)).collect();
     problems.sort_by_key(|(_, cell)| std::cmp::Reverse(cell.status));
-    let news = match findings.iter().filter(|finding| finding.state <= State::Regressed).count() {
-        0 => "No new findings".into(),
-        1 => "1 new or regressed finding".into(),
-        count => format!("{count} new or regressed findings"),
-    };
-    let title = match problems.len() {
-        0 => news,
-        1 => format!("{news}; 1 cell needs attention"),
-        count => format!("{news}; {count} cells need attention"),
-    };
+    let retried: Vec<_> = cells().filter(|(_, cell)| !cell.retries.is_empty()).collect();
+    let title = title(suites, problems.len());
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -44,10 +43,7 @@ pub fn dashboard(suites: &[Triage<'_>]) -> String {
             }
             body {
                 h1 { (title) }
-                @for Triage { latest, .. } in suites {
-                    p { (square(latest.status())) " " a href={ "#suite-" (latest.suite) } { (latest.suite) }
-                        " " (latest.tally()) small { " · started " (latest.date()) " UTC" } }
-                }
+                @for suite in suites { (overview(suite, now)) }
                 nav {
                     input #filter type="search" aria-label="Filter" placeholder="Filter by cell, system, workload, status or anomaly";
                     label { input #attention type="checkbox"; " Only what needs attention" }
@@ -56,7 +52,7 @@ pub fn dashboard(suites: &[Triage<'_>]) -> String {
                     section #findings {
                         h2 { "Findings" }
                         table {
-                            tr { th {} th { "Finding" } th { "First seen" } th { "Last seen" } th { "Hit rate" } }
+                            tr { th {} th { "Finding" } th { "Last good" } th { "First bad" } th { "Last seen" } th { "Hit rate" } }
                             @for finding in findings { (finding_row(finding)) }
                         }
                     }
@@ -75,13 +71,89 @@ pub fn dashboard(suites: &[Triage<'_>]) -> String {
                         }
                     }
                 }
+                @if !retried.is_empty() {
+                    section #retries {
+                        h2 { "Retries" }
+                        table {
+                            @for (night, cell) in retried {
+                                tr data-search=(keywords(night, cell)) {
+                                    td.state { span.badge.(cell.status.as_str()) { (cell.status.as_str()) } }
+                                    td.name { a href=[href(cell)] { (cell.name) } " " small { (night.suite) } }
+                                    td { @for reason in &cell.retries { div { "retried after: " (reason) } } }
+                                }
+                            }
+                        }
+                    }
+                }
                 @for suite in suites { (grid(suite)) }
-                footer { @for status in Status::ALL { span { (square(status)) " " (status.as_str()) } } }
-                script { (PreEscaped(include_str!("filter.js"))) }
+                footer { @for status in Status::ALL { span { (square(status)) " " (status.as_str()) } }
+                    span { "updated " (now.format("%Y-%m-%d %H:%M")) " UTC" } }
+                script { (PreEscaped(concat!(include_str!("filter.js"), include_str!("overdue.js")))) }
             }
         }
     };
     page.into_string()
+}
+
+/// Whether a cell has no result merely because its turn has not come.
+fn is_due(night: &Night, cell: &CellResult) -> bool {
+    night.in_progress && cell.status == Status::NotRun
+}
+
+fn title(suites: &[Triage<'_>], problem_cells: usize) -> String {
+    let nights = || suites.iter().map(|suite| suite.latest);
+    let broken = nights().filter(|night| night.problem.is_some());
+    let mut parts = Vec::from_iter(broken.map(|night| match night.cells.is_empty() {
+        true => format!("The suite {} could not start", night.suite),
+        false => format!("The suite {} has a problem", night.suite),
+    }));
+    let findings = suites.iter().flat_map(|suite| &suite.findings);
+    parts.extend(match findings.filter(|finding| finding.state <= State::Changed).count() {
+        0 if !parts.is_empty() => None,
+        0 if nights().any(|night| night.in_progress) => Some("No new findings so far".into()),
+        0 => Some("No new findings".into()),
+        1 => Some("1 new or changed finding".into()),
+        count => Some(format!("{count} new or changed findings")),
+    });
+    parts.extend(match problem_cells {
+        0 => None,
+        1 => Some("1 cell needs attention".into()),
+        count => Some(format!("{count} cells need attention")),
+    });
+    parts.join("; ")
+}
+
+/// Summarizes a suite's latest night. The page outlives the process that wrote it, so the browser
+/// reveals the warning once its time has come.
+fn overview(suite: &Triage<'_>, now: DateTime<Utc>) -> Markup {
+    let night = suite.latest;
+    let (overdue_at, warning) = if night.in_progress {
+        (
+            now + HEARTBEAT * 3,
+            "This page is no longer being updated: the suite was probably killed.",
+        )
+    } else {
+        let pauses =
+            suite.nights.windows(2).rev().take(7).map(|pair| pair[1].started - pair[0].started);
+        let usual = pauses.fold(TimeDelta::days(1), TimeDelta::max);
+        (night.started + usual * 3 / 2, "These results are old: the suite has not run as usual.")
+    };
+    let running = Vec::from_iter(night.cells.iter().filter(|c| c.running).map(|c| c.name.as_str()));
+    let tested = night.tested();
+    html! {
+        p {
+            (square(night.status())) " " a href={ "#suite-" (night.suite) } { (night.suite) } " "
+            (night.tally())
+            small {
+                " · started " (night.date()) " UTC"
+                @if let Some(label) = &night.label { " · " b { (label) } }
+                @if !tested.is_empty() { " · tested " (tested.join(", ")) }
+            }
+        }
+        @if night.in_progress { p.running { "Running: " (if running.is_empty() { "no cell yet".into() } else { running.join(", ") }) } }
+        @if let Some(problem) = &night.problem { p.alert.problem { (problem) } }
+        p.alert.overdue data-from=(overdue_at.timestamp()) hidden[now < overdue_at] { (warning) }
+    }
 }
 
 /// The prefix keeps a path from being read as a URL with a scheme.
@@ -96,7 +168,7 @@ fn keywords(night: &Night, cell: &CellResult) -> String {
         cell.name,
         cell.subject,
         cell.status.as_str(),
-        cell.detail
+        cell.result()
     )
 }
 
@@ -114,29 +186,37 @@ fn square(status: Status) -> Markup {
 }
 
 fn finding_row(finding: &Finding<'_>) -> Markup {
-    let Sighting { night, cell } = finding.last;
+    let Sighting { night, cell, .. } = finding.last;
+    let signature = finding.signature;
     let colour = match finding.state {
         State::Gone => Status::Passed,
-        _ if finding.known_issue.is_some() => Status::Known,
+        State::Changed if finding.is_known() => Status::Unknown,
+        _ if finding.is_known() => Status::Known,
         State::SeenBefore => Status::Unknown,
-        State::New | State::Regressed => Status::Failed,
+        State::New | State::Regressed | State::Changed => Status::Failed,
     };
     html! {
         tr data-search={ (night.suite) " " (cell.name) " " (finding.title()) " " (finding.state.as_str()) } data-attention[!colour.is_green()] {
             td.state { span.badge.(colour.as_str()) { (finding.state.as_str()) } }
             td {
-                a href=[href(cell)] { b { (finding.anomaly) } " in " (cell.subject) } " " small { (night.suite) }
-                @if let Some(entry) = glossary::anomaly(finding.anomaly) { br; small { (entry.meaning) } }
-                @if let Some(issue) = finding.known_issue {
+                a href=[href(cell)] { b { (signature.anomaly) } " in " (cell.subject) } " "
+                small { (night.suite) " · " code { (signature.id()) } }
+                @if let Some(detail) = signature.message.as_ref().or(signature.crash_point.as_ref()) {
+                    br; code { (detail) }
+                } @else if let Some(entry) = glossary::anomaly(&signature.anomaly) { br; small { (entry.meaning) } }
+                @if let Some(change) = &finding.change { br; b { (sentence(change)) } }
+                @if let Some((issue, objection)) = &finding.known_issue {
                     @let is_web = ["https://", "http://"].iter().any(|scheme| issue.link.starts_with(scheme));
-                    br; "Known issue " a href=[is_web.then_some(&issue.link)] { (issue.link) } ": " (issue.reason)
+                    br; (if objection.is_some() { "Not covered by the known issue " } else { "Known issue " })
+                    a href=[is_web.then_some(&issue.link)] { (issue.link) } ": " (objection.as_ref().unwrap_or(&issue.reason))
                 }
             }
-            @for sighting in [finding.first, finding.last] {
+            td.when { (finding.describe_last_good().unwrap_or_else(|| "none".into())) }
+            @for sighting in [finding.first_bad, finding.last] {
                 td.when { a href=[href(sighting.cell)] { (sighting.describe()) } }
             }
             td.rate {
-                (finding.hit_rate())
+                (finding.rate.with_interval())
                 @if finding.state == State::SeenBefore && finding.clean_runs > 0 {
                     br; small { "clean since: " (finding.clean_runs) " of " (finding.clean_runs_needed()) " runs needed" }
                 }
@@ -159,7 +239,7 @@ fn grid(suite: &Triage<'_>) -> Markup {
             table {
                 tr {
                     th { "Cell" }
-                    @for night in nights { th.night title=(night.date()) { span { (night.started.format("%m-%d")) } } }
+                    @for night in nights { th.night title={ (night.date()) " " (night.label.as_deref().unwrap_or_default()) " " (night.tested().join(", ")) } { span { (night.started.format("%m-%d")) } } }
                     th.trend { "Availability" } th.trend { "Longest failover" } th.trend { "Lost writes" }
                 }
                 @for row in rows.values() {
@@ -173,7 +253,7 @@ fn grid(suite: &Triage<'_>) -> Markup {
                             }
                             @for (night, cell) in nights.iter().zip(row) {
                                 td.night { @if let Some(cell) = cell {
-                                    a href=[href(cell)] title={ (night.date()) " " (cell.status.as_str()) ": " (cell.detail) } { (square(cell.status)) }
+                                    a href=[href(cell)] title={ (night.date()) " " (cell.status.as_str()) ": " (cell.result()) } { (square(cell.status)) }
                                 } }
                             }
                             (trend(row, |run| run.availability, |ratio| format!("{:.0}%", ratio * 100.0)))

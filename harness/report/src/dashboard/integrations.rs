@@ -2,7 +2,7 @@
 
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
-use super::night::{RunSummary, Status};
+use super::night::{CellResult, Night, RunSummary, Status};
 use super::triage::{State, Triage};
 
 /// Chat services truncate or reject long messages.
@@ -23,7 +23,7 @@ impl Triage<'_> {
                     TestCaseStatus::non_success(NonSuccessKind::Error)
                 }
             };
-            status.set_type(cell.status.as_str()).set_message(cell.detail.as_str());
+            status.set_type(cell.status.as_str()).set_message(cell.result());
             let mut case = TestCase::new(cell.name.as_str(), status);
             case.set_classname(format!("{}.{}", self.latest.suite, cell.subject.system));
             case.add_properties(self.latest.local_link(cell).map(|link| ("report", link)));
@@ -32,6 +32,11 @@ impl Triage<'_> {
                     .set_system_out(run.reason.as_str());
             }
             suite.add_test_case(case);
+        }
+        if let Some(problem) = &self.latest.problem {
+            let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
+            status.set_message(problem.as_str());
+            suite.add_test_case(TestCase::new("the execution", status));
         }
         let mut report = quick_junit::Report::new("deposed");
         report.set_timestamp(self.latest.started).add_test_suite(suite);
@@ -58,19 +63,20 @@ impl Triage<'_> {
         gauge("suite_start_timestamp_seconds", "Start of the latest execution.", None, started);
         gauge(
             "suite_success",
-            "Whether all cells are green.",
+            "Whether the execution finished and all cells are green.",
             None,
             vec![("", night.status().is_green().into())],
         );
         let cells = Status::ALL.map(|status| (status.as_str(), night.count(status) as f64));
         gauge("suite_cells", "Cells by status.", Some("status"), cells.into());
-        let findings =
-            [State::New, State::Regressed, State::SeenBefore, State::Gone].map(|state| {
-                (state.as_str(), self.findings.iter().filter(|f| f.state == state).count() as f64)
-            });
+        let findings = State::ALL.map(|state| {
+            (state.as_str(), self.findings.iter().filter(|f| f.state == state).count() as f64)
+        });
         gauge("suite_findings", "Findings by state.", Some("state"), findings.into());
         let green = night.cells.iter().map(|cell| (&*cell.name, cell.status.is_green().into()));
         gauge("cell_success", "Whether the cell is green.", Some("cell"), green.collect());
+        let retries = night.cells.iter().map(|cell| (&*cell.name, cell.retries.len() as f64));
+        gauge("cell_retries", "Attempts that had to be repeated.", Some("cell"), retries.collect());
         let mut per_cell = |name, help, value: fn(&RunSummary) -> Option<f64>| {
             let samples = night
                 .cells
@@ -91,28 +97,53 @@ impl Triage<'_> {
     }
 
     /// Describes the changes since the previous night, escaped for Slack, if there are any.
-    pub fn notification(&self) -> Option<String> {
-        let findings = self.findings.iter().filter(|finding| finding.changed);
-        let mut lines: Vec<_> =
-            findings.map(|f| format!("{}: {}", f.state.as_str(), f.sentence())).collect();
+    /// `base` is the address or path at which the reader finds the results directory.
+    pub fn notification(&self, base: &str) -> Option<String> {
+        let base = base.trim_end_matches('/');
+        let link = |cell: &CellResult| {
+            cell.link.as_ref().map(|link| format!("\n  {base}/{link}")).unwrap_or_default()
+        };
+        let mut lines = Vec::from_iter(self.latest.problem.clone());
+        if lines.is_empty() && matches!(self.nights, [.., Night { problem: Some(_), .. }, _]) {
+            lines.push("the problem of the previous execution is gone".into());
+        }
+        let findings = self.findings.iter().filter(|finding| finding.is_news);
+        lines.extend(
+            findings
+                .map(|f| format!("{}: {}{}", f.state.as_str(), f.sentence(), link(f.last.cell))),
+        );
         // An intermittent known issue is not news.
         let cells = self
             .changed_cells()
             .filter(|(cell, before)| !(cell.status.is_green() && before.is_green()));
         lines.extend(cells.map(|(cell, _)| {
-            format!("{} is now {}: {}", cell.name, cell.status.as_str(), cell.detail)
+            format!(
+                "{} is now {}: {}{}",
+                cell.name,
+                cell.status.as_str(),
+                cell.result(),
+                link(cell)
+            )
         }));
         if lines.len() > CHANGES_MAX {
             let more = lines.split_off(CHANGES_MAX).len();
             lines.push(format!("and {more} more"));
         }
         let text = format!(
-            "deposed {} ({} UTC)\n• {}",
+            "deposed {} ({} UTC)\n• {}\n{base}/dashboard.html",
             self.headline(),
             self.latest.date(),
             lines.join("\n• ")
         );
-        (!lines.is_empty())
-            .then(|| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"))
+        (!lines.is_empty()).then(|| escape_for_slack(&text))
     }
+}
+
+/// Words a problem that could not be recorded in any night, escaped for Slack.
+pub fn problem_notification(command: &str, problem: &str) -> String {
+    escape_for_slack(&format!("deposed {command} failed\n• {problem}"))
+}
+
+fn escape_for_slack(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

@@ -5,11 +5,16 @@
 
 mod html;
 mod integrations;
+mod known_issue;
 mod night;
 mod summary;
+#[cfg(test)]
+mod tests;
 mod triage;
 
-pub use html::dashboard;
-pub use night::{CellResult, KnownIssue, Night, RunSummary, Status, Subject};
+pub use html::{HEARTBEAT, dashboard};
+pub use integrations::problem_notification;
+pub use known_issue::{KnownIssue, Occurrence, reopen_known_issues};
+pub use night::{CellResult, Night, RunSummary, Status, Subject};
 pub use summary::text_table;
 pub use triage::{Finding, Sighting, State, Triage};

@@ -1,10 +1,13 @@
 //! The results of one execution of a suite.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use chrono::{DateTime, Utc};
+use deposed_analysis::FindingRecord;
 use serde::{Deserialize, Serialize};
+
+use super::known_issue::{KnownIssue, Occurrence};
 
 /// One execution of a suite.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -15,6 +18,12 @@ pub struct Night {
     pub path: String,
     /// The time at which the cells were planned.
     pub started: DateTime<Utc>,
+    /// The user's name for what was tested, such as a commit.
+    pub label: Option<String>,
+    /// The reason why the execution could not start or finish, or why its results are unsound.
+    pub problem: Option<String>,
+    /// Whether the execution was still going on when its results were read.
+    pub in_progress: bool,
     /// One result for each planned cell, whether or not it ran.
     pub cells: Vec<CellResult>,
     /// The known issues that applied.
@@ -72,9 +81,7 @@ impl Status {
     }
 }
 
-/// The configuration under test. With an anomaly's name it forms the signature of a finding.
-///
-/// Faults, seeds and versions are left out, because one bug shows under many of them.
+/// The configuration under test.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Subject {
     /// The system's name.
@@ -107,8 +114,14 @@ pub struct CellResult {
     pub status: Status,
     /// A short explanation of the status.
     pub detail: String,
-    /// The anomalies that the last run found against the expectation, known issues included.
-    pub unexpected: Vec<String>,
+    /// The findings of the last run that are against the expectation, known issues included.
+    pub unexpected: Vec<FindingRecord>,
+    /// By the id of a finding, the reason why its known issue no longer tolerates it.
+    pub reopened: BTreeMap<String, String>,
+    /// Whether an attempt was under way when the results were read.
+    pub running: bool,
+    /// The reason for each attempt after the first, other than to try another seed.
+    pub retries: Vec<String>,
     /// The last attempt's report or log, relative to the results directory.
     pub link: Option<String>,
     /// The number of attempts, including failed and interrupted ones.
@@ -125,16 +138,16 @@ pub struct RunSummary {
     pub seed: u64,
     /// The version of the store.
     pub version: Option<String>,
+    /// A checksum of the store's files or of its packages' versions, which tells builds apart.
+    pub build: Option<String>,
     /// The headline of the run's report.
     pub reason: String,
     /// Whether the run reached its planned end.
     pub complete: bool,
     /// The first reason why a check was inconclusive, if any was.
     pub gap: Option<String>,
-    /// Counts of the anomalies that break a guarantee, by name.
-    pub violations: BTreeMap<String, u64>,
-    /// Counts of the anomalies that the guarantees permit, by name.
-    pub permitted: BTreeMap<String, u64>,
+    /// The anomalies by signature, whether or not they are permitted.
+    pub findings: Vec<FindingRecord>,
     /// The longest duration of each measure and anomaly, in seconds.
     pub longest: BTreeMap<String, f64>,
     /// The fraction of the run in which the store served writes.
@@ -148,51 +161,56 @@ pub struct RunSummary {
 impl RunSummary {
     /// Counts the occurrences of an anomaly, whether or not it is permitted.
     pub fn count(&self, anomaly: &str) -> u64 {
-        self.violations.get(anomaly).into_iter().chain(self.permitted.get(anomaly)).sum()
+        let same = self.findings.iter().filter(|found| found.signature.anomaly == anomaly);
+        same.map(|found| found.count).sum()
+    }
+
+    /// Names the version and the build: `3.4.23 (build 5d41402a)`.
+    pub fn tested(&self) -> Option<String> {
+        match (&self.version, &self.build) {
+            (Some(version), Some(build)) => Some(format!("{version} (build {build})")),
+            (None, Some(build)) => Some(format!("build {build}")),
+            (version, None) => version.clone(),
+        }
     }
 }
 
-/// An entry of a known-issues file. Optional fields narrow it.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct KnownIssue {
-    /// The system's name.
-    pub system: String,
-    /// The anomalies that the issue causes.
-    pub anomalies: Vec<String>,
-    /// The workload's name.
-    pub workload: Option<String>,
-    /// System options that the cell must set.
-    #[serde(default)]
-    pub set: BTreeMap<String, String>,
-    /// The affected versions. `3.4` covers `3.4.23`, but not `3.40`.
-    #[serde(default)]
-    pub versions: Vec<String>,
-    /// The address of the bug report.
-    pub link: String,
-    /// The reason why the finding is tolerated.
-    pub reason: String,
-}
+impl CellResult {
+    /// The detail, followed by the reasons for any retries.
+    pub fn result(&self) -> String {
+        let retries = self.retries.iter().map(|reason| format!("; retried after: {reason}"));
+        self.detail.clone() + &String::from_iter(retries)
+    }
 
-impl KnownIssue {
-    /// Whether the entry covers an anomaly found in a version of the store.
-    pub fn covers(&self, subject: &Subject, anomaly: &str, version: Option<&str>) -> bool {
-        let affected = |prefix: &String| {
-            let rest = version.and_then(|version| version.strip_prefix(prefix));
-            rest.is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
-        };
-        self.system == subject.system
-            && self.anomalies.iter().any(|name| name == anomaly)
-            && self.workload.as_ref().is_none_or(|name| *name == subject.workload)
-            && self.set.iter().all(|(name, value)| subject.set.get(name) == Some(value))
-            && (self.versions.is_empty() || self.versions.iter().any(affected))
+    /// The name without the seed's number. Cells that share it are trials of one experiment.
+    pub fn experiment(&self) -> &str {
+        self.name.rsplit_once('#').map_or(&self.name, |(name, _)| name)
     }
 }
 
 impl Night {
-    /// The worst status of any cell.
+    /// The worst status of any cell. A night with a problem is at best an `error`.
     pub fn status(&self) -> Status {
-        self.cells.iter().map(|cell| cell.status).max().unwrap_or_default()
+        let problem = self.problem.as_ref().map(|_| Status::Error);
+        self.cells.iter().map(|cell| cell.status).chain(problem).max().unwrap_or_default()
+    }
+
+    /// Lists the stores that ran, each with its version and build.
+    pub fn tested(&self) -> Vec<String> {
+        let runs = self.cells.iter().flat_map(|cell| cell.runs.iter().map(move |run| (cell, run)));
+        let named = runs
+            .filter_map(|(cell, run)| Some(format!("{} {}", cell.subject.system, run.tested()?)));
+        BTreeSet::from_iter(named).into_iter().collect()
+    }
+
+    /// The unexpected findings of one of the night's cells.
+    pub(super) fn occurrences<'a>(
+        &self,
+        cell: &'a CellResult,
+    ) -> impl Iterator<Item = Occurrence<'a>> + use<'a> {
+        let version = cell.runs.last().and_then(|run| run.version.as_deref());
+        let (subject, date) = (&cell.subject, self.started.date_naive());
+        cell.unexpected.iter().map(move |found| Occurrence { found, subject, version, date })
     }
 
     pub(super) fn count(&self, status: Status) -> usize {
@@ -203,7 +221,12 @@ impl Night {
     pub fn tally(&self) -> String {
         let present = Status::ALL.into_iter().filter(|status| self.count(*status) > 0);
         let counts = present.map(|status| format!("{} {}", self.count(status), status.as_str()));
-        counts.collect::<Vec<_>>().join(", ")
+        let retried = self.cells.iter().filter(|cell| !cell.retries.is_empty()).count();
+        match (Vec::from_iter(counts).join(", "), retried) {
+            (counts, _) if counts.is_empty() => "could not start".into(),
+            (counts, 0) => counts,
+            (counts, _) => format!("{counts} ({retried} retried)"),
+        }
     }
 
     pub(super) fn date(&self) -> String {

@@ -21,26 +21,36 @@ pub fn text_table(rows: &[Vec<String>]) -> String {
 
 impl Finding<'_> {
     pub(super) fn sentence(&self) -> String {
-        let known = self
-            .known_issue
-            .map(|issue| format!("; known issue {} ({})", issue.link, issue.reason));
-        let (first, last) = (self.first.describe(), self.last.describe());
-        format!(
-            "{}: {}; first {first}, last {last}{}",
-            self.title(),
-            self.hit_rate(),
-            known.unwrap_or_default()
-        )
+        let mut parts = Vec::from_iter(self.change.clone());
+        parts.push(self.rate.with_interval());
+        parts.extend(self.describe_last_good().map(|build| format!("last good {build}")));
+        parts.push(format!("first bad {}", self.first_bad.describe()));
+        if self.last.night.path != self.first_bad.night.path {
+            parts.push(format!("last seen {}", self.last.describe()));
+        }
+        parts.extend(self.known_issue.iter().map(|(issue, objection)| match objection {
+            None => format!("known issue {} ({})", issue.link, issue.reason),
+            Some(why) => format!("not covered by the known issue {}: {why}", issue.link),
+        }));
+        format!("{}: {}", self.title(), parts.join("; "))
     }
 }
 
 impl Triage<'_> {
     pub(super) fn headline(&self) -> String {
-        format!("{}: {}", self.latest.suite, self.latest.tally())
+        let label = self.latest.label.iter().map(|label| format!(" at {label}"));
+        format!("{}{}: {}", self.latest.suite, String::from_iter(label), self.latest.tally())
+    }
+
+    /// Returns labeled remarks on the night as a whole.
+    fn remarks(&self) -> Vec<[String; 2]> {
+        let tested = Some(self.latest.tested().join(", ")).filter(|stores| !stores.is_empty());
+        let remarks = [("tested", tested), ("problem", self.latest.problem.clone())];
+        remarks.into_iter().filter_map(|(label, text)| Some([label.into(), text?])).collect()
     }
 
     fn current_findings(&self) -> impl Iterator<Item = &Finding<'_>> {
-        self.findings.iter().filter(|finding| finding.state != State::Gone || finding.changed)
+        self.findings.iter().filter(|finding| finding.state != State::Gone || finding.is_news)
     }
 
     /// Returns the table's header, and its rows with the worst cells first.
@@ -57,12 +67,8 @@ impl Triage<'_> {
             };
             let values =
                 labels.iter().map(|name: &String| value(name).unwrap_or_default()).collect();
-            [
-                vec![cell.status.as_str().into(), cell.name.clone()],
-                values,
-                vec![cell.detail.clone()],
-            ]
-            .concat()
+            [vec![cell.status.as_str().into(), cell.name.clone()], values, vec![cell.result()]]
+                .concat()
         };
         let rows = cells.into_iter().map(|cell| (cell, row(cell))).collect();
         ([vec!["status".into(), "cell".into()], labels, vec!["result".into()]].concat(), rows)
@@ -73,8 +79,8 @@ impl Triage<'_> {
         let (header, rows) = self.table();
         let cells: Vec<_> =
             [header].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
-        let findings: Vec<_> =
-            self.current_findings().map(|f| vec![f.state.as_str().into(), f.sentence()]).collect();
+        let findings = self.current_findings().map(|f| [f.state.as_str().into(), f.sentence()]);
+        let findings: Vec<_> = findings.chain(self.remarks()).map(Vec::from).collect();
         format!("{}\n{} {}\n", text_table(&cells), text_table(&findings), self.headline())
     }
 
@@ -82,6 +88,9 @@ impl Triage<'_> {
     pub fn markdown(&self, links: bool) -> String {
         let mut text =
             format!("# {}\n\nStarted {} UTC.\n\n", escape(&self.headline()), self.latest.date());
+        for [label, remark] in self.remarks() {
+            text += &format!("- **{label}**: {}\n", escape(&remark));
+        }
         for finding in self.current_findings() {
             text += &format!("- **{}**: {}\n", finding.state.as_str(), escape(&finding.sentence()));
         }

@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::night::{CellResult, KnownIssue, Night, Status, Subject};
+use deposed_analysis::{FindingRecord, Signature};
+
+use super::known_issue::{KnownIssue, Occurrence, first_without_faults, growth};
+use super::night::{CellResult, Night, RunSummary, Status};
+use crate::HitRate;
 
 /// The state of a finding after a night, most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,6 +15,8 @@ pub enum State {
     New,
     /// Seen again after it was [`State::Gone`].
     Regressed,
+    /// Seen before, but now for the first time without faults, in some cell, or ten times as often.
+    Changed,
     /// Seen on an earlier night, and not shown to be gone.
     SeenBefore,
     /// Absent from more runs than chance explains.
@@ -18,11 +24,15 @@ pub enum State {
 }
 
 impl State {
+    pub(super) const ALL: [Self; 5] =
+        [Self::New, Self::Regressed, Self::Changed, Self::SeenBefore, Self::Gone];
+
     /// The label shown to the user.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::New => "new",
             Self::Regressed => "regressed",
+            Self::Changed => "changed",
             Self::SeenBefore => "seen before",
             Self::Gone => "no longer seen",
         }
@@ -36,61 +46,69 @@ pub struct Sighting<'a> {
     pub night: &'a Night,
     /// The cell.
     pub cell: &'a CellResult,
+    /// The finding and its circumstances.
+    pub occurrence: Occurrence<'a>,
 }
 
 impl Sighting<'_> {
-    fn version(&self) -> Option<&str> {
-        self.cell.runs.last()?.version.as_deref()
-    }
-
     pub(super) fn describe(&self) -> String {
-        self.night.date() + &self.version().map_or_else(String::new, |v| format!(" (version {v})"))
+        describe_build(self.night, self.cell.runs.last())
     }
 }
 
-/// All sightings of one anomaly in one [`Subject`].
+/// Names a night with what it tested: `2026-01-05 02:00, 3.4.23 (build 5d41402a), a1b2c3`.
+fn describe_build(night: &Night, run: Option<&RunSummary>) -> String {
+    let parts = [Some(night.date()), run.and_then(RunSummary::tested), night.label.clone()];
+    Vec::from_iter(parts.into_iter().flatten()).join(", ")
+}
+
+/// All sightings of one [`Signature`] in a suite.
 #[derive(Debug, Clone)]
 pub struct Finding<'a> {
-    /// The anomaly's name.
-    pub anomaly: &'a str,
+    /// The identity.
+    pub signature: &'a Signature,
     /// The state after the latest night.
     pub state: State,
-    /// Whether the latest night made the finding new, regressed or gone.
-    pub changed: bool,
+    /// Whether the latest night made the finding new, regressed, changed or gone.
+    pub is_news: bool,
+    /// The way in which it changed, if its state is [`State::Changed`].
+    pub change: Option<String>,
     /// The first sighting.
     pub first: Sighting<'a>,
+    /// The first sighting since it last regressed, or else the first.
+    pub first_bad: Sighting<'a>,
     /// The latest sighting.
     pub last: Sighting<'a>,
-    /// The entry that covers the latest sighting.
-    pub known_issue: Option<&'a KnownIssue>,
-    /// The number of runs that showed it.
-    pub hits: u32,
-    /// The hits plus the conclusive runs of the same cells, from the first sighting's night on.
-    pub runs: u32,
+    /// The last night before `first_bad` on which its cell ran conclusively, with that run.
+    pub last_good: Option<(&'a Night, &'a RunSummary)>,
+    /// The entry that is about the latest sighting, and any reason why it does not tolerate it.
+    pub known_issue: Option<(&'a KnownIssue, Option<String>)>,
+    /// The runs that showed it, among the conclusive runs of its cells since the first sighting.
+    pub rate: HitRate,
     /// The number of those runs since the latest sighting's night.
     pub clean_runs: u32,
 }
 
 impl Finding<'_> {
-    /// The signature: `stale-read in etcd register read=serializable`.
+    /// Names the finding, its latest configuration and its id: `stale-read in etcd set [5d41402a]`.
     pub fn title(&self) -> String {
-        format!("{} in {}", self.anomaly, self.last.cell.subject)
+        format!("{} in {} [{}]", self.signature, self.last.cell.subject, self.signature.id())
+    }
+
+    /// Whether a known issue tolerates the latest sighting.
+    pub fn is_known(&self) -> bool {
+        matches!(self.known_issue, Some((_, None)))
     }
 
     /// The number of clean runs that a persisting bug would produce with a probability below 5%.
     pub(super) fn clean_runs_needed(&self) -> u32 {
         // The extra run keeps a single hit from being read as a rate of 100%.
-        let rate = f64::from(self.hits) / f64::from(self.runs - self.clean_runs + 1);
+        let rate = f64::from(self.rate.hits) / f64::from(self.rate.runs - self.clean_runs + 1);
         0.05f64.log(1.0 - rate).ceil() as u32
     }
 
-    /// Describes the hit rate with its 95% Wilson score interval.
-    pub fn hit_rate(&self) -> String {
-        let (hits, runs, z) = (f64::from(self.hits), f64::from(self.runs), 1.96);
-        let spread = z * (hits * (runs - hits) / runs + z * z / 4.0).sqrt();
-        let [low, high] =
-            [-spread, spread].map(|d| 100.0 * (hits + z * z / 2.0 + d) / (runs + z * z));
-        format!("{hits} of {runs} runs (95% CI {low:.0}–{high:.0}%)")
+    pub(super) fn describe_last_good(&self) -> Option<String> {
+        self.last_good.map(|(night, run)| describe_build(night, Some(run)))
     }
 }
 
@@ -109,22 +127,17 @@ impl<'a> Triage<'a> {
     /// Compares the nights of one suite, given oldest first. Returns `None` if there are none.
     pub fn new(nights: &'a [Night]) -> Option<Self> {
         let latest = nights.last()?;
-        let mut groups: BTreeMap<(&Subject, &str), Vec<Sighting<'a>>> = BTreeMap::new();
+        let mut groups: BTreeMap<&Signature, Vec<Sighting<'a>>> = BTreeMap::new();
         for night in nights {
             for cell in &night.cells {
-                for anomaly in &cell.unexpected {
-                    groups
-                        .entry((&cell.subject, anomaly))
-                        .or_default()
-                        .push(Sighting { night, cell });
+                for occurrence in night.occurrences(cell) {
+                    let group = groups.entry(&occurrence.found.signature).or_default();
+                    group.push(Sighting { night, cell, occurrence });
                 }
             }
         }
-        let mut findings: Vec<_> = groups
-            .iter()
-            .map(|((_, anomaly), seen)| follow(anomaly, seen, nights, latest))
-            .collect();
-        findings.sort_by_key(|finding| (finding.state, finding.known_issue.is_some()));
+        let mut findings: Vec<_> = groups.values().map(|seen| follow(seen, nights)).collect();
+        findings.sort_by_key(|finding| (finding.state, finding.is_known()));
         Some(Self { latest, nights, findings })
     }
 
@@ -140,102 +153,91 @@ impl<'a> Triage<'a> {
 }
 
 /// Replays the nights from the first of the sightings on.
-fn follow<'a>(
-    anomaly: &'a str,
-    sightings: &[Sighting<'a>],
-    nights: &'a [Night],
-    latest: &'a Night,
-) -> Finding<'a> {
-    // Cells that differ only in their seed are trials of the same experiment.
-    fn experiment(cell: &CellResult) -> &str {
-        cell.name.rsplit_once('#').map_or(&cell.name, |(name, _)| name)
-    }
+fn follow<'a>(sightings: &[Sighting<'a>], nights: &'a [Night]) -> Finding<'a> {
     let first = sightings[0];
-    let mut experiments = BTreeSet::new();
+    let signature = &first.occurrence.found.signature;
     let mut finding = Finding {
-        anomaly,
+        signature,
         state: State::New,
-        changed: true,
+        is_news: true,
+        change: None,
         first,
+        first_bad: first,
         last: first,
+        last_good: None,
         known_issue: None,
-        hits: 0,
-        runs: 0,
+        rate: HitRate::default(),
         clean_runs: 0,
     };
+    let (mut experiments, mut earlier) = (BTreeSet::new(), Vec::new());
     for night in nights.iter().skip_while(|night| night.path != first.night.path) {
         let hits: Vec<_> = sightings.iter().filter(|seen| seen.night.path == night.path).collect();
-        experiments.extend(hits.iter().map(|seen| experiment(seen.cell)));
-        let cells = night.cells.iter().filter(|cell| experiments.contains(experiment(cell)));
-        let runs = cells.flat_map(|cell| &cell.runs);
-        let clean = runs
-            .filter(|run| run.complete && run.gap.is_none() && run.count(anomaly) == 0)
-            .count() as u32;
-        finding.hits += hits.len() as u32;
-        finding.runs += hits.len() as u32 + clean;
+        let change =
+            hits.iter().find_map(|seen| Some((**seen, change(seen, &experiments, &earlier)?)));
+        experiments.extend(hits.iter().map(|seen| seen.cell.experiment()));
+        earlier.extend(hits.iter().map(|seen| seen.occurrence.found));
+        let clean = clean_runs(night, signature, &experiments).count() as u32;
+        finding.rate.hits += hits.len() as u32;
+        finding.rate.runs += hits.len() as u32 + clean;
         finding.clean_runs = if hits.is_empty() { finding.clean_runs + clean } else { 0 };
-        // Prefer a sighting that no known issue covers.
-        finding.last =
-            hits.iter().max_by_key(|seen| seen.cell.status).map_or(finding.last, |seen| **seen);
-        (finding.state, finding.changed) = match finding.state {
+        (finding.state, finding.is_news) = match finding.state {
             _ if night.path == first.night.path => (State::New, true),
             State::Gone if hits.is_empty() => (State::Gone, false),
             State::Gone => (State::Regressed, true),
+            _ if change.is_some() => (State::Changed, true),
             _ if finding.clean_runs >= finding.clean_runs_needed() => (State::Gone, true),
             _ => (State::SeenBefore, false),
         };
+        if finding.state == State::Regressed {
+            finding.first_bad = *hits[0];
+        }
+        // Prefer a sighting that no known issue tolerates, and then the one that is news.
+        let change = change.filter(|_| finding.state == State::Changed);
+        let candidates = hits.iter().copied().chain(change.as_ref().map(|(seen, _)| seen));
+        finding.last = *candidates.max_by_key(|seen| seen.cell.status).unwrap_or(&finding.last);
+        finding.change = change.map(|(_, how)| how);
     }
-    let covers =
-        |issue: &&KnownIssue| issue.covers(&first.cell.subject, anomaly, finding.last.version());
-    Finding { known_issue: latest.known_issues.iter().find(covers), ..finding }
+    let Sighting { night: first_bad, cell, .. } = finding.first_bad;
+    let (experiment, before) = (BTreeSet::from([cell.experiment()]), nights.iter().rev());
+    finding.last_good = (before.skip_while(|night| night.path != first_bad.path).skip(1))
+        .find_map(|night| Some((night, clean_runs(night, signature, &experiment).next()?)));
+    Finding { known_issue: known_issue(finding.last, nights), ..finding }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::dashboard::RunSummary;
+/// Says what is new about a sighting, given the experiments and findings of the earlier nights.
+fn change(
+    sighting: &Sighting<'_>,
+    experiments: &BTreeSet<&str>,
+    earlier: &[&FindingRecord],
+) -> Option<String> {
+    let (found, experiment) = (sighting.occurrence.found, sighting.cell.experiment());
+    let spread = (!experiments.contains(experiment)).then(|| format!("it is now in {experiment}"));
+    let changes = [first_without_faults(found, earlier), growth(found, earlier), spread];
+    Some(Vec::from_iter(changes.into_iter().flatten()).join("; ")).filter(|text| !text.is_empty())
+}
 
-    /// Builds one night per character: `x` has a stale read, `.` is valid, `?` is inconclusive.
-    fn nights(pattern: &str) -> Vec<Night> {
-        let night = |(index, symbol): (usize, char)| {
-            let unexpected = Vec::from_iter((symbol == 'x').then(|| "stale-read".to_owned()));
-            let run = RunSummary {
-                complete: true,
-                gap: (symbol == '?').then(String::new),
-                violations: unexpected.iter().map(|name| (name.clone(), 1)).collect(),
-                ..RunSummary::default()
-            };
-            let cell = CellResult { unexpected, runs: vec![run], ..CellResult::default() };
-            Night { path: index.to_string(), cells: vec![cell], ..Night::default() }
-        };
-        pattern.chars().enumerate().map(night).collect()
-    }
+/// The conclusive runs of some experiments that did not show a finding.
+fn clean_runs<'a>(
+    night: &'a Night,
+    signature: &Signature,
+    experiments: &BTreeSet<&str>,
+) -> impl Iterator<Item = &'a RunSummary> {
+    let cells = night.cells.iter().filter(|cell| experiments.contains(cell.experiment()));
+    cells.flat_map(|cell| &cell.runs).filter(move |run| {
+        run.complete && run.gap.is_none() && run.findings.iter().all(|f| f.signature != *signature)
+    })
+}
 
-    #[test]
-    fn a_finding_is_gone_only_after_enough_conclusive_runs() {
-        for (pattern, state, changed) in [
-            ("..x", State::New, true),
-            (".xx", State::SeenBefore, false),
-            ("x....", State::SeenBefore, false),
-            ("x....???", State::SeenBefore, false),
-            ("x.....", State::Gone, true),
-            ("x......", State::Gone, false),
-            ("x.....x", State::Regressed, true),
-            ("xxxxx..", State::Gone, true),
-            ("x...x...x.....", State::SeenBefore, false),
-        ] {
-            let nights = nights(pattern);
-            let finding = &Triage::new(&nights).unwrap().findings[0];
-            assert_eq!((finding.state, finding.changed), (state, changed), "{pattern}");
-        }
-    }
-
-    #[test]
-    fn the_hit_rate_has_a_wilson_interval() {
-        let nights = nights("..x...x?.....");
-        assert_eq!(
-            Triage::new(&nights).unwrap().findings[0].hit_rate(),
-            "2 of 10 runs (95% CI 6–51%)"
-        );
-    }
+/// Finds the current entry that is about a sighting, preferring one that tolerates it.
+fn known_issue<'a>(
+    sighting: Sighting<'a>,
+    nights: &'a [Night],
+) -> Option<(&'a KnownIssue, Option<String>)> {
+    // A night that could not be planned has no known issues.
+    let planned = nights.iter().rfind(|night| !night.cells.is_empty())?;
+    let occurrence = Occurrence { date: planned.started.date_naive(), ..sighting.occurrence };
+    let reopened = sighting.cell.reopened.get(&occurrence.found.signature.id());
+    let entries = planned.known_issues.iter().filter(|issue| issue.describes(occurrence));
+    let judged = entries.map(|issue| (issue, issue.exclusion(occurrence).or(reopened.cloned())));
+    judged.min_by_key(|(_, objection)| objection.is_some())
 }

@@ -6,6 +6,7 @@ mod details;
 pub(crate) mod explorer;
 mod first_page;
 pub(crate) mod model;
+pub(crate) mod scorecard;
 
 use deposed_analysis::Grade;
 use deposed_checkers::Verdict;

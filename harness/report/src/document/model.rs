@@ -29,6 +29,10 @@ pub(crate) enum Block {
     Facts(Vec<(&'static str, Text)>),
     /// Column headings and rows.
     Table(Vec<String>, Vec<Vec<Text>>),
+    /// Column headings, and rows that each have a heading and one colored entry per column.
+    Matrix(Vec<String>, Vec<(Text, Vec<Entry>)>),
+    /// A framed heading and its content, with the anchor by which links refer to it.
+    Card(String, Text, Vec<Block>),
     /// Preformatted lines.
     Listing(Vec<String>),
     /// A diagram, with a name for its file that is unique within the document.
@@ -47,12 +51,20 @@ pub(crate) struct Tile {
     pub(crate) alarming: bool,
 }
 
+/// An entry of a matrix.
+pub(crate) struct Entry {
+    /// The verdict whose color the entry has. `None` is gray.
+    pub(crate) color: Option<Verdict>,
+    pub(crate) label: &'static str,
+    pub(crate) detail: Text,
+}
+
 /// A line of styled text.
 #[derive(Default)]
 pub(crate) struct Text(pub(crate) Vec<(Style, String)>);
 
 /// The presentation of a piece of text.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) enum Style {
     Plain,
     Strong,
@@ -62,6 +74,10 @@ pub(crate) enum Style {
     /// A reference, which becomes a link if it is an HTTPS address.
     Source,
     Colored(Verdict),
+    /// A link to an anchor (`#name`), or to a file relative to the document.
+    Link(String),
+    /// A number, shown next to a bar that is filled to this fraction.
+    Meter(f64),
 }
 
 impl Text {
@@ -111,6 +127,7 @@ impl Block {
             }
             Self::List(lines) | Self::Listing(lines) => lines.is_empty(),
             Self::Table(_, rows) => rows.is_empty(),
+            Self::Matrix(_, rows) => rows.is_empty(),
             Self::Tiles(tiles) => tiles.is_empty(),
             _ => false,
         }

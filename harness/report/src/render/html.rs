@@ -4,7 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest, Sha256};
 
-use super::{TEXT_MAX, is_link};
+use super::{TEXT_MAX, is_link, local_link};
 use crate::document::explorer::Explorer;
 use crate::document::model::{Block, Document, Style, Text};
 use crate::text;
@@ -77,6 +77,20 @@ fn block(block: &Block) -> Markup {
                 tbody { @for row in rows { tr { @for cell in row { td { (styled(cell)) } } } } }
             } }
         },
+        Block::Matrix(head, rows) => html! {
+            div.scroll { table.matrix {
+                thead { tr { td {} @for name in head { th { (plain(name)) } } } }
+                tbody { @for (name, entries) in rows { tr {
+                    th { (styled(name)) }
+                    @for entry in entries {
+                        td class=[entry.color] { b { (entry.label) } (styled(&entry.detail)) }
+                    }
+                } } }
+            } }
+        },
+        Block::Card(anchor, title, inner) => html! {
+            article id=(anchor) { h3 { (styled(title)) } (blocks(inner)) }
+        },
         Block::Figure(name, canvas) => html! {
             figure.scroll id=(name) style={ "--width:" (canvas.width.round()) "px" } {
                 (canvas.inline())
@@ -125,6 +139,10 @@ fn styled(text: &Text) -> Markup {
                 Style::Source if is_link(&text) => a href=(text) rel="noreferrer" { (text) },
                 Style::Soft | Style::Source => span.soft { (text) },
                 Style::Colored(verdict) => b class=(verdict) { (text) },
+                Style::Link(target) => a href=(local_link(target)) { (text) },
+                Style::Meter(fraction) => {
+                    span.meter { span style={ "width:" ((fraction * 100.0).round()) "%" } {} } (text)
+                },
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Renders a document as GitHub-flavored Markdown, with its diagrams as separate SVG files.
 
-use super::{TEXT_MAX, is_link};
-use crate::document::model::{Block, Document, Style, Text};
+use super::{TEXT_MAX, is_link, local_link};
+use crate::document::model::{Block, Document, Entry, Style, Text};
 use crate::text;
 
 /// The names and contents of SVG files.
@@ -41,6 +41,19 @@ fn blocks(all: &[Block], stem: &str, figures: &mut Figures) -> String {
                 head.iter(),
                 rows.iter().map(|row| row.iter().map(|cell| styled(cell, true)).collect()),
             ),
+            Block::Matrix(head, rows) => {
+                let entry = |Entry { label, detail, .. }: &Entry| {
+                    format!("**{label}** {}", styled(detail, true)).trim_end().to_owned()
+                };
+                let row = |(name, entries): &(Text, Vec<Entry>)| {
+                    [styled(name, true)].into_iter().chain(entries.iter().map(entry)).collect()
+                };
+                table([&String::new()].into_iter().chain(head), rows.iter().map(row))
+            }
+            Block::Card(anchor, title, inner) => {
+                let anchor = maud::html! { a id=(anchor) {} }.0;
+                format!("### {anchor}{}\n\n{}", styled(title, false), blocks(inner, stem, figures))
+            }
             Block::Listing(listing) => {
                 let listing = lines(listing.iter().map(|line| text::cut(line, TEXT_MAX)));
                 let fence = fence(&listing, 3);
@@ -73,6 +86,7 @@ fn styled(text: &Text, in_table: bool) -> String {
     let span = |(style, text): &(Style, String)| match style {
         Style::Strong | Style::Colored(_) => format!("**{}**", escape(text)),
         Style::Source if is_link(text) => format!("<{text}>"),
+        Style::Link(target) => format!("[{}]({})", escape(text), local_link(target)),
         // A pipe would end the table cell, and the rest of the code would be read as markup.
         Style::Code if !(in_table && text.contains('|')) => {
             let code = text::cut(text, TEXT_MAX);

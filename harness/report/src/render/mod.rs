@@ -7,6 +7,7 @@ pub(crate) mod picture;
 pub(crate) mod terminal;
 
 use crate::document::{self, model::Document};
+use crate::scorecard::{SCORECARD_FILE, Scorecard, ScorecardComparison};
 use crate::summary::Report;
 use crate::summary::comparison::Comparison;
 
@@ -50,6 +51,27 @@ impl Comparison<'_> {
     }
 }
 
+impl Scorecard {
+    /// Renders `scorecard.json`, the self-contained `scorecard.html`, and `scorecard.md`.
+    pub fn files(&self) -> Vec<OutputFile> {
+        let mut value = serde_json::json!(self);
+        // Readers of the file should not have to derive these.
+        value["verdict"] = self.verdict().as_str().into();
+        for (index, finding) in self.findings.iter().enumerate() {
+            value["findings"][index]["id"] = finding.signature.id().into();
+        }
+        let json = OutputFile { name: SCORECARD_FILE.into(), text: format!("{value:#}\n") };
+        [vec![json], pages(&document::scorecard::document(self), "scorecard")].concat()
+    }
+}
+
+impl ScorecardComparison<'_> {
+    /// Renders `comparison.html` and `comparison.md`.
+    pub fn files(&self) -> Vec<OutputFile> {
+        pages(&document::scorecard::comparison(self), "comparison")
+    }
+}
+
 fn pages(document: &Document, stem: &str) -> Vec<OutputFile> {
     let (markdown, figures) = markdown::render(document, stem);
     let pages =
@@ -61,4 +83,14 @@ fn pages(document: &Document, stem: &str) -> Vec<OutputFile> {
 fn is_link(text: &str) -> bool {
     text.starts_with("https://")
         && text.chars().all(|c| c.is_ascii_alphanumeric() || ":/.-_#?=%~+".contains(c))
+}
+
+/// Percent-encodes an anchor or a relative path, so that it can never be an address with a scheme.
+fn local_link(target: &str) -> String {
+    let (prefix, rest) = target.strip_prefix('#').map_or(("./", target), |anchor| ("#", anchor));
+    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"/.-_".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    prefix.to_owned() + &rest.bytes().map(encode).collect::<String>()
 }

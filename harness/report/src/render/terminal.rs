@@ -109,7 +109,7 @@ impl Comparison<'_> {
     }
 }
 
-const fn label(verdict: Verdict) -> &'static str {
+pub(crate) const fn label(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Invalid => "INVALID",
         other => other.as_str(),

@@ -1,5 +1,6 @@
 //! The suite dashboard in a browser.
 
+use deposed_analysis::{FindingRecord, Severity, Signature};
 use deposed_report::dashboard::{
     CellResult, KnownIssue, Night, RunSummary, Status, Subject, Triage, dashboard,
 };
@@ -14,7 +15,12 @@ fn cell(name: &str, status: Status, anomaly: Option<&str>) -> CellResult {
         version: Some(HOSTILE.into()),
         reason: HOSTILE.into(),
         complete: true,
-        violations: anomaly.iter().map(|&name| (name.into(), 1)).collect(),
+        findings: Vec::from_iter(anomaly.map(|anomaly| FindingRecord {
+            signature: Signature::new(name, anomaly).with_message(HOSTILE, &[]),
+            severity: Severity::Violation,
+            count: 1,
+            faults: Vec::new(),
+        })),
         availability: Some(0.75),
         ..RunSummary::default()
     };
@@ -24,7 +30,7 @@ fn cell(name: &str, status: Status, anomaly: Option<&str>) -> CellResult {
         detail: HOSTILE.into(),
         subject: Subject { system: name.into(), ..Subject::default() },
         status,
-        unexpected: run.violations.keys().cloned().collect(),
+        unexpected: run.findings.clone(),
         link: Some(format!("{}.html", status.as_str())),
         runs: vec![run],
         ..CellResult::default()
@@ -52,8 +58,10 @@ fn the_dashboard_filters_links_to_reports_and_escapes_text() {
         night("2", cell("alpha", Status::Failed, Some("stale-read")), Status::NotRun),
     ];
     let mut browser = Chromium::start();
-    browser.open(&dashboard(&[Triage::new(&nights).unwrap()]));
-    assert_eq!(browser.text("h1"), "1 new or regressed finding; 2 cells need attention");
+    browser.open(&dashboard(&[Triage::new(&nights).unwrap()], nights[1].started));
+    assert_eq!(browser.text("h1"), "1 new or changed finding; 2 cells need attention");
+    // The page was current when it was written, in 1970.
+    assert_eq!(browser.eval("document.querySelector('.overdue').checkVisibility()"), true);
     assert_eq!(browser.text("#findings .badge"), "new");
     assert_eq!(browser.text(".grid .name"), HOSTILE);
     assert_eq!(browser.text("td.trend").trim(), "75%");

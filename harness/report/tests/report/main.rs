@@ -7,3 +7,4 @@ mod comparison;
 mod content;
 mod dashboard;
 mod samples;
+mod scorecard;

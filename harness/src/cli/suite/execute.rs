@@ -9,16 +9,17 @@ use anyhow::{Context, anyhow};
 use chrono::Utc;
 
 use super::progress::Progress;
+use super::publish::PublishArgs;
 use super::select::SelectArgs;
 use crate::cli::runs::size;
-use crate::cli::{ResultsArgs, duration, lab, note, out, signals, sudo};
+use crate::cli::{duration, lab, note, signals, sudo};
 use crate::interrupt::Interrupt;
 use crate::suite::dir::{SUITES_DIR, SuiteDir};
 use crate::suite::file::SuiteFile;
-use crate::suite::manifest::slug;
-use crate::suite::publish::Archive;
-use crate::suite::slurm;
+use crate::suite::manifest::{Manifest, slug};
+use crate::suite::publish::write_dashboard;
 use crate::suite::worker::{Settings, Worker};
+use crate::suite::{builds, slurm};
 use crate::{Failure, Registry, exit, runner};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -36,6 +37,9 @@ pub(super) struct ExecuteArgs {
     /// Continue the suite's latest execution with the cells that it planned
     #[arg(long)]
     resume: bool,
+    /// A name for what is tested, such as a commit; shown with the results and their findings
+    #[arg(long, value_name = "TEXT", env = "DEPOSED_LABEL")]
+    label: Option<String>,
     /// Number of cells to run at once [default: one per cluster; otherwise 1, or no limit on Slurm]
     #[arg(long, short, value_name = "N")]
     jobs: Option<NonZeroUsize>,
@@ -58,89 +62,133 @@ pub(super) struct ExecuteArgs {
     publish: PublishArgs,
 }
 
-#[derive(Debug, clap::Args)]
-pub(super) struct PublishArgs {
-    /// Post changes since the previous execution to this Slack-compatible webhook
-    #[arg(long, value_name = "URL", env = "DEPOSED_WEBHOOK", hide_env_values = true)]
-    webhook: Option<String>,
-    #[command(flatten)]
-    pub(super) results: ResultsArgs,
-}
-
 impl ExecuteArgs {
-    pub(super) fn run(&self, file: SuiteFile, registry: &Registry) -> Result<u8, Failure> {
-        let local_labs = self.executor == Executor::Local && self.select.cluster.is_empty();
-        if local_labs {
-            sudo::ensure_root()?;
+    /// Executes the suite that `locator` names, after `edit` has adjusted it.
+    pub(super) fn run(
+        &self,
+        locator: &str,
+        edit: impl FnOnce(&mut SuiteFile),
+        registry: &Registry,
+    ) -> Result<u8, Failure> {
+        // A selection is a suite of its own. Otherwise its success would replace a failed night.
+        let name = match &self.select.only[..] {
+            [] => SuiteFile::name_of(locator),
+            only => slug(&format!("{}-only-{}", SuiteFile::name_of(locator), only.join("-"))),
+        };
+        let prepared = self.check_executor().and_then(|()| match self.resume {
+            true => self.reopen(&name, registry),
+            false => {
+                let mut file = SuiteFile::find(locator)?;
+                edit(&mut file);
+                file.name.clone_from(&name);
+                let manifest =
+                    Manifest { label: self.label.clone(), ..self.select.plan(file, registry)? };
+                SuiteDir::create(&self.publish.results.results, manifest)
+            }
+        });
+        let (dir, lock) = match prepared.and_then(|dir| dir.lock().map(|lock| (dir, lock))) {
+            Ok(locked) => locked,
+            // An execution that cannot be resumed keeps the results that it has.
+            Err(failure) if self.resume => return Err(self.publish.alert("suite run", failure)),
+            Err(failure) => {
+                let (label, shard) = (self.label.clone(), self.select.shard);
+                let manifest = Manifest { label, shard, ..Manifest::new(&name) };
+                return Err(self.publish.record_failure(manifest, failure));
+            }
+        };
+        let _owner = sudo::UserOwned::new(&dir.path);
+        let interrupt = &Interrupt::new();
+        let problem = self.execute(&dir, interrupt, registry).err().map(|error| error.to_string());
+        problem.iter().for_each(|problem| note(problem));
+        drop(lock);
+        Ok(match (self.publish.publish(&dir, problem), interrupt.by()) {
+            (exit::INVALID, _) => exit::INVALID,
+            (_, Some("SIGINT")) => exit::INTERRUPTED,
+            (_, Some("SIGTERM" | "SIGHUP")) => exit::TERMINATED,
+            (code, _) => code,
+        })
+    }
+
+    fn uses_local_labs(&self) -> bool {
+        self.executor == Executor::Local && self.select.cluster.is_empty()
+    }
+
+    fn check_executor(&self) -> Result<(), Failure> {
+        match self.executor {
+            Executor::Slurm => slurm::probe(&self.sbatch_arg),
+            Executor::Local if self.uses_local_labs() => sudo::ensure_root(),
+            Executor::Local => Ok(()),
         }
-        if self.executor == Executor::Slurm {
-            slurm::probe(&self.sbatch_arg)?;
+    }
+
+    /// Finds the execution to resume, and makes sure that it would go on with the same builds.
+    fn reopen(&self, name: &str, registry: &Registry) -> Result<SuiteDir, Failure> {
+        let root = self.publish.results.results.join(SUITES_DIR).join(name);
+        let is_own = |dir: &SuiteDir| {
+            dir.manifest.shard == self.select.shard && !dir.manifest.cells.is_empty()
+        };
+        let dir = SuiteDir::all(&root, &note).into_iter().rfind(is_own).ok_or_else(|| {
+            Failure::nothing_selected(anyhow!("nothing to resume in {}", root.display()))
+        })?;
+        let relabeled = self.label.is_some() && self.label != dir.manifest.label;
+        let change = (relabeled.then(|| "the label".to_owned()))
+            .or_else(|| builds::change(&dir, registry, self.uses_local_labs()));
+        match change {
+            None => Ok(dir),
+            Some(what) => Err(Failure::usage(anyhow!(
+                "cannot resume {}: {what} has changed since it started, and one execution must not mix builds; run without --resume",
+                dir.path.display()
+            ))),
         }
-        let dir = &self.open(file, registry)?;
-        let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
-        let settings = &self.settings(dir)?;
+    }
+
+    /// Runs the pending cells. An error says why they could not all be run, other than for lack of time.
+    fn execute(
+        &self,
+        dir: &SuiteDir,
+        interrupt: &Interrupt,
+        registry: &Registry,
+    ) -> Result<(), Failure> {
+        dir.set_problem(None)?;
+        let (settings, tested_before) = (&self.settings(dir)?, builds::tested(dir));
+        let progress = Progress::new(dir);
+        let refresh = || {
+            if let Err(error) = write_dashboard(&self.publish.results.results, &|_| {}) {
+                progress.note(&error.to_string());
+            }
+        };
         // If this process is killed, the dashboard must not go on showing the previous night.
-        if let Err(error) = Archive::load(&self.publish.results.results, &|_| {}).write_dashboard()
-        {
-            note(&error.to_string());
-        }
-        if local_labs && !self.no_install {
+        refresh();
+        if self.uses_local_labs() && !self.no_install {
             install_packages(dir, registry);
         }
 
-        let (interrupt, _runtime) = &listen()?;
-        let progress = Progress::new(dir);
+        let _runtime = listen(interrupt)?;
         let worker = Worker { dir, settings, interrupt, warn: &|line| progress.note(line) };
         let jobs = self.jobs.or(NonZeroUsize::new(settings.clusters.len())).map(NonZeroUsize::get);
-        let executed = progress.show_while(jobs.unwrap_or(1), || match self.executor {
+        progress.show_while(jobs.unwrap_or(1), &refresh, || match self.executor {
             Executor::Slurm => slurm::run(&worker, jobs, &self.sbatch_arg),
             Executor::Local => {
                 worker.run_locally(jobs.unwrap_or(1));
                 Ok(())
             }
-        });
+        })?;
 
-        let errors: Vec<_> =
-            [executed, self.publish.publish(dir)].into_iter().filter_map(Result::err).collect();
-        errors.iter().for_each(|error| note(&error.to_string()));
+        if let Some(mixture) = builds::mixture(&tested_before, &builds::tested(dir)) {
+            return Err(Failure::infrastructure(anyhow!(mixture)));
+        }
         let pending = dir.pending();
+        let advice = "repeat the command with --resume to run the remaining cells";
         let out_of_time = pending.iter().all(|cell| !worker.has_time_for(cell.estimate()));
-        if !pending.is_empty() {
-            let cause = interrupt.by().unwrap_or(if out_of_time {
-                "the time budget"
-            } else {
-                "failing workers"
-            });
-            note(&format!(
-                "stopped by {cause}; repeat the command with --resume to run the remaining cells"
-            ));
+        match interrupt.by() {
+            _ if pending.is_empty() => {}
+            None if out_of_time => note(&format!("stopped by the time budget; {advice}")),
+            cause => {
+                let cause = cause.unwrap_or("failing workers");
+                return Err(Failure::infrastructure(anyhow!("stopped by {cause}; {advice}")));
+            }
         }
-        Ok(match (dir.exit_code(), interrupt.by()) {
-            (exit::INVALID, _) => exit::INVALID,
-            (_, Some("SIGINT")) => exit::INTERRUPTED,
-            (_, Some("SIGTERM" | "SIGHUP")) => exit::TERMINATED,
-            (code, _) if errors.is_empty() && (pending.is_empty() || out_of_time) => code,
-            _ => exit::INFRASTRUCTURE,
-        })
-    }
-
-    /// Plans a new execution, or finds the one to resume.
-    fn open(&self, mut file: SuiteFile, registry: &Registry) -> Result<SuiteDir, Failure> {
-        let results = &self.publish.results.results;
-        // A selection is a suite of its own. Otherwise its success would replace a failed night.
-        if !self.select.only.is_empty() {
-            file.name = slug(&format!("{}-only-{}", file.name, self.select.only.join("-")));
-        }
-        if !self.resume {
-            return SuiteDir::create(results, self.select.plan(file, registry)?);
-        }
-        let root = results.join(SUITES_DIR).join(&file.name);
-        let latest = SuiteDir::all(&root, &note)
-            .into_iter()
-            .rfind(|dir| dir.manifest.shard == self.select.shard);
-        latest.ok_or_else(|| {
-            Failure::nothing_selected(anyhow!("nothing to resume in {}", root.display()))
-        })
+        Ok(())
     }
 
     fn settings(&self, dir: &SuiteDir) -> Result<Settings, Failure> {
@@ -157,29 +205,6 @@ impl ExecuteArgs {
             deadline: self.budget.or(dir.manifest.budget).map(|budget| Utc::now() + budget),
             min_free_bytes: self.min_free,
         })
-    }
-}
-
-impl PublishArgs {
-    pub(super) fn publish(&self, dir: &SuiteDir) -> Result<(), Failure> {
-        let webhook =
-            self.webhook.as_deref().filter(|url| !url.is_empty() && dir.manifest.shard.is_none());
-        let archive = Archive::load(&self.results.results, &note);
-        let mut text = archive.write_summaries(dir, webhook.is_some(), &note)?;
-        text += &format!(" summary    {}\n", dir.path.join("summary.md").display());
-        text.extend(
-            archive.write_dashboard()?.map(|path| format!(" dashboard  {}\n", path.display())),
-        );
-        if let Some(url) = webhook
-            && let Err(error) = archive.deliver(&dir.manifest.name, url)
-        {
-            // The URL is a credential.
-            let error = error.to_string().replace(url, "the URL");
-            note(&format!(
-                "the webhook failed ({error}); the message will be sent after the next execution"
-            ));
-        }
-        out(&format!("\n{text}"))
     }
 }
 
@@ -201,7 +226,8 @@ pub(super) fn work(dir: &Path, number: usize, settings: &str) -> Result<u8, Fail
     if settings.clusters.is_empty() {
         sudo::ensure_root()?;
     }
-    let (dir, (interrupt, _runtime)) = &(SuiteDir::open(dir)?, listen()?);
+    let (dir, interrupt) = &(SuiteDir::open(dir)?, Interrupt::new());
+    let _runtime = listen(interrupt)?;
     let cell = dir.manifest.cells.iter().find(|cell| cell.number == number);
     let cell = cell.context("no such cell").map_err(Failure::nothing_selected)?;
     let _owner = sudo::UserOwned::new(&dir.path);
@@ -209,10 +235,9 @@ pub(super) fn work(dir: &Path, number: usize, settings: &str) -> Result<u8, Fail
 }
 
 /// Turns signals into interrupts for as long as the returned runtime exists.
-fn listen() -> Result<(Interrupt, tokio::runtime::Runtime), Failure> {
-    let (interrupt, runtime) =
-        (Interrupt::new(), tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?);
-    let listening = async { signals::listen(&interrupt, "continue with --resume".into()) };
+fn listen(interrupt: &Interrupt) -> Result<tokio::runtime::Runtime, Failure> {
+    let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
+    let listening = async { signals::listen(interrupt, "continue with --resume".into()) };
     runtime.block_on(listening).map_err(Failure::infrastructure)?;
-    Ok((interrupt, runtime))
+    Ok(runtime)
 }

@@ -3,20 +3,24 @@
 mod execute;
 mod progress;
 pub(super) mod protections;
+mod publish;
 mod select;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::anyhow;
 use deposed_report::dashboard::text_table;
 
-use self::execute::{ExecuteArgs, PublishArgs};
+use self::execute::ExecuteArgs;
+use self::publish::PublishArgs;
 use self::select::SelectArgs;
 use super::runs::Format;
 use super::{ResultsArgs, note, out};
-use crate::suite::dir::SuiteDir;
+use crate::suite::dir::{SUITES_DIR, SuiteDir};
 use crate::suite::file::SuiteFile;
-use crate::suite::publish::Archive;
+use crate::suite::manifest::{Manifest, slug};
+use crate::suite::publish::write_dashboard;
 use crate::{Failure, Registry, exit};
 
 /// Run a matrix of tests unattended, on this machine or on Slurm.
@@ -61,6 +65,9 @@ enum Command {
         /// Directories that contain the shards' results, at any depth
         #[arg(required = true, value_name = "DIR")]
         dirs: Vec<PathBuf>,
+        /// The suite to mark as failed if no shard has left results [default: the only one so far]
+        #[arg(long, value_name = "NAME")]
+        suite: Option<String>,
         #[command(flatten)]
         publish: PublishArgs,
     },
@@ -71,7 +78,7 @@ enum Command {
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     match &args.command {
-        Command::Run { suite, execute } => execute.run(SuiteFile::find(suite)?, registry),
+        Command::Run { suite, execute } => execute.run(suite, |_| {}, registry),
         Command::List { suite: Some(suite), select, output } => {
             select.list(SuiteFile::find(suite)?, *output, registry)
         }
@@ -80,23 +87,39 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
             let rows: Result<Vec<_>, _> = deposed_workloads::SUITES.into_iter().map(row).collect();
             out(&text_table(&rows?)).map(|()| exit::VALID)
         }
-        Command::Merge { dirs, publish } => {
-            let mut shards: Vec<_> =
-                dirs.iter().flat_map(|dir| SuiteDir::all(dir, &note)).collect();
-            shards.retain(|dir| dir.manifest.shard.is_some());
-            let merged = SuiteDir::merge(&publish.results.results, &shards)?;
-            publish.publish(&merged).map(|()| merged.exit_code())
-        }
+        Command::Merge { dirs, suite, publish } => merge(dirs, suite.as_deref(), publish),
         Command::Worker { dir, cell, settings } => execute::work(dir, *cell, settings),
     }
+}
+
+fn merge(dirs: &[PathBuf], suite: Option<&str>, publish: &PublishArgs) -> Result<u8, Failure> {
+    let results = &publish.results.results;
+    let mut shards: Vec<_> = dirs.iter().flat_map(|dir| SuiteDir::all(dir, &note)).collect();
+    shards.retain(|dir| dir.manifest.shard.is_some());
+    let (unplanned, shards): (Vec<_>, Vec<_>) =
+        shards.into_iter().partition(|dir| dir.manifest.cells.is_empty());
+    let problem = unplanned.iter().chain(&shards).find_map(|dir| dir.night().problem);
+    let failure = match SuiteDir::merge(results, &shards) {
+        Ok(merged) => return Ok(publish.publish(&merged, problem)),
+        Err(failure) if !shards.is_empty() => return Err(publish.alert("suite merge", failure)),
+        Err(failure) => problem.map_or(failure, |problem| Failure::usage(anyhow!(problem))),
+    };
+    let executions = if unplanned.is_empty() {
+        SuiteDir::all(&results.join(SUITES_DIR), &note)
+    } else {
+        unplanned
+    };
+    let mut names = BTreeSet::from_iter(executions.into_iter().map(|dir| dir.manifest.name));
+    Err(match suite.map(slug).or(names.pop_first().filter(|_| names.is_empty())) {
+        Some(name) => publish.record_failure(Manifest::new(&name), failure),
+        None => publish.alert("suite merge", failure),
+    })
 }
 
 pub(super) fn dashboard(ResultsArgs { results }: &ResultsArgs) -> Result<u8, Failure> {
     let empty =
         || anyhow!("no suite has run in {}: try `deposed suite run smoke`", results.display());
-    let path = Archive::load(results, &note)
-        .write_dashboard()?
-        .ok_or_else(empty)
-        .map_err(Failure::nothing_selected)?;
+    let path =
+        write_dashboard(results, &note)?.ok_or_else(empty).map_err(Failure::nothing_selected)?;
     out(&format!("{}\n", path.display())).map(|()| exit::VALID)
 }

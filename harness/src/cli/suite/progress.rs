@@ -1,8 +1,9 @@
 //! Shows a suite's progress by watching its directory, which works for every executor.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use deposed_report::dashboard::HEARTBEAT;
 use indicatif::{HumanDuration, ProgressBar, ProgressStyle};
 
 use crate::cli::note;
@@ -29,8 +30,14 @@ impl<'a> Progress<'a> {
         self.bar.suspend(|| note(&line.replace(char::is_control, " ")));
     }
 
-    /// Runs `work` on another thread and reports on the cells until it returns.
-    pub(super) fn show_while<T: Send>(&self, jobs: usize, work: impl FnOnce() -> T + Send) -> T {
+    /// Runs `work` on another thread and reports on the cells until it returns. `refresh` is
+    /// called when cells have started or ended, and at least once in every [`HEARTBEAT`].
+    pub(super) fn show_while<T: Send>(
+        &self,
+        jobs: usize,
+        refresh: &dyn Fn(),
+        work: impl FnOnce() -> T + Send,
+    ) -> T {
         let (dir, bar) = (self.dir, &self.bar);
         let (mut pending, total) = (dir.pending(), dir.manifest.own_cells().count());
         bar.set_position((total - pending.len()) as u64);
@@ -40,6 +47,7 @@ impl<'a> Progress<'a> {
         let mut expected_end = planned / jobs as u32;
         thread::scope(|scope| {
             let (work, mut ended) = (scope.spawn(work), false);
+            let (mut shown, mut refreshed, mut cost) = (None, Instant::now(), Duration::ZERO);
             while !ended {
                 thread::sleep(Duration::from_millis(500));
                 ended = work.is_finished();
@@ -70,6 +78,15 @@ impl<'a> Progress<'a> {
                 }
                 let left = HumanDuration(expected_end.saturating_sub(bar.elapsed()));
                 bar.set_message(format!("about {left} left  {}", running.join(" ")));
+                let (state, age) = (Some((running, pending.len())), refreshed.elapsed());
+                // A large archive takes seconds to read, which must not slow the cells down.
+                let is_due = (state != shown && age >= 5 * cost)
+                    || HEARTBEAT.to_std().is_ok_and(|heartbeat| age >= heartbeat);
+                if is_due && !ended {
+                    let start = Instant::now();
+                    refresh();
+                    (shown, refreshed, cost) = (state, Instant::now(), start.elapsed());
+                }
             }
             bar.finish_and_clear();
             work.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))

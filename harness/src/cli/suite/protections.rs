@@ -31,17 +31,23 @@ pub(in crate::cli) struct Args {
 }
 
 pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
-    let mut file = SuiteFile::find("protections")?;
-    file.defaults.extend(args.seconds.map(|seconds| ("time".into(), format!("{seconds}s").into())));
-    file.defaults.extend(args.seed.map(|seed| ("seeds".into(), vec![seed].into())));
-    if let Some(tries) = args.tries {
-        let limits =
-            file.cells.iter_mut().filter_map(|cell| cell.get_mut("expect")?.get_mut("within"));
-        limits.for_each(|within| *within = tries.into());
+    if !args.list {
+        return args.execute.run("protections", |file| args.apply(file), registry);
     }
-    if args.list {
-        args.execute.select.list(file, Format::Text, registry)
-    } else {
-        args.execute.run(file, registry)
+    let mut file = SuiteFile::find("protections")?;
+    args.apply(&mut file);
+    args.execute.select.list(file, Format::Text, registry)
+}
+
+impl Args {
+    fn apply(&self, file: &mut SuiteFile) {
+        let time = self.seconds.map(|seconds| ("time".into(), format!("{seconds}s").into()));
+        file.defaults.extend(time);
+        file.defaults.extend(self.seed.map(|seed| ("seeds".into(), vec![seed].into())));
+        if let Some(tries) = self.tries {
+            let limits =
+                file.cells.iter_mut().filter_map(|cell| cell.get_mut("expect")?.get_mut("within"));
+            limits.for_each(|within| *within = tries.into());
+        }
     }
 }

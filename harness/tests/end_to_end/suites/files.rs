@@ -60,7 +60,7 @@ fn all_errors_are_reported_before_anything_starts() {
         "NOT_SET",
         "unknown anomaly `stale-raed`",
     ]);
-    assert!(!sandbox.results().exists());
+    assert!(!sandbox.night("cells").exists());
 }
 
 #[test]

@@ -13,7 +13,11 @@ fn a_killed_suite_resumes_without_repeating_finished_cells() {
     suite.kill().unwrap();
     suite.wait().unwrap();
     let dashboard = std::fs::read_to_string(sandbox.results().join("dashboard.html")).unwrap();
-    assert!(dashboard.contains("cells need attention"));
+    assert!(dashboard.contains("Running: ") && !dashboard.contains("2 passed"));
+    sandbox
+        .run("suite run s.toml --resume --label other")
+        .exits(64)
+        .prints(&["must not mix builds"]);
     // A partial run in between does not take the place of the unfinished night.
     sandbox.run("suite run s.toml --only a").exits(0);
     sandbox.run("suite run s.toml --resume").exits(0);

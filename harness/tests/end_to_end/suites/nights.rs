@@ -106,3 +106,64 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
         assert!(sandbox.results().join(link).is_file(), "{link}");
     }
 }
+
+#[test]
+fn a_second_crash_behind_a_known_issue_is_new_and_builds_are_told_apart() {
+    let sandbox = Sandbox::new();
+    let (url, messages) = webhook();
+    sandbox.run("new toy").exits(0);
+    sandbox.write_suite(
+        "cells = [{ name = 'a', system = 'toy/system.toml', time = '1s' }]
+        issues = [{ system = 'toy', anomalies = ['crash'], expires = 2999-01-01, link = 'BUG-7', reason = 'harmless' }]",
+    );
+    let release = |exception: &str| {
+        let crash = format!("threading.Thread(target=exec, args=['raise {exception}']).start()");
+        let server = include_str!("../../../template/server.py");
+        sandbox.write(
+            "toy/server.py",
+            &server.replace("cache = {}", &format!("cache = {{}}\n{crash}")),
+        );
+    };
+    let night = |flags: &str| {
+        let flags = format!("--webhook {url} --results-url https://lab {flags}");
+        let mut suite = sandbox.deposed(&format!("suite run s.toml {flags}"));
+        Finished::of(suite.env("NO_PROXY", "127.0.0.1").output().unwrap())
+    };
+
+    release("KeyError(1)");
+    night("--label first").exits(0).prints(&["1 known", "toy 0.1 (build "]);
+    release("OSError(\"data corrupt\")");
+    night("--resume").exits(64).prints(&["must not mix builds"]);
+    night("--label second").exits(1).prints(&["another message"]);
+    let text = messages.try_iter().last().unwrap();
+    let new = text.lines().find(|line| line.contains("new: crash")).unwrap();
+    assert!(new.contains("data corrupt") && new.contains(", first; first bad "), "{text}");
+    assert!(text.contains("https://lab/suites/s/") && text.contains("/report.html"), "{text}");
+}
+
+#[test]
+fn a_night_that_cannot_start_is_red_and_calls_the_webhook() {
+    let sandbox = Sandbox::new();
+    let (url, messages) = webhook();
+    let fails = |command: &str, code, reason: &str| {
+        let mut command = sandbox.deposed(&format!("suite {command} --webhook {url}"));
+        Finished::of(command.env("NO_PROXY", "127.0.0.1").output().unwrap()).exits(code);
+        let text = messages.try_recv().unwrap();
+        assert!(text.contains(reason), "{text}");
+    };
+    sandbox.write("broken.toml", "name = 's'\ncells = [{");
+    sandbox.write_suite("cells = [{ faults = 'meteor' }]");
+    for (command, code, reason) in [
+        ("run broken.toml", 64, "broken.toml"),
+        ("run s.toml", 64, "meteor"),
+        ("merge nowhere", 4, "found no results"),
+    ] {
+        fails(command, code, reason);
+        let metrics = fs::read_to_string(sandbox.night("metrics.prom")).unwrap();
+        assert!(metrics.contains("deposed_suite_success{suite=\"s\"} 0"), "{metrics}");
+        let page = fs::read_to_string(sandbox.results().join("dashboard.html")).unwrap();
+        assert!(page.contains("could not start") && page.contains(reason), "{page}");
+    }
+    sandbox.write_suite("cells = [{}]");
+    fails("run s.toml --results /dev/full/results", 3, "/dev/full/results");
+}

@@ -7,7 +7,7 @@ mod services;
 mod shell;
 mod template;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::Guarantees;
 use deposed_core::{CustomFault, Node, SystemInfo, SystemSource};
@@ -93,6 +93,11 @@ pub fn load_source(
         return Err(LoadError::Invalid(errors));
     }
     summary.info.secrets = options::secrets(&file, &values, &configs);
+    let files = configs.iter().flat_map(|config| &config.files).filter(|_| source.dir.is_some());
+    summary.info.uploads.extend(files.filter_map(|file| match &file.contents {
+        Contents::Upload(from) => Some(from.clone()),
+        Contents::Text(_) => None,
+    }));
     Ok(DescribedSystem {
         summary,
         options: values,
@@ -110,6 +115,7 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         about: file.about.clone(),
         supports: client::supports(file, &options.client_kinds),
         packages: file.install.packages.clone(),
+        uploads: BTreeSet::new(),
         crash_patterns: file.logs.crash.iter().map(|pattern| pattern.get_ref().clone()).collect(),
         defaults: file.defaults.clone(),
         min_nodes: file.min_nodes,

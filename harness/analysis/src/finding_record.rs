@@ -1,0 +1,93 @@
+//! A run's findings as `results.json` lists them: one record for each [`Signature`].
+
+use std::collections::BTreeSet;
+
+use deposed_history::Episode;
+use serde::{Deserialize, Serialize};
+
+use crate::findings::{Finding, Status};
+use crate::{Assessment, Signature};
+
+/// All occurrences in one run that have the same signature.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindingRecord {
+    /// The identity.
+    pub signature: Signature,
+    /// The effect on the verdict.
+    pub severity: Severity,
+    /// The number of occurrences.
+    pub count: u64,
+    /// The names of the faults that can have caused the first occurrence, because they began
+    /// before it was observed. Sorted, and empty if it needed no fault.
+    pub faults: Vec<String>,
+}
+
+/// The effect of a recorded finding on the verdict.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Severity {
+    /// It breaks a guarantee.
+    Violation,
+    /// It breaks a guarantee that the system waives.
+    Waived,
+    /// No guarantee rules it out.
+    Permitted,
+}
+
+impl FindingRecord {
+    /// Returns whether the finding makes its run `invalid`.
+    pub fn is_violation(&self) -> bool {
+        self.severity == Severity::Violation
+    }
+}
+
+impl Assessment<'_> {
+    /// Lists the findings by signature, most important first.
+    pub fn finding_records(&self) -> Vec<FindingRecord> {
+        let mut records: Vec<FindingRecord> = Vec::new();
+        for record in self.findings.iter().flat_map(|finding| self.records_of(finding)) {
+            let is_same = |other: &&mut FindingRecord| {
+                (&other.signature, other.severity) == (&record.signature, record.severity)
+            };
+            match records.iter_mut().find(is_same) {
+                Some(other) => other.count += record.count,
+                None => records.push(record),
+            }
+        }
+        records
+    }
+
+    /// Returns one record for each example of a crash, or else one for the whole finding.
+    fn records_of(&self, finding: &Finding<'_>) -> Vec<FindingRecord> {
+        // A write is dated by its acknowledgement, and is lost to a later fault.
+        let observed = finding.times.first().filter(|_| !finding.is_loss());
+        let precedes = |fault: &&Episode| observed.is_none_or(|&time| fault.begin.time <= time);
+        let causes = Vec::from_iter(self.faults.iter().filter(precedes));
+        let hit = causes.iter().rev().find_map(|fault| fault.hits().pop());
+        let plan = self.run.plan;
+        let record = FindingRecord {
+            signature: Signature {
+                crash_point: hit.map(|(_, hit)| hit.trigger().to_string()),
+                ..Signature::new(&plan.system.name, finding.name)
+            },
+            severity: match finding.status {
+                Status::Violation => Severity::Violation,
+                Status::Waived(_) => Severity::Waived,
+                Status::Permitted => Severity::Permitted,
+            },
+            count: finding.count,
+            faults: Vec::from_iter(BTreeSet::from_iter(causes.iter().map(|f| f.fault.clone()))),
+        };
+        if !matches!(finding.name, "crash" | "unexpected-exit" | "cannot-restart") {
+            return vec![record];
+        }
+        let nodes = Vec::from_iter(plan.cluster.nodes.iter().map(|node| &*node.name));
+        let messages = finding.examples.iter().map(|one| one.key.as_ref().unwrap_or(&one.summary));
+        let with_message = |message: &String| FindingRecord {
+            signature: record.signature.clone().with_message(message, &nodes),
+            count: 1,
+            ..record.clone()
+        };
+        messages.map(with_message).collect()
+    }
+}

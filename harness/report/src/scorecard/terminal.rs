@@ -1,0 +1,102 @@
+//! The short form of a scorecard, and of a comparison of two, for a terminal of 80 columns.
+
+use super::wording::clock_time;
+use super::{Cell, Scorecard, ScorecardComparison};
+use crate::text::{clean, counted, cut, with_full_stop};
+
+const COLUMNS: usize = 80;
+/// The width of the column of labels.
+const LABEL: usize = 10;
+/// The width of the column of guarantees.
+const GUARANTEE: usize = 22;
+
+impl Scorecard {
+    /// Renders the table, the findings with their commands, what was left out, and the verdict.
+    pub fn terminal(&self) -> String {
+        let mut text = self.table();
+        for finding in &self.findings {
+            text += &paragraph(&finding.signature.id(), &with_full_stop(&finding.title));
+            let (conditions, rate) = (finding.conditions(), finding.rate_phrase());
+            text += &paragraph("", &format!("{}; {conditions}; {rate}", finding.signature));
+            if !finding.settings.is_empty() {
+                text += &paragraph("", &format!("settings: {}", finding.settings_phrase()));
+            }
+            // A command stays on one line, so that it can be copied.
+            text += &format!(" {:LABEL$}{}\n\n", "", clean(&finding.command));
+        }
+        for omission in &self.left_out {
+            text += &paragraph("left out", &format!("{}: {}", omission.what, omission.why));
+        }
+        let mut effort =
+            format!("{} in {}", counted(self.trials, "trial"), clock_time(self.elapsed_seconds));
+        if let (tried, seen @ 1..) = self.crash_point_totals() {
+            effort += &format!("; {tried} of {}", counted(seen, "crash point"));
+        }
+        text += &paragraph("tried", &effort);
+        let sentences = [vec![with_full_stop(&self.title())], self.caveats()].concat();
+        text + &paragraph(crate::render::terminal::label(self.verdict()), &sentences.join(" "))
+    }
+
+    /// Draws one mark for each cell. The names of the columns form a staircase above them.
+    fn table(&self) -> String {
+        let table = &self.guarantees;
+        if table.rows.is_empty() {
+            return String::new();
+        }
+        let mut text = String::new();
+        for (column, family) in table.families.iter().enumerate() {
+            let line = format!(" {:GUARANTEE$} {}{family}", "", "| ".repeat(column));
+            text += &(cut(&line, COLUMNS) + "\n");
+        }
+        let mark = |cell: &Cell| match cell {
+            Cell::Held { .. } => " +",
+            Cell::Violated { .. } => " X",
+            Cell::Waived { .. } => " w",
+            Cell::NotTested { .. } => " .",
+        };
+        for row in &table.rows {
+            let marks = String::from_iter(row.cells.iter().map(mark));
+            text += &format!(" {:GUARANTEE$}{marks}\n", cut(&row.guarantee, GUARANTEE));
+        }
+        text + &format!(" {:GUARANTEE$} (+ held, X violated, w waived, . not tested)\n\n", "")
+    }
+}
+
+impl ScorecardComparison<'_> {
+    /// Renders the verdicts, the findings of both sides, and the cells that differ.
+    pub fn terminal(&self) -> String {
+        let mut text = String::new();
+        for (name, card) in ["A", "B"].into_iter().zip(self.0) {
+            text += &paragraph(name, &format!("{}: {}", card.verdict(), card.title()));
+        }
+        for (finding, sides) in self.findings() {
+            text += &format!("\n{}", paragraph(&finding.signature.id(), &finding.title));
+            for (side, name) in ["A", "B"].into_iter().enumerate() {
+                let sighting = self.sighting(side, finding, sides[side]);
+                text += &paragraph("", &format!("{name}: {sighting}"));
+            }
+        }
+        text.push('\n');
+        for change in self.changes() {
+            let ([a, b], guarantee, family) = (change.labels(), change.guarantee, change.family);
+            text += &paragraph("differs", &format!("{guarantee}, {family}: {a} → {b}"));
+        }
+        text
+    }
+}
+
+/// Wraps text to the right of a label. A word that is longer than a line is cut.
+fn paragraph(label: &str, text: &str) -> String {
+    let width = COLUMNS - LABEL - 1;
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace().map(|word| cut(word, width)) {
+        match lines.last_mut() {
+            Some(line) if line.chars().count() + word.chars().count() < width => {
+                *line += &format!(" {word}");
+            }
+            _ => lines.push(word),
+        }
+    }
+    let labels = [label].into_iter().chain(std::iter::repeat(""));
+    labels.zip(lines).map(|(label, line)| format!(" {label:LABEL$}{line}\n")).collect()
+}
