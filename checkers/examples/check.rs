@@ -42,7 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             println!("  undecided: {}", undecided.reason);
         }
         for anomaly in analysis.anomalies.iter().take(1) {
-            println!("  {}: {}", anomaly.name, anomaly.summary);
+            println!("  {}: {}", anomaly.kind, anomaly.summary);
             anomaly.sentences.iter().for_each(|sentence| println!("    {sentence}"));
         }
     }

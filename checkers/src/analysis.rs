@@ -3,7 +3,7 @@
 use deposed_history::{Call, History, Outcome};
 use serde::{Deserialize, Serialize};
 
-use crate::{Budget, Exhausted, Figures};
+use crate::{AnomalyKind, Budget, Exhausted, Figures, Guarantee};
 
 /// A verdict. The variants are ordered so that the worst of several is their maximum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -74,8 +74,9 @@ pub struct Edge {
 /// An anomaly, with the few operations that prove it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Anomaly {
-    /// The standard name, such as `stale-read`, `G1c` or `lost-acked-write`.
-    pub name: String,
+    /// The kind, which is stored as its name.
+    #[serde(rename = "name")]
+    pub kind: AnomalyKind,
     /// The key concerned, if the history has keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
@@ -185,6 +186,9 @@ impl Undecided {
 pub struct Analysis {
     /// The name of the checker.
     pub checker: String,
+    /// The one guarantee that the checker decides. `None` means those of the workload.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guarantee: Option<Guarantee>,
     /// The verdict.
     pub verdict: Verdict,
     /// One line for the terminal and reports, such as `36,412 operations on 40 keys`.
@@ -211,6 +215,7 @@ impl Analysis {
     pub fn valid(checker: &str, summary: impl Into<String>) -> Self {
         Self {
             checker: checker.into(),
+            guarantee: None,
             verdict: Verdict::Valid,
             summary: summary.into(),
             anomalies: Vec::new(),
@@ -238,6 +243,12 @@ impl Analysis {
         };
         let anomaly_count = anomalies.len() as u64;
         Self { verdict, anomalies, anomaly_count, undecided, ..Self::valid(checker, summary) }
+    }
+
+    /// Declares that the checker decides this guarantee, and no other.
+    #[must_use]
+    pub fn about(self, guarantee: Guarantee) -> Self {
+        Self { guarantee: Some(guarantee), ..self }
     }
 
     /// Creates the analysis for a budget that ran out before anything was decided.
@@ -279,8 +290,13 @@ impl Analysis {
         }
         self.anomalies = confirmed;
         self.undecided.extend(reasons.into_iter().map(|why| Undecided::whole(history, why)));
-        let Self { checker, summary, anomalies, undecided, figures, details, .. } = self;
-        Self { figures, details, ..Self::from_findings(&checker, summary, anomalies, undecided) }
+        let Self { checker, summary, anomalies, undecided, figures, details, guarantee, .. } = self;
+        Self {
+            guarantee,
+            figures,
+            details,
+            ..Self::from_findings(&checker, summary, anomalies, undecided)
+        }
     }
 }
 

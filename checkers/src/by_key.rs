@@ -238,7 +238,7 @@ mod tests {
         assert_eq!(analysis.verdict, Verdict::Invalid);
         assert_eq!(analysis.summary, "2 keys, 1 with violations");
         let [anomaly] = &analysis.anomalies[..] else { panic!("{:?}", analysis.anomalies) };
-        assert_eq!((&*anomaly.name, anomaly.key.as_deref()), ("lost-element", Some("b")));
+        assert_eq!((anomaly.kind.as_str(), anomaly.key.as_deref()), ("lost-element", Some("b")));
         // The witness refers to the whole history.
         assert_eq!(anomaly.witness, [1, 6]);
         assert!(anomaly.witness.iter().all(|&at| history.op(at).process().client() == Some(1)));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Anomaly, Distribution};
+use crate::{Anomaly, AnomalyKind, Distribution};
 
 /// Counts and measurements from one checker, for reports and suites.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -14,12 +14,13 @@ pub struct Figures {
     pub counts: BTreeMap<String, u64>,
     /// Durations, by name.
     pub measures: BTreeMap<String, Distribution>,
-    /// Anomalies that break a guarantee, by name. Their examples are in
+    /// Anomalies that break a guarantee, by kind. Their examples are in
     /// [`Analysis::anomalies`](crate::Analysis::anomalies).
-    pub violations: BTreeMap<String, Occurrences>,
-    /// Anomalies that the guarantees permit, by name.
-    #[serde(alias = "exposures")]
-    pub permitted: BTreeMap<String, Occurrences>,
+    pub violations: BTreeMap<AnomalyKind, Occurrences>,
+    /// Anomalies that the guarantees permit, by kind.
+    pub permitted: BTreeMap<AnomalyKind, Occurrences>,
+    /// Whether the checker stops at the first violation on each key, so that it counts keys.
+    pub one_per_key: bool,
     /// The number of distinct writes that were acknowledged.
     pub acknowledged_writes: u64,
     /// The positions of the invocations of all lost writes, ascending, even if durability is waived.
@@ -61,11 +62,10 @@ impl Figures {
     /// Returns a headline phrase for each anomaly that is permitted only because a guarantee is
     /// waived, data loss first: `2,829 acknowledged writes lost; durability is waived`.
     pub fn waived(&self) -> Vec<String> {
-        let is_loss = |name: &str| matches!(name, "lost-acked-write" | "lost-element");
         let mut permitted: Vec<_> = self.permitted.iter().collect();
-        permitted.sort_by_key(|(name, _)| !is_loss(name));
-        let phrase = |(name, found): (&String, &Occurrences)| {
-            let what = match (is_loss(name), found.count) {
+        permitted.sort_by_key(|(name, _)| !name.is_loss());
+        let phrase = |(name, found): (&AnomalyKind, &Occurrences)| {
+            let what = match (name.is_loss(), found.count) {
                 (true, 1) => "acknowledged write lost".into(),
                 (true, _) => "acknowledged writes lost".into(),
                 (false, 1) => format!("{name} anomaly"),
@@ -99,7 +99,7 @@ mod tests {
         ]
         .map(|(name, count, waived)| {
             let waived = waived.map(String::from);
-            (name.to_owned(), Occurrences { count, waived, ..Occurrences::default() })
+            (name.into(), Occurrences { count, waived, ..Occurrences::default() })
         });
         assert_eq!(
             Figures { permitted: permitted.into(), ..Figures::default() }.waived(),

@@ -7,6 +7,110 @@ use serde_json::Value;
 
 use crate::Consistency;
 
+/// A property that a run can put to the test: one row of its table of guarantees.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Guarantee {
+    /// Acknowledged writes survive.
+    Durability,
+    /// Reads are not stale.
+    LinearizableReads,
+    /// Each key is linearizable.
+    Linearizability,
+    /// Transactions are isolated.
+    Isolation,
+    /// A write takes effect once.
+    WritesOnce,
+    /// Only written data is returned.
+    Integrity,
+    /// A counter stays within its bounds.
+    CounterBounds,
+    /// Watchers see every change in order.
+    ChangeEvents,
+    /// One lock holder at a time.
+    MutualExclusion,
+    /// Leases expire on time.
+    LeaseExpiry,
+    /// Stale tokens are fenced.
+    Fencing,
+    /// One leader at a time.
+    OneLeader,
+    /// Replicas converge.
+    Convergence,
+    /// The store recovers from faults.
+    Recovery,
+    /// No service crashes.
+    NoCrash,
+    /// Properties of custom checkers.
+    Other,
+}
+
+impl Guarantee {
+    /// All guarantees, in the order in which tables list them.
+    pub const ALL: [Self; 16] = [
+        Self::Durability,
+        Self::LinearizableReads,
+        Self::Linearizability,
+        Self::Isolation,
+        Self::WritesOnce,
+        Self::Integrity,
+        Self::CounterBounds,
+        Self::ChangeEvents,
+        Self::MutualExclusion,
+        Self::LeaseExpiry,
+        Self::Fencing,
+        Self::OneLeader,
+        Self::Convergence,
+        Self::Recovery,
+        Self::NoCrash,
+        Self::Other,
+    ];
+
+    /// Returns the guarantee as a short statement: `Acknowledged writes survive`.
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::Durability => "Acknowledged writes survive",
+            Self::LinearizableReads => "Reads are not stale",
+            Self::Linearizability => "Each key is linearizable",
+            Self::Isolation => "Transactions are isolated",
+            Self::WritesOnce => "A write takes effect once",
+            Self::Integrity => "Only written data is returned",
+            Self::CounterBounds => "A counter stays within its bounds",
+            Self::ChangeEvents => "Watchers see every change in order",
+            Self::MutualExclusion => "One lock holder at a time",
+            Self::LeaseExpiry => "Leases expire on time",
+            Self::Fencing => "Stale tokens are fenced",
+            Self::OneLeader => "One leader at a time",
+            Self::Convergence => "Replicas converge",
+            Self::Recovery => "The store recovers from faults",
+            Self::NoCrash => "No service crashes",
+            Self::Other => "Properties of custom checkers",
+        }
+    }
+
+    /// Returns the settings of [`Guarantees`] that a test of this guarantee checks.
+    pub const fn settings(self) -> &'static [&'static str] {
+        match self {
+            Self::Durability => &["durability"],
+            Self::LinearizableReads => &["linearizable_reads"],
+            Self::Linearizability => &["durability", "linearizable_reads"],
+            Self::Isolation => &["consistency"],
+            Self::WritesOnce => &["writes_once"],
+            Self::Integrity => &[],
+            Self::CounterBounds => &["durability", "linearizable_reads"],
+            Self::ChangeEvents => &[],
+            Self::MutualExclusion => &["mutex", "lease"],
+            Self::LeaseExpiry => &["lease"],
+            Self::Fencing => &["fencing", "validated_tokens"],
+            Self::OneLeader => &["lease"],
+            Self::Convergence => &["convergence"],
+            Self::Recovery => &[],
+            Self::NoCrash => &[],
+            Self::Other => &[],
+        }
+    }
+}
+
 /// The guarantees that a system is held to, and the assumptions under which it gives them.
 ///
 /// Every guarantee is checked unless it is waived, and setting one never changes another. Anomalies
@@ -31,7 +135,13 @@ pub struct Guarantees {
     /// An acknowledged write survives.
     pub durability: bool,
     /// A write takes effect once, however often it is retried.
-    pub writes_once: bool,
+    ///
+    /// Checked unless it is `Some(false)`. Most queues deliver at least once, so a second delivery
+    /// is a violation only if it is `Some(true)`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub writes_once: Option<bool>,
+    /// After recovery, all replicas return the same data within a bounded time.
+    pub convergence: bool,
     /// Resources validate each token with the lock service, and so reject it as soon as a newer
     /// one is granted. Off by default, because fencing does not require it.
     pub validated_tokens: bool,
@@ -56,7 +166,8 @@ impl Default for Guarantees {
             lease: None,
             linearizable_reads: true,
             durability: true,
-            writes_once: true,
+            writes_once: None,
+            convergence: true,
             ..Self::NONE
         }
     }
@@ -70,7 +181,8 @@ impl Guarantees {
         lease: Some(false),
         linearizable_reads: false,
         durability: false,
-        writes_once: false,
+        writes_once: Some(false),
+        convergence: false,
         validated_tokens: false,
         clock_error_ms: 0,
         clock_drift: 0.0,
@@ -111,7 +223,8 @@ impl Guarantees {
             "fencing" => self.fencing = flag?,
             "linearizable_reads" => self.linearizable_reads = flag?,
             "durability" => self.durability = flag?,
-            "writes_once" => self.writes_once = flag?,
+            "writes_once" => self.writes_once = Some(flag?),
+            "convergence" => self.convergence = flag?,
             "validated_tokens" => self.validated_tokens = flag?,
             "lease" if flag.is_ok() => self.lease = flag.ok(),
             "lease" | "lease.clock_error_ms" => {
@@ -134,8 +247,8 @@ impl Guarantees {
             _ => {
                 return Err(
                     "unknown guarantee; expected mutex, fencing, lease, linearizable_reads, \
-                            durability, writes_once, validated_tokens, clock_error, clock_drift, \
-                            consistency or guard.RESOURCE"
+                            durability, writes_once, convergence, validated_tokens, clock_error, \
+                            clock_drift, consistency or guard.RESOURCE"
                         .into(),
                 );
             }
@@ -157,9 +270,45 @@ impl Guarantees {
             ("lease", self.checks_leases()),
             ("linearizable_reads", self.linearizable_reads),
             ("durability", self.durability),
-            ("writes_once", self.writes_once),
+            ("writes_once", self.checks_writes_once()),
+            ("convergence", self.convergence),
         ];
         all.into_iter().filter(|(_, checked)| !checked).map(|(name, _)| name).collect()
+    }
+
+    /// Returns whether the settings waive a guarantee altogether.
+    pub fn waives(&self, guarantee: Guarantee) -> bool {
+        match guarantee {
+            Guarantee::Durability => !self.durability,
+            Guarantee::LinearizableReads => !self.linearizable_reads,
+            Guarantee::WritesOnce => !self.checks_writes_once(),
+            Guarantee::MutualExclusion => !self.mutex && !self.checks_leases(),
+            Guarantee::Fencing => !self.fencing,
+            Guarantee::OneLeader => !self.checks_leases(),
+            Guarantee::Convergence => !self.convergence,
+            _ => false,
+        }
+    }
+
+    /// Returns the setting that a `NAME=VALUE` override asks to have checked, if none of the `tested`
+    /// guarantees checks it. Waivers and assumptions ask for nothing.
+    pub fn unchecked(assignment: &str, tested: &[Guarantee]) -> Option<&'static str> {
+        let (name, value) = assignment.split_once('=')?;
+        let name = name.trim().replace('-', "_");
+        let is_checked =
+            |by: &Guarantee| *by == Guarantee::Other || by.settings().contains(&&*name);
+        // Every run checks convergence, whatever its workload.
+        if value.trim().eq_ignore_ascii_case("false")
+            || tested.iter().chain(&[Guarantee::Convergence]).any(is_checked)
+        {
+            return None;
+        }
+        Guarantee::ALL.iter().flat_map(|g| g.settings()).find(|known| **known == name).copied()
+    }
+
+    /// Returns whether a write id may take effect only once.
+    pub(crate) fn checks_writes_once(&self) -> bool {
+        self.writes_once != Some(false)
     }
 
     /// Returns whether leases and leadership must be exclusive.
@@ -260,6 +409,16 @@ mod tests {
         assert_eq!((set.clock_error_ms, set.clock_drift, &*set.guards["a-b"]), (2000, 0.01, "l"));
         assert_eq!(set.level().to_string(), "serializable");
         assert_eq!(from_value::<Guarantees>(json!(set)).unwrap(), set);
+    }
+
+    #[test]
+    fn only_a_request_for_an_untested_guarantee_is_unchecked() {
+        let unchecked = |assignment| Guarantees::unchecked(assignment, &[Guarantee::Durability]);
+        assert_eq!(unchecked("writes-once=true"), Some("writes_once"));
+        assert_eq!(unchecked("consistency=serializable"), Some("consistency"));
+        for fine in ["durability=true", "fencing=False", "clock_error=1s", "convergence=true"] {
+            assert_eq!(unchecked(fine), None, "{fine}");
+        }
     }
 
     #[test]

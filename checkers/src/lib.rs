@@ -5,6 +5,7 @@
 //! say which anomalies are violations. Checkers do no I/O, and read time only through the budget.
 
 mod analysis;
+mod anomaly_kind;
 mod budget;
 mod by_key;
 mod distribution;
@@ -26,11 +27,12 @@ mod registry;
 pub mod transactions;
 
 pub use analysis::{Analysis, Anomaly, Edge, EdgeKind, Undecided, Verdict, introduction};
+pub use anomaly_kind::AnomalyKind;
 pub use budget::{Budget, Exhausted};
 pub use distribution::Distribution;
 pub use fencing::{FENCING_NAMES, Fencing};
 pub use figures::{DualLeaderWindow, Figures, Occurrences};
-pub use guarantees::Guarantees;
+pub use guarantees::{Guarantee, Guarantees};
 pub use invariants::{
     Bank, CounterBounds, LeaseExpiry, SetFull, TotalQueue, TxnDurability, UniqueIds, Watch,
 };

@@ -3,7 +3,7 @@
 use deposed_history::History;
 use regex::Regex;
 
-use crate::{Analysis, Anomaly, Budget, Checker};
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker};
 
 /// A line that matched.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Checker for LogPatterns {
 
     fn check(&self, history: &History, budget: &Budget) -> Analysis {
         let anomalies = self.matches.iter().take(LISTED_MAX).map(|found| Anomaly {
-            name: "crash".into(),
+            kind: AnomalyKind::Crash,
             key: None,
             summary: format!("{} logged: {}", found.node, found.line.trim()),
             sentences: vec![sentence(found)],

@@ -78,11 +78,11 @@ fn analyze_known_ops(
     let mut before = analyze(&history.prefix(unknown)).analysis;
     let index = history.op(unknown).index();
     let summary = format!("{}, before op {index}", before.summary);
-    let names: BTreeSet<&str> = anomalies.iter().map(|anomaly| anomaly.name.as_str()).collect();
+    let names: BTreeSet<&str> = anomalies.iter().map(|anomaly| anomaly.kind.as_str()).collect();
     if in_prefix == PrefixViolation::Provisional {
         // Drop the anomalies that later events resolved.
-        let whole: BTreeSet<_> = anomalies.iter().map(|one| (&one.name, &one.key)).collect();
-        before.anomalies.retain(|one| whole.contains(&(&one.name, &one.key)));
+        let whole: BTreeSet<_> = anomalies.iter().map(|one| (&one.kind, &one.key)).collect();
+        before.anomalies.retain(|one| whole.contains(&(&one.kind, &one.key)));
     }
     if !before.anomalies.is_empty() {
         return Analysis { summary, undecided, ..before };

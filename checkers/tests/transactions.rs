@@ -45,7 +45,7 @@ fn expect(level: &str, events: &str, expected: &[&str]) -> Analysis {
     let level = Consistency::parse(level).unwrap();
     let invalid = expected.iter().any(|name| level.is_ruled_out_by(name));
     assert_eq!(analysis.verdict == Verdict::Invalid, invalid, "{:#?}", analysis);
-    assert!(analysis.anomalies.iter().all(|a| level.is_ruled_out_by(&a.name)));
+    assert!(analysis.anomalies.iter().all(|a| level.is_ruled_out_by(a.kind.as_str())));
     analysis
 }
 
@@ -380,7 +380,10 @@ fn a_bank_keeps_its_total() {
         );
         let history = read_str(&edn).unwrap().history;
         let analysis = Bank::default().check(&history, &Budget::unlimited());
-        analysis.anomalies.first().map(|anomaly| (anomaly.name.clone(), anomaly.witness.clone()))
+        analysis
+            .anomalies
+            .first()
+            .map(|anomaly| (anomaly.kind.to_string(), anomaly.witness.clone()))
     };
     assert_eq!(reads("{0 10, 1 90}"), None);
     assert_eq!(reads("{0 10, 1 80}"), Some(("wrong-total".into(), vec![0, 2])));

@@ -28,7 +28,7 @@ impl<'h> Proof<'h> {
         let sentences = sentences.collect();
         let key = resource.map(Into::into);
         let anomaly =
-            Anomaly { name: name.into(), key, summary, sentences, witness, edges: Vec::new() };
+            Anomaly { kind: name.into(), key, summary, sentences, witness, edges: Vec::new() };
         Self { history, anomaly }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use deposed_history::History;
 
-use crate::{Anomaly, DualLeaderWindow};
+use crate::{Anomaly, AnomalyKind, DualLeaderWindow};
 
 /// The names of all fencing anomalies, most severe first.
 pub const NAMES: [&str; 17] = [
@@ -89,7 +89,8 @@ impl Findings {
     /// those inferred from an absence, unless their witness precedes it.
     pub(super) fn withhold(&mut self, history: &History, first: u32) {
         let over = |anomaly: &Anomaly| {
-            anomaly.name != "lost-acked-write" && anomaly.witness.iter().all(|&at| at < first)
+            anomaly.kind != AnomalyKind::LostAckedWrite
+                && anomaly.witness.iter().all(|&at| at < first)
         };
         for name in INFERRED_FROM_ABSENCE {
             let Some(mut kind) = self.violations.remove(name) else { continue };

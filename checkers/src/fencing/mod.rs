@@ -249,7 +249,7 @@ fn prove(
     let (mut proven, mut refused) = (Vec::new(), Vec::new());
     for anomaly in examples {
         if let Err(exhausted) = budget.check() {
-            let name = &anomaly.name;
+            let name = &anomaly.kind;
             refused
                 .push((0, format!("{exhausted} before each {name} that was found was verified")));
             break;
@@ -259,7 +259,7 @@ fn prove(
             Err(why) => {
                 let reason = format!(
                     "a {} that was found failed verification ({why}): {CHECKER_BUG}",
-                    anomaly.name
+                    anomaly.kind
                 );
                 refused.push((0, reason));
             }

@@ -378,7 +378,7 @@ impl<'h> Sweep<'_, 'h> {
         }
         for (id, witness) in twice {
             let name = "duplicate-apply";
-            findings.note(name, self.guarantees.writes_once, None, || {
+            findings.note(name, self.guarantees.checks_writes_once(), None, || {
                 let mut witness = witness.to_vec();
                 witness.extend(Some(self.state(id).invoke).filter(|&invoke| invoke != NONE));
                 let summary = format!("a write to {} took effect twice", self.resource);

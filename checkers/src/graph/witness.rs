@@ -132,7 +132,7 @@ mod tests {
         let history = History::from_ops(Header::default(), &ops);
         let kind = EdgeKind::DeadEnd;
         let anomaly = Anomaly {
-            name: "stale-read".into(),
+            kind: "stale-read".into(),
             key: None,
             summary: String::new(),
             sentences: Vec::new(),

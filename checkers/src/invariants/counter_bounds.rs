@@ -11,7 +11,9 @@ use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
 use crate::budget::ReservedVec;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Guarantees, Occurrences, Undecided};
+use crate::{
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Guarantees, Occurrences, Undecided,
+};
 
 /// Checks `add` (a possibly negative amount, or a list of amounts added atomically) and `read`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -126,7 +128,7 @@ impl CounterBounds {
             ..Analysis::from_findings(self.name(), summary, anomalies, undecided)
         };
         if permitted.count > 0 {
-            analysis.figures.permitted.insert("counter-out-of-bounds".into(), permitted);
+            analysis.figures.permitted.insert(AnomalyKind::CounterOutOfBounds, permitted);
         }
         Ok(analysis.verified(history, budget, |anomaly| verify::counter(history, anomaly)))
     }
@@ -228,7 +230,7 @@ fn out_of_bounds(history: &History, read: &Read) -> Anomaly {
     let process = history.op(read.invoke).process();
     let Read { invoke, value, lower, upper, .. } = *read;
     Anomaly {
-        name: "counter-out-of-bounds".into(),
+        kind: AnomalyKind::CounterOutOfBounds,
         key: None,
         summary: format!("process {process} read {value}, outside of {lower} to {upper}"),
         sentences: vec![
@@ -247,7 +249,7 @@ fn out_of_bounds(history: &History, read: &Read) -> Anomaly {
 fn not_a_number(history: &History, invoke: u32, complete: u32) -> Anomaly {
     let (process, seen) = (history.op(invoke).process(), history.op(complete).value());
     Anomaly {
-        name: "counter-not-a-number".into(),
+        kind: AnomalyKind::CounterNotANumber,
         key: None,
         summary: format!("process {process} read {seen}, which is not an integer"),
         sentences: vec![

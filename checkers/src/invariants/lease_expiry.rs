@@ -12,7 +12,9 @@ use super::{LISTED_MAX, is_f};
 use crate::analysis::introduction;
 use crate::budget::Reservation;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, Budget, Checker, Distribution, Exhausted, Figures, Undecided};
+use crate::{
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Distribution, Exhausted, Figures, Undecided,
+};
 
 /// The fault that cannot cause a leader change.
 const HARMLESS: &str = "clock";
@@ -265,7 +267,7 @@ impl LeaseExpiry {
         let lease_ns = lease_ms.unsigned_abs().saturating_mul(1_000_000);
         let time = |position: u32| history.op(position).time();
         let (given_ns, asked_ns) = (time(given), time(read.invoke));
-        match anomaly.name.as_str() {
+        match anomaly.kind.as_str() {
             "lease-outlived" => {
                 let over_ns = may_last_until(given_ns, lease_ns, self.late_max_ns, episodes);
                 seen.to_value() != Value::Nil && asked_ns > over_ns
@@ -339,7 +341,7 @@ fn outlives(
         seconds(read.begin_ns)
     ));
     Anomaly {
-        name: "lease-outlived".into(),
+        kind: AnomalyKind::LeaseOutlived,
         key: Some(key.to_string()),
         summary: format!(
             "key {key}: process {process} found it {late} after the end of the lease of {} that it was \
@@ -357,7 +359,7 @@ fn cut_short(history: &History, key: ValueRef<'_>, lease: &Lease, read: &Read) -
     let left = seconds(lease.earliest_ns.saturating_sub(read.end_ns));
     let [put, began] = given(history, key, lease);
     Anomaly {
-        name: "lease-cut-short".into(),
+        kind: AnomalyKind::LeaseCutShort,
         key: Some(key.to_string()),
         summary: format!(
             "key {key}: process {process} found it gone {left} before the end of the lease of {} that \

@@ -26,7 +26,7 @@ pub use watch::Watch;
 
 use deposed_history::{History, Outcome};
 
-use crate::{Analysis, Occurrences, Undecided, Verdict};
+use crate::{Analysis, AnomalyKind, Occurrences, Undecided, Verdict};
 
 /// At most this many anomalies of one kind are listed; all are counted.
 const LISTED_MAX: usize = 16;
@@ -49,20 +49,33 @@ fn is_f(history: &History, name: &str) -> impl Fn(u32) -> bool {
 /// Records `count` lost elements in the figures of a verified analysis. If loss is `permitted`, they
 /// stop counting as violations.
 fn classify_loss(mut analysis: Analysis, count: u64, permitted: bool) -> Analysis {
-    const NAME: &str = "lost-element";
-    if !analysis.anomalies.iter().any(|anomaly| anomaly.name == NAME) {
+    let kind = AnomalyKind::LostElement;
+    if !analysis.anomalies.iter().any(|anomaly| anomaly.kind == kind) {
         analysis.figures.lost_writes.clear();
-        return analysis;
     }
     analysis.figures.lost_writes.sort_unstable();
-    let mut lost = Occurrences { count, ..Occurrences::default() };
-    if !permitted {
-        analysis.figures.violations.insert(NAME.into(), lost);
+    let waived = permitted.then(|| "durability".into());
+    classify(analysis, kind, Occurrences { count, waived, ..Occurrences::default() }, permitted)
+}
+
+/// Records the occurrences of one kind in the figures of a verified analysis, if any of them was
+/// confirmed. If they are `permitted`, they stop counting as violations.
+fn classify(
+    mut analysis: Analysis,
+    kind: AnomalyKind,
+    mut found: Occurrences,
+    permitted: bool,
+) -> Analysis {
+    if !analysis.anomalies.iter().any(|anomaly| anomaly.kind == kind) {
         return analysis;
     }
-    lost.waived = Some("durability".into());
-    lost.examples = analysis.anomalies.extract_if(.., |anomaly| anomaly.name == NAME).collect();
-    analysis.figures.permitted.insert(NAME.into(), lost);
+    if !permitted {
+        analysis.figures.violations.insert(kind, found);
+        return analysis;
+    }
+    let count = found.count;
+    found.examples = analysis.anomalies.extract_if(.., |anomaly| anomaly.kind == kind).collect();
+    analysis.figures.permitted.insert(kind, found);
     let others = analysis.anomaly_count.saturating_sub(count);
     analysis.anomaly_count = others.max(analysis.anomalies.len() as u64);
     if analysis.anomalies.is_empty() {

@@ -25,7 +25,8 @@ use crate::analysis::{counted, introduction};
 use crate::budget::Reservation;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Figures, Guarantees, Undecided,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Exhausted, Figures,
+    Guarantees, Undecided,
 };
 
 /// Checks a grow-only set against all of its reads.
@@ -400,7 +401,7 @@ fn missed(
     sentences.push(format!("Each comes before the other: a contradiction. {end}"));
     let (adder, reader) = (history.op(add).process(), history.op(miss).process());
     Anomaly {
-        name: name.into(),
+        kind: name.into(),
         key: None,
         summary: format!(
             "process {adder} added {value}, and a later read of process {reader} missed it"
@@ -415,7 +416,7 @@ fn duplicated(history: &History, reads: &[Read], value: ValueRef<'_>, read: u32)
     let invoke = reads[read as usize].invoke;
     let process = history.op(invoke).process();
     Anomaly {
-        name: "duplicate-elements".into(),
+        kind: AnomalyKind::DuplicateElements,
         key: None,
         summary: format!("a read of process {process} contains {value} more than once"),
         sentences: vec![
@@ -430,7 +431,7 @@ fn duplicated(history: &History, reads: &[Read], value: ValueRef<'_>, read: u32)
 fn unexpected(history: &History, read: Read, value: ValueRef<'_>) -> Anomaly {
     let process = history.op(read.invoke).process();
     Anomaly {
-        name: "unexpected-element".into(),
+        kind: AnomalyKind::UnexpectedElement,
         key: None,
         summary: format!("process {process} read {value}, which no add can have added"),
         sentences: vec![

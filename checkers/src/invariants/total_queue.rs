@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use deposed_history::{Call, History, Outcome, ValueRef, Word};
 
 use super::by_value::ByValue;
-use super::{LISTED_MAX, classify_loss, is_f, untested, verify};
+use super::{LISTED_MAX, classify, classify_loss, is_f, untested, verify};
 use crate::analysis::{counted, introduction};
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, Budget, Checker, Edge, EdgeKind, Exhausted, Figures, Guarantees, Undecided,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Exhausted, Figures,
+    Guarantees, Occurrences, Undecided,
 };
 
 /// Checks `enqueue v`, `dequeue` (returns `v`) and `drain` (returns a list).
@@ -23,6 +24,8 @@ use crate::{
 pub struct TotalQueue {
     /// Whether durability is waived, so that lost elements are reported but permitted.
     pub permits_loss: bool,
+    /// The setting `writes_once`. A second delivery is a violation only if it is `Some(true)`.
+    pub delivers_once: Option<bool>,
 }
 
 /// The history of one element.
@@ -41,11 +44,15 @@ struct Status {
     due_enqueue: Option<u32>,
     /// The completion and invocation of the first operation that returned it.
     out: Option<(u32, u32)>,
+    /// The invocations of the first and the last operation that returned it.
+    deliveries: Option<[u32; 2]>,
 }
 
 impl Status {
     fn record_dequeue(&mut self, call: Call) {
         self.dequeued += 1;
+        self.deliveries =
+            Some([self.deliveries.map_or(call.invoke, |[first, _]| first), call.invoke]);
         let over = call.complete().unwrap_or(call.invoke);
         self.out = self.out.into_iter().chain([(over, call.invoke)]).min();
     }
@@ -80,9 +87,9 @@ impl Checker for TotalQueue {
 }
 
 impl TotalQueue {
-    /// Creates a checker that follows `durability`.
+    /// Creates a checker that follows `durability` and `writes_once`.
     pub const fn new(guarantees: &Guarantees) -> Self {
-        Self { permits_loss: !guarantees.durability }
+        Self { permits_loss: !guarantees.durability, delivers_once: guarantees.writes_once }
     }
 
     /// Checks a history, which is a prefix unless `is_whole`.
@@ -153,7 +160,10 @@ impl TotalQueue {
         } else if anomalies.is_empty() && acknowledged == 0 {
             undecided.extend(untested(history, &["enqueue"]));
         }
-        let count = unexpected + certainly_lost;
+        let repeated =
+            statuses.iter().filter(|(_, s)| s.unexpected() == 0 && s.dequeued > s.attempts);
+        anomalies.extend(repeated.take(LISTED_MAX).map(|(v, s)| duplicated_one(history, v, s)));
+        let count = unexpected + certainly_lost + duplicated;
         let bound = if certainly_lost < lost { "at least " } else { "" };
         let summary = format!(
             "{acknowledged} acknowledged, {bound}{certainly_lost} lost, {unexpected} unexpected, {duplicated} duplicated"
@@ -183,6 +193,10 @@ impl TotalQueue {
         };
         let analysis =
             analysis.verified(history, budget, |anomaly| verify::queue(history, anomaly));
+        let waived = (self.delivers_once == Some(false)).then(|| "writes_once".into());
+        let repeats = Occurrences { count: duplicated, waived, ..Occurrences::default() };
+        let permitted = self.delivers_once != Some(true);
+        let analysis = classify(analysis, AnomalyKind::DuplicateDelivery, repeats, permitted);
         Ok(classify_loss(analysis, certainly_lost, self.permits_loss))
     }
 }
@@ -315,7 +329,7 @@ fn lost_one(
         ));
     }
     Anomaly {
-        name: "lost-element".into(),
+        kind: AnomalyKind::LostElement,
         key: None,
         summary: match status.dequeued {
             0 => format!("the acknowledged element {value} was never dequeued"),
@@ -333,11 +347,28 @@ fn unexpected_one(history: &History, value: ValueRef<'_>, status: &Status) -> An
     let why =
         "When T1 completed, no enqueue of it had been invoked, or all had failed: a contradiction.";
     Anomaly {
-        name: "unexpected-element".into(),
+        kind: AnomalyKind::UnexpectedElement,
         key: None,
         summary: format!("the element {value} was dequeued before it can have been enqueued"),
         sentences: out.map(got).into_iter().chain([why.into()]).collect(),
         witness: out.into_iter().collect(),
+        edges: Vec::new(),
+    }
+}
+
+fn duplicated_one(history: &History, value: ValueRef<'_>, status: &Status) -> Anomaly {
+    let mut witness = Vec::from(status.deliveries.unwrap_or_default());
+    witness.dedup();
+    let got = |(number, &at)| introduction(history, number, at, &format!("got {value}"));
+    let [dequeued, enqueued] =
+        [status.dequeued, status.attempts].map(|n| counted(n as usize, "time"));
+    let why = format!("But {value} was enqueued only {enqueued}: a contradiction.");
+    Anomaly {
+        kind: AnomalyKind::DuplicateDelivery,
+        key: None,
+        summary: format!("the element {value} was enqueued {enqueued} and dequeued {dequeued}"),
+        sentences: (1..).zip(&witness).map(got).chain([why]).collect(),
+        witness,
         edges: Vec::new(),
     }
 }

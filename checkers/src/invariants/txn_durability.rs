@@ -10,7 +10,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{LISTED_MAX, classify_loss, verify};
 use crate::analysis::{counted, introduction};
 use crate::budget::Reservation;
-use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Figures, Undecided};
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Figures, Undecided};
 
 /// Checks committed `list-append` and `rw-register` transactions against the final reads.
 ///
@@ -165,7 +165,7 @@ fn explain(
     value: ValueRef<'_>,
 ) -> Anomaly {
     Anomaly {
-        name: "lost-element".into(),
+        kind: AnomalyKind::LostElement,
         key: None,
         summary: format!(
             "the committed write of {value} to key {key} is missing from the final reads"

@@ -6,7 +6,7 @@ use super::by_value::ByValue;
 use super::{LISTED_MAX, is_f, untested, verify};
 use crate::analysis::introduction;
 use crate::prefix::{PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Undecided};
 
 /// Checks that no two `generate` operations return the same id.
 #[derive(Debug, Clone, Copy, Default)]
@@ -85,7 +85,7 @@ impl UniqueIds {
 fn duplicate(history: &History, id: ValueRef<'_>, earlier: u32, later: u32) -> Anomaly {
     let (a, b) = (history.op(earlier).process(), history.op(later).process());
     Anomaly {
-        name: "duplicate-id".into(),
+        kind: AnomalyKind::DuplicateId,
         key: None,
         summary: format!("the id {id} was handed out to process {a} and again to process {b}"),
         sentences: vec![

@@ -93,7 +93,7 @@ pub(super) fn counter(history: &History, anomaly: &Anomaly) -> bool {
     let [read] = anomaly.witness[..] else { return false };
     let Some((read, seen)) = answered(history, "read", read) else { return false };
     let number = if seen.is_nil() { Some(0) } else { seen.as_int().map(i128::from) };
-    let number = match (anomaly.name.as_str(), number) {
+    let number = match (anomaly.kind.as_str(), number) {
         ("counter-not-a-number", number) => {
             let begun = calls(history, "add").filter(|add| Some(add.invoke) < read.complete());
             let sum = begun.map(|add| amount(argument(history, add))).sum::<Option<i128>>();
@@ -121,7 +121,7 @@ pub(super) fn set(history: &History, anomaly: &Anomaly) -> bool {
         ok.filter_map(|read| Some((read, result(history, read)?)))
     };
     let mut witness_reads = reads().filter(|(read, _)| witness(read));
-    match anomaly.name.as_str() {
+    match anomaly.kind.as_str() {
         "duplicate-elements" => witness_reads.any(|(_, seen)| {
             let mut met = FxHashSet::default();
             !elements(seen).all(|element| met.insert(element))
@@ -151,7 +151,7 @@ pub(super) fn set(history: &History, anomaly: &Anomaly) -> bool {
     }
 }
 
-/// Verifies that an element was dequeued without being enqueued, or was lost.
+/// Verifies that an element was dequeued without being enqueued, dequeued too often, or lost.
 pub(super) fn queue(history: &History, anomaly: &Anomaly) -> bool {
     let dequeued = calls(history, "dequeue").filter(|call| call.outcome() == Outcome::Ok);
     let dequeued = dequeued.filter_map(|call| Some((call.invoke, result(history, call)?)));
@@ -160,13 +160,27 @@ pub(super) fn queue(history: &History, anomaly: &Anomaly) -> bool {
         calls(history, "drain").filter_map(|call| Some((call.invoke, result(history, call)?)));
     let drained = drained.flat_map(|(at, list)| elements(list).map(move |element| (at, element)));
     let mut out = dequeued.chain(drained);
-    match (anomaly.name.as_str(), &anomaly.witness[..]) {
+    match (anomaly.kind.as_str(), &anomaly.witness[..]) {
         ("unexpected-element", &[at]) => {
             let over = history.call_at(at).and_then(Call::complete);
             let begun = calls(history, "enqueue").filter(|call| Some(call.invoke) < over);
             let put = begun.map(|call| argument(history, call));
             let put: FxHashSet<_> = put.collect();
             out.any(|(of, element)| of == at && !put.contains(&element))
+        }
+        ("duplicate-delivery", &[first, ..]) => {
+            let mut surplus: FxHashMap<ValueRef<'_>, i64> = FxHashMap::default();
+            for call in calls(history, "enqueue") {
+                *surplus.entry(argument(history, call)).or_default() -= 1;
+            }
+            let out: Vec<_> = out.collect();
+            out.iter().for_each(|&(_, element)| *surplus.entry(element).or_default() += 1);
+            let returned = |at: &u32, wanted| out.contains(&(*at, wanted));
+            out.iter().any(|&(at, element)| {
+                at == first
+                    && surplus[&element] > 0
+                    && anomaly.witness.iter().all(|at| returned(at, element))
+            })
         }
         ("lost-element", &[at, empty]) => {
             let mut inside: FxHashMap<ValueRef<'_>, u64> = FxHashMap::default();

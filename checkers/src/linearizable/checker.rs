@@ -298,6 +298,7 @@ impl Report {
         Analysis {
             anomaly_count: count as u64,
             details,
+            figures: crate::Figures { one_per_key: true, ..crate::Figures::default() },
             ..Analysis::from_findings(linearizable.name(), summary, self.anomalies, self.undecided)
         }
     }

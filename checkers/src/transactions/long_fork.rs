@@ -297,7 +297,7 @@ fn fork(history: &History, nodes: &[Node<'_>], cycle: &Cycle) -> Anomaly {
     let order = if readers.len() > 2 { "orders that contradict" } else { "opposite orders" };
     let (readers, written) = (readers.join(" and "), written.join(" and "));
     Anomaly {
-        name: "long-fork".into(),
+        kind: "long-fork".into(),
         key: None,
         summary: format!("{readers} saw the writes of {written} in {order}"),
         sentences,

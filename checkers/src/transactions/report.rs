@@ -14,7 +14,7 @@ use super::witness::explain;
 use crate::analysis::{CHECKER_BUG, counted};
 use crate::graph::Stop;
 use crate::prefix::{Checked, PrefixViolation};
-use crate::{Analysis, Anomaly, Budget, Undecided};
+use crate::{Analysis, Anomaly, Budget, Figures, Occurrences, Undecided};
 
 /// A reason why the history is undecided.
 #[derive(Debug)]
@@ -222,8 +222,11 @@ impl Report {
             "other-anomalies": others,
             "transactions": committed,
         });
+        let occurrences = |name| Occurrences { count: counts[name], ..Occurrences::default() };
+        let violations = ruling.iter().map(|&name| (name.into(), occurrences(name))).collect();
         Analysis {
             details,
+            figures: Figures { violations, ..Figures::default() },
             anomaly_count: count,
             ..Analysis::from_findings(&self.checker, summary, anomalies, undecided)
         }

@@ -671,7 +671,7 @@ fn values_with_versions() {
     let checker = checker("cas-register", &options).expect("a model").expect("options");
     let loaded = read_with(&keyed, &ReadOptions { keyed: true, ..ReadOptions::default() });
     let analysis = checker.check(&loaded.expect("a history"), &Budget::unlimited());
-    assert_eq!(analysis.anomalies[0].name, "stale-read", "{analysis:#?}");
+    assert_eq!(analysis.anomalies[0].kind, "stale-read", "{analysis:#?}");
 }
 
 /// Balances may be a list, and semaphore operations may have names.

@@ -26,7 +26,7 @@ fn the_lost_write_example_has_the_documented_verdicts() {
         let guarantees = Guarantees { durability, ..Guarantees::default() };
         Fencing::new(&guarantees).check(&history, &Budget::unlimited())
     };
-    assert_eq!(check(&events, true).anomalies[0].name, "lost-acked-write");
+    assert_eq!(check(&events, true).anomalies[0].kind, "lost-acked-write");
     assert_eq!(check(&events[..3], true).verdict, Verdict::Unknown);
     let waived = check(&events, false);
     assert_eq!(waived.verdict, Verdict::Valid);

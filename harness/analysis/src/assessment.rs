@@ -8,6 +8,7 @@ use deposed_history::{Coverage, Effect, Episode, coverage, episodes};
 use crate::counts::Counts;
 use crate::findings::{self, Finding, Status};
 use crate::gaps::{self, Gap};
+use crate::guarantees::{self, GuaranteeResult};
 use crate::metrics::Metrics;
 use crate::run::Run;
 use crate::service::Service;
@@ -19,6 +20,8 @@ use crate::timeline::Timeline;
 pub struct Assessment<'a> {
     /// The run that was assessed.
     pub run: Run<'a>,
+    /// The result for each guarantee that the run concerns, from which the verdict follows.
+    pub guarantees: Vec<GuaranteeResult>,
     /// Anomalies by kind, most important first.
     pub findings: Vec<Finding<'a>>,
     /// The reasons why the run did not test enough, likely causes before their consequences.
@@ -47,13 +50,15 @@ impl<'a> Assessment<'a> {
         let coverage = coverage(run.history);
         let counts = Counts::new(run.history, &faults);
         let strength = Strength::new(&counts, &coverage);
-        let findings = findings::group(run.history, run.checks);
+        let mut findings = findings::group(run.history, run.checks);
+        findings.iter_mut().for_each(|finding| finding.narrow(run.plan));
         let service = Service::new(&run);
         let timeline = Timeline::new(&run, &faults, &service);
         let metrics = Metrics::new(&run, &service, &timeline, &findings);
         let mut assessment = Self {
             run,
             findings,
+            guarantees: Vec::new(),
             gaps: Vec::new(),
             faults,
             skipped_faults,
@@ -64,13 +69,18 @@ impl<'a> Assessment<'a> {
             metrics,
         };
         assessment.gaps = gaps::find(&assessment);
+        assessment.guarantees = guarantees::table(&assessment);
+        assessment.gaps.extend(guarantees::further_gaps(&assessment));
         assessment
     }
 
-    /// Returns the worst verdict of the checkers. A run with a gap is at best `unknown`.
+    /// Returns the worst verdict of any guarantee. A gap or an undecided check prevents `valid` even
+    /// if its guarantee is waived, because what is waived is still measured and reported.
     pub fn verdict(&self) -> Verdict {
-        let worst = self.analyses().map(|a| a.verdict).max().unwrap_or(Verdict::Unknown);
-        if self.gaps.is_empty() { worst } else { worst.max(Verdict::Unknown) }
+        let guarantees = self.guarantees.iter().map(|result| result.standing.verdict());
+        let checks = self.analyses().map(|analysis| analysis.verdict);
+        let gaps = self.gaps.iter().map(|_| Verdict::Unknown);
+        guarantees.chain(checks).chain(gaps).max().unwrap_or(Verdict::Unknown)
     }
 
     /// Returns the result of each checker.

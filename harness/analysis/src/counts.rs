@@ -59,11 +59,7 @@ impl Counts {
         let span_ns = history.ops().map(|op| op.time()).max().unwrap_or(0);
         let (concurrency_mean, concurrency_max) = concurrency(history);
         let mut counts = Self { span_ns, concurrency_mean, concurrency_max, ..Self::default() };
-        let proven = faults.iter().filter(|fault| fault.effect() == Effect::Proven);
-        let proven = Interval::union(proven.map(|fault| Interval {
-            from: fault.applied.unwrap_or(fault.begin).time,
-            to: fault.heal.map_or(u64::MAX, |heal| heal.time),
-        }));
+        let periods = FaultPeriods::new(faults);
         for op in history.calls() {
             let (invoke, outcome) = (history.op(op.invoke), op.outcome());
             counts.total.add(outcome);
@@ -71,11 +67,28 @@ impl Counts {
             if let Some(node) = invoke.node() {
                 counts.by_node.entry(node.into()).or_default().add(outcome);
             }
-            let next = proven.get(proven.partition_point(|fault| fault.to <= invoke.time()));
-            let under_fault = next.is_some_and(|fault| fault.from <= invoke.time());
-            counts.ok_under_fault += u64::from(outcome == Outcome::Ok && under_fault);
+            counts.ok_under_fault +=
+                u64::from(outcome == Outcome::Ok && periods.contain(invoke.time()));
         }
         counts
+    }
+}
+
+/// The periods in which a proven fault was certainly active, disjoint and in order.
+pub(crate) struct FaultPeriods(Vec<Interval>);
+
+impl FaultPeriods {
+    pub(crate) fn new(faults: &[Episode]) -> Self {
+        let proven = faults.iter().filter(|fault| fault.effect() == Effect::Proven);
+        Self(Interval::union(proven.map(|fault| Interval {
+            from: fault.applied.unwrap_or(fault.begin).time,
+            to: fault.heal.map_or(u64::MAX, |heal| heal.time),
+        })))
+    }
+
+    pub(crate) fn contain(&self, time: u64) -> bool {
+        let next = self.0.get(self.0.partition_point(|period| period.to <= time));
+        next.is_some_and(|period| period.from <= time)
     }
 }
 

@@ -68,7 +68,7 @@ impl Assessment<'_> {
         let record = FindingRecord {
             signature: Signature {
                 crash_point: hit.map(|(_, hit)| hit.trigger().to_string()),
-                ..Signature::new(&plan.system.name, finding.name)
+                ..Signature::new(&plan.system.name, finding.kind.as_str())
             },
             severity: match finding.status {
                 Status::Violation => Severity::Violation,
@@ -78,7 +78,7 @@ impl Assessment<'_> {
             count: finding.count,
             faults: Vec::from_iter(BTreeSet::from_iter(causes.iter().map(|f| f.fault.clone()))),
         };
-        if !matches!(finding.name, "crash" | "unexpected-exit" | "cannot-restart") {
+        if finding.guarantees != [deposed_checkers::Guarantee::NoCrash] {
             return vec![record];
         }
         let nodes = Vec::from_iter(plan.cluster.nodes.iter().map(|node| &*node.name));

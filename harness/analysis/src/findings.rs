@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use deposed_checkers::{Analysis, Anomaly};
+use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Guarantee};
+use deposed_core::plan::Plan;
 use deposed_history::{Episode, History};
 
 use crate::interval::{Interval, SECOND};
@@ -16,7 +17,9 @@ pub const NEARBY: u64 = 10 * SECOND;
 #[derive(Debug)]
 pub struct Finding<'a> {
     /// The kind of anomaly.
-    pub name: &'a str,
+    pub kind: &'a AnomalyKind,
+    /// The guarantees of the run that it breaks or would break, the most specific first. Never empty.
+    pub guarantees: Vec<Guarantee>,
     /// The result of the checker that found it.
     pub analysis: &'a Analysis,
     /// The effect on the verdict.
@@ -45,12 +48,12 @@ pub enum Status<'a> {
 impl Finding<'_> {
     /// Returns whether acknowledged writes were lost.
     pub fn is_loss(&self) -> bool {
-        matches!(self.name, "lost-acked-write" | "lost-element")
+        self.kind.is_loss()
     }
 
     /// Returns whether the checker stops at the first violation on each key.
     pub fn counts_keys(&self) -> bool {
-        self.analysis.checker == "linearizable"
+        self.analysis.figures.one_per_key
     }
 
     /// Returns whether the anomaly occurred before any fault. A write can be lost to a later one.
@@ -71,6 +74,18 @@ impl Finding<'_> {
             nearby.extend(distances.filter(|(_, distance)| *distance == least).map(|(i, _)| i));
         }
         nearby.into_iter().map(|i| &faults[i]).collect()
+    }
+
+    /// Keeps the guarantees that the workload tests. A violation does not break those that are waived.
+    pub(crate) fn narrow(&mut self, plan: &Plan) {
+        let is_violation = self.status == Status::Violation;
+        self.guarantees.retain(|&guarantee| {
+            plan.workload.guarantees.contains(&guarantee)
+                && !(is_violation && plan.system.guarantees.waives(guarantee))
+        });
+        if self.guarantees.is_empty() {
+            self.guarantees.push(self.kind.guarantees()[0]);
+        }
     }
 
     fn locate(&mut self, history: &History) {
@@ -109,8 +124,9 @@ pub(crate) fn group<'a>(history: &History, checks: &'a [Check]) -> Vec<Finding<'
 }
 
 fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
-    let finding = |name: &'a str, status, count, examples| Finding {
-        name,
+    let finding = |kind: &'a AnomalyKind, status, count, examples| Finding {
+        kind,
+        guarantees: kind.guarantees().into(),
         analysis,
         status,
         count,
@@ -118,20 +134,16 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         examples,
         times: Vec::new(),
     };
-    // The transaction checkers give their counts in their details instead.
-    let total = |name: &str| match analysis.figures.violations.get(name) {
-        Some(all) => Some(all.count),
-        None => analysis.details["anomaly-counts"][name].as_u64(),
-    };
+    let total = |kind: &AnomalyKind| analysis.figures.violations.get(kind).map(|all| all.count);
     let (mut findings, mut seen) = (Vec::new(), BTreeSet::new());
-    for name in analysis.anomalies.iter().map(|a| &a.name).filter(|name| seen.insert(*name)) {
-        let examples: Vec<_> = analysis.anomalies.iter().filter(|a| a.name == *name).collect();
+    for name in analysis.anomalies.iter().map(|a| &a.kind).filter(|name| seen.insert(*name)) {
+        let examples: Vec<_> = analysis.anomalies.iter().filter(|a| a.kind == *name).collect();
         let count = total(name).unwrap_or(examples.len() as u64);
         findings.push(finding(name, Status::Violation, count, examples));
     }
     // Some checkers report only a total beyond the anomalies that they list.
     let unlisted = analysis.anomaly_count.saturating_sub(findings.iter().map(|f| f.count).sum());
-    match &mut Vec::from_iter(findings.iter_mut().filter(|f| total(f.name).is_none()))[..] {
+    match &mut Vec::from_iter(findings.iter_mut().filter(|f| total(f.kind).is_none()))[..] {
         [only] => only.count += unlisted,
         several => several.iter_mut().for_each(|finding| finding.is_lower_bound = unlisted > 0),
     }

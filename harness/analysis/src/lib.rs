@@ -2,18 +2,20 @@
 //!
 //! A run is first checked by the workload's checkers and by those that every run gets
 //! ([`checkers`]). An [`Assessment`] then derives everything that reports, suites and `shrink` read:
-//! the findings, the [`Gap`]s in the evidence, the timeline, the metrics and the verdict. It is stored
-//! as [`Results`].
+//! the findings, the [`Gap`]s in the evidence, the timeline, the metrics, a result for each
+//! guarantee and the verdict. It is stored as [`Results`].
 //!
 //! The crate reads no file, clock or network, so the same run always gets the same assessment.
 
 mod assessment;
 mod checks;
 mod counts;
+mod evidence;
 mod excerpt;
 mod finding_record;
 mod findings;
 mod gaps;
+mod guarantees;
 mod interval;
 mod metrics;
 mod record;
@@ -34,13 +36,14 @@ pub use excerpt::{ExcerptReason, LogExcerpt, LogLine};
 pub use finding_record::{FindingRecord, Severity};
 pub use findings::{Finding, NEARBY, Status, window_of_interest};
 pub use gaps::Gap;
+pub use guarantees::{GuaranteeResult, Standing};
 pub use interval::{Interval, SECOND};
 pub use metrics::{Metrics, percentile, round};
 pub use record::{CollectedLog, RunRecord};
 pub use reply::{reply_field, split};
 pub use results::{RESULTS_SCHEMA, Results, RunName};
 pub use run::{Check, Ending, Run};
-pub use service::{is_served, is_write};
+pub use service::{is_progress, is_served, is_write};
 pub use signature::Signature;
 pub use strength::{Aspect, Grade, Measure, Strength};
 pub use timeline::{FailoverCost, Term, Timeline, Write};

@@ -80,7 +80,7 @@ impl Metrics {
                 Status::Violation => &mut metrics.violations,
                 _ => &mut metrics.permitted,
             };
-            *counts.entry(finding.name.into()).or_default() += finding.count;
+            *counts.entry(finding.kind.to_string()).or_default() += finding.count;
         }
         metrics
     }

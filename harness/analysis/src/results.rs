@@ -12,6 +12,7 @@ use crate::Assessment;
 use crate::counts::Counts;
 use crate::excerpt::LogExcerpt;
 use crate::finding_record::FindingRecord;
+use crate::guarantees::GuaranteeResult;
 use crate::metrics::Metrics;
 use crate::run::{Check, Ending};
 use crate::signature::short_digest;
@@ -37,6 +38,9 @@ pub struct Results {
     /// The anomalies by signature, most important first.
     #[serde(default)]
     pub findings: Vec<FindingRecord>,
+    /// The result for each guarantee.
+    #[serde(default)]
+    pub guarantees: Vec<GuaranteeResult>,
     /// The number of times that the primary changed. Zero if leadership could not be observed.
     #[serde(default)]
     pub failovers: u64,
@@ -102,6 +106,7 @@ impl Assessment<'_> {
             title,
             reason,
             findings: self.finding_records(),
+            guarantees: self.guarantees.clone(),
             failovers: self.timeline.failovers.len() as u64,
             gaps: self.gaps.iter().map(ToString::to_string).collect(),
             ending: self.run.record.ending.clone(),

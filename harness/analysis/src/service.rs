@@ -1,7 +1,8 @@
 //! Availability and latency as the clients experienced them while the load was running.
 
-use deposed_history::fencing::{LogEvent, STALE_TOKEN};
-use deposed_history::{Call, History, Outcome, PRECONDITION, Process, ValueRef, stalls};
+use deposed_core::{Answer, Function};
+use deposed_history::fencing::LogEvent;
+use deposed_history::{Call, History, Outcome, Process, stalls};
 
 use crate::interval::{Interval, SECOND};
 use crate::run::Run;
@@ -79,20 +80,15 @@ impl Service {
 
 /// Returns whether the store processed an operation. A correct rejection is service too.
 pub fn is_served(history: &History, op: &Call) -> bool {
-    let error = || history.op(op.complete()?).error().as_str();
-    match op.outcome() {
-        Outcome::Ok => true,
-        Outcome::Fail => matches!(error(), Some(PRECONDITION | STALE_TOKEN | "locked")),
-        Outcome::Info => false,
-    }
+    Answer::of(history, op) != Answer::Unserved
 }
 
-/// Returns whether an operation can change the store, judging by its name.
+/// Returns whether an operation did what it is for: see [`Answer::Progress`].
+pub fn is_progress(history: &History, op: &Call) -> bool {
+    Answer::of(history, op) == Answer::Progress
+}
+
+/// Returns whether an operation changes the store if it makes progress.
 pub fn is_write(history: &History, op: &Call) -> bool {
-    let invoke = history.op(op.invoke);
-    let writes = |step: ValueRef<'_>| step.as_list().and_then(|s| s.get(0)?.as_str()) != Some("r");
-    match invoke.f() {
-        "txn" => invoke.value().as_list().is_some_and(|steps| steps.iter().any(writes)),
-        f => !f.contains("read") && !matches!(f, "get" | "watch"),
-    }
+    Function::of(history, op).is_some_and(|f| f.writes(&history.op(op.invoke).value().to_value()))
 }

@@ -9,10 +9,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use deposed_checkers::Guarantees;
+use deposed_checkers::{Guarantee, Guarantees};
 use serde::{Deserialize, Serialize};
 
-use crate::{FaultPlan, Node, StoreBuild, SystemSource};
+use crate::{FaultPlan, Node, StoreBuild, SystemSource, Workload};
 
 /// The schema version of `plan.json` that this build writes.
 pub const PLAN_SCHEMA: u32 = 2;
@@ -108,6 +108,8 @@ pub struct WorkloadPlan {
     pub options: BTreeMap<String, u64>,
     /// Derived: whether a run under faults needs a failover to be `valid`.
     pub tests_failover: bool,
+    /// Derived: the guarantees that the workload exists to test.
+    pub guarantees: Vec<Guarantee>,
     /// The number of the first key. Runs that share a deployment use disjoint ranges.
     pub first_key: u64,
 }
@@ -261,6 +263,26 @@ impl Plan {
     pub fn claims<'p>(&'p self, checker: &'p str) -> impl Iterator<Item = &'p Claim> {
         let claims = self.system.claims.iter();
         claims.filter(move |claim| claim.checker.as_deref().is_none_or(|name| name == checker))
+    }
+
+    /// Records the guarantees that `workload` tests. Returns an error for each of the `NAME=VALUE`
+    /// overrides that asks for another one, which the run would otherwise ignore.
+    pub fn select_guarantees(
+        &mut self,
+        workload: &dyn Workload,
+        overrides: &[String],
+    ) -> Vec<String> {
+        self.workload.guarantees = workload.guarantees(&self.system.guarantees);
+        let refusal = |assignment: &String| {
+            let setting = Guarantees::unchecked(assignment, &self.workload.guarantees)?;
+            Some(format!(
+                "--guarantee {assignment}: the {} workload cannot check {setting}; leave it out, \
+                 or choose a --workload that does",
+                workload.name()
+            ))
+        };
+        // A further checker may test anything.
+        overrides.iter().filter(|_| self.extra_checkers.is_empty()).filter_map(refusal).collect()
     }
 
     /// The distinct fault specifications, also of a scenario or a schedule. Empty for `none`.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_checkers::{Checker, Guarantees};
+use deposed_checkers::{Checker, Guarantee, Guarantees};
 
 use crate::plan::Limits;
 use crate::{Generator, OpSet};
@@ -30,6 +30,12 @@ pub trait Workload: Send + Sync {
     /// primary never changed is inconclusive.
     fn tests_failover(&self) -> bool {
         false
+    }
+
+    /// The guarantees that the workload exists to test, given the system's settings. A run is
+    /// `valid` only if each is held or waived.
+    fn guarantees(&self, _settings: &Guarantees) -> Vec<Guarantee> {
+        vec![Guarantee::Other]
     }
 
     /// Whether each key is written for a limited time and can then be checked on its own, while

@@ -117,8 +117,14 @@ impl Args {
 
     fn check_run(&self, dir: &RunDir, registry: &Registry) -> Result<u8, Failure> {
         let _lock = dir.lock()?;
-        let analyzed =
-            analyze(dir, self.apply(dir.plan()?)?, registry, &self.only, &stderr_events())?;
+        let mut plan = self.apply(dir.plan()?)?;
+        if let Ok(workload) = registry.workload(&plan.workload.name)
+            && let Some(refusal) =
+                plan.select_guarantees(&*workload, &self.guarantees.assignments()).pop()
+        {
+            return Err(Failure::usage(anyhow!(refusal)));
+        }
+        let analyzed = analyze(dir, plan, registry, &self.only, &stderr_events())?;
         if !self.only.is_empty() {
             return self.print(&analyzed.history, &analyzed.checks, None);
         }
@@ -243,7 +249,7 @@ impl Args {
         {
             let picture = Picture::new(history, anomaly);
             for (extension, text) in [("svg", picture.svg()), ("dot", picture.dot())] {
-                let path = dir.join(format!("{number}-{}.{extension}", anomaly.name));
+                let path = dir.join(format!("{number}-{}.{extension}", anomaly.kind));
                 let written = write_atomically(&path, |file| file.write_all(text.as_bytes()));
                 written
                     .with_context(|| format!("write {}", path.display()))
@@ -282,7 +288,7 @@ fn looks_keyed(history: &History) -> bool {
 fn explain(check: &Check) -> Vec<String> {
     let (analysis, mut lines) = (&check.analysis, vec![check_line(check).to_string()]);
     for anomaly in analysis.anomalies.iter().take(SHOWN_MAX) {
-        lines.push(format!("\n{}: {}", anomaly.name, anomaly.summary));
+        lines.push(format!("\n{}: {}", anomaly.kind, anomaly.summary));
         lines.extend(anomaly.argument().map(|sentence| format!("  {sentence}")));
     }
     let more =

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use deposed_core::generator::Threads;
 use deposed_core::{
-    AcknowledgedWrite, ClientError, Generator, Invocation, NemesisEvent, Next, Node, NotRecorded,
-    Thread,
+    AcknowledgedWrite, Answer, ClientError, Function, Generator, Invocation, NemesisEvent, Next,
+    Node, NotRecorded, Thread,
 };
 use deposed_history::{
     Header, History, Leadership, LogEvent, Op, OpType, PRECONDITION, Process, Server, Stall,
@@ -516,7 +516,8 @@ impl Interpreter {
             node: Some(Arc::clone(&slot.node.name)),
             server,
         };
-        if kind == OpType::Ok && !op.f.contains("read") {
+        let writes = || Function::named(&op.f).is_some_and(|f| f.writes(&op.value));
+        if Answer::of_completion(&op) == Answer::Progress && writes() {
             let age = Duration::from_nanos(self.clock.now().saturating_sub(flight.invoked_at));
             let primary = Server::of_op(&op).filter(|server| server.leader);
             let write = AcknowledgedWrite {

@@ -235,6 +235,7 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
         Err(error) => errors.push(error),
     }
     plan.workload.tests_failover = workload.tests_failover();
+    errors.extend(plan.select_guarantees(workload, &plan.system.guarantee_overrides.clone()));
     let lacking: Vec<_> = workload.requires().difference(system.supports()).cloned().collect();
     if !lacking.is_empty() {
         errors.push(format!(

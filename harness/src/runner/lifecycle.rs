@@ -462,7 +462,7 @@ impl Runner<'_, '_> {
                 {
                     events.warn(format!(
                         "{FAIL_FAST}: stopping at {}: {}",
-                        anomaly.name, anomaly.summary
+                        anomaly.kind, anomaly.summary
                     ));
                     interrupt.raise(FAIL_FAST);
                 }

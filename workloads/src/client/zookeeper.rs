@@ -232,7 +232,7 @@ impl Znodes {
         self.lock = None;
         let path = format!("/{lock}");
         if attempt.query(self.client.check_stat(&path)).await?.is_some() {
-            return Err(ClientError::Definite("locked".into()));
+            return Err(ClientError::Definite(deposed_core::LOCKED.into()));
         }
         let session = attempt.query(self.server.lock_session(None)).await?;
         let mode = CreateMode::Ephemeral.with_acls(Acls::anyone_all());

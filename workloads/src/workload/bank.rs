@@ -4,7 +4,8 @@
 //! to zero. Read skew and lost updates change the sum.
 
 use deposed_checkers::{
-    Analysis, Bank, Budget, Checker, Consistency, Occurrences, Undecided, Verdict,
+    Analysis, AnomalyKind, Bank, Budget, Checker, Consistency, Guarantee, Occurrences, Undecided,
+    Verdict,
 };
 use deposed_core::generator::from_fn;
 use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
@@ -25,6 +26,7 @@ pub(super) const BANK: Definition = Definition {
     requires: &["bank-transfer", "bank-read"],
     properties: &[],
     generators,
+    guarantees: |_| vec![Guarantee::Isolation],
     checkers: |guarantees| vec![Box::new(BankAtLevel(guarantees.level()))],
 };
 
@@ -48,7 +50,8 @@ impl Checker for BankAtLevel {
             analysis.undecided.push(Undecided { key: None, window, reason, known: None });
             analysis.verdict = Verdict::Unknown;
         }
-        let only_totals = analysis.anomalies.iter().all(|anomaly| anomaly.name == "wrong-total");
+        let only_totals =
+            analysis.anomalies.iter().all(|anomaly| anomaly.kind == AnomalyKind::WrongTotal);
         if analysis.verdict == Verdict::Invalid
             && only_totals
             && !self.0.is_ruled_out_by("G-single-item")
@@ -59,7 +62,7 @@ impl Checker for BankAtLevel {
                 waived: Some(format!("isolation beyond {}", self.0)),
                 ..Occurrences::default()
             };
-            analysis.figures.permitted.insert("wrong-total".into(), permitted);
+            analysis.figures.permitted.insert(AnomalyKind::WrongTotal, permitted);
             analysis.verdict =
                 if analysis.undecided.is_empty() { Verdict::Valid } else { Verdict::Unknown };
         }

@@ -1,6 +1,6 @@
 //! The `set`, `queue` and `counter` workloads, each on a single object shared by all clients.
 
-use deposed_checkers::{CounterBounds, SetFull, TotalQueue};
+use deposed_checkers::{CounterBounds, Guarantee, SetFull, TotalQueue};
 use deposed_core::generator::from_fn;
 use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
@@ -24,6 +24,7 @@ pub(super) const SET: Definition = Definition {
     requires: &["set-add", "set-read"],
     properties: &[],
     generators: set,
+    guarantees: |_| vec![Guarantee::Durability, Guarantee::LinearizableReads],
     checkers: |guarantees| vec![Box::new(SetFull::new(guarantees))],
 };
 
@@ -34,6 +35,11 @@ pub(super) const QUEUE: Definition = Definition {
     requires: &["enqueue", "dequeue"],
     properties: &[],
     generators: queue,
+    guarantees: |settings| {
+        // Most queues deliver at least once, so more is tested only on request.
+        let declared = settings.writes_once.map(|_| Guarantee::WritesOnce);
+        [Guarantee::Durability].into_iter().chain(declared).collect()
+    },
     checkers: |guarantees| vec![Box::new(TotalQueue::new(guarantees))],
 };
 
@@ -44,6 +50,7 @@ pub(super) const COUNTER: Definition = Definition {
     requires: &["counter-add", "counter-read"],
     properties: &[],
     generators: counter,
+    guarantees: |_| vec![Guarantee::CounterBounds],
     checkers: |guarantees| vec![Box::new(CounterBounds::new(guarantees))],
 };
 

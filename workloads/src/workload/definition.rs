@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use deposed_checkers::{Checker, Guarantees};
+use deposed_checkers::{Checker, Guarantee, Guarantees};
 use deposed_core::{Generators, Invocation, OpSet, Workload, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, Value};
 
@@ -15,6 +15,7 @@ pub(super) struct Definition {
     pub(super) requires: &'static [&'static str],
     pub(super) properties: &'static [Property],
     pub(super) generators: fn(&WorkloadOptions) -> Generators,
+    pub(super) guarantees: fn(&Guarantees) -> Vec<Guarantee>,
     pub(super) checkers: fn(&Guarantees) -> Vec<Box<dyn Checker>>,
 }
 
@@ -67,6 +68,10 @@ impl Workload for Definition {
 
     fn generators(&self, options: &WorkloadOptions) -> Generators {
         (self.generators)(options)
+    }
+
+    fn guarantees(&self, settings: &Guarantees) -> Vec<Guarantee> {
+        (self.guarantees)(settings)
     }
 
     fn checkers(&self, guarantees: &Guarantees) -> Vec<Box<dyn Checker>> {

@@ -4,7 +4,7 @@
 //! short logs and looks for stale reads; most of its clients only read, so that appends blocked on a
 //! deposed primary do not stop the reads.
 
-use deposed_checkers::Fencing;
+use deposed_checkers::{Fencing, Guarantee};
 use deposed_core::generator::{from_fn, independent, reserve};
 use deposed_core::{Generator, Generators, Invocation, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
@@ -28,6 +28,14 @@ pub(super) const FAILOVER_LOG: Definition = Definition {
     requires: &["append", "read"],
     properties: &[Keyed, NumbersKeys, TestsFailover],
     generators: |o| generators(o, o.concurrency, o.get(LONG), o.get(READS)),
+    guarantees: |_| {
+        vec![
+            Guarantee::Durability,
+            Guarantee::LinearizableReads,
+            Guarantee::WritesOnce,
+            Guarantee::OneLeader,
+        ]
+    },
     checkers: |guarantees| vec![Box::new(Fencing::new(guarantees))],
 };
 

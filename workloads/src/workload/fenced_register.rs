@@ -3,7 +3,7 @@
 //! Clients send writes to the primary, which passes them on under its own fencing token. The
 //! resource's audit log is collected after the run and compared with what the clients saw.
 
-use deposed_checkers::Fencing;
+use deposed_checkers::{Fencing, Guarantee};
 use deposed_core::generator::from_fn;
 use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
 use rand::RngExt;
@@ -22,6 +22,14 @@ pub(super) const FENCED_REGISTER: Definition = Definition {
     requires: &["fenced-write", "read"],
     properties: &[Keyed, NeedsAuditLog, TestsFailover],
     generators: |o| generators(o, "volume", o.get(READS)),
+    guarantees: |_| {
+        vec![
+            Guarantee::Durability,
+            Guarantee::LinearizableReads,
+            Guarantee::Fencing,
+            Guarantee::OneLeader,
+        ]
+    },
     checkers: |guarantees| vec![Box::new(Fencing::new(guarantees))],
 };
 
@@ -32,6 +40,7 @@ pub(super) const EXTERNAL_CALLS: Definition = Definition {
     requires: &["fenced-write"],
     properties: &[Keyed, NeedsAuditLog, TestsFailover],
     generators: |o| generators(o, "external", 0),
+    guarantees: |_| vec![Guarantee::WritesOnce, Guarantee::OneLeader],
     checkers: |guarantees| {
         // No system can make a service that ignores tokens reject stale ones.
         let mut guarantees = guarantees.clone();

@@ -3,7 +3,7 @@
 //! A client puts a key, reads it halfway through its lease, and from the end of the lease polls it
 //! until it is gone.
 
-use deposed_checkers::LeaseExpiry;
+use deposed_checkers::{Guarantee, LeaseExpiry};
 use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
 use rand_chacha::ChaCha8Rng;
@@ -30,6 +30,7 @@ pub(super) const LEASE_EXPIRY: Definition = Definition {
     requires: &["put-leased", "read"],
     properties: &[Keyed, NumbersKeys],
     generators,
+    guarantees: |_| vec![Guarantee::LeaseExpiry],
     checkers: |_| vec![Box::new(LeaseExpiry { late_max_ns: MAX_LATE_NS })],
 };
 

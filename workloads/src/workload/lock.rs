@@ -3,7 +3,7 @@
 //! A resource has the same key as its lock. Some holders are suspended, heartbeats included, until
 //! their lease has expired, and then carry on writing like a process after a long GC pause.
 
-use deposed_checkers::Fencing;
+use deposed_checkers::{Fencing, Guarantee};
 use deposed_core::generator::independent;
 use deposed_core::{Generator, Generators, Invocation, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
@@ -38,6 +38,7 @@ pub(super) const LOCK: Definition = Definition {
     requires: &["acquire", "renew", "release", "fenced-write"],
     properties: &[Keyed, NumbersKeys],
     generators,
+    guarantees: |_| vec![Guarantee::MutualExclusion, Guarantee::Fencing],
     checkers: |guarantees| vec![Box::new(Fencing::new(guarantees).without_final_reads())],
 };
 

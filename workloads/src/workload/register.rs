@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use deposed_checkers::{Linearizable, ModelKind, Staleness};
+use deposed_checkers::{Guarantee, Linearizable, ModelKind, Staleness};
 use deposed_core::generator::{from_fn, independent, reserve};
 use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
@@ -37,6 +37,9 @@ pub(super) const REGISTER: Definition = Definition {
     requires: &["read", "write", "cas"],
     properties: &[Keyed, NumbersKeys, RetiresKeys],
     generators,
+    guarantees: |_| {
+        vec![Guarantee::Durability, Guarantee::LinearizableReads, Guarantee::Linearizability]
+    },
     checkers: |_| {
         vec![
             Box::new(Linearizable::new(ModelKind::CasRegister).keyed(true)),

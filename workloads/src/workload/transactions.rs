@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use deposed_checkers::{Checker, Guarantees, ListAppend, RwRegister, TxnDurability};
+use deposed_checkers::{Checker, Guarantee, Guarantees, ListAppend, RwRegister, TxnDurability};
 use deposed_core::recovery::is_refusal;
 use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
@@ -39,6 +39,7 @@ pub(super) const LIST_APPEND: Definition = Definition {
     requires: &["list-txn"],
     properties: &[NumbersKeys],
     generators: |options| generators(options, LISTS),
+    guarantees: |_| vec![Guarantee::Durability, Guarantee::Isolation],
     checkers: |guarantees| {
         vec![Box::new(ListAppend { consistency: guarantees.level() }), durability(guarantees)]
     },

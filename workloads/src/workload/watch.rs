@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use deposed_checkers::Watch;
+use deposed_checkers::{Guarantee, Watch};
 use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
 };
@@ -30,6 +30,7 @@ pub(super) const WATCH: Definition = Definition {
     requires: &["write", "watch"],
     properties: &[Keyed],
     generators,
+    guarantees: |_| vec![Guarantee::ChangeEvents],
     checkers: |_| vec![Box::new(Watch)],
 };
 

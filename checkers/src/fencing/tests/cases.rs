@@ -81,7 +81,7 @@ fn an_accepted_stale_write_is_a_token_regression() {
         &["stale-token-accepted", "token-regression"],
     );
     let stale = &analysis.anomalies[0];
-    assert_eq!(stale.name, "stale-token-accepted");
+    assert_eq!(stale.kind, "stale-token-accepted");
     assert_eq!(stale.edges.len(), 2);
     assert_eq!(stale.key.as_deref(), Some(R));
 }

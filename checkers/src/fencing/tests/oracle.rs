@@ -97,7 +97,7 @@ fn breaks_guarantee(name: &str, guarantees: &Guarantees) -> bool {
         "mutual-exclusion" => guarantees.mutex,
         "lease-overlap" | "overclaimed-lease" | "lost-notification" => guarantees.checks_leases(),
         "lost-acked-write" => guarantees.durability,
-        "duplicate-apply" => guarantees.writes_once,
+        "duplicate-apply" => guarantees.writes_once != Some(false),
         "stale-read" | "stale-read-under-lease" => guarantees.linearizable_reads,
         _ => unreachable!("{name} is of several kinds"),
     }
@@ -727,7 +727,7 @@ fn counted(analysis: &Analysis) -> Counts {
     let counts = kinds.into_iter().flat_map(|(kind, is_violation)| {
         let names = kind.iter();
         names.map(move |(name, of_name)| {
-            let name = FENCING_NAMES.into_iter().find(|known| known == name).unwrap();
+            let name = FENCING_NAMES.into_iter().find(|known| name == known).unwrap();
             ((name, is_violation), of_name.count)
         })
     });
@@ -741,7 +741,7 @@ pub(crate) fn guarantees(seed: u64) -> Guarantees {
     let clocks = Guarantees { guards, clock_error_ms, clock_drift: drift, ..Guarantees::default() };
     match seed % 4 {
         0 => Guarantees { lease: Some(true), ..clocks },
-        1 => Guarantees { validated_tokens: true, writes_once: false, ..clocks },
+        1 => Guarantees { validated_tokens: true, writes_once: Some(false), ..clocks },
         2 => {
             Guarantees { fencing: false, durability: false, mutex: false, ..Guarantees::default() }
         }

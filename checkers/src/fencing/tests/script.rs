@@ -170,7 +170,7 @@ impl Script {
 
 /// Returns the distinct names of the violations, sorted.
 pub(crate) fn names(analysis: &Analysis) -> Vec<&str> {
-    let mut names: Vec<&str> = analysis.anomalies.iter().map(|a| a.name.as_str()).collect();
+    let mut names: Vec<&str> = analysis.anomalies.iter().map(|a| a.kind.as_str()).collect();
     names.sort_unstable();
     names.dedup();
     names
@@ -178,5 +178,5 @@ pub(crate) fn names(analysis: &Analysis) -> Vec<&str> {
 
 /// Returns the names of the permitted anomalies.
 pub(crate) fn permitted(analysis: &Analysis) -> Vec<&str> {
-    analysis.figures.permitted.keys().map(String::as_str).collect()
+    analysis.figures.permitted.keys().map(crate::AnomalyKind::as_str).collect()
 }

@@ -27,7 +27,7 @@ fn findings() -> Vec<(History, Vec<Anomaly>)> {
     let analysis = mistakes.into_iter().map(|mistake| {
         let history = history(EVENTS, mistake, 7);
         let mut findings = Fencing::default().check(&history, &Budget::unlimited()).anomalies;
-        findings.retain(|anomaly| anomaly.name != "use-after-release");
+        findings.retain(|anomaly| anomaly.kind != "use-after-release");
         (history, findings)
     });
     analysis.collect()
@@ -53,7 +53,7 @@ fn a_broken_proof_is_rejected() {
                 assert!(verifier.verify(&turned).is_err(), "{turned:#?}");
                 broken += 2;
             }
-            let nameless = Anomaly { name: "no-such-thing".into(), ..anomaly.clone() };
+            let nameless = Anomaly { kind: "no-such-thing".into(), ..anomaly.clone() };
             assert!(verifier.verify(&nameless).is_err());
             let nothing = Anomaly { witness: Vec::new(), ..anomaly };
             assert!(verifier.verify(&nothing).is_err());

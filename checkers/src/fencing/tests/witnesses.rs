@@ -42,7 +42,7 @@ fn is_pair(name: &str) -> bool {
 
 fn anomaly(name: &str, witness: &[u32], edges: Vec<Edge>) -> Anomaly {
     Anomaly {
-        name: name.into(),
+        kind: name.into(),
         key: None,
         summary: String::new(),
         sentences: Vec::new(),

@@ -31,7 +31,7 @@ impl Verifier<'_> {
             self.edge(edge)?;
         }
         require(anomaly.edges.is_empty() || anomaly.has_cycle(), Rejection::WrongEdges)?;
-        let name = anomaly.name.as_str();
+        let name = anomaly.kind.as_str();
         match (name, &anomaly.edges[..], rest) {
             ("mutual-exclusion", [there, back], _) => {
                 let (second, release) = self.cycle(there, back)?;

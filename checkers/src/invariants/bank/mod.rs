@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::analysis::introduction;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
-use crate::{Analysis, Anomaly, Budget, Checker, Exhausted, Undecided};
+use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Undecided};
 
 /// The operations known to preserve the total.
 const FUNCTIONS: &[&str] = &["read", "transfer"];
@@ -127,7 +127,7 @@ impl Bank {
             }
             wrong += 1;
             let anomaly = self.anomaly(history, call.invoke, &found, expected.as_ref());
-            let alike = anomalies.iter().filter(|known| known.name == anomaly.name).count();
+            let alike = anomalies.iter().filter(|known| known.kind == anomaly.kind).count();
             if alike < SHOWN_MAX {
                 anomalies.push(anomaly);
             }
@@ -254,7 +254,7 @@ impl Bank {
             Violation::Negative(..) => "a transfer that overdraws an account must fail",
         };
         sentences.push(format!("Then {summary}: {why}."));
-        Anomaly { name: name.into(), key: None, summary, sentences, witness, edges: Vec::new() }
+        Anomaly { kind: name.into(), key: None, summary, sentences, witness, edges: Vec::new() }
     }
 
     /// Verifies an anomaly independently, from the reads in its witness.
@@ -282,17 +282,17 @@ impl Bank {
         };
         let Some(read) = read else { return false };
         let is_well_formed = |call: &Call| balances(call).and_then(total).is_some();
-        if anomaly.name == "not-balances" && !history.calls().iter().any(is_well_formed) {
+        if anomaly.kind == AnomalyKind::NotBalances && !history.calls().iter().any(is_well_formed) {
             return false;
         }
-        let Some(observed) = table(read) else { return anomaly.name == "not-balances" };
+        let Some(observed) = table(read) else { return anomaly.kind == AnomalyKind::NotBalances };
         let numbers = || observed.iter().map(|(_, balance)| balance.as_int());
         let names = |value: ValueRef<'_>| -> Option<BTreeSet<String>> {
             let name =
                 |key: ValueRef<'_>| key.as_str().map_or_else(|| key.to_string(), str::to_owned);
             Some(table(value)?.into_iter().map(|(key, _)| name(key)).collect())
         };
-        match anomaly.name.as_str() {
+        match anomaly.kind.as_str() {
             "not-balances" => {
                 observed.iter().any(|(_, balance)| balance.as_int().is_none() && !balance.is_nil())
             }

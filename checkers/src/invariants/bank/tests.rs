@@ -132,7 +132,7 @@ fn forged(bank: &Bank, history: &History, wrong: &[u32]) -> Option<Anomaly> {
     let all = witnesses.flat_map(|witness| NAMES.map(|name| (name, witness.clone())));
     let mut anomalies = all.map(|(name, witness)| {
         let (summary, sentences, edges) = (String::new(), Vec::new(), Vec::new());
-        Anomaly { name: name.into(), key: None, summary, sentences, witness, edges }
+        Anomaly { kind: name.into(), key: None, summary, sentences, witness, edges }
     });
     anomalies.find(|anomaly| {
         let is_wrong = anomaly.witness.last().is_some_and(|read| wrong.contains(read));

@@ -213,7 +213,7 @@ fn false_witness(history: &History, wrong: &BTreeSet<(String, &'static str)>) ->
     let mut lies = all.filter_map(|(witness, name)| {
         let (key, _) = history.op(witness[0]).pair()?;
         let anomaly = Anomaly {
-            name: name.into(),
+            kind: name.into(),
             key: Some(key.to_string()),
             summary: String::new(),
             sentences: Vec::new(),
@@ -280,7 +280,7 @@ fn differs(random: &mut Random) -> Result<usize, String> {
     let found: BTreeSet<(String, &str)> = analysis
         .anomalies
         .iter()
-        .map(|found| (found.key.clone().unwrap_or_default(), found.name.as_str()))
+        .map(|found| (found.key.clone().unwrap_or_default(), found.kind.as_str()))
         .collect();
     let vacuous = looked_at == 0 && wrong.is_empty();
     let verdict = match (wrong.is_empty(), vacuous) {

@@ -50,7 +50,7 @@ fn check(checker: &dyn Checker, events: &[Event]) -> Analysis {
 }
 
 fn names(analysis: &Analysis) -> Vec<&str> {
-    analysis.anomalies.iter().map(|a| a.name.as_str()).collect()
+    analysis.anomalies.iter().map(|a| a.kind.as_str()).collect()
 }
 
 #[test]
@@ -466,4 +466,32 @@ fn waived_loss_is_counted_and_hides_no_violation() {
             assert_eq!(figures.waived(), ["39 acknowledged writes lost; durability is waived"]);
         }
     }
+}
+
+#[test]
+fn a_second_delivery_is_a_violation_only_if_writes_once_is_declared() {
+    use deposed_history::{Header, Op, OpType, Process, Value};
+    let history = |calls: &[(&str, Value)]| {
+        let ops = calls.iter().flat_map(|(f, value)| {
+            [OpType::Invoke, OpType::Ok]
+                .map(|kind| Op::new(kind, Process::Client(0), f, value.clone()))
+        });
+        History::from_ops(Header::default(), &Vec::from_iter(ops))
+    };
+    let [enqueue, dequeue] = ["enqueue", "dequeue"].map(|f| (f, Value::Int(1)));
+    let twice = history(&[enqueue.clone(), dequeue.clone(), dequeue.clone()]);
+    let check = |delivers_once| {
+        TotalQueue { delivers_once, ..TotalQueue::default() }.check(&twice, &Budget::unlimited())
+    };
+    let declared = check(Some(true));
+    assert_eq!(
+        (names(&declared), &*declared.anomalies[0].witness),
+        (vec!["duplicate-delivery"], &[2, 4][..])
+    );
+    for undeclared in [None, Some(false)].map(check) {
+        assert_eq!(undeclared.verdict, Verdict::Valid);
+        assert_eq!(undeclared.figures.permitted["duplicate-delivery"].count, 1);
+    }
+    let each_once = history(&[enqueue.clone(), dequeue.clone(), dequeue, enqueue]);
+    assert!(!super::verify::queue(&each_once, &declared.anomalies[0]));
 }

@@ -27,7 +27,7 @@ fn accepts_any_witness(
     calls().map(|call| vec![call]).chain(pairs).any(|witness| {
         let (summary, sentences, edges) = (String::new(), Vec::new(), Vec::new());
         let key = None;
-        verify(history, &Anomaly { name: name.into(), key, summary, sentences, witness, edges })
+        verify(history, &Anomaly { kind: name.into(), key, summary, sentences, witness, edges })
     })
 }
 

@@ -241,7 +241,7 @@ fn explain(
     };
     let sentences = (1..).zip(&witness).map(introduce).chain([format!("So {summary}.")]).collect();
     Anomaly {
-        name: name.into(),
+        kind: name.into(),
         key: Some(key.into()),
         summary,
         sentences,

@@ -98,7 +98,7 @@ fn verdicts_agree_with_the_oracle() {
             }
         }
         verdicts.insert(analysis.verdict);
-        names.extend(analysis.anomalies.into_iter().map(|anomaly| anomaly.name));
+        names.extend(analysis.anomalies.into_iter().map(|anomaly| anomaly.kind.to_string()));
     }
     assert_eq!((names.len(), verdicts.len()), (4, 3), "{names:?} {verdicts:?}");
 }

@@ -14,7 +14,7 @@ pub(super) fn proves(ops: &KeyHistory, anomaly: &Anomaly) -> bool {
             events().filter(move |e| e.1 == value).map(move |e| (e.0, write))
         })
         .collect();
-    match &*anomaly.name {
+    match anomaly.kind.as_str() {
         "unexpected-event" => batches.iter().any(|batch| {
             let unwritten = |value| ops.writes.get(value).is_none_or(|w| w.invoke > batch.complete);
             batch.events.iter().any(|(_, value)| unwritten(value))

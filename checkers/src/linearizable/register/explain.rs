@@ -1,5 +1,7 @@
 //! Turns a zone proof into an [`Anomaly`] with a step-by-step explanation.
 
+use deposed_history::Outcome;
+
 use super::Compact;
 use super::proof::{Conclusion, Proof};
 use crate::linearizable::model::{CallView, Model as _};
@@ -172,7 +174,7 @@ fn value_text(
     "that value".into()
 }
 
-/// Suggests setting the initial value if a number was read before any write was invoked.
+/// Suggests setting the initial value if a number was read before any write can have taken effect.
 fn initial_value_hint(
     Scope { history, calls, .. }: Scope<'_>,
     model: &Register,
@@ -182,8 +184,11 @@ fn initial_value_hint(
     let seen = seen.as_int().and_then(|seen| u32::try_from(seen).ok())?;
     let all = calls.iter().map(|&call| history.calls()[call as usize]);
     let mut others = all.take_while(|call| call.invoke < observer.ret);
-    let is_first =
-        others.all(|call| call.invoke + 1 == observer.inv || history.op(call.invoke).f() == "read");
+    let is_first = others.all(|call| {
+        call.invoke + 1 == observer.inv
+            || call.outcome() == Outcome::Fail
+            || history.op(call.invoke).f() == "read"
+    });
     is_first.then(|| format!("If it began with {seen}, the model is {}:{seen}.", model.name()))
 }
 

@@ -35,7 +35,7 @@ fn check(kind: ModelKind, text: &str) -> Analysis {
 
 fn explanation(analysis: &Analysis) -> String {
     let anomaly = &analysis.anomalies[0];
-    let mut lines = vec![format!("{}: {}", anomaly.name, anomaly.summary)];
+    let mut lines = vec![format!("{}: {}", anomaly.kind, anomaly.summary)];
     lines.extend(anomaly.sentences.clone());
     lines.join("\n")
 }
@@ -73,7 +73,7 @@ fn a_cas_that_only_a_read_contradicts_is_not_a_lost_update() {
          2 invoke read\n2 ok read 1\n\
          0 invoke cas 2>3\n0 ok cas 2>3",
     );
-    assert_eq!(analysis.anomalies[0].name, "not-linearizable");
+    assert_eq!(analysis.anomalies[0].kind, "not-linearizable");
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn two_cas_on_one_value_are_a_lost_update() {
         "0 invoke write 1\n0 ok write 1\n\
          1 invoke cas 1>2\n2 invoke cas 1>3\n1 ok cas 1>2\n2 ok cas 1>3",
     );
-    assert_eq!(analysis.anomalies[0].name, "lost-update");
+    assert_eq!(analysis.anomalies[0].kind, "lost-update");
     assert_eq!(analysis.anomalies[0].witness, [0, 2, 3]);
 }
 
@@ -91,7 +91,7 @@ fn two_cas_on_one_value_are_a_lost_update() {
 fn a_read_of_a_failed_write_names_that_write() {
     let analysis =
         check(ModelKind::Register, "0 invoke write 7\n0 fail write 7\n1 invoke read\n1 ok read 7");
-    assert_eq!(analysis.anomalies[0].name, "read-of-unwritten-value");
+    assert_eq!(analysis.anomalies[0].kind, "read-of-unwritten-value");
     assert!(
         explanation(&analysis)
             .contains("(the write of process 0 at op 0 failed, so it did not happen)")
@@ -154,7 +154,7 @@ fn a_long_history_is_reduced_to_a_window() {
 
 #[test]
 fn search_violations_get_standard_names() {
-    let name = |kind, text: &str| check(kind, text).anomalies[0].name.clone();
+    let name = |kind, text: &str| check(kind, text).anomalies[0].kind.to_string();
     let cas = |text: &str| name(ModelKind::CasRegister, text);
     // Repeated values make the zone algorithm inconclusive.
     let twice = "0 invoke write 1\n0 ok write 1\n0 invoke write 2\n0 ok write 2\n\
@@ -203,7 +203,7 @@ fn vacuous_and_malformed_histories_are_explained() {
 fn queue_anomalies_are_classified() {
     let name = |text: &str| {
         let analysis = check(ModelKind::FifoQueue, text);
-        (analysis.anomalies[0].name.clone(), analysis.anomalies[0].witness.clone())
+        (analysis.anomalies[0].kind.to_string(), analysis.anomalies[0].witness.clone())
     };
     let two = "0 invoke enqueue 1\n0 ok enqueue 1\n0 invoke enqueue 2\n0 ok enqueue 2\n";
     let got = |v| format!("1 invoke dequeue\n1 ok dequeue {v}\n");

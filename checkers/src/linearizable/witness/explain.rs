@@ -145,7 +145,7 @@ impl<M: Reductions> Explainer<'_, M> {
         }
         all.extend(self.introductions());
         all.extend(sentences);
-        Anomaly { name: name.into(), key: None, summary, sentences: all, witness, edges }
+        Anomaly { kind: name.into(), key: None, summary, sentences: all, witness, edges }
     }
 }
 

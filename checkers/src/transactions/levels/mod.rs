@@ -413,6 +413,12 @@ pub fn boundary<'a>(anomalies: impl IntoIterator<Item = &'a str>) -> Boundary {
     boundary
 }
 
+/// Returns the table's copy of an anomaly's name, if transactions can show that anomaly.
+pub(crate) fn anomaly_named(name: &str) -> Option<&'static str> {
+    let listed = ANOMALIES.get(severity(name)).map(|(name, _)| *name);
+    listed.or((name == "long-fork").then_some("long-fork"))
+}
+
 /// An anomaly's rank, where 0 is the most severe.
 pub(crate) fn severity(anomaly: &str) -> usize {
     ANOMALIES.iter().position(|(name, _)| *name == anomaly).unwrap_or(ANOMALIES.len())

@@ -53,7 +53,7 @@ fn a_long_cycle_is_reported_on_a_small_stack() {
         let analysis = on_a_small_stack(append, true, "serializable").expect("an analysis");
         assert_eq!(analysis.verdict, Verdict::Invalid);
         let anomaly = &analysis.anomalies[0];
-        assert_eq!((anomaly.name.as_str(), anomaly.edges.len() as i64), ("G1c", length()));
+        assert_eq!((anomaly.kind.as_str(), anomaly.edges.len() as i64), ("G1c", length()));
         assert!(anomaly.sentences.len() < 300, "{} sentences", anomaly.sentences.len());
     }
 }

@@ -21,7 +21,7 @@ fn a_weaker_level_fails() {
 
     let analysis = analyze(history, "snapshot-isolation", &Budget::unlimited());
     let anomaly = analysis.and_then(|mut analysis| analysis.anomalies.pop());
-    assert_eq!(anomaly.map(|anomaly| anomaly.name).as_deref(), Some("G-single-item"));
+    assert_eq!(anomaly.map(|anomaly| anomaly.kind), Some("G-single-item".into()));
 }
 
 /// Finding a serial order is faster than finding a snapshot order.

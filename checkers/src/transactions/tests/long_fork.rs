@@ -149,7 +149,7 @@ fn difference(calls: &Calls) -> Option<String> {
     let history = history(calls);
     let (summary, sentences, edges) = (String::new(), Vec::new(), Vec::new());
     let witness = history.calls().iter().map(|call| call.invoke).collect();
-    let all = Anomaly { name: "long-fork".into(), key: None, summary, sentences, witness, edges };
+    let all = Anomaly { kind: "long-fork".into(), key: None, summary, sentences, witness, edges };
     let agrees = analysis.verdict == expected && is_fork(&history, &all) != is_explained(calls);
     (!agrees).then(|| format!("{expected}: {calls:#?}\n{analysis:#?}"))
 }

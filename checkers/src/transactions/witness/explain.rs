@@ -59,7 +59,7 @@ pub(crate) fn anomaly(history: &History, certificate: &Certificate<'_>) -> Anoma
         implied_edges.map(|(from, to, kind)| Edge { from, to, kind, because: conclusion.into() });
     let edges = steps.chain(implied_edges).filter(|edge| edge.from != edge.to).collect();
     Anomaly {
-        name: certificate.name.into(),
+        kind: certificate.name.into(),
         key: key.map(|key| key.to_string()),
         summary,
         sentences,

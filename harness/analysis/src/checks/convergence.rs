@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Undecided, introduction};
+use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Undecided, introduction};
 use deposed_core::recovery::{Observation, STABLE_READS};
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, Outcome, Value};
@@ -163,7 +163,7 @@ fn explain(history: &History, key: &Value, [one, other]: [&Replica; 2], changed:
     let object = label(key).map_or(String::new(), |key| format!(" on key {key}"));
     let seconds = elapsed(history, changed, one.last().min(other.last())).as_secs();
     Anomaly {
-        name: "replica-divergence".into(),
+        kind: AnomalyKind::ReplicaDivergence,
         key: label(key),
         summary: format!("{a} and {b} still disagree{object} {seconds} s after the last change"),
         sentences: vec![

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Undecided, introduction};
+use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Undecided, introduction};
 use deposed_core::recovery::STABLE_READS;
 use deposed_history::fencing::final_phase;
 use deposed_history::{
@@ -209,7 +209,7 @@ impl<'a> Samples<'a> {
         };
         let sentences = (1..).zip(pair).map(introduce).chain([why.to_owned()]).collect();
         let witness = pair.map(|sample| sample.answered).into();
-        Anomaly { name: kind.into(), key: None, summary, sentences, witness, edges: Vec::new() }
+        Anomaly { kind: kind.into(), key: None, summary, sentences, witness, edges: Vec::new() }
     }
 }
 
@@ -223,7 +223,7 @@ fn verify(history: &History, anomaly: &Anomaly) -> bool {
     let samples = state_samples(history).unwrap_or_default();
     let sample = |n: usize| samples.iter().find(|s| anomaly.witness.get(n) == Some(&s.answered));
     let (Some(one), Some(other)) = (sample(0), sample(1)) else { return false };
-    if anomaly.name == "digest-mismatch" {
+    if anomaly.kind == AnomalyKind::DigestMismatch {
         let digests = one.state.digest.as_ref().zip(other.state.digest.as_ref());
         return one.state.position == other.state.position && digests.is_some_and(|(a, b)| a != b);
     }
@@ -277,7 +277,7 @@ mod tests {
         let analysis =
             checker.check(&History::from_ops(Header::default(), &ops), &Budget::unlimited());
         match analysis.verdict {
-            Verdict::Invalid => analysis.anomalies[0].name.clone(),
+            Verdict::Invalid => analysis.anomalies[0].kind.to_string(),
             verdict => verdict.to_string(),
         }
     }

@@ -11,6 +11,7 @@ mod stalls;
 
 use std::fmt;
 
+use deposed_checkers::Guarantee;
 use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
@@ -22,12 +23,20 @@ pub struct Gap {
     pub reason: String,
     /// What to change, in the same form: `raise --concurrency or --time`.
     pub advice: Option<String>,
+    /// The one guarantee that is left untested. `None` means all of them.
+    pub guarantee: Option<Guarantee>,
 }
 
 impl Gap {
     /// Creates a gap. A reason of several lines is shortened to one.
     pub fn new(reason: impl AsRef<str>) -> Self {
-        Self { reason: one_line(reason.as_ref()), advice: None }
+        Self { reason: one_line(reason.as_ref()), advice: None, guarantee: None }
+    }
+
+    /// Declares that the gap leaves only this guarantee untested.
+    #[must_use]
+    pub fn of(self, guarantee: Guarantee) -> Self {
+        Self { guarantee: Some(guarantee), ..self }
     }
 
     /// Adds what the user should change.

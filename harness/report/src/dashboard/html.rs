@@ -203,7 +203,7 @@ fn finding_row(finding: &Finding<'_>) -> Markup {
                 small { (night.suite) " · " code { (signature.id()) } }
                 @if let Some(detail) = signature.message.as_ref().or(signature.crash_point.as_ref()) {
                     br; code { (detail) }
-                } @else if let Some(entry) = glossary::anomaly(&signature.anomaly) { br; small { (entry.meaning) } }
+                } @else if let Some(entry) = glossary::anomaly(&signature.anomaly.as_str().into()) { br; small { (entry.meaning) } }
                 @if let Some(change) = &finding.change { br; b { (sentence(change)) } }
                 @if let Some((issue, objection)) = &finding.known_issue {
                     @let is_web = ["https://", "http://"].iter().any(|scheme| issue.link.starts_with(scheme));

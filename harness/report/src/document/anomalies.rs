@@ -22,7 +22,7 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
         let printed = index == 0 || index < PRINTED_MAX && finding.status == Status::Violation;
         let permitted = if finding.status == Status::Violation { "" } else { " (permitted)" };
         let block = if printed { Block::Section } else { Block::Collapsed };
-        blocks.push(block(format!("Witness: {}{permitted}", finding.name), witness(report, index)));
+        blocks.push(block(format!("Witness: {}{permitted}", finding.kind), witness(report, index)));
     }
     blocks
 }
@@ -35,8 +35,13 @@ fn row(finding: &Finding<'_>) -> [Text; 4] {
         }
         Status::Permitted => "permitted".into(),
     };
-    let meaning = glossary::anomaly(finding.name).map_or("", |entry| entry.meaning);
-    [Text::new(Style::Strong, finding.name), status, phrase(finding).into(), meaning.into()]
+    let meaning = glossary::anomaly(finding.kind).map_or("", |entry| entry.meaning);
+    [
+        Text::new(Style::Strong, finding.kind.as_str()),
+        status,
+        phrase(finding).into(),
+        meaning.into(),
+    ]
 }
 
 fn witness(report: &Report<'_>, index: usize) -> Vec<Block> {

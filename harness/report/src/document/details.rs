@@ -107,12 +107,13 @@ fn faults(report: &Report<'_>) -> Block {
 
 fn durations(report: &Report<'_>) -> Block {
     let all = report.analyses().flat_map(|analysis| {
-        let permitted = analysis.figures.permitted.iter().map(|(name, all)| (name, &all.sizes));
-        analysis.figures.measures.iter().chain(permitted)
+        let permitted =
+            analysis.figures.permitted.iter().map(|(name, all)| (name.as_str(), &all.sizes));
+        analysis.figures.measures.iter().map(|(name, all)| (name.as_str(), all)).chain(permitted)
     });
     let rows = all.filter(|(_, d)| d.count > 0).map(|(name, d)| {
         let [min, median, max] = [d.min_ns, d.p50_ns, d.max_ns].map(text::signed_duration);
-        [name.clone(), glossary::measure(name).into(), count(d.count), min, median, max]
+        [name.into(), glossary::measure(name).into(), count(d.count), min, median, max]
     });
     Block::table(["Measure", "Meaning", "Count", "Minimum", "Median", "Maximum"], rows)
 }

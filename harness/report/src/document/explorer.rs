@@ -34,7 +34,7 @@ impl Explorer {
                     .map(|op| (history.op(op.invoke).index(), anomaly.name_of(op.invoke)))
                     .collect();
                 if !names.is_empty() {
-                    let label = text::cut(&format!("{}: {}", anomaly.name, anomaly.summary), 120);
+                    let label = text::cut(&format!("{}: {}", anomaly.kind, anomaly.summary), 120);
                     witnesses.push(json!({ "finding": index, "label": label, "names": names }));
                 }
             }

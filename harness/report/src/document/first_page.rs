@@ -1,10 +1,11 @@
 //! The first page: what broke, how badly, under which fault, how reliably, and what prevents it.
 
-use deposed_analysis::{FailoverCost, Finding, NEARBY, Status};
+use deposed_analysis::{FailoverCost, Finding, NEARBY, Standing, Status};
 use deposed_checkers::Verdict;
 
 use super::model::{Block, Style, Text, Tile};
 use crate::plot;
+use crate::summary::guarantees::color;
 use crate::summary::headline::phrase;
 use crate::summary::{Report, glossary, settings};
 use crate::text::{self, count, counted, duration, fault, percent, sentence};
@@ -17,6 +18,7 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
     vec![
         Block::Tiles(tiles(report)),
         Block::Facts(facts(report)),
+        Block::Section("Guarantees".into(), vec![guarantees(report)]),
         Block::Section("Failover timeline".into(), timeline(report)),
         Block::Section("Missing evidence".into(), vec![gaps]),
     ]
@@ -33,8 +35,8 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
             true => counted(finding.count, "key"),
             false => count(finding.count),
         };
-        add(finding.name, value, detail, true);
-        if let Some(lengths) = finding.analysis.figures.measures.get(finding.name)
+        add(finding.kind.as_str(), value, detail, true);
+        if let Some(lengths) = finding.analysis.figures.measures.get(finding.kind.as_str())
             && metrics.dual_leader_ns == 0
         {
             let median = format!("median {}", text::signed_duration(lengths.p50_ns));
@@ -115,8 +117,25 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
     facts
 }
 
+fn guarantees(report: &Report<'_>) -> Block {
+    let mut previous = String::new();
+    let rows = report.guarantees.iter().map(|result| {
+        let basis = text::cut(&report.basis(result), 400);
+        // One gap often leaves every guarantee untested.
+        let repeats = std::mem::replace(&mut previous, basis.clone()) == basis
+            && matches!(result.standing, Standing::NotTested { .. });
+        let style = color(&result.standing).map_or(Style::Soft, Style::Colored);
+        [
+            report.guarantee_title(result.guarantee).into(),
+            Text::new(style, result.standing.as_str()),
+            if repeats { Text::new(Style::Soft, "as above") } else { basis.into() },
+        ]
+    });
+    Block::table(["Guarantee", "Result", "Basis"], rows)
+}
+
 fn what_broke(report: &Report<'_>, main: &Finding<'_>) -> String {
-    let meaning = glossary::anomaly(main.name).map(|entry| entry.meaning.to_owned());
+    let meaning = glossary::anomaly(main.kind).map(|entry| entry.meaning.to_owned());
     let mut sentences = Vec::from_iter(meaning);
     if let Some(example) = main.examples.first().filter(|_| !main.is_loss()) {
         sentences
@@ -175,7 +194,7 @@ fn vendor_position(report: &Report<'_>, finding: &Finding<'_>) -> Text {
 }
 
 fn protection(finding: &Finding<'_>) -> Option<Text> {
-    let protection = glossary::anomaly(finding.name)?.protection;
+    let protection = glossary::anomaly(finding.kind)?.protection;
     let advice = Text::from(protection.advice);
     Some(match protection.cell {
         None => advice,

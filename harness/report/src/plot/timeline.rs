@@ -80,7 +80,7 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
         (!timeline.lost.is_empty(), "lost", "acknowledged, then lost"),
         (!timeline.fenced.is_empty(), "fenced", "fenced write"),
         (!report.metrics.failover_ns.is_empty(), "outage", "no write served"),
-        (witnessed.is_some(), "round lost", witnessed.map_or("", |finding| finding.name)),
+        (witnessed.is_some(), "round lost", witnessed.map_or("", |finding| finding.kind.as_str())),
     ];
     frame.canvas.legend(
         LEFT,

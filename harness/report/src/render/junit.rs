@@ -1,9 +1,9 @@
-//! Renders `junit.xml`: a test suite for the run, with a test case for each checker.
+//! Renders `junit.xml`: a test suite for the run, with a test case for each guarantee.
 
 use std::time::Duration;
 
-use deposed_analysis::{Check, Ending, Status};
-use deposed_checkers::{Analysis, Verdict};
+use deposed_analysis::{Ending, GuaranteeResult, Standing, Status};
+use deposed_checkers::AnomalyKind;
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
 use crate::summary::Report;
@@ -28,47 +28,53 @@ pub(super) fn render(report: &Report<'_>) -> String {
         suite.add_property((name, clean(&value).as_str()));
     }
     for mut case in report
-        .run
-        .checks
+        .guarantees
         .iter()
-        .map(|check| check_case(report, check))
+        .map(|result| guarantee_case(report, result))
         .chain([coverage_case(report)])
         .chain(ending_case(report))
     {
         case.set_classname(clean(&format!("{}.{}", plan.system.name, plan.cell())));
         suite.add_test_case(case);
     }
+    let checks =
+        report.analyses().map(|a| clean(&format!("{} {}: {}", a.checker, a.verdict, a.summary)));
+    suite.set_system_out(Vec::from_iter(checks).join("\n"));
     let mut junit = quick_junit::Report::new(clean(&format!("deposed {}", plan.cell())));
     junit.set_timestamp(plan.created).add_test_suite(suite);
     junit.to_string().expect("writing to memory cannot fail")
 }
 
-fn check_case(report: &Report<'_>, Check { analysis, elapsed_ms }: &Check) -> TestCase {
-    let reasons: Vec<_> = analysis.undecided.iter().map(|part| clean(&part.reason)).collect();
-    let mut status = match analysis.verdict {
-        Verdict::Valid => TestCaseStatus::success(),
-        Verdict::Unknown => TestCaseStatus::skipped(),
-        Verdict::Invalid => TestCaseStatus::non_success(NonSuccessKind::Failure),
+/// Returns a test case that passes only if the guarantee held.
+fn guarantee_case(report: &Report<'_>, result: &GuaranteeResult) -> TestCase {
+    let summary = clean(&format!("{}: {}", result.standing.as_str(), report.basis(result)));
+    let mut status = match result.standing {
+        Standing::Held { .. } => TestCaseStatus::success(),
+        Standing::Waived { .. } | Standing::NotTested { .. } => TestCaseStatus::skipped(),
+        Standing::Violated { .. } => TestCaseStatus::non_success(NonSuccessKind::Failure),
     };
-    match analysis.anomalies.first() {
-        None => status.set_message(reasons.join("; ")),
-        Some(first) => status
-            .set_message(clean(&first.summary))
-            .set_type(clean(&first.name))
-            .set_description([proofs(report, analysis), reasons].concat().join("\n")),
-    };
-    let mut case = TestCase::new(clean(&analysis.checker), status);
-    case.set_time(Duration::from_millis(*elapsed_ms)).set_system_out(clean(&analysis.summary));
+    status.set_message(summary.clone());
+    if let Standing::Violated { anomalies } = &result.standing {
+        status.set_description(proofs(report, anomalies).join("\n"));
+        if let Some(worst) = anomalies.first() {
+            status.set_type(clean(worst.as_str()));
+        }
+    }
+    let mut case = TestCase::new(result.guarantee.title(), status);
+    case.set_system_out(summary);
     case
 }
 
-/// Returns the lines of one proof for each kind of violation that a checker found.
-fn proofs(report: &Report<'_>, analysis: &Analysis) -> Vec<String> {
+/// Returns the lines of one proof for each of these kinds of violation.
+fn proofs(report: &Report<'_>, kinds: &[AnomalyKind]) -> Vec<String> {
     let mut lines = Vec::new();
     for finding in &report.findings {
-        if finding.status == Status::Violation && std::ptr::eq(finding.analysis, analysis) {
-            lines.push(clean(&format!("{}: {}", finding.name, phrase(finding))));
-            let proof = finding.examples.iter().take(1).flat_map(|example| example.argument());
+        if finding.status == Status::Violation && kinds.contains(finding.kind) {
+            lines.push(clean(&format!("{}: {}", finding.kind, phrase(finding))));
+            let example = finding.examples.iter().take(1);
+            let proof = example.flat_map(|example| {
+                [example.summary.clone()].into_iter().chain(example.argument())
+            });
             lines.extend(abridge(proof.collect(), 30).iter().map(|line| format!("  {line}")));
         }
     }
@@ -77,9 +83,10 @@ fn proofs(report: &Report<'_>, analysis: &Analysis) -> Vec<String> {
 
 /// Returns a test case that is skipped if the run did not test enough.
 fn coverage_case(report: &Report<'_>) -> TestCase {
+    let reasons = [report.gap_sentences(), report.undecided()].concat();
     let mut status =
-        if report.gaps.is_empty() { TestCaseStatus::success() } else { TestCaseStatus::skipped() };
-    status.set_message(report.gap_sentences().join(" "));
+        if reasons.is_empty() { TestCaseStatus::success() } else { TestCaseStatus::skipped() };
+    status.set_message(clean(&reasons.join(" ")));
     TestCase::new("coverage", status)
 }
 

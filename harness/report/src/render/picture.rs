@@ -19,7 +19,7 @@ impl<'a> Picture<'a> {
     pub fn new(history: &'a History, anomaly: &'a Anomaly) -> Self {
         let witness = Witness::new(history, anomaly);
         let proof = witness.as_ref().map_or_else(|| anomaly.sentences.clone(), Witness::proof);
-        let headline = format!("{}: {}", anomaly.name, anomaly.summary);
+        let headline = format!("{}: {}", anomaly.kind, anomaly.summary);
         Self { headline, witness, proof: abridge(proof, 30) }
     }
 

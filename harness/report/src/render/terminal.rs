@@ -2,12 +2,13 @@
 
 use std::fmt;
 
-use deposed_analysis::{Check, Status};
+use deposed_analysis::{Check, GuaranteeResult, Standing, Status};
 use deposed_checkers::Verdict;
 
 use crate::document::{self, model::Block};
 use crate::summary::Report;
 use crate::summary::comparison::Comparison;
+use crate::summary::guarantees::color;
 use crate::summary::witness::Witness;
 use crate::text::{self, clean, sentence};
 
@@ -52,7 +53,8 @@ impl Report<'_> {
         lines
     }
 
-    /// Returns the verdict with one example of each kind of violation, and all missing evidence.
+    /// Returns the result for each guarantee, then the verdict with one example of each kind of
+    /// violation, and all missing evidence.
     pub fn verdict_lines(&self) -> Vec<Line> {
         let (verdict, headline) = (self.verdict(), self.headline());
         let line = |text: String| Line::new(label(verdict), text, Some(verdict));
@@ -76,7 +78,22 @@ impl Report<'_> {
             lines.push(line(headline));
         }
         lines.extend(remarks.into_iter().map(|remark| Line::new("also", remark, None)));
-        lines
+        self.guarantees.iter().map(|result| self.guarantee_line(result)).chain(lines).collect()
+    }
+
+    fn guarantee_line(&self, result: &GuaranteeResult) -> Line {
+        let (title, basis) = (self.guarantee_title(result.guarantee), self.basis(result));
+        let (label, basis) = match &result.standing {
+            // The gap follows the verdict, where it is printed once for all guarantees.
+            Standing::NotTested { reason, .. }
+                if self.gaps.iter().any(|gap| gap.reason == *reason) =>
+            {
+                ("untested", "see below".into())
+            }
+            Standing::NotTested { .. } => ("untested", basis),
+            other => (other.as_str(), basis),
+        };
+        Line::new(label, format!("{title:<30} {basis}"), color(&result.standing))
     }
 }
 

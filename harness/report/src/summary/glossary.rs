@@ -1,5 +1,7 @@
 //! Explanations of anomalies and checkers, and the protection that addresses each anomaly.
 
+use deposed_checkers::AnomalyKind as Kind;
+
 /// The explanation of one kind of anomaly.
 pub(crate) struct Entry {
     /// A noun phrase, with `{s}` in place of the plural ending. Empty if the name is the best noun.
@@ -46,6 +48,10 @@ const FRESH_READS: Protection = measured(
     "Confirm each read with a quorum, or serve reads only under a lease that expires before a new \
      leader can commit. A lease is safe only while clock error stays within its margin.",
 );
+const COMMITTED_READS: Protection = advice(
+    "Return only writes that a quorum has committed. A leader that reads its own uncommitted state \
+     exposes writes that its successor discards.",
+);
 const MONOTONIC_LEASE: Protection = measured(
     "locks-lease-clock-boottime",
     "Time leases on a monotonic clock that includes suspension, count from the request instead of \
@@ -75,173 +81,218 @@ const DEFECT: Protection = advice(
      the run directory.",
 );
 
-/// Explains an anomaly, if its name is known.
-pub(crate) fn anomaly(name: &str) -> Option<Entry> {
-    let (noun, meaning, protection) = match name {
-        "lost-acked-write" | "lost-element" => (
+/// Explains an anomaly, if there is more to say than its name.
+pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
+    let (noun, meaning, protection) = match kind {
+        Kind::LostAckedWrite | Kind::LostElement => (
             "lost write{s}",
             "The store acknowledged writes that were missing after recovery.",
             QUORUM,
         ),
-        "dual-leader" => {
+        Kind::DualLeader => {
             ("split-brain period{s}", "Two nodes acted as leader at the same time.", SINGLE_LEADER)
         }
-        "dual-leader-effect" => (
+        Kind::DualLeaderEffect => (
             "operation{s} served by a deposed leader",
             "The old leader kept serving clients after its successor had taken over.",
             SINGLE_LEADER,
         ),
-        "stale-read" | "stale-element" | "stale-read-under-lease" => (
+        Kind::StaleRead | Kind::StaleElement | Kind::StaleReadUnderLease => (
             "stale read{s}",
             "A read missed a write that had been acknowledged before the read began.",
             FRESH_READS,
         ),
-        "not-linearizable" => (
+        Kind::NotLinearizable => (
             "non-linearizable result{s}",
             "No order of the operations on a single copy of the data explains their results.",
             QUORUM,
         ),
-        "mutual-exclusion" | "lease-overlap" | "held-twice" => (
+        Kind::MutualExclusion | Kind::LeaseOverlap | Kind::HeldTwice => (
             "overlapping lock grant{s}",
             "A lock was granted while another client still held it.",
             FENCING,
         ),
-        "stale-token-accepted" | "token-regression" => (
+        Kind::StaleTokenAccepted | Kind::TokenRegression => (
             "write{s} accepted with a stale token",
             "A resource accepted a former holder's write after one from its successor.",
             FENCING,
         ),
-        "stale-token-after-newer-grant" => (
+        Kind::StaleTokenAfterNewerGrant => (
             "write{s} accepted from a former lock holder",
             "A resource accepted a token after a newer one was granted, but before seeing that one.",
             advice("Validate the token against the lock service, atomically with the write."),
         ),
-        "use-after-release" => (
+        Kind::UseAfterRelease => (
             "write{s} under a released lock",
             "A resource accepted a write from a client that had released the lock.",
             FENCING,
         ),
-        "lost-notification" => (
+        Kind::LostNotification => (
             "renewal{s} of an ended lease",
             "A client was told that it still held a lock that it had lost.",
             FENCING,
         ),
-        "duplicate-token" | "token-grant-order" | "unissued-token" => (
+        Kind::DuplicateToken | Kind::TokenGrantOrder | Kind::UnissuedToken => (
             "invalid fencing token{s}",
             "Tokens do not reflect the order of grants, so they cannot exclude a former holder.",
             DURABLE_TOKENS,
         ),
-        "overclaimed-lease" => (
+        Kind::OverclaimedLease => (
             "use{s} of an expired lease",
             "A client considered its lease valid after it had certainly expired.",
             MONOTONIC_LEASE,
         ),
-        "lease-outlived" => (
+        Kind::LeaseOutlived => (
             "lease{s} that expired late",
             "A lease outlasted its term, so a dead holder can block all other clients.",
             MONOTONIC_LEASE,
         ),
-        "lease-cut-short" => (
+        Kind::LeaseCutShort => (
             "lease{s} that expired early",
             "A lease ended while its holder was still entitled to rely on it.",
             MONOTONIC_LEASE,
         ),
-        "duplicate-apply" | "duplicate-elements" => {
+        Kind::DuplicateApply | Kind::DuplicateElements => {
             ("duplicated write{s}", "One write took effect more than once.", IDEMPOTENCE)
         }
-        "duplicate-id" => ("duplicate id{s}", "Two clients received the same id.", QUORUM),
-        "counter-out-of-bounds" => (
+        Kind::DuplicateId => ("duplicate id{s}", "Two clients received the same id.", QUORUM),
+        Kind::CounterOutOfBounds => (
             "impossible counter value{s}",
             "Increments were lost, applied twice, or missed by a read.",
             QUORUM,
         ),
-        "read-of-unwritten-value"
-        | "unexpected-element"
-        | "unexpected-event"
-        | "future-read"
-        | "garbage-read" => (
+        Kind::ReadOfUnwrittenValue
+        | Kind::UnexpectedElement
+        | Kind::UnexpectedEvent
+        | Kind::FutureRead
+        | Kind::Transactional("garbage-read") => (
             "read{s} of an unwritten value",
             "A read returned a value that no client can have written by then.",
             DEFECT,
         ),
-        "crash" => (
+        Kind::RolledBackRead => (
+            "read{s} of a rolled-back write",
+            "A read returned a write that was never acknowledged, and that the store later undid.",
+            COMMITTED_READS,
+        ),
+        Kind::DuplicateDelivery => (
+            "repeated message{s}",
+            "A queue delivered an element more often than it was enqueued.",
+            IDEMPOTENCE,
+        ),
+        Kind::ReplicaDivergence => (
+            "replica divergence{s}",
+            "Nodes still returned different data long after all faults were healed.",
+            DEFECT,
+        ),
+        Kind::DigestMismatch => (
+            "mismatched data digest{s}",
+            "Nodes that had applied the same writes held different data.",
+            DEFECT,
+        ),
+        Kind::PositionRegression => (
+            "regression{s} of a committed position",
+            "A node reported an earlier committed position than it had reported before.",
+            DEFECT,
+        ),
+        Kind::EpochRegression => (
+            "epoch regression{s}",
+            "A node reported a smaller epoch than before, so epochs do not order its terms.",
+            DURABLE_TOKENS,
+        ),
+        Kind::UnexpectedExit => (
+            "unexpected exit{s}",
+            "A service exited by itself, and no injected fault accounts for it.",
+            DEFECT,
+        ),
+        Kind::CannotRestart => (
+            "failed restart{s}",
+            "A service did not start again on the data that it had written.",
+            DEFECT,
+        ),
+        Kind::Crash => (
             "crash report{s} in the logs",
             "A node crashed, and no injected fault excuses the crash.",
             DEFECT,
         ),
-        "incompatible-order" => {
+        Kind::IncompatibleOrder => {
             ("", "Two reads of one list disagree about its earlier elements.", QUORUM)
         }
-        "G0" => (
+        Kind::Transactional("G0") => (
             "write cycle{s} (G0)",
             "Transactions overwrote each other in both directions.",
             READ_COMMITTED,
         ),
-        "G1a" | "dirty-update" => {
+        Kind::Transactional("G1a") | Kind::Transactional("dirty-update") => {
             ("", "A transaction used data from a transaction that aborted.", READ_COMMITTED)
         }
-        "G1b" => (
+        Kind::Transactional("G1b") => (
             "intermediate read{s} (G1b)",
             "A transaction read an intermediate write of another.",
             READ_COMMITTED,
         ),
-        "G1c" => (
+        Kind::Transactional("G1c") => (
             "",
             "Transactions saw each other's writes, so none of them can have come first.",
             READ_COMMITTED,
         ),
-        "lost-update" => (
+        Kind::LostUpdate => (
             "lost update{s}",
             "Two clients updated the same version of a value, and both succeeded.",
             SNAPSHOT,
         ),
-        "G-single" | "G-single-item" | "wrong-total" => (
+        Kind::Transactional("G-single")
+        | Kind::Transactional("G-single-item")
+        | Kind::WrongTotal => (
             "",
             "A transaction saw some effects of another and missed the rest (read skew).",
             SNAPSHOT,
         ),
-        "G-nonadjacent" | "G-nonadjacent-item" | "long-fork" => {
+        Kind::Transactional("G-nonadjacent")
+        | Kind::Transactional("G-nonadjacent-item")
+        | Kind::Transactional("long-fork") => {
             ("", "Readers saw the same writes in incompatible orders.", SNAPSHOT)
         }
-        "G2" | "G2-item" | "write-skew" => (
+        Kind::Transactional("G2")
+        | Kind::Transactional("G2-item")
+        | Kind::Transactional("write-skew") => (
             "",
             "Transactions each missed a write of another and all committed (write skew). This can \
              break any invariant that spans several rows.",
             SERIALIZABLE,
         ),
-        "internal" => ("", "A transaction's read contradicts its own earlier steps.", DEFECT),
-        "missing-event" => {
+        Kind::Transactional("internal") => {
+            ("", "A transaction's read contradicts its own earlier steps.", DEFECT)
+        }
+        Kind::MissingEvent => {
             ("missed event{s}", "A watcher skipped a write that took effect.", DEFECT)
         }
-        "duplicate-event" => ("duplicated event{s}", "A watcher received one write twice.", DEFECT),
-        "reordered-event" => {
+        Kind::DuplicateEvent => {
+            ("duplicated event{s}", "A watcher received one write twice.", DEFECT)
+        }
+        Kind::ReorderedEvent => {
             ("reordered event{s}", "A watcher received writes in the wrong order.", DEFECT)
         }
-        _ if ["-realtime", "-process"]
-            .iter()
-            .any(|order| name.strip_suffix(order).and_then(anomaly).is_some()) =>
-        {
-            (
-                "",
-                "Transactions took effect in an order that contradicts the order in which they ran.",
-                FRESH_READS,
-            )
-        }
+        Kind::Transactional(name) if name.ends_with("-realtime") || name.ends_with("-process") => (
+            "",
+            "Transactions took effect in an order that contradicts the order in which they ran.",
+            FRESH_READS,
+        ),
         _ => return None,
     };
     Some(Entry { noun, meaning, protection })
 }
 
-/// Returns whether the reports can explain an anomaly of this name.
+/// Returns whether deposed knows an anomaly of this name.
 pub fn is_known_anomaly(name: &str) -> bool {
-    anomaly(name).is_some()
+    Kind::from(name).is_known()
 }
 
 /// Returns the noun phrase for `count` occurrences of an anomaly.
-pub(super) fn noun(name: &str, count: u64) -> String {
-    match anomaly(name).filter(|entry| !entry.noun.is_empty()) {
+pub(super) fn noun(kind: &Kind, count: u64) -> String {
+    match anomaly(kind).filter(|entry| !entry.noun.is_empty()) {
         Some(entry) => entry.noun.replace("{s}", if count == 1 { "" } else { "s" }),
-        None => format!("{name} {}", if count == 1 { "anomaly" } else { "anomalies" }),
+        None => format!("{kind} {}", if count == 1 { "anomaly" } else { "anomalies" }),
     }
 }
 
@@ -304,7 +355,7 @@ mod tests {
     #[test]
     fn every_fencing_anomaly_is_explained() {
         for name in deposed_checkers::FENCING_NAMES {
-            assert!(super::anomaly(name).is_some(), "{name}");
+            assert!(super::anomaly(&name.into()).is_some(), "{name}");
         }
     }
 }

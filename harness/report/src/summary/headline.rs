@@ -38,7 +38,7 @@ impl Report<'_> {
                 }
                 let permitted: Vec<_> = (self.findings.iter())
                     .filter(|finding| finding.status == Status::Permitted)
-                    .map(|finding| format!("{} {}", text::count(finding.count), finding.name))
+                    .map(|finding| format!("{} {}", text::count(finding.count), finding.kind))
                     .collect();
                 if !permitted.is_empty() {
                     parts.push(format!("Permitted anomalies: {}.", text::list(&permitted)));
@@ -139,8 +139,8 @@ pub(crate) fn phrase(finding: &Finding<'_>) -> String {
     if finding.is_loss() && acknowledged > 0 {
         format!("{n} of {} lost", counted(acknowledged, "acknowledged write"))
     } else if finding.counts_keys() {
-        format!("{} on {bound}{}", glossary::noun(finding.name, 2), counted(finding.count, "key"))
+        format!("{} on {bound}{}", glossary::noun(finding.kind, 2), counted(finding.count, "key"))
     } else {
-        format!("{bound}{n} {}", glossary::noun(finding.name, finding.count))
+        format!("{bound}{n} {}", glossary::noun(finding.kind, finding.count))
     }
 }

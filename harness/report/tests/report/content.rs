@@ -62,6 +62,15 @@ fn waived_losses_lead_every_format() {
 }
 
 #[test]
+fn every_guarantee_appears_in_every_format() {
+    let sample = failover(false, &["lease=false"]);
+    for text in formats(&sample).iter().filter(|text| !text.starts_with('{')) {
+        let rows = ["Acknowledged writes survive", "One leader at a time", "No service crashes"];
+        assert!(rows.iter().chain(&["violated", "held"]).all(|row| text.contains(row)), "{text}");
+    }
+}
+
+#[test]
 fn every_gap_appears_in_every_format() {
     let gaps: Vec<_> = (1..=40).map(|i| format!("n{i} never served a client")).collect();
     for sample in [failover(true, &[]), failover(false, &[]), samples::empty()] {

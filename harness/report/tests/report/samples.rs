@@ -5,7 +5,7 @@ use std::time::Duration;
 use deposed_analysis::{
     Assessment, Check, Ending, ExcerptReason, LogExcerpt, LogLine, Run, RunRecord,
 };
-use deposed_checkers::{Budget, Checker, Fencing, Guarantees, Linearizable, ModelKind};
+use deposed_checkers::{Budget, Checker, Fencing, Guarantee, Guarantees, Linearizable, ModelKind};
 use deposed_core::Node;
 use deposed_core::plan::{Claim, Plan};
 use deposed_history::{Header, History, LogEvent, Op, OpType, Process};
@@ -95,6 +95,11 @@ impl Script {
         let (quote, source) = ("Commits are durable".into(), "https://example.com/docs".into());
         plan.system.claims = vec![Claim { checker: None, quote, source }];
         plan.workload.name = workload.into();
+        plan.workload.guarantees = vec![Guarantee::Durability, Guarantee::LinearizableReads];
+        plan.workload.guarantees.push(match workload {
+            "failover-log" => Guarantee::OneLeader,
+            _ => Guarantee::Linearizability,
+        });
         plan.faults.faults = vec!["partition:primaries".into()];
         plan.cluster.nodes =
             (1..=3).map(|i| Node::new(format!("n{i}"), [10, 0, 0, i].into())).collect();
@@ -143,6 +148,7 @@ pub(crate) fn failover(synchronous: bool, guarantees: &[&str]) -> Sample {
     let mut declared = Guarantees::default();
     guarantees.iter().for_each(|guarantee| declared.apply(guarantee).unwrap());
     let mut sample = script.check("failover-log", 10, &Fencing::new(&declared));
+    sample.plan.system.guarantees = declared;
     sample.plan.system.set.insert("synchronous".into(), synchronous.to_string());
     sample.plan.system.options = sample.plan.system.set.clone();
     sample
@@ -190,7 +196,7 @@ pub(crate) fn hostile() -> Sample {
     sample.plan.argv.push(text());
     sample.plan.system.claims =
         vec![Claim { checker: None, quote: text(), source: "javascript:alert(1)".into() }];
-    sample.checks[0].analysis.anomalies[0].name = text();
+    sample.checks[0].analysis.anomalies[0].kind = text().into();
     let lines = vec![LogLine { number: 1, wall_ns: None, text: text() }];
     sample.logs = vec![LogExcerpt {
         node: text(),
@@ -216,7 +222,7 @@ pub(crate) fn crowded() -> Sample {
     let anomalies = &mut sample.checks[0].analysis.anomalies;
     for i in 0..40 {
         anomalies.push(deposed_checkers::Anomaly {
-            name: format!("kind-{}", i % 8),
+            kind: format!("kind-{}", i % 8).into(),
             ..anomalies[0].clone()
         });
     }

@@ -82,7 +82,9 @@ impl Locks {
                 connection.mutate(Txn::when(Compare::revision_is(&name, 0), put.into())).await?;
             (
                 name,
-                done.succeeded.then_some(done.header.revision).ok_or_else(|| definite("locked"))?,
+                done.succeeded
+                    .then_some(done.header.revision)
+                    .ok_or_else(|| definite(deposed_core::LOCKED))?,
             )
         } else {
             let key = connection.mutate(Lock { name, lease: lease.id }).await?.key;

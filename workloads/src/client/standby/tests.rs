@@ -71,6 +71,6 @@ fn guarantees_follow_the_options() {
     let set: BTreeMap<_, _> = [("external".to_owned(), "plain".to_owned())].into();
     let plain = SystemOptions { set, ..SystemOptions::default() };
     let plain = load_system("standby", &nodes(5), &plain).unwrap();
-    assert!(!plain.guarantees().writes_once);
+    assert_eq!(plain.guarantees().writes_once, Some(false));
     assert!(plain.records().is_some());
 }

@@ -1,0 +1,244 @@
+//! The result of a run for each guarantee.
+//!
+//! The absence of anomalies is not enough for a guarantee to hold. Its checkers must have decided,
+//! no gap may concern it, and the history must contain operations that put it to the test.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use deposed_checkers::{Analysis, AnomalyKind, Guarantee, Verdict};
+use serde::{Deserialize, Serialize};
+
+use crate::{Assessment, Finding, Gap, Status, evidence};
+
+/// One row of a run's table of guarantees. A guarantee that the run does not concern has no row.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GuaranteeResult {
+    /// The guarantee.
+    pub guarantee: Guarantee,
+    /// What the run shows about it.
+    #[serde(flatten)]
+    pub standing: Standing,
+}
+
+/// What a run shows about one guarantee.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "result", rename_all = "kebab-case")]
+pub enum Standing {
+    /// The guarantee was put to the test, and nothing broke it.
+    Held {
+        /// The number of operations that tested it. Never zero.
+        operations: u64,
+        /// How many of those were invoked while a proven fault was active.
+        under_fault: u64,
+        /// The proven injections that it withstood, by fault.
+        faults: BTreeMap<String, u64>,
+    },
+    /// A checker proved a violation.
+    Violated {
+        /// The kinds of anomaly that break it, worst first.
+        anomalies: Vec<AnomalyKind>,
+    },
+    /// The system does not give the guarantee.
+    Waived {
+        /// The kinds of anomaly that would otherwise break it.
+        anomalies: Vec<AnomalyKind>,
+    },
+    /// The run shows nothing either way.
+    NotTested {
+        /// What is missing.
+        reason: String,
+        /// What to change.
+        advice: Option<String>,
+        /// Whether the plan was meant to test it, so that the run is `unknown`. A run without
+        /// faults, for example, is not expected to test recovery.
+        required: bool,
+    },
+}
+
+impl Standing {
+    /// Returns the best verdict that a run with this result can have.
+    pub const fn verdict(&self) -> Verdict {
+        match self {
+            Self::Violated { .. } => Verdict::Invalid,
+            Self::NotTested { required: true, .. } => Verdict::Unknown,
+            _ => Verdict::Valid,
+        }
+    }
+
+    /// Returns `held`, `violated`, `waived` or `not tested`.
+    pub const fn as_str(&self) -> &'static str {
+        match self {
+            Self::Held { .. } => "held",
+            Self::Violated { .. } => "violated",
+            Self::Waived { .. } => "waived",
+            Self::NotTested { .. } => "not tested",
+        }
+    }
+
+    pub(crate) fn not_tested(Gap { reason, advice, .. }: Gap, required: bool) -> Self {
+        Self::NotTested { reason, advice, required }
+    }
+}
+
+/// Decides the workload's guarantees, those of every run, and any other that a finding breaks.
+pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
+    let findings = assessment.findings.iter().filter(|f| f.status != Status::Permitted);
+    let rows: BTreeSet<Guarantee> = (assessment.run.plan.workload.guarantees.iter().copied())
+        .chain([Guarantee::Recovery, Guarantee::NoCrash])
+        .chain(assessment.analyses().filter_map(|analysis| analysis.guarantee))
+        .chain(assessment.gaps.iter().filter_map(|gap| gap.guarantee))
+        .chain(findings.flat_map(|finding| finding.guarantees.iter().copied()))
+        .collect();
+    let row = |guarantee| GuaranteeResult { guarantee, standing: decide(assessment, guarantee) };
+    rows.into_iter().map(row).collect()
+}
+
+/// Returns a gap for each guarantee of the workload that no operation put to the test.
+pub(crate) fn further_gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
+    let gap = |GuaranteeResult { guarantee, standing }: &GuaranteeResult| match standing {
+        Standing::NotTested { reason, advice, required: true }
+            if obstacle(assessment, *guarantee).is_none() =>
+        {
+            Some(Gap {
+                reason: reason.clone(),
+                advice: advice.clone(),
+                guarantee: Some(*guarantee),
+            })
+        }
+        _ => None,
+    };
+    assessment.guarantees.iter().filter_map(gap).collect()
+}
+
+fn decide(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standing {
+    let kinds = |select: &dyn Fn(&Finding<'_>) -> bool| -> Vec<AnomalyKind> {
+        let mut seen = BTreeSet::new();
+        let selected = assessment.findings.iter().filter(|f| select(f) && seen.insert(f.kind));
+        selected.map(|finding| finding.kind.clone()).collect()
+    };
+    let anomalies = kinds(&|f| f.status == Status::Violation && f.guarantees.contains(&guarantee));
+    if !anomalies.is_empty() {
+        return Standing::Violated { anomalies };
+    }
+    let is_waived = assessment.run.plan.system.guarantees.waives(guarantee);
+    let anomalies = kinds(&|f| match f.status {
+        Status::Violation => is_waived && f.kind.guarantees().contains(&guarantee),
+        Status::Waived(_) => f.guarantees.contains(&guarantee),
+        Status::Permitted => false,
+    });
+    if is_waived || !anomalies.is_empty() {
+        return Standing::Waived { anomalies };
+    }
+    match obstacle(assessment, guarantee) {
+        Some(gap) => Standing::not_tested(gap, true),
+        None => evidence::weigh(assessment, guarantee),
+    }
+}
+
+/// Returns the first reason why the checkers' silence says nothing about a guarantee.
+fn obstacle(assessment: &Assessment<'_>, guarantee: Guarantee) -> Option<Gap> {
+    let gaps = || assessment.gaps.iter();
+    let own = gaps().find(|gap| gap.guarantee == Some(guarantee));
+    if let Some(gap) = own.or_else(|| gaps().find(|gap| gap.guarantee.is_none())) {
+        return Some(gap.clone());
+    }
+    if assessment.run.checks.is_empty() {
+        return Some(Gap::new("no checker ran"));
+    }
+    let mut checks: Vec<&Analysis> =
+        assessment.analyses().filter(|check| check.guarantee == Some(guarantee)).collect();
+    if checks.is_empty() && assessment.run.plan.workload.guarantees.contains(&guarantee) {
+        checks.extend(assessment.analyses().filter(|check| check.guarantee.is_none()));
+    }
+    checks.into_iter().find_map(|check| match check.undecided.first() {
+        Some(part) => Some(Gap::new(format!("not decided by {}: {}", check.checker, part.reason))),
+        None => (check.verdict == Verdict::Invalid && check.figures.one_per_key)
+            .then(|| Gap::new("the check of a key stops at its first violation")),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_checkers::{Anomaly, Undecided};
+    use deposed_core::plan::Plan;
+
+    use super::*;
+    use crate::script::history;
+    use crate::{Check, Run, RunRecord};
+
+    fn plan(guarantees: &[Guarantee], settings: &[&str]) -> Plan {
+        let mut plan = Plan::default();
+        plan.workload.guarantees = guarantees.into();
+        settings.iter().for_each(|setting| plan.system.guarantees.apply(setting).unwrap());
+        plan
+    }
+
+    /// Returns the verdict, and the results of the workload's guarantees.
+    fn results(plan: &Plan, script: &str, analyses: Vec<Analysis>) -> (Verdict, Vec<&'static str>) {
+        let checks =
+            Vec::from_iter(analyses.into_iter().map(|analysis| Check { analysis, elapsed_ms: 0 }));
+        let (history, record) = (history(script), RunRecord::default());
+        let assessment =
+            Assessment::new(Run { plan, record: &record, history: &history, checks: &checks });
+        let rows = assessment
+            .guarantees
+            .iter()
+            .filter(|row| plan.workload.guarantees.contains(&row.guarantee));
+        (assessment.verdict(), rows.map(|row| row.standing.as_str()).collect())
+    }
+
+    fn silent() -> Analysis {
+        Analysis::valid("workload", "")
+    }
+
+    fn finding(kind: AnomalyKind) -> Analysis {
+        let (summary, sentences, witness, edges) = Default::default();
+        let anomaly = Anomaly { kind, key: None, summary, sentences, witness, edges };
+        Analysis::from_findings("workload", "", vec![anomaly], vec![])
+    }
+
+    #[test]
+    fn a_silent_checker_is_not_enough_for_a_guarantee_to_hold() {
+        let both = [Guarantee::Durability, Guarantee::LinearizableReads];
+        let check = |settings, script| results(&plan(&both, settings), script, vec![silent()]);
+        assert_eq!(check(&[], "ok-write:n1 ok:n1"), (Verdict::Valid, vec!["held", "held"]));
+        assert_eq!(check(&[], "ok:n1 ok-write:n1"), (Verdict::Unknown, vec!["not tested"; 2]));
+        let waived = ["durability=false", "linearizable_reads=false"];
+        assert_eq!(check(&waived, "ok:n1 ok-write:n1"), (Verdict::Valid, vec!["waived"; 2]));
+    }
+
+    #[test]
+    fn a_run_that_needs_no_failover_is_valid_without_testing_leadership() {
+        let plan = plan(&[Guarantee::OneLeader], &[]);
+        let result = results(&plan, "ok-write:n1 ok:n1", vec![silent()]);
+        assert_eq!(result, (Verdict::Valid, vec!["not tested"]));
+    }
+
+    #[test]
+    fn a_violation_breaks_its_own_guarantees_unless_they_are_waived() {
+        let all = [Guarantee::Durability, Guarantee::LinearizableReads, Guarantee::Linearizability];
+        let check = |settings, one_per_key| {
+            let mut stale = finding(AnomalyKind::StaleRead);
+            stale.figures.one_per_key = one_per_key;
+            results(&plan(&all, settings), "ok-write:n1 ok:n1", vec![stale]).1
+        };
+        assert_eq!(check(&[], false), ["held", "violated", "violated"]);
+        assert_eq!(
+            check(&["linearizable_reads=false"], true),
+            ["not tested", "waived", "violated"]
+        );
+    }
+
+    #[test]
+    fn an_undecided_checker_leaves_only_its_own_guarantees_untested() {
+        let part = Undecided { key: None, window: (0, 0), reason: "no time".into(), known: None };
+        let undecided = Analysis::from_findings("slow", "", vec![], vec![part]);
+        let plan = plan(&[Guarantee::Durability], &[]);
+        let check = |analysis| results(&plan, "ok-write:n1 ok:n1", vec![silent(), analysis]);
+        assert_eq!(check(undecided.clone()), (Verdict::Unknown, vec!["not tested"]));
+        assert_eq!(
+            check(undecided.about(Guarantee::Convergence)),
+            (Verdict::Unknown, vec!["held"])
+        );
+    }
+}

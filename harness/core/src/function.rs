@@ -1,0 +1,158 @@
+//! The functions of client operations: whether each one writes, and which replies show progress.
+//!
+//! Recovery, availability and the table of guarantees all rest on these definitions.
+
+use deposed_history::fencing::STALE_TOKEN;
+use deposed_history::{Call, History, Op, OpType, PRECONDITION, Value};
+
+/// The `error` of an `acquire` that failed because another client holds the lock.
+pub const LOCKED: &str = "locked";
+
+/// What an operation does, as the `f` of a history records it.
+///
+/// Operations with any other `f` are checked and counted, but are neither reads nor writes to the
+/// analysis, so they give no availability and no failover time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Function {
+    /// Reads a register, a log, a volume, a set, a counter or all accounts.
+    Read,
+    /// Waits for changes of a register.
+    Watch,
+    /// Sets a register.
+    Write,
+    /// Sets a register if it has an expected value.
+    Cas,
+    /// Sets a register under a new lease.
+    PutLeased,
+    /// Appends to a log.
+    Append,
+    /// Adds to a set or a counter.
+    Add,
+    /// Moves an amount between accounts.
+    Transfer,
+    /// Runs a transaction of steps `[f, key, value]`. It writes unless every `f` is `r`.
+    Txn,
+    /// Adds an element to a queue.
+    Enqueue,
+    /// Removes an element from a queue, or returns nil if there is none.
+    Dequeue,
+    /// Takes a lock.
+    Acquire,
+    /// Extends the lease of a lock.
+    Renew,
+    /// Gives a lock up.
+    Release,
+    /// Writes to a resource under a fencing token.
+    FencedWrite,
+}
+
+/// What the outcome of an operation shows about the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Answer {
+    /// Nothing: the operation failed or timed out.
+    Unserved,
+    /// The store answered correctly, but did nothing: a failed precondition, a held lock, a stale
+    /// token or an empty queue. A store that is stuck or read-only can still answer like this.
+    Declined,
+    /// The operation did what it is for.
+    Progress,
+}
+
+impl Function {
+    /// Returns the function that a history records as `f`.
+    pub fn named(f: &str) -> Option<Self> {
+        Some(match f {
+            "read" => Self::Read,
+            "watch" => Self::Watch,
+            "write" => Self::Write,
+            "cas" => Self::Cas,
+            "put-leased" => Self::PutLeased,
+            "append" => Self::Append,
+            "add" => Self::Add,
+            "transfer" => Self::Transfer,
+            "txn" => Self::Txn,
+            "enqueue" => Self::Enqueue,
+            "dequeue" => Self::Dequeue,
+            "acquire" => Self::Acquire,
+            "renew" => Self::Renew,
+            "release" => Self::Release,
+            "fenced-write" => Self::FencedWrite,
+            _ => return None,
+        })
+    }
+
+    /// Returns the function of a recorded operation.
+    pub fn of(history: &History, call: &Call) -> Option<Self> {
+        Self::named(history.op(call.invoke).f())
+    }
+
+    /// Returns whether an operation with this argument changes the store when it makes progress.
+    pub fn writes(self, argument: &Value) -> bool {
+        let is_read =
+            |step: &Value| step.as_list().and_then(|step| step.first()?.as_str()) == Some("r");
+        match self {
+            Self::Read | Self::Watch => false,
+            Self::Txn => argument.as_list().is_some_and(|steps| !steps.iter().all(is_read)),
+            _ => true,
+        }
+    }
+}
+
+impl Answer {
+    /// Classifies the completion of an operation.
+    pub fn of_completion(event: &Op) -> Self {
+        Self::new(&event.f, event.kind, event.value.is_nil(), event.error.as_str())
+    }
+
+    /// Classifies a recorded operation.
+    pub fn of(history: &History, call: &Call) -> Self {
+        call.complete().map(|at| history.op(at)).map_or(Self::Unserved, |event| {
+            Self::new(event.f(), event.kind(), event.value().is_nil(), event.error().as_str())
+        })
+    }
+
+    fn new(f: &str, kind: OpType, is_nil: bool, error: Option<&str>) -> Self {
+        match (Function::named(f), kind, error) {
+            (Some(Function::Dequeue), OpType::Ok, _) if is_nil => Self::Declined,
+            (_, OpType::Ok, _) => Self::Progress,
+            (_, OpType::Fail, Some(PRECONDITION))
+            | (Some(Function::Acquire), OpType::Fail, Some(LOCKED))
+            | (
+                Some(Function::FencedWrite | Function::Renew | Function::Release),
+                OpType::Fail,
+                Some(STALE_TOKEN),
+            ) => Self::Declined,
+            _ => Self::Unserved,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_history::Process;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_correct_refusal_is_not_progress() {
+        for (f, kind, value, error, expected) in [
+            ("dequeue", OpType::Ok, Value::Int(1), "", Answer::Progress),
+            ("dequeue", OpType::Ok, Value::Nil, "", Answer::Declined),
+            ("read", OpType::Ok, Value::Nil, "", Answer::Progress),
+            ("cas", OpType::Fail, Value::Nil, PRECONDITION, Answer::Declined),
+            ("acquire", OpType::Fail, Value::Nil, LOCKED, Answer::Declined),
+            ("write", OpType::Fail, Value::Nil, LOCKED, Answer::Unserved),
+            ("write", OpType::Info, Value::Nil, "timeout", Answer::Unserved),
+        ] {
+            let event = Op { error: error.into(), ..Op::new(kind, Process::Client(0), f, value) };
+            assert_eq!(Answer::of_completion(&event), expected, "{f} {error}");
+        }
+    }
+
+    #[test]
+    fn a_transaction_writes_if_any_step_does() {
+        assert!(!Function::Txn.writes(&json!([["r", 1, null]]).into()));
+        assert!(Function::Txn.writes(&json!([["r", 1, null], ["append", 1, 2]]).into()));
+    }
+}
