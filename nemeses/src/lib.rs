@@ -1,6 +1,7 @@
 //! Fault injection: the built-in nemeses, their scheduling, their evidence and recovery.
 //!
-//! [`Nemeses`] turns a [`FaultPlan`](deposed_core::FaultPlan) into one lane per fault. A lane asks
+//! [`Nemeses`] turns a [`FaultPlan`](deposed_core::FaultPlan) into one lane per fault, or into one
+//! for a whole scenario. A lane asks
 //! its [`Nemesis`](deposed_core::Nemesis) to inject, verify and heal, and records each step in the
 //! history. The built-in faults are applied by an agent on each node, which journals the undo first
 //! and runs it when the controller stops renewing its lease. Evidence is also collected over plain

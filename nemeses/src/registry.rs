@@ -4,9 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use deposed_core::scenario::Scenario;
 use deposed_core::{
     FaultContext, FaultError, FaultPlan, Lane, Nemesis, Node, SCHEDULE_FILE, System, Trigger,
 };
+use futures_util::future::try_join_all;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
@@ -14,6 +16,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::kind::{Exclusion, FaultArgs, NemesisKind, SharedState};
 use crate::schedule::lane::{Coordinator, Fault, FaultLane};
 use crate::schedule::preset::Preset;
+use crate::schedule::scenario::{self, ScenarioLane};
 use crate::schedule::timing::Timing;
 use crate::syntax::{split, unknown};
 use crate::{Result, clock, command, disk, machine, network, process};
@@ -113,7 +116,7 @@ impl Nemeses {
         let (mut faults, timing) = self
             .resolve(plan, &nodes, &*cx.system, time_limit, &shared)
             .map_err(|errors| FaultError::Unsupported(errors.join("; ")))?;
-        if plan.schedule.is_none() && timing.takes_turns() {
+        if plan.schedule.is_none() && plan.scenario.is_none() && timing.takes_turns() {
             shuffle_turns(&mut faults, seed);
         }
         let path = run_dir.join(SCHEDULE_FILE);
@@ -127,9 +130,13 @@ impl Nemeses {
             plan.schedule.clone(),
             file,
         ));
+        if let Some(scenario) = plan.scenario.clone() {
+            try_join_all(Vec::from_iter(faults.iter_mut().map(|fault| fault.prepare(cx)))).await?;
+            return Ok(vec![Box::new(ScenarioLane::new(scenario, faults, coordinator, seed))]);
+        }
         let mut lanes: Vec<Box<dyn Lane>> = Vec::new();
         for (index, mut fault) in (0..).zip(faults) {
-            fault.nemesis.prepare(cx).await.map_err(|error| fault.qualify(error))?;
+            fault.prepare(cx).await?;
             lanes.push(Box::new(FaultLane::new(fault, coordinator.clone(), index, seed)));
         }
         Ok(lanes)
@@ -160,6 +167,10 @@ impl Nemeses {
         time_limit: Duration,
         shared: &SharedState,
     ) -> Result<(Vec<Fault>, Timing), Vec<String>> {
+        if let Some(scenario) = &plan.scenario {
+            let timing = Timing::new(plan, None, 1, time_limit, system.info().failover_time);
+            return Ok((self.resolve_scenario(scenario, nodes, system, shared)?, timing));
+        }
         let list = plan.faults.join(",");
         let preset = Preset::named(&list);
         let specs: Vec<&str> = match (&plan.schedule, preset) {
@@ -175,6 +186,11 @@ impl Nemeses {
                 continue;
             }
             match self.parse(spec, nodes, system, shared) {
+                Ok(fault) if !fault.roles.is_empty() => errors.push(format!(
+                    "`{spec}`: `{}` is a role, which only a --scenario can use; the leader of the \
+                     moment is `primaries`",
+                    fault.roles[0]
+                )),
                 Ok(fault) => faults.push(fault),
                 Err(error) => errors.push(format!("`{spec}`: {error}")),
             }
@@ -189,6 +205,25 @@ impl Nemeses {
             errors.extend(timing.validate().err());
         }
         if errors.is_empty() { Ok((faults, timing)) } else { Err(errors) }
+    }
+
+    /// Returns the fault of each `inject` step, or all errors in the scenario.
+    fn resolve_scenario(
+        &self,
+        scenario: &Scenario,
+        nodes: &[Node],
+        system: &dyn System,
+        shared: &SharedState,
+    ) -> Result<Vec<Fault>, Vec<String>> {
+        let (mut faults, mut errors) = (Vec::new(), Vec::new());
+        for spec in scenario.faults() {
+            match self.parse(spec, nodes, system, shared) {
+                Ok(fault) => faults.push(fault),
+                Err(error) => errors.push(format!("`{spec}`: {error}")),
+            }
+        }
+        errors.extend(scenario::errors(scenario, &faults, nodes, system));
+        if errors.is_empty() { Ok(faults) } else { Err(errors) }
     }
 
     fn parse(
@@ -237,8 +272,11 @@ impl Nemeses {
         if kind.destroys_data && info.attached && !info.allow_data_loss {
             return Err("this fault can destroy the data of the attached store; pass --allow-data-loss to consent".into());
         }
-        let names_nodes = words().any(|word| nodes.iter().any(|node| *node.name == *word));
-        Ok(Fault { spec: spec.to_owned(), kind, nemesis, names_nodes, names_primaries })
+        let is_node = |word: &str| nodes.iter().any(|node| *node.name == *word);
+        let names_nodes = words().any(is_node);
+        let roles = words().filter(|word| !is_node(word)).filter_map(|word| word.parse().ok());
+        let roles = roles.collect();
+        Ok(Fault { spec: spec.to_owned(), kind, nemesis, names_nodes, names_primaries, roles })
     }
 }
 

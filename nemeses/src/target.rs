@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use deposed_core::scenario::Role;
 use deposed_core::{ClusterView, TargetBias};
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand_chacha::ChaCha8Rng;
@@ -23,6 +24,8 @@ pub enum Target {
     All,
     /// The named nodes.
     Nodes(Vec<String>),
+    /// The nodes that have a role in a scenario.
+    Role(Role),
 }
 
 /// Returns the size of the largest minority of `n` nodes.
@@ -47,14 +50,16 @@ impl Target {
     const SYMBOLIC: [Self; 5] =
         [Self::One, Self::Minority, Self::Majority, Self::Primaries, Self::All];
 
-    /// Parses a keyword, or names from `nodes` joined by `+`.
+    /// Parses a keyword, names from `nodes` joined by `+`, or a role.
     pub fn parse(text: &str, nodes: &[String]) -> Result<Self, String> {
         match Self::SYMBOLIC.into_iter().find(|target| target.to_string() == text) {
             Some(Self::Minority) if nodes.len() < 3 => {
                 Err(format!("a minority needs at least 3 nodes, not {}", nodes.len()))
             }
             Some(target) => Ok(target),
-            None => node_list(text, nodes, &Self::KEYWORDS.map(|word| word.0)).map(Self::Nodes),
+            None => node_list(text, nodes, &Self::KEYWORDS.map(|word| word.0))
+                .map(Self::Nodes)
+                .or_else(|error| text.parse().map(Self::Role).map_err(|_| error)),
         }
     }
 
@@ -88,6 +93,7 @@ impl Target {
             Self::Majority => nodes.truncate(majority(view.nodes.len())),
             Self::Primaries => nodes.retain(|node| view.primaries.contains(node)),
             Self::Nodes(names) => nodes.retain(|node| names.contains(node)),
+            Self::Role(role) => nodes.retain(|node| view.roles.nodes(*role).contains(node)),
             Self::All => {}
         }
         nodes.sort();
@@ -103,6 +109,7 @@ impl fmt::Display for Target {
             Self::Majority => "majority",
             Self::Primaries => "primaries",
             Self::All => "all",
+            Self::Role(role) => role.keyword(),
             Self::Nodes(names) => return f.write_str(&names.join("+")),
         })
     }

@@ -1,5 +1,5 @@
-//! The link between a scenario and the interpreter, through which the scenario follows and pauses
-//! the client operations.
+//! The link between a scenario and the interpreter, through which the scenario pauses the
+//! client operations and says why it gave up.
 
 use tokio::sync::watch;
 
@@ -9,7 +9,6 @@ pub struct LoadControl(watch::Sender<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    writes: u64,
     paused: bool,
     /// Whether the interpreter has seen the pause and has no operation in flight.
     drained: bool,
@@ -17,16 +16,11 @@ struct State {
 }
 
 impl LoadControl {
-    /// For the lane: waits until `count` further writes have been acknowledged.
-    pub async fn await_writes(&self, count: u64) {
-        let target = self.0.borrow().writes.saturating_add(count);
-        self.until(|state| state.writes >= target).await;
-    }
-
     /// For the lane: stops new operations, and waits until none is in flight.
     pub async fn pause(&self) {
         self.0.send_modify(|state| (state.paused, state.drained) = (true, false));
-        self.until(|state| state.drained).await;
+        // This cannot fail while `self` keeps the channel open.
+        let _ = self.0.subscribe().wait_for(|state| state.drained).await;
     }
 
     /// For the lane: permits new operations again.
@@ -37,11 +31,6 @@ impl LoadControl {
     /// For the lane: says why it ends before its last step.
     pub fn give_up(&self, reason: String) {
         self.0.send_modify(|state| state.unfinished = Some(reason));
-    }
-
-    /// For the interpreter: counts one acknowledged write.
-    pub fn count_write(&self) {
-        self.0.send_modify(|state| state.writes += 1);
     }
 
     /// For the interpreter: returns whether it may invoke operations. `idle` tells the lane that
@@ -59,10 +48,5 @@ impl LoadControl {
     /// Returns the reason why the lane ended before its last step, if it did.
     pub fn unfinished(&self) -> Option<String> {
         self.0.borrow().unfinished.clone()
-    }
-
-    async fn until(&self, condition: impl FnMut(&State) -> bool) {
-        // This cannot fail while `self` keeps the channel open.
-        let _ = self.0.subscribe().wait_for(condition).await;
     }
 }

@@ -105,7 +105,9 @@ fn systems(registry: &Registry) -> Result<Vec<Entry>, Failure> {
             } else {
                 format!(" ({})", option.values.join(" | "))
             };
-            details.push(format!("--set {name}={}{values}: {}", option.default, option.about));
+            let stress = option.stress.iter().map(|value| format!(" [stress: {value}]"));
+            let about = option.about.clone() + &String::from_iter(stress);
+            details.push(format!("--set {name}={}{values}: {about}", option.default));
         }
         Ok((name.clone(), info.about.clone(), details))
     });

@@ -9,7 +9,7 @@ use deposed_core::plan::{Plan, WorkloadPlan};
 
 use super::values::{GuaranteeArgs, duration, pair};
 use crate::Failure;
-use crate::run_dir::{RunDir, read_schedule};
+use crate::run_dir::{RunDir, read_scenario, read_schedule};
 
 /// Overrides of a plan. An absent flag leaves its field unchanged.
 #[derive(Debug, Clone, clap::Args)]
@@ -77,6 +77,9 @@ pub(super) struct PlanArgs {
     /// Replay the faults of an earlier run: its directory, id, `latest`, or a schedule.jsonl
     #[arg(long, value_name = "RUN|FILE", conflicts_with_all = ["faults", "fault_interval", "fault_duration"], help_heading = "Faults")]
     schedule: Option<String>,
+    /// Take the steps in this file instead of a schedule; the run ends with the last one
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["faults", "at", "fault_interval", "fault_duration", "schedule"], help_heading = "Faults")]
+    scenario: Option<PathBuf>,
 
     #[command(flatten, next_help_heading = "Checking")]
     guarantees: GuaranteeArgs,
@@ -131,7 +134,7 @@ impl PlanArgs {
         limits.check_time = self.check_time.unwrap_or(limits.check_time);
 
         if !self.faults.is_empty() {
-            (faults.faults, faults.schedule) = (self.faults, None);
+            (faults.faults, faults.schedule, faults.scenario) = (self.faults, None, None);
             required.faults.clear();
         }
         if let Some(trigger) = &self.at {
@@ -139,21 +142,25 @@ impl PlanArgs {
                 .set_trigger(&mut faults.faults, trigger)
                 .map_err(|error| Failure::usage(anyhow::anyhow!(error)))?;
         }
-        if faults.schedule.is_some() && self.fault_interval.or(self.fault_duration).is_some() {
+        let is_fixed = faults.schedule.is_some() || faults.scenario.is_some();
+        if is_fixed && self.fault_interval.or(self.fault_duration).is_some() {
             return Err(Failure::usage(anyhow::anyhow!(
-                "the plan replays a schedule, which fixes the timing; pass --faults to replace it"
+                "the plan's schedule or scenario fixes the timing; pass --faults to replace it"
             )));
         }
         faults.interval = self.fault_interval.or(faults.interval);
         faults.duration = self.fault_duration.or(faults.duration);
         if let Some(name) = &self.schedule {
             let file = Path::new(name);
-            let schedule = if file.is_file() {
-                read_schedule(file)?
+            *faults = if file.is_file() {
+                FaultPlan { schedule: Some(read_schedule(file)?), ..FaultPlan::default() }
             } else {
-                RunDir::find(results, name)?.schedule()?
+                RunDir::find(results, name)?.faults_for_replay()?
             };
-            *faults = FaultPlan { schedule: Some(schedule), ..FaultPlan::default() };
+        }
+        if let Some(path) = &self.scenario {
+            *faults = FaultPlan { scenario: Some(read_scenario(path)?), ..FaultPlan::default() };
+            required.faults.clear();
         }
 
         for (fault, count) in self.require {

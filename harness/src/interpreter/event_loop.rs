@@ -160,7 +160,7 @@ impl Interpreter {
     /// Runs all phases. Also returns the workers so that the caller can close their clients.
     pub(super) fn run(mut self) -> (Outcome, Vec<Worker>) {
         self.enter(Phase::Main);
-        let ended = self.run_phase(self.time_limit);
+        let ended = self.run_phase(Phase::Main, self.time_limit);
         self.enter(Phase::Heal);
         self.lanes.stop();
         self.settle();
@@ -189,14 +189,20 @@ impl Interpreter {
 
     /// Runs the generator for at most `limit` nanoseconds. Unless the result is `Exhausted`,
     /// operations may still be in flight.
-    fn run_phase(&mut self, limit: u64) -> Ended {
+    fn run_phase(&mut self, phase: Phase, limit: u64) -> Ended {
         let end = self.clock.now().saturating_add(limit);
         loop {
             self.take_messages();
             self.expire();
             self.free_clients_of_former_leaders();
-            let ended = self.reason_to_end(end);
-            let answer = if ended.is_none() { self.fill_free_threads() } else { Idle::Wait(None) };
+            let scenario_ended = phase == Phase::Main && self.lanes.scenario_ended();
+            let ended = self.reason_to_end(end).or(scenario_ended.then_some(Ended::Scenario));
+            let paused = phase == Phase::Main && self.lanes.clients_paused(self.threads.idle());
+            let answer = if ended.is_none() && !paused {
+                self.fill_free_threads()
+            } else {
+                Idle::Wait(None)
+            };
             if let Err(NotRecorded { reason }) = self.commit() {
                 return Ended::NotRecorded { reason };
             }
@@ -272,7 +278,7 @@ impl Interpreter {
         let Stamp { time, wall } = self.clock.stamp();
         self.recorder.append(&mut Op { time, wall: Some(wall), ..LogEvent::FinalPhase.to_op() });
         self.generator = generator;
-        let ended = self.run_phase(self.final_limit);
+        let ended = self.run_phase(Phase::Final, self.final_limit);
         while !self.threads.idle() {
             self.drain_step();
             self.wait(u64::MAX);

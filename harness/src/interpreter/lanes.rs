@@ -2,7 +2,7 @@
 
 use std::sync::mpsc;
 
-use deposed_core::{Activity, EventSender, FaultError, Lane, Stop, StopSender};
+use deposed_core::{Activity, EventSender, FaultError, Lane, LoadControl, Stop, StopSender};
 use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinSet};
@@ -46,6 +46,8 @@ pub(super) struct Lanes {
     stop: StopSender,
     /// What the lanes see of the clients.
     pub(super) activity: Activity,
+    /// The link to the lane that directs the run, if one does.
+    load: Option<LoadControl>,
     /// Aborts the monitor when dropped.
     _monitor: JoinSet<()>,
     /// Present until the monitor has ended.
@@ -86,6 +88,7 @@ impl Lanes {
             Running { name, task: task.abort_handle(), end: None }
         };
         Self {
+            load: lanes.iter().find_map(|lane| lane.load_control()),
             lanes: lanes.into_iter().enumerate().map(start).collect(),
             stop: stop_sender,
             activity,
@@ -111,6 +114,16 @@ impl Lanes {
     /// Whether all have ended.
     pub(super) fn ended(&self) -> bool {
         self.lanes.iter().all(|lane| lane.end.is_some())
+    }
+
+    /// Whether a scenario directs the run and has ended.
+    pub(super) fn scenario_ended(&self) -> bool {
+        self.load.is_some() && self.ended()
+    }
+
+    /// Whether a scenario has paused the clients. `idle` tells it that no operation is in flight.
+    pub(super) fn clients_paused(&self, idle: bool) -> bool {
+        self.load.as_ref().is_some_and(|load| !load.may_invoke(idle))
     }
 
     /// Stores the result of one lane.

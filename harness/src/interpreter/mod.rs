@@ -110,6 +110,8 @@ pub enum Ended {
     Exhausted,
     /// The time limit was reached.
     TimeLimit,
+    /// The run's scenario came to its end.
+    Scenario,
     /// The [`Interrupt`] was raised.
     Interrupted,
     /// The history could not be recorded any further.

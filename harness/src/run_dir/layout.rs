@@ -206,6 +206,18 @@ impl RunDir {
         super::read::read_schedule(&self.file(SCHEDULE_FILE))
     }
 
+    /// Returns the faults that repeat this run: its scenario, or else the recorded schedule. A
+    /// scenario waits for conditions, which the times in a schedule cannot stand in for.
+    pub fn faults_for_replay(&self) -> Result<deposed_core::FaultPlan, Failure> {
+        let planned = self.plan()?.faults;
+        let schedule = match &planned.scenario {
+            Some(_) => None,
+            None if planned.is_empty() => Some(Vec::new()),
+            None => Some(self.schedule()?),
+        };
+        Ok(deposed_core::FaultPlan { schedule, scenario: planned.scenario, ..Default::default() })
+    }
+
     /// Writes a file atomically.
     pub fn write(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
         let path = self.file(name);

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::{Context, anyhow};
 use deposed_core::Injection;
 use deposed_core::plan::{PLAN_SCHEMA, Plan};
+use deposed_core::scenario::Scenario;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -43,6 +44,17 @@ pub fn read_schedule(path: &Path) -> Result<Vec<Injection>, Failure> {
         }
         Failure::usage(anyhow!("{} is not a schedule:\n  {}", path.display(), errors.join("\n  ")))
     })
+}
+
+/// Reads a scenario from a TOML file. One without a name is named after the file.
+pub fn read_scenario(path: &Path) -> Result<Scenario, Failure> {
+    let read = || anyhow::Ok(toml::from_str::<Scenario>(&std::fs::read_to_string(path)?)?);
+    let context = || format!("read the scenario {}", path.display());
+    let mut scenario = read().with_context(context).map_err(Failure::usage)?;
+    if scenario.name.is_empty() {
+        scenario.name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+    }
+    Ok(scenario)
 }
 
 fn from_schema_1(old: &Value) -> Value {

@@ -409,6 +409,7 @@ impl Runner<'_, '_> {
             final_limit: RunSpec::FINAL_LIMIT + 4 * plan.limits.recovery_time(),
             seed: plan.seed,
         };
+        let load = lanes.iter().find_map(|lane| lane.load_control());
         let lanes = lanes.into_iter().map(|lane| self.logs.watch(lane)).collect();
         let events = self.events.clone();
         let sink = Box::new(move |run| events.emit(Event::Run { run }));
@@ -418,6 +419,10 @@ impl Runner<'_, '_> {
 
         self.record.ending = redacted(self.test, ending(&outcome, self.interrupt));
         self.record.events = outcome.events;
+        if self.record.ending == Ending::Normal {
+            let unfinished = load.and_then(|load| load.unfinished());
+            self.record.missing.extend(unfinished.map(|reason| self.test.redactor.text(&reason)));
+        }
         for (node, error) in unready.try_recv().unwrap_or_default() {
             match error {
                 SystemError::NotReady { .. } => drop(

@@ -178,6 +178,10 @@ impl Lane for Watched {
         self.lane.name()
     }
 
+    fn load_control(&self) -> Option<deposed_core::LoadControl> {
+        self.lane.load_control()
+    }
+
     async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<(), FaultError> {
         let Self { lane, collector } = *self;
         let activity = events.activity().clone();

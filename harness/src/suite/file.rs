@@ -215,7 +215,10 @@ impl SuiteFile {
                 ("store-version", Value::Float(_)) => {
                     return Err("put `store-version` in quotes".into());
                 }
-                ("store-path" | "schedule", _) => vec![path(&text(value))],
+                ("scenario", Value::Table(_)) => {
+                    return Err("`scenario` is the path of a file".into());
+                }
+                ("store-path" | "schedule" | "scenario", _) => vec![path(&text(value))],
                 (_, Value::Boolean(enabled)) => {
                     args.extend(enabled.then(|| format!("--{flag}")));
                     continue;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use deposed_core::scenario::{Role, Roles};
 use deposed_core::{ClusterView, TargetBias};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -65,6 +66,8 @@ pub(super) enum Shape {
     Primaries,
     /// The named nodes are separated from the rest.
     Nodes(Vec<String>),
+    /// The nodes that have a role in a scenario are separated from the rest.
+    Role(Role),
     /// Two sides are cut from each other, and all other links stay up.
     Between(Side, Side),
 }
@@ -74,13 +77,23 @@ pub(super) enum Shape {
 pub(super) enum Side {
     Primaries,
     Nodes(Vec<String>),
+    Role(Role),
 }
 
 impl Side {
     fn parse(text: &str, nodes: &[String]) -> Result<Self, String> {
         match text {
             "primaries" => Ok(Self::Primaries),
-            _ => Ok(Self::Nodes(node_list(text, nodes, &["primaries"])?)),
+            _ => node_list(text, nodes, &["primaries"])
+                .map(Self::Nodes)
+                .or_else(|error| text.parse().map(Self::Role).map_err(|_| error)),
+        }
+    }
+
+    fn with_roles(self, roles: &Roles) -> Self {
+        match self {
+            Self::Role(role) => Self::Nodes(roles.nodes(role).to_vec()),
+            side => side,
         }
     }
 
@@ -88,6 +101,7 @@ impl Side {
         match self {
             Self::Primaries => "primaries".into(),
             Self::Nodes(names) => names.join("+"),
+            Self::Role(role) => role.to_string(),
         }
     }
 
@@ -95,6 +109,7 @@ impl Side {
         match self {
             Self::Primaries => primaries,
             Self::Nodes(names) => names,
+            Self::Role(_) => &[],
         }
     }
 }
@@ -137,7 +152,9 @@ impl Shape {
             (None, Some((a, b))) => Self::Between(Side::parse(a, nodes)?, Side::parse(b, nodes)?),
             (None, None) => {
                 let words = Self::SYMBOLIC.map(|shape| shape.keyword());
-                Self::Nodes(node_list(text, nodes, &words.each_ref().map(String::as_str))?)
+                node_list(text, nodes, &words.each_ref().map(String::as_str))
+                    .map(Self::Nodes)
+                    .or_else(|error| text.parse().map(Self::Role).map_err(|_| error))?
             }
         };
         shape.check(nodes.len())?;
@@ -154,7 +171,17 @@ impl Shape {
             Self::OneWay => "one-way".into(),
             Self::Primaries => "primaries".into(),
             Self::Nodes(names) => names.join("+"),
+            Self::Role(role) => role.to_string(),
             Self::Between(a, b) => format!("{}/{}", a.keyword(), b.keyword()),
+        }
+    }
+
+    /// Replaces the roles of a scenario by their nodes.
+    pub(super) fn with_roles(self, roles: &Roles) -> Self {
+        match self {
+            Self::Role(role) => Self::Nodes(roles.nodes(role).to_vec()),
+            Self::Between(a, b) => Self::Between(a.with_roles(roles), b.with_roles(roles)),
+            shape => shape,
         }
     }
 
@@ -213,6 +240,8 @@ impl Shape {
                 order.sort_by_key(|node| !names.contains(node));
                 split(&mut grudge, &mut order, names.len())
             }
+            // Without its nodes, a role cuts nothing.
+            Self::Role(_) => String::new(),
             Self::MajoritiesRing => ring(&mut grudge, &order),
             Self::Bridge => {
                 let bridge = order.pop().expect("three nodes or more");

@@ -195,6 +195,7 @@ impl Nemesis for Partitioner {
 
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
         let shape = self.shape.clone().unwrap_or_else(|| Shape::draw(view, rng));
+        let shape = shape.with_roles(&view.roles);
         // A shape that names nodes waits for them. Other shapes leave out unreachable nodes.
         let nodes = if shape.names_nodes() { &view.nodes } else { &view.available };
         shape

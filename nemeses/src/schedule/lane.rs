@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::{Spec, UndoScript};
+use deposed_core::scenario::Role;
 use deposed_core::{
     Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, Injection, Lane,
     Nemesis, Primary, StateDetail, Stop, TargetBias, sample_states,
@@ -32,7 +33,7 @@ use crate::agents::Agents;
 use crate::kind::NemesisKind;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
-const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
+pub(super) const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const PRIMARIES_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time a fault stays active after a failover, so that both leaders get client requests.
 const AFTER_FAILOVER: Duration = Duration::from_secs(2);
@@ -51,11 +52,23 @@ pub(crate) struct Fault {
     /// Whether the specification names nodes. A replay does not replace those.
     pub(crate) names_nodes: bool,
     pub(crate) names_primaries: bool,
+    /// The roles of a scenario that the specification names.
+    pub(crate) roles: Vec<Role>,
 }
 
 impl Fault {
+    /// Checks the nodes before the system is set up.
+    pub(crate) async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
+        self.nemesis.prepare(cx).await.map_err(|error| self.qualify(error))
+    }
+
+    /// Inspects the running system before the first injection.
+    pub(super) async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
+        self.nemesis.baseline(cx).await.map_err(|error| self.qualify(error))
+    }
+
     /// Prefixes a refusal with the specification that caused it.
-    pub(crate) fn qualify(&self, error: FaultError) -> FaultError {
+    fn qualify(&self, error: FaultError) -> FaultError {
         match error {
             FaultError::Unsupported(reason) => {
                 FaultError::Unsupported(format!("{}: {reason}", self.spec))
@@ -67,12 +80,12 @@ impl Fault {
 
 /// The state that the lanes of a run share.
 pub(crate) struct Coordinator {
-    cx: FaultContext,
+    pub(super) cx: FaultContext,
     agents: Agents,
-    timing: Timing,
+    pub(super) timing: Timing,
     replay: Option<Vec<Injection>>,
     schedule_file: Mutex<File>,
-    locks: TargetLocks,
+    pub(super) locks: TargetLocks,
     /// Held by the lane whose turn it is. Tokio's mutex is fair, so turns go round robin.
     turn: Mutex<()>,
     /// Whether any node has been seen to lead. Until then, waiting for a leader may be futile.
@@ -102,7 +115,7 @@ impl Coordinator {
     }
 
     /// Returns the current primaries by group, highest epoch first, or none if they are not known.
-    async fn primaries(&self) -> Vec<Primary> {
+    pub(super) async fn primaries(&self) -> Vec<Primary> {
         let Some(source) = self.cx.system.primaries() else { return Vec::new() };
         let answer = timeout(PRIMARIES_TIMEOUT, source.primaries(&self.cx.cluster)).await;
         let mut primaries = answer.ok().and_then(Result::ok).unwrap_or_default();
@@ -144,26 +157,13 @@ impl Lane for FaultLane {
     }
 
     async fn baseline(&mut self) -> Result<()> {
-        self.fault.nemesis.baseline(&self.run.cx).await.map_err(|error| self.fault.qualify(error))
+        self.fault.baseline(&self.run.cx).await
     }
 
     async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<()> {
         let Self { fault, run, index, seed } = *self;
-        let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        rng.set_stream(u64::from(index) + 1);
-        let mut driver = Driver {
-            fault,
-            run: &run,
-            index,
-            rng,
-            events,
-            stop,
-            start: Instant::now(),
-            history_closed: false,
-            primaries: Vec::new(),
-            injections: 0,
-        };
-        driver.record(&driver.event(0, &[], Value::Null), FaultAction::Plan, None).await;
+        let mut driver = Driver::new(fault, &run, index, seed, events, stop);
+        driver.record_plan().await;
         match &run.replay {
             Some(schedule) => driver.replay(schedule).await?,
             None => driver.generate().await?,
@@ -175,15 +175,15 @@ impl Lane for FaultLane {
     }
 }
 
-/// A lane while it runs.
-struct Driver<'a> {
-    fault: Fault,
-    run: &'a Coordinator,
-    index: u32,
-    rng: ChaCha8Rng,
+/// One fault while its lane runs.
+pub(super) struct Driver<'a> {
+    pub(super) fault: Fault,
+    pub(super) run: &'a Coordinator,
+    pub(super) index: u32,
+    pub(super) rng: ChaCha8Rng,
     events: EventSender,
     stop: Stop,
-    start: Instant,
+    pub(super) start: Instant,
     history_closed: bool,
     /// The primaries of all groups at the time of the last view.
     primaries: Vec<Primary>,
@@ -191,18 +191,46 @@ struct Driver<'a> {
 }
 
 /// An injection whose targets are locked.
-struct Planned {
-    at: Duration,
-    duration: Duration,
-    choice: Choice,
-    primaries: Vec<String>,
+pub(super) struct Planned {
+    pub(super) at: Duration,
+    pub(super) duration: Duration,
+    pub(super) choice: Choice,
+    pub(super) primaries: Vec<String>,
     /// The primaries that the fault should depose. If there are any, it is held beyond `duration`,
     /// until one of them has a successor and clients have written through it.
-    deposes: Vec<Primary>,
-    deviation: Option<String>,
+    pub(super) deposes: Vec<Primary>,
+    pub(super) deviation: Option<String>,
 }
 
-impl Driver<'_> {
+impl<'a> Driver<'a> {
+    pub(super) fn new(
+        fault: Fault,
+        run: &'a Coordinator,
+        index: u32,
+        seed: u64,
+        events: EventSender,
+        stop: Stop,
+    ) -> Self {
+        let (rng, start) = (stream(seed, index), Instant::now());
+        Self {
+            fault,
+            run,
+            index,
+            rng,
+            events,
+            stop,
+            start,
+            history_closed: false,
+            primaries: Vec::new(),
+            injections: 0,
+        }
+    }
+
+    /// Records that the run is meant to inject this fault.
+    pub(super) async fn record_plan(&mut self) {
+        self.record(&self.event(0, &[], Value::Null), FaultAction::Plan, None).await;
+    }
+
     /// Injects randomly chosen faults until there is no time for another.
     async fn generate(&mut self) -> Result<()> {
         let (run, timing) = (self.run, &self.run.timing);
@@ -353,26 +381,8 @@ impl Driver<'_> {
     async fn episode(&mut self, planned: Planned) -> Result<()> {
         let choice = &planned.choice;
         self.injections += 1;
-        let id = self.run.next_id.fetch_add(1, Ordering::Relaxed);
-        let name = format!(
-            "{}-{id}",
-            self.fault.kind.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
-        );
-        let mut parameters = choice.parameters.clone();
-        if self.fault.kind.excuses_crash {
-            set_field(&mut parameters, "excuses_crash", true);
-        }
-        if let Some(deviation) = &planned.deviation {
-            set_field(&mut parameters, "deviation", deviation.as_str());
-        }
-        let event = self.event(id, &choice.nodes, parameters);
-        self.sample_positions(&choice.nodes).await;
-        self.record(&event, FaultAction::Inject, None).await;
-
-        let applied = match self.history_closed {
-            true => Err(FaultError::NoTarget("the history is closed".into())),
-            false => self.inject(choice, &name).await,
-        };
+        let (event, name) = self.announce(&planned).await;
+        let applied = self.inject(choice, &name).await;
         let mut skipped = matches!(applied, Err(FaultError::NoTarget(_)));
         match applied {
             Ok(()) => {
@@ -396,13 +406,39 @@ impl Driver<'_> {
         if skipped {
             self.remove(choice, &name).await?;
         } else {
-            self.heal(choice, &event, &name).await?;
+            let evidence = self.undo(choice, &event, &name).await;
+            self.recover(choice, &event, &name, evidence).await?;
         }
         self.run.locks.unlock(self.index);
         Ok(())
     }
 
-    async fn inject(&mut self, choice: &Choice, name: &str) -> Result<()> {
+    /// Records that an injection begins. Returns the template for its events, and its name.
+    pub(super) async fn announce(&mut self, planned: &Planned) -> (FaultEvent, String) {
+        let choice = &planned.choice;
+        let id = self.run.next_id.fetch_add(1, Ordering::Relaxed);
+        let name = format!(
+            "{}-{id}",
+            self.fault.kind.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
+        );
+        let mut parameters = choice.parameters.clone();
+        if self.fault.kind.excuses_crash {
+            set_field(&mut parameters, "excuses_crash", true);
+        }
+        if let Some(deviation) = &planned.deviation {
+            set_field(&mut parameters, "deviation", deviation.as_str());
+        }
+        let event = self.event(id, &choice.nodes, parameters);
+        self.sample_positions(&choice.nodes).await;
+        self.record(&event, FaultAction::Inject, None).await;
+        (event, name)
+    }
+
+    /// Journals the fault's undo scripts on their nodes, and applies it.
+    pub(super) async fn inject(&mut self, choice: &Choice, name: &str) -> Result<()> {
+        if self.history_closed {
+            return Err(FaultError::NoTarget("the history is closed".into()));
+        }
         for (node, script) in self.fault.nemesis.undo_scripts(choice) {
             let agent = self.run.agents.on(self.run.cx.remote(&node)?).await?;
             let name = format!("{name}-undo");
@@ -472,7 +508,7 @@ impl Driver<'_> {
     }
 
     /// Appends an injection that was held for `duration` to the run's schedule.
-    async fn save_for_replay(&self, planned: &Planned, duration: Duration) {
+    pub(super) async fn save_for_replay(&self, planned: &Planned, duration: Duration) {
         let injection = Injection {
             at_ms: planned.at.as_millis() as u64,
             duration_ms: duration.as_millis() as u64,
@@ -486,26 +522,42 @@ impl Driver<'_> {
         }
     }
 
-    /// Heals until that is proven or the run is over, then restarts services if necessary.
-    async fn heal(&mut self, choice: &Choice, event: &FaultEvent, name: &str) -> Result<()> {
+    /// Removes the fault, repeatedly until that is proven or the run is over.
+    pub(super) async fn undo(
+        &mut self,
+        choice: &Choice,
+        event: &FaultEvent,
+        name: &str,
+    ) -> Evidence {
         self.record(event, FaultAction::Heal, None).await;
         let mut final_attempts = 0;
-        let mut evidence = loop {
+        loop {
             final_attempts += u32::from(self.is_stopped());
             let evidence = conclude(self.remove(choice, name).await);
             if evidence.effect == Effect::Proven || final_attempts == FINAL_HEAL_ATTEMPTS {
-                break evidence;
+                return evidence;
             }
             tracing::warn!(name, "not healed yet: {}", evidence.summary);
             sleep(Duration::from_secs(1)).await;
-        };
-        let healed = evidence.effect == Effect::Proven;
+        }
+    }
+
+    /// Restarts services if necessary, and records the `evidence` of [`Self::undo`] with the
+    /// outcome. Returns the nodes that failed to restart.
+    pub(super) async fn recover(
+        &mut self,
+        choice: &Choice,
+        event: &FaultEvent,
+        name: &str,
+        mut evidence: Evidence,
+    ) -> Result<Vec<String>> {
+        let (healed, mut failed) = (evidence.effect == Effect::Proven, Vec::new());
         if healed && self.fault.kind.restarts_services {
-            self.restart_services(&choice.nodes, &mut evidence).await;
+            failed = self.restart_services(&choice.nodes, &mut evidence).await;
         }
         self.record(event, FaultAction::Heal, Some(evidence)).await;
         self.sample_positions(&choice.nodes).await;
-        healed.then_some(()).ok_or_else(|| FaultError::NotHealed {
+        healed.then_some(failed).ok_or_else(|| FaultError::NotHealed {
             fault: name.to_owned(),
             nodes: choice.nodes.join(" "),
         })
@@ -524,7 +576,7 @@ impl Driver<'_> {
     }
 
     /// Makes one attempt to remove the fault. On success, discards the journaled undo scripts.
-    async fn remove(&mut self, choice: &Choice, name: &str) -> Result<Evidence> {
+    pub(super) async fn remove(&mut self, choice: &Choice, name: &str) -> Result<Evidence> {
         let evidence = self.fault.nemesis.heal(&self.run.cx, choice, name).await?;
         if evidence.effect == Effect::Proven {
             for (node, _) in self.fault.nemesis.undo_scripts(choice) {
@@ -535,11 +587,12 @@ impl Driver<'_> {
         Ok(evidence)
     }
 
-    /// Restarts the services of `nodes` and adds the outcomes to the evidence of healing.
-    async fn restart_services(&self, nodes: &[String], evidence: &mut Evidence) {
+    /// Restarts the services of `nodes` and adds the outcomes to the evidence of healing. Returns
+    /// the nodes that failed.
+    async fn restart_services(&self, nodes: &[String], evidence: &mut Evidence) -> Vec<String> {
         let Coordinator { cx, locks, .. } = self.run;
         locks.begin_recovery(self.index);
-        let mut restarts = Vec::new();
+        let (mut restarts, mut failed) = (Vec::new(), Vec::new());
         for node in nodes {
             restarts.push(async move {
                 let outcome = restart(cx, node, locks, self.stop.clone()).await;
@@ -551,13 +604,16 @@ impl Driver<'_> {
             let state = match outcome {
                 Restart::Ready => "is ready",
                 Restart::Undecided => "was not ready when the run ended",
+                Restart::TakenOver => "is left to the next fault",
                 Restart::Failed(reason) => {
+                    failed.push(node.clone());
                     set_field(&mut evidence.figures, node, json!({ "failed_restart": reason }));
                     "FAILED to restart"
                 }
             };
             evidence.summary += &format!("; {node} {state}");
         }
+        failed
     }
 
     async fn view(&mut self) -> ClusterView {
@@ -618,7 +674,7 @@ impl Driver<'_> {
         }
     }
 
-    async fn record(
+    pub(super) async fn record(
         &mut self,
         template: &FaultEvent,
         action: FaultAction,
@@ -635,7 +691,7 @@ impl Driver<'_> {
         }
     }
 
-    async fn record_skipped(&mut self, parameters: Value, reason: String) {
+    pub(super) async fn record_skipped(&mut self, parameters: Value, reason: String) {
         let event = self.event(self.run.next_id.fetch_add(1, Ordering::Relaxed), &[], parameters);
         self.record(&event, FaultAction::Inject, None).await;
         self.record(&event, FaultAction::Inject, Some(Evidence::new(Effect::Skipped, reason)))
@@ -643,8 +699,15 @@ impl Driver<'_> {
     }
 }
 
+/// Returns the random numbers of the lane at `index`, which are independent of all others.
+pub(super) fn stream(seed: u64, index: u32) -> ChaCha8Rng {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    rng.set_stream(u64::from(index) + 1);
+    rng
+}
+
 /// Turns a failure to collect evidence into indeterminate evidence.
-fn conclude(result: Result<Evidence>) -> Evidence {
+pub(super) fn conclude(result: Result<Evidence>) -> Evidence {
     result.unwrap_or_else(|error| Evidence::new(Effect::Indeterminate, error.to_string()))
 }
 

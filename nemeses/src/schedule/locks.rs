@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::kind::Exclusion;
+use crate::kind::{Exclusion, NemesisKind};
 
 /// The locks of all lanes of a run. Each lane holds at most one.
 #[derive(Default)]
@@ -16,6 +16,8 @@ struct State {
     generation: u64,
     /// One entry for each time a machine was frozen or powered off.
     outages: Vec<String>,
+    /// One entry for each time a scenario stopped the services of a node.
+    stops: Vec<String>,
 }
 
 struct Lock {
@@ -23,9 +25,23 @@ struct Lock {
     nodes: Vec<String>,
     /// Whether the fault is gone and the lock only covers the restart of services.
     recovering: bool,
+    /// Whether this is a fault of a scenario that restarts its nodes when it is healed.
+    restarts: bool,
+    /// The number of later faults of a scenario on any of these nodes.
+    nested: u32,
 }
 
 impl State {
+    fn insert(&mut self, lane: u32, exclusion: Exclusion, nodes: &[String], restarts: bool) {
+        if exclusion == Exclusion::Machines {
+            self.outages.extend_from_slice(nodes);
+        }
+        self.generation += 1;
+        let lock =
+            Lock { exclusion, nodes: nodes.to_vec(), recovering: false, restarts, nested: 0 };
+        self.by_lane.insert(lane, lock);
+    }
+
     fn is_free(&self, wanted: Exclusion, node: &String) -> bool {
         self.by_lane.values().all(|lock| match (lock.exclusion, wanted) {
             (Exclusion::Cluster(_), _) => lock.exclusion != wanted,
@@ -53,12 +69,45 @@ impl TargetLocks {
         if !nodes.iter().all(|node| state.is_free(exclusion, node)) {
             return false;
         }
-        if exclusion == Exclusion::Machines {
-            state.outages.extend_from_slice(nodes);
-        }
-        state.generation += 1;
-        state.by_lane.insert(lane, Lock { exclusion, nodes: nodes.to_vec(), recovering: false });
+        state.insert(lane, exclusion, nodes, false);
         true
+    }
+
+    /// Locks `nodes` for a fault of a scenario, which may be nested within others on purpose. Only
+    /// a machine that is unreachable and a cluster-wide resource that is taken are in its way.
+    pub(super) fn try_nest(&self, lane: u32, kind: &NemesisKind, nodes: &[String]) -> bool {
+        let mut state = self.state();
+        let overlaps = |lock: &Lock| lock.nodes.iter().any(|node| nodes.contains(node));
+        let conflicts = |lock: &Lock| match lock.exclusion {
+            Exclusion::Cluster(_) => lock.exclusion == kind.exclusion,
+            exclusion => exclusion == Exclusion::Machines && overlaps(lock),
+        };
+        if state.by_lane.values().any(|lock| !lock.recovering && conflicts(lock)) {
+            return false;
+        }
+        state.by_lane.values_mut().for_each(|lock| lock.nested += u32::from(overlaps(lock)));
+        state.insert(lane, kind.exclusion, nodes, kind.restarts_services);
+        true
+    }
+
+    /// Counts the faults that were nested within that of `lane`, on any of its nodes.
+    pub(super) fn nested_within(&self, lane: u32) -> u32 {
+        self.state().by_lane.get(&lane).map_or(0, |lock| lock.nested)
+    }
+
+    /// Returns whether an active fault of a scenario will restart `node` when it is healed.
+    pub(super) fn will_be_restarted(&self, node: &str) -> bool {
+        let holds = |lock: &Lock| !lock.recovering && lock.nodes.iter().any(|name| name == node);
+        self.state().by_lane.values().any(|lock| lock.restarts && holds(lock))
+    }
+
+    pub(super) fn count_stop(&self, nodes: &[String]) {
+        self.state().stops.extend_from_slice(nodes);
+    }
+
+    /// Counts how often a scenario has stopped the services on any of `nodes`.
+    pub(super) fn stops(&self, nodes: &[String]) -> usize {
+        self.state().stops.iter().filter(|node| nodes.contains(node)).count()
     }
 
     pub(super) fn begin_recovery(&self, lane: u32) {
@@ -114,6 +163,22 @@ mod tests {
         for taken in [Exclusion::Tracer, Exclusion::NodesAndTracer] {
             assert_eq!(locks.available(taken, &nodes), nodes[1..]);
         }
+    }
+
+    #[test]
+    fn a_nested_kill_takes_over_the_restart() {
+        let (locks, nodes) = (TargetLocks::default(), ["n1", "n2"].map(String::from));
+        let kinds = crate::Nemeses::builtin();
+        let kind = |name| kinds.kinds().iter().find(|kind| kind.name == name).unwrap();
+        assert!(locks.try_nest(0, kind("kill"), &nodes));
+        assert!(locks.try_nest(1, kind("kill"), &nodes[..1]));
+        locks.begin_recovery(0);
+        assert_eq!(nodes.each_ref().map(|node| locks.will_be_restarted(node)), [true, false]);
+        assert_eq!([0, 1].map(|lane| locks.nested_within(lane)), [1, 0]);
+        assert!(locks.try_nest(2, kind("partition"), &nodes));
+        assert!(!locks.try_nest(3, kind("reject"), &nodes));
+        assert!(locks.try_nest(3, kind("power-off"), &nodes[..1]));
+        assert!(!locks.try_nest(4, kind("pause"), &nodes));
     }
 
     #[test]

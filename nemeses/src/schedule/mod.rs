@@ -7,4 +7,5 @@ pub(crate) mod preset;
 mod replay;
 mod restart;
 mod rotation;
+pub(crate) mod scenario;
 pub(crate) mod timing;

@@ -10,6 +10,7 @@ use crate::Result;
 
 /// The time for which a lane keeps waiting for readiness after the workload has ended.
 const GRACE_PERIOD: Duration = Duration::from_secs(20);
+const TAKEOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The outcome of restarting the services of one node.
 pub(super) enum Restart {
@@ -18,6 +19,8 @@ pub(super) enum Restart {
     Failed(String),
     /// The run ended first. The runner's final readiness check decides.
     Undecided,
+    /// A later fault of the scenario may stop the node again, and will restart it.
+    TakenOver,
 }
 
 /// Starts the services of `node` and waits until they are ready.
@@ -46,7 +49,14 @@ pub(super) async fn restart(
             sleep(Duration::from_secs(1)).await;
         }
     };
+    let taken_over = async {
+        while !locks.will_be_restarted(node) {
+            sleep(TAKEOVER_POLL_INTERVAL).await;
+        }
+    };
     tokio::select! {
+        biased;
+        () = taken_over => Restart::TakenOver,
         outcome = attempts => outcome,
         () = async { stop.wait().await; sleep(GRACE_PERIOD).await } => Restart::Undecided,
     }

@@ -13,8 +13,8 @@ use super::Role;
 pub enum Condition {
     /// `2s`: this time has passed since the step began.
     Time(Duration),
-    /// `writes:N`: this many writes were acknowledged since the step began.
-    Writes(u64),
+    /// `writes:N`: this many writes were invoked and acknowledged since the step began.
+    Writes(usize),
     /// `failover`: a node leads that did not lead when the scenario began, or when this condition
     /// was last met.
     Failover,
@@ -22,6 +22,18 @@ pub enum Condition {
     Ready(Role),
     /// `fired:NAME`: the trigger of the named injection has fired.
     Fired(String),
+    /// `done:NAME`: the named administrative operation has ended.
+    Done(String),
+}
+
+impl Condition {
+    /// Returns the name of the injection that the condition is about, if it is about one.
+    pub fn injection(&self) -> Option<&str> {
+        match self {
+            Self::Fired(name) | Self::Done(name) => Some(name),
+            _ => None,
+        }
+    }
 }
 
 impl FromStr for Condition {
@@ -32,13 +44,14 @@ impl FromStr for Condition {
             Some(("writes", count)) => count.parse().ok().map(Self::Writes),
             Some(("ready", role)) => Some(Self::Ready(role.parse()?)),
             Some(("fired", name)) => Some(Self::Fired(name.to_owned())),
+            Some(("done", name)) => Some(Self::Done(name.to_owned())),
             None if text == "failover" => Some(Self::Failover),
             _ => parse_duration(text).ok().map(Self::Time),
         };
         parsed.ok_or_else(|| {
             format!(
-                "unknown condition `{text}`; expected failover, writes:N, ready:ROLE, fired:NAME \
-                 or a duration such as 2s"
+                "unknown condition `{text}`; expected failover, writes:N, ready:ROLE, fired:NAME, \
+                 done:NAME or a duration such as 2s"
             )
         })
     }
@@ -52,6 +65,7 @@ impl fmt::Display for Condition {
             Self::Failover => f.write_str("failover"),
             Self::Ready(role) => write!(f, "ready:{role}"),
             Self::Fired(name) => write!(f, "fired:{name}"),
+            Self::Done(name) => write!(f, "done:{name}"),
         }
     }
 }

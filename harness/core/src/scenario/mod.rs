@@ -57,16 +57,15 @@ impl Scenario {
                 format!("no active fault is named `{name}`; active here: {known}")
             };
             match step {
-                Step::Inject { name, .. } if active.contains(&&**name) => {
-                    report(format!("`{name}` is still active; heal it, or give this one a `name`"));
-                }
                 Step::Inject { name, .. } => active.push(&**name),
                 Step::Heal { name } if active.contains(&&**name) => active.retain(|n| n != name),
                 Step::Heal { name } => report(inactive(name, &active)),
                 Step::Wait { any, .. } => {
                     for condition in any {
                         match condition {
-                            Condition::Fired(name) if !active.contains(&&**name) => {
+                            Condition::Fired(name) | Condition::Done(name)
+                                if !active.contains(&&**name) =>
+                            {
                                 report(inactive(name, &active));
                             }
                             Condition::Writes(_) if paused => {
@@ -132,7 +131,7 @@ mod tests {
         let errors = scenario(json!([
             { "heal": "pause" },
             { "inject": "kill:victim" },
-            { "inject": "kill:victim after rename a" },
+            { "wait": "done:compact" },
             { "wait": "fired:crash" },
             { "clients": "pause" },
             { "wait": "writes:1" },

@@ -7,7 +7,7 @@ use super::{Condition, Scenario, Step};
 
 /// Shorter waits and smaller counts than these are not worth a trial.
 const MIN_TIME: Duration = Duration::from_millis(500);
-const MIN_WRITES: u64 = 20;
+const MIN_WRITES: usize = 20;
 
 impl Scenario {
     /// Returns the scenarios that are one simplification away, the largest simplifications first:
@@ -25,7 +25,7 @@ impl Scenario {
         variants.into_iter().map(|steps| Self { steps, ..self.clone() }).collect()
     }
 
-    /// Removes the injection at `position`, the step that heals it and the waits for its trigger.
+    /// Removes the injection at `position`, the step that heals it and the waits for it.
     fn without_fault(&self, position: usize) -> Option<Vec<Step>> {
         let Step::Inject { .. } = self.steps[position] else { return None };
         let keep = |(at, step): (usize, &Step)| {
@@ -35,7 +35,7 @@ impl Scenario {
                 Step::Heal { name } if is_removed(name) => None,
                 Step::Wait { any, within } => {
                     let mut any = any.clone();
-                    any.retain(|it| !matches!(it, Condition::Fired(name) if is_removed(name)));
+                    any.retain(|condition| !condition.injection().is_some_and(is_removed));
                     (!any.is_empty()).then_some(Step::Wait { any, within: *within })
                 }
                 _ => Some(step.clone()),

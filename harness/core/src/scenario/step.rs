@@ -12,11 +12,11 @@ use super::Condition;
 #[serde(try_from = "Written", into = "Written")]
 pub enum Step {
     /// Injects a fault, which stays active until it is healed. A fault with a trigger is only
-    /// armed. An administrative operation runs to its end.
+    /// armed, and an administrative operation is only started.
     Inject {
         /// The specification, as for `--faults`. Its target may be a [`Role`](super::Role).
         fault: String,
-        /// The name by which later steps refer to the injection.
+        /// The name by which later steps refer to the injection, until another takes that name.
         name: String,
     },
     /// Heals a fault and starts the services that it stopped, without waiting until they are ready.

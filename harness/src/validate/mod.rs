@@ -1,0 +1,3 @@
+//! Validation of a store without knowledge of its bugs.
+
+pub mod episodes;

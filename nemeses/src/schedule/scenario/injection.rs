@@ -1,0 +1,287 @@
+//! The task that carries out one `inject` step of a scenario, from choosing nodes to restarting
+//! them, and the handle by which the director controls it.
+
+use std::time::Duration;
+
+use deposed_core::scenario::Role;
+use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultError};
+use deposed_history::{FaultAction, FaultEvent};
+use serde_json::Value;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::Result;
+use crate::schedule::lane::{Driver, Fault, Planned, TRIGGER_POLL_INTERVAL, conclude};
+
+/// The stages of an injection, in order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    #[default]
+    Due,
+    /// A trigger is armed, or an administrative operation is running.
+    Pending,
+    /// The fault is in effect.
+    Active,
+    /// The fault is gone. Its services may still be starting.
+    Removed,
+}
+
+/// The state of an injection as the director sees it.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Progress {
+    pub(super) stage: Stage,
+    pub(super) nodes: Vec<String>,
+    /// The reason why the scenario cannot go on.
+    pub(super) failure: Option<String>,
+}
+
+/// The director's instructions so far.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Orders {
+    /// The cluster in which to inject the fault, once its step has come.
+    pub(super) begin: Option<ClusterView>,
+    /// Whether to heal the fault, or to skip it if it has not begun.
+    pub(super) end: bool,
+}
+
+/// The director's end of the connection to one injection.
+pub(super) struct Handle {
+    /// The roles that the fault targets.
+    pub(super) roles: Vec<Role>,
+    /// Whether the fault's nodes depend on who leads at the moment.
+    pub(super) names_primaries: bool,
+    pub(super) orders: watch::Sender<Orders>,
+    pub(super) progress: watch::Receiver<Progress>,
+}
+
+/// The injection's end of that connection.
+pub(super) struct Link {
+    orders: watch::Receiver<Orders>,
+    progress: watch::Sender<Progress>,
+}
+
+impl Handle {
+    pub(super) fn new(fault: &Fault) -> (Self, Link) {
+        let (orders, progress) = (watch::Sender::default(), watch::Sender::default());
+        let handle = Self {
+            roles: fault.roles.clone(),
+            names_primaries: fault.names_primaries,
+            progress: progress.subscribe(),
+            orders,
+        };
+        let link = Link { orders: handle.orders.subscribe(), progress };
+        (handle, link)
+    }
+
+    /// Waits until the injection is at `stage` or beyond, or its task has ended.
+    pub(super) async fn reached(&self, stage: Stage) {
+        let _ = self.progress.clone().wait_for(|progress| progress.stage >= stage).await;
+    }
+
+    /// Waits for a reason why the scenario cannot go on, which may never come.
+    pub(super) async fn failure(&self) -> String {
+        let mut progress = self.progress.clone();
+        let failure = progress.wait_for(|it| it.failure.is_some()).await;
+        match failure.ok().and_then(|progress| progress.failure.clone()) {
+            Some(reason) => reason,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Heals or skips the injection, and waits until its fault is gone.
+    pub(super) async fn end(&self) {
+        self.orders.send_modify(|orders| orders.end = true);
+        self.reached(Stage::Removed).await;
+    }
+}
+
+impl Link {
+    fn enter(&self, stage: Stage) {
+        self.progress.send_modify(|progress| progress.stage = stage);
+    }
+
+    fn fail(&self, reason: String) {
+        self.progress.send_modify(|progress| _ = progress.failure.get_or_insert(reason));
+    }
+
+    /// Waits for the order to end. A director that is gone counts as that order.
+    async fn ended(&self) {
+        let _ = self.orders.clone().wait_for(|orders| orders.end).await;
+    }
+}
+
+/// Injects the driver's fault when ordered to, and heals it when ordered to.
+pub(super) async fn perform(mut driver: Driver<'_>, mut link: Link) -> Result<()> {
+    driver.record_plan().await;
+    let orders = link.orders.wait_for(|orders| orders.begin.is_some() || orders.end).await;
+    let Some(view) = orders.ok().and_then(|orders| orders.begin.clone()) else {
+        driver.record_skipped(Value::Null, "the scenario ended before this step".into()).await;
+        return Ok(());
+    };
+    let planned = match choose(&mut driver, view) {
+        Ok(planned) => planned,
+        Err(error) => {
+            link.fail(format!("{} was not injected: {error}", driver.fault.spec));
+            driver.record_skipped(Value::Null, error.to_string()).await;
+            return Ok(());
+        }
+    };
+    link.progress.send_modify(|progress| progress.nodes.clone_from(&planned.choice.nodes));
+    let (event, name) = driver.announce(&planned).await;
+    let mut injection = Injection { driver, link, planned, event, name };
+    let effect = match injection.driver.fault.kind.instantaneous {
+        true => injection.operate().await,
+        false => injection.hold().await,
+    };
+    injection.heal(effect).await
+}
+
+fn choose(driver: &mut Driver<'_>, view: ClusterView) -> Result<Planned> {
+    let choice = driver.fault.nemesis.choose(&view, &mut driver.rng)?;
+    if !driver.run.locks.try_nest(driver.index, &driver.fault.kind, &choice.nodes) {
+        let nodes = choice.nodes.join(" ");
+        return Err(FaultError::NoTarget(format!("it conflicts with an active fault on {nodes}")));
+    }
+    Ok(Planned {
+        at: driver.start.elapsed(),
+        duration: Duration::ZERO,
+        choice,
+        primaries: view.primaries,
+        deposes: Vec::new(),
+        deviation: None,
+    })
+}
+
+/// An injection that has been announced in the history.
+struct Injection<'a> {
+    driver: Driver<'a>,
+    link: Link,
+    planned: Planned,
+    event: FaultEvent,
+    name: String,
+}
+
+impl Injection<'_> {
+    /// Runs an administrative operation, or another fault that is a single event.
+    async fn operate(&mut self) -> Effect {
+        let Self { driver, link, planned, event, name } = self;
+        let (run, choice) = (driver.run, &planned.choice);
+        let stops = run.locks.stops(&choice.nodes);
+        link.enter(Stage::Pending);
+        let applied = driver.inject(choice, name).await;
+        let stopped = async {
+            while run.locks.stops(&choice.nodes) == stops {
+                sleep(TRIGGER_POLL_INTERVAL).await;
+            }
+        };
+        let evidence = match applied {
+            Err(error @ FaultError::NoTarget(_)) => not_applied(&error),
+            applied => {
+                let verifying = async {
+                    match applied {
+                        Ok(()) => {
+                            conclude(driver.fault.nemesis.verify(&run.cx, choice, name).await)
+                        }
+                        Err(error) => {
+                            // The news of a kill can arrive after the error that it caused.
+                            sleep(TRIGGER_POLL_INTERVAL * 10).await;
+                            not_applied(&error)
+                        }
+                    }
+                };
+                // To be interrupted is what such an operation is run for, and it leaves no result
+                // that could be verified.
+                tokio::select! {
+                    biased;
+                    () = stopped => Evidence::new(
+                        Effect::Proven,
+                        "started; the store was stopped before the result could be checked",
+                    ),
+                    evidence = verifying => evidence,
+                }
+            }
+        };
+        let effect = evidence.effect;
+        driver.record(event, FaultAction::Inject, Some(evidence)).await;
+        if effect != Effect::Skipped {
+            driver.save_for_replay(planned, Duration::ZERO).await;
+        }
+        effect
+    }
+
+    /// Applies a lasting fault and keeps it until the order to end.
+    async fn hold(&mut self) -> Effect {
+        let applied = self.driver.inject(&self.planned.choice, &self.name).await;
+        let evidence = match &applied {
+            Ok(()) => self.await_effect().await,
+            Err(error) => not_applied(error),
+        };
+        let Self { driver, link, planned, event, name } = self;
+        let (run, choice, effect) = (driver.run, &planned.choice, evidence.effect);
+        let (since, nested) = (driver.start.elapsed(), run.locks.nested_within(driver.index));
+        if applied.is_err() || effect == Effect::Skipped {
+            link.fail(format!("{} was not injected: {}", driver.fault.spec, evidence.summary));
+        }
+        driver.record(event, FaultAction::Inject, Some(evidence)).await;
+        if effect == Effect::Skipped {
+            return effect;
+        }
+        link.enter(Stage::Active);
+        link.ended().await;
+        driver.save_for_replay(planned, driver.start.elapsed() - since).await;
+        // Another fault on the same nodes may have removed what the evidence rests on.
+        let undisturbed = nested == run.locks.nested_within(driver.index);
+        if applied.is_ok() && (undisturbed || effect != Effect::Proven) {
+            let evidence = conclude(driver.fault.nemesis.verify(&run.cx, choice, name).await);
+            driver.record(event, FaultAction::Hold, Some(evidence)).await;
+        }
+        effect
+    }
+
+    /// Waits for the fault's trigger, if it has one, and returns the first evidence.
+    async fn await_effect(&mut self) -> Evidence {
+        let Self { driver, link, planned: Planned { choice, .. }, name, .. } = self;
+        let (run, nemesis) = (driver.run, &mut driver.fault.nemesis);
+        let fired = loop {
+            // After an error, the verification below says what is wrong.
+            if nemesis.has_fired(&run.cx, choice, name).await.unwrap_or(true) {
+                break true;
+            }
+            link.enter(Stage::Pending);
+            tokio::select! {
+                () = sleep(TRIGGER_POLL_INTERVAL) => {}
+                () = link.ended() => break false,
+            }
+        };
+        if fired && driver.fault.kind.restarts_services {
+            run.locks.count_stop(&choice.nodes);
+        }
+        conclude(nemesis.verify(&run.cx, choice, name).await)
+    }
+
+    async fn heal(self, effect: Effect) -> Result<()> {
+        let Self { mut driver, link, planned, event, name } = self;
+        let choice: &Choice = &planned.choice;
+        let result = if effect == Effect::Skipped {
+            driver.remove(choice, &name).await.map(drop)
+        } else {
+            let evidence = driver.undo(choice, &event, &name).await;
+            driver.run.locks.begin_recovery(driver.index);
+            if evidence.effect != Effect::Proven {
+                link.fail(format!("{} was not healed", driver.fault.spec));
+            }
+            link.enter(Stage::Removed);
+            let healed = driver.recover(choice, &event, &name, evidence).await;
+            healed.map(|failed| {
+                failed.iter().for_each(|node| link.fail(format!("{node} failed to restart")));
+            })
+        };
+        driver.run.locks.unlock(driver.index);
+        result
+    }
+}
+
+fn not_applied(error: &FaultError) -> Evidence {
+    let skipped = matches!(error, FaultError::NoTarget(_));
+    Evidence::new(if skipped { Effect::Skipped } else { Effect::Indeterminate }, error.to_string())
+}
