@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use deposed_agent::disk::Footprint;
 use deposed_agent::{Observation, Reply, Request, Spec};
 use deposed_core::{Command, FaultError, LineChannel, Remote, RemoteError};
 use tokio::sync::{Mutex, OnceCell};
@@ -128,6 +129,15 @@ impl Agent {
         self.send(Request::Apply { name: name.to_owned(), spec }).await.map(drop)
     }
 
+    pub(crate) async fn fire(&self, name: &str) -> Result<()> {
+        self.send(Request::Fire { name: name.to_owned() }).await.map(drop)
+    }
+
+    /// Returns [`FaultError::Contradicted`] unless the store has a file where `footprint` looks.
+    pub(crate) async fn ensure_footprint(&self, footprint: Footprint) -> Result<()> {
+        self.observe(Request::Footprint(footprint)).await.map(drop)
+    }
+
     /// Returns the agent's observation of a fault, or an error if it is not in effect.
     pub(crate) async fn verify(&self, name: &str) -> Result<Observation> {
         self.observe(Request::Prove { name: name.to_owned() }).await
@@ -151,7 +161,10 @@ impl Agent {
     async fn send(&self, request: Request) -> Result<Reply> {
         let line = serde_json::to_string(&request)?;
         let mut slot = self.channel.lock().await;
-        let timeout = if matches!(request, Request::Apply { .. } | Request::Undo { .. }) {
+        let timeout = if matches!(
+            request,
+            Request::Apply { .. } | Request::Fire { .. } | Request::Undo { .. }
+        ) {
             APPLY_TIMEOUT
         } else {
             COMMAND_TIMEOUT

@@ -26,6 +26,8 @@ impl Agent {
             Request::Renew { ttl_ms } => self.renew(Duration::from_millis(*ttl_ms)),
             Request::Check { spec } => spec.plan(&self.state).map(drop),
             Request::Apply { name, spec } => self.apply(name, spec),
+            Request::Fire { name } => self.fire(name),
+            Request::Footprint(footprint) => return Reply::Observed(footprint.observe()),
             Request::Prove { name } => {
                 return self.prove(name).map_or_else(Reply::Failed, Reply::Observed);
             }
@@ -82,14 +84,18 @@ impl Agent {
         Ok(())
     }
 
+    fn fire(&self, name: &str) -> Result<()> {
+        let journal = Journal::lock(&self.state)?;
+        let record = find_active(&journal, "fire", name)?;
+        let lease = Lease::new(&self.state);
+        let remaining = lease.left()?;
+        let fired = record.spec.fire(&record.undo);
+        lease.renew(remaining).and(fired)
+    }
+
     fn prove(&self, name: &str) -> Result<Observation> {
         let journal = Journal::lock(&self.state)?;
-        let record = find(&journal, name)?.ok_or_else(|| {
-            AgentError::new(
-                format!("observe {name}"),
-                "the fault is not active; its lease may have expired",
-            )
-        })?;
+        let record = find_active(&journal, "observe", name)?;
         let mut observation = record.spec.prove(&record.undo)?;
         if record.spec.held() && Holder::new(&self.state, name).process().is_none() {
             observation.holds = false;
@@ -122,6 +128,11 @@ impl Agent {
 
 fn find(journal: &Journal, name: &str) -> Result<Option<Record>> {
     Ok(journal.records()?.into_iter().find(|record| record.name == name))
+}
+
+fn find_active(journal: &Journal, attempted: &str, name: &str) -> Result<Record> {
+    let reason = "the fault is not active; its lease may have expired";
+    find(journal, name)?.ok_or_else(|| AgentError::new(format!("{attempted} {name}"), reason))
 }
 
 fn is_name(name: &str) -> bool {

@@ -40,7 +40,7 @@ pub use error::{AgentError, Result};
 pub use holder::Holder;
 pub use journal::{Journal, Record};
 pub use lease::Lease;
-pub use network::cut::{Backend, BlockAction, Cut, Port, Protocol, SshExemption};
+pub use network::cut::{Backend, BlockAction, Cut, Mac, Port, Protocol, Roaming, SshExemption};
 pub use network::flap::Flap;
 pub use network::{netem, nfqueue};
 pub use primitive::{Observation, Primitive};

@@ -37,6 +37,12 @@ pub trait Primitive: Serialize + DeserializeOwned {
     /// Applies the fault. If this fails halfway, the agent undoes it.
     fn apply(&self, undo: &Self::Undo) -> Result<()>;
 
+    /// Sets off a fault that must strike several nodes at the same moment. [`Primitive::apply`] then
+    /// only does the preparation, whose duration differs from node to node.
+    fn fire(&self, _undo: &Self::Undo) -> Result<()> {
+        Ok(())
+    }
+
     /// Sustains a [`Primitive::HELD`] fault. Runs after [`Primitive::apply`] in a *holder* process,
     /// which outlives the agent and is killed before [`Primitive::undo`]. It must create the file
     /// `ready` once the fault is active, and return only on failure.

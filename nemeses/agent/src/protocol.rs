@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::disk::Footprint;
 use crate::{AgentError, Observation, Spec};
 
 /// A request from the controller. Every request can be retried after a lost reply.
@@ -25,6 +26,13 @@ pub enum Request {
         /// The fault.
         spec: Spec,
     },
+    /// Sets off a fault that `Apply` has only prepared. See [`Primitive::fire`](crate::Primitive::fire).
+    Fire {
+        /// The injection's name.
+        name: String,
+    },
+    /// Observes whether a store uses its data directory.
+    Footprint(Footprint),
     /// Observes an active fault.
     Prove {
         /// The injection's name.
@@ -47,7 +55,7 @@ pub enum Request {
 pub enum Reply {
     /// The request succeeded.
     Done,
-    /// The result of `Prove` or `Undo`.
+    /// The result of `Footprint`, `Prove` or `Undo`.
     Observed(Observation),
     /// The names of the active faults.
     Faults(Vec<String>),

@@ -34,6 +34,14 @@ macro_rules! primitives {
                 }
             }
 
+            /// See [`Primitive::fire`].
+            pub(crate) fn fire(&self, undo: &Undo) -> Result<()> {
+                match (self, undo) {
+                    $((Self::$name(it), Undo::$name(undo)) => it.fire(undo),)*
+                    _ => Err(mismatch()),
+                }
+            }
+
             /// See [`Primitive::hold`].
             pub(crate) fn hold(&self, undo: &Undo, ready: &Path) -> Result<()> {
                 match (self, undo) {

@@ -3,6 +3,7 @@
 //! The agent mounts a pass-through FUSE layer over the directory. Open files would bypass it, so
 //! the store is restarted when the layer is mounted and again when it is removed.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,10 +12,11 @@ use deposed_agent::{Observation, Spec};
 use deposed_core::{Service, quote};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::Result;
-use crate::evidence::{ensure, require};
+use crate::evidence::{ensure, eventually, require};
 use crate::kind::{Built, FaultArgs};
 use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity};
@@ -27,6 +29,8 @@ pub(super) const OPERATIONS: [Keyword; 3] = [
 const KINDS: [IoKind; 3] = [IoKind::Read, IoKind::Write, IoKind::Fsync];
 /// The longest wait for the store to become ready on the layer. Another fault may prevent that.
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time that the store gets to make a request that the fault affects.
+const REQUEST_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn errors(args: &FaultArgs<'_>) -> Built {
     let (option, target) = args.option_and_target(&OPERATIONS);
@@ -35,7 +39,8 @@ pub(super) fn errors(args: &FaultArgs<'_>) -> Built {
             .map(|word| option_index(word, &OPERATIONS).map(|index| KINDS[index]))
             .collect::<Result<Vec<_>, _>>()
     };
-    adapt(DiskIo::Errors(option.map(parse).transpose()?), args, target)
+    let kinds = option.map(parse).transpose()?;
+    adapt(DiskIo::Errors { kinds, injected: false.into() }, args, target)
 }
 
 pub(super) fn latency(args: &FaultArgs<'_>) -> Built {
@@ -50,7 +55,8 @@ pub(super) fn latency(args: &FaultArgs<'_>) -> Built {
 
 /// The requested behaviour. Absent values are drawn for each injection.
 enum DiskIo {
-    Errors(Option<Vec<IoKind>>),
+    /// Until it has been `injected` once, all kinds fail, since many stores never read or never sync.
+    Errors { kinds: Option<Vec<IoKind>>, injected: AtomicBool },
     /// The duration of an fsync in milliseconds.
     Latency(Option<f64>),
 }
@@ -70,8 +76,9 @@ impl NodeFault for DiskIo {
 
     fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
         let (fail, fsync_ms) = match self {
-            Self::Errors(Some(kinds)) => (&kinds[..], 0.0),
-            Self::Errors(None) => {
+            Self::Errors { kinds: Some(kinds), .. } => (&kinds[..], 0.0),
+            Self::Errors { injected, .. } if !injected.load(Ordering::Relaxed) => (&KINDS[..], 0.0),
+            Self::Errors { .. } => {
                 ([&KINDS[..1], &KINDS[1..2], &KINDS[2..], &KINDS][rng.random_range(0..4)], 0.0)
             }
             Self::Latency(ms) => (&[][..], ms.unwrap_or(log_uniform(50.0..2000.0, rng))),
@@ -89,6 +96,9 @@ impl NodeFault for DiskIo {
     }
 
     async fn inject(&self, node: &TargetNode, (): &mut ()) -> Result<()> {
+        if let Self::Errors { injected, .. } = self {
+            injected.store(true, Ordering::Relaxed);
+        }
         let fault = IoFault {
             data: node.data.clone().into(),
             fail: node.parameter("fail")?,
@@ -134,7 +144,13 @@ impl NodeFault for DiskIo {
             ensure!(measured >= expected, "an fsync takes only {measured} ms");
         }
         node.agent.verify(&layer_name(node)).await?;
-        node.observe().await
+        eventually(REQUEST_WAIT, || async {
+            let observation = node.observe().await?;
+            let affected = u64::deserialize(&observation.figures["affected"])?;
+            ensure!(affected > 0, "{}", observation.summary);
+            Ok(observation)
+        })
+        .await
     }
 
     async fn heal(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {

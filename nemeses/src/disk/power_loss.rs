@@ -44,6 +44,10 @@ impl NodeFault for PowerLoss {
         node.apply(spec(node)).await
     }
 
+    async fn fire(&self, node: &TargetNode) -> Result<()> {
+        node.agent.fire(&node.injection).await
+    }
+
     async fn verify(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {
         node.ensure_down().await?;
         node.observe().await

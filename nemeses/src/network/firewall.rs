@@ -52,7 +52,7 @@ pub(crate) fn cleanup_script() -> String {
 }
 
 /// Returns an entry for each blocked source address, with the number of packets blocked on the
-/// store's ports. The result is empty if the rules are absent.
+/// store's ports and in its protocols. The result is empty if the rules are absent.
 pub(super) async fn blocked_packets(
     remote: &dyn Remote,
     mode: Mode,
@@ -75,8 +75,11 @@ fn parse_counters(rules: &str) -> BTreeMap<IpAddr, u64> {
             rule.split_whitespace().skip_while(|word| !names.contains(word)).nth(1)
         };
         let Some(source) = after(&["-s", "saddr"]).and_then(parse_ip) else { continue };
-        let packets =
-            after(&["--dport", "--sport", "dport", "sport"]).and(after(&["-c", "packets"]));
+        // A rule for all of TCP only chooses the way to reject.
+        let protocol =
+            after(&["-p", "l4proto", "protocol", "nexthdr"]).filter(|p| !["tcp", "6"].contains(p));
+        let port = after(&["--dport", "--sport", "dport", "sport"]);
+        let packets = port.or(protocol).and(after(&["-c", "packets"]));
         *counters.entry(source).or_default() += packets.and_then(|n| n.parse().ok()).unwrap_or(0);
     }
     counters
@@ -87,15 +90,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_blocked_packets_on_store_ports_are_counted() {
+    fn only_blocked_packets_of_the_store_are_counted() {
         let counters = parse_counters(
             "-A DEPOSED-REJECT -s 10.0.0.2/32 -p tcp -m tcp --dport 22 -c 9 9 -j RETURN\n\
              -A DEPOSED -s 10.0.0.2/32 -p tcp -m tcp --dport 2380 -c 5 420 -j DROP\n\
              -A DEPOSED -s fd00::2/128 -c 7 1 -j REJECT --reject-with icmp6-port-unreachable\n\
              ip saddr 10.0.0.3 tcp sport 2380 counter packets 11 bytes 4 drop\n\
+             -A DEPOSED -s 10.0.0.2/32 -p vrrp -c 2 80 -j DROP\n\
+             -A DEPOSED-REJECT -s 10.0.0.2/32 -p tcp -c 50 80 -j REJECT --reject-with tcp-reset\n\
+             ip saddr 10.0.0.3 meta l4proto 112 counter packets 3 bytes 4 drop\n\
+             ip saddr 10.0.0.3 meta l4proto 6 counter packets 50 bytes 4 reject with tcp reset\n\
              ip saddr 10.0.0.3 counter packets 100 bytes 4 drop",
         );
-        let expected = [("10.0.0.2", 5), ("10.0.0.3", 11), ("fd00::2", 0)];
+        let expected = [("10.0.0.2", 7), ("10.0.0.3", 14), ("fd00::2", 0)];
         assert_eq!(counters, expected.map(|(ip, n)| (ip.parse().unwrap(), n)).into());
     }
 }

@@ -274,8 +274,10 @@ impl Nemesis for Packets {
         let fault = Degradation::deserialize(&choice.parameters)?;
         let Self { topology, agents, .. } = &*self;
         on_nodes(&choice.nodes, |node| check_delay(cx, node, &fault)).await?;
-        // UDP has no connections to show which links the store uses.
-        if topology.store_ports.iter().all(|port| port.protocol == Protocol::Tcp) {
+        // Only TCP has connections to show which links the store uses.
+        if topology.store_protocols.is_empty()
+            && topology.store_ports.iter().all(|port| port.protocol == Protocol::Tcp)
+        {
             let connections = connections_on(cx, &choice.nodes, &topology.store_ports).await?;
             let connected = |a: &str, b: &str| {
                 connections

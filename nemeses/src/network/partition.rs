@@ -1,8 +1,8 @@
 //! The `partition`, `reject` and `flap` faults, which cut links with firewall rules.
 //!
 //! The evidence is the store's own traffic; no probes are sent while the fault is active. A cut is
-//! proven if the rules blocked packets on the store's ports, and disproven if a connection of the
-//! store received data across it.
+//! proven if the rules blocked packets on the store's ports or in its own IP protocols, and
+//! disproven if a connection of the store received data across it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -79,6 +79,8 @@ impl Partitioner {
     fn spec(&self, receiver: &str, grudge: &Grudge) -> Spec {
         let (topology, host) = (&self.topology, &self.topology.hosts[receiver]);
         let sources = grudge.senders(receiver).flat_map(|sender| topology.addresses(sender));
+        let mut roaming = topology.roaming(receiver, |sender| grudge.drops(receiver, sender));
+        roaming.addresses.retain(|ip| ip.is_ipv4() || host.filters_ipv6);
         let cut = Cut {
             backend: host.firewall.unwrap_or(Backend::Iptables),
             chain: self.mode.chain().to_owned(),
@@ -87,8 +89,13 @@ impl Partitioner {
                 .flat_map(|sender| topology.ssh_exemptions(receiver, sender))
                 .collect(),
             sources: sources.filter(|ip| ip.is_ipv4() || host.filters_ipv6).collect(),
+            roaming,
             action: if self.mode == Mode::Reject { BlockAction::Reject } else { BlockAction::Drop },
             ports: self.ports(),
+            ip_protocols: match self.port {
+                None => topology.store_protocols.clone(),
+                Some(_) => BTreeSet::new(),
+            },
             all_traffic: self.port.is_none(),
         };
         match self.mode {
@@ -135,9 +142,9 @@ impl Partitioner {
             let mut active =
                 of(receiver).filter(|end| end.last_received.is_some_and(|age| age < window));
             let end = active.find(|end| match self.topology.owner(end.peer.ip()) {
-                Some(owner) => owner == sender,
-                // Behind NAT or on a new address, the pair of ports identifies the other end.
-                None => of(sender).any(|other| {
+                Some(owner) if !self.topology.may_move(end.peer.ip()) => owner == sender,
+                // Behind NAT or on an address that moves, the pair of ports identifies the other end.
+                _ => of(sender).any(|other| {
                     (other.local_port, other.peer.port()) == (end.peer.port(), end.local_port)
                 }),
             })?;

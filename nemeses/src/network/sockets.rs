@@ -35,12 +35,23 @@ pub(crate) async fn require_ss(remote: &dyn Remote) -> Result<()> {
 }
 
 pub(crate) async fn listeners(remote: &dyn Remote) -> Result<Vec<Listener>> {
-    let parse = |line: &str| {
-        let port = line.split_whitespace().nth(4)?.rsplit(':').next()?.parse().ok()?;
-        let pids = line.split(',').filter_map(|part| part.strip_prefix("pid=")?.parse().ok());
-        Some(Listener { tcp: line.starts_with("tcp"), port, pids: pids.collect() })
-    };
-    Ok(sh(remote, "ss -Hltunp").await?.lines().filter_map(parse).collect())
+    Ok(sh(remote, "ss -Hltunp").await?.lines().filter_map(parse_listener).collect())
+}
+
+fn parse_listener(line: &str) -> Option<Listener> {
+    let port = line.split_whitespace().nth(4)?.rsplit(':').next()?.parse().ok()?;
+    let pids = line.split(',').filter_map(|part| part.strip_prefix("pid=")?.parse().ok());
+    Some(Listener { tcp: line.starts_with("tcp"), port, pids: pids.collect() })
+}
+
+/// Returns the IP protocols, by number, for which any of `pids` has a raw socket.
+pub(super) async fn raw_protocols(remote: &dyn Remote, pids: &[u32]) -> Result<Vec<u8>> {
+    // With a second kind of socket, `ss` prints the column that names the kind.
+    let output = sh(remote, "ss -Hawunp").await?;
+    let raw = output.lines().filter(|line| !line.starts_with("udp")).filter_map(parse_listener);
+    let own = raw.filter(|socket| socket.pids.iter().any(|pid| pids.contains(pid)));
+    // In place of a port, a raw socket has its protocol.
+    Ok(own.filter_map(|socket| socket.port.try_into().ok()).collect())
 }
 
 pub(super) async fn connections(remote: &dyn Remote) -> Result<Vec<Connection>> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use deposed_agent::{Backend, Port, Protocol, SshExemption};
+use deposed_agent::{Backend, Mac, Port, Protocol, Roaming, SshExemption};
 use deposed_core::{FaultContext, FaultError};
 
 use super::sockets::{self, Connection, parse_ip};
@@ -28,6 +28,10 @@ echo "ssh $ssh""#;
 /// The limit on undeclared ports, each of which costs two firewall rules per peer address.
 const MAX_DISCOVERED_PORTS: usize = 8;
 
+/// IP protocols whose packets do not identify the store even if it has a raw socket for them: ICMP,
+/// IGMP, TCP, UDP, ICMPv6, and the one that only sends.
+const COMMON_PROTOCOLS: [u8; 6] = [1, 2, 6, 17, 58, 255];
+
 /// The network configuration of one node.
 #[derive(Default)]
 pub(super) struct Host {
@@ -37,6 +41,8 @@ pub(super) struct Host {
     /// The controller's address as this node sees it, with the port of this node's sshd.
     pub(super) ssh: Option<SocketAddr>,
     addresses: BTreeSet<IpAddr>,
+    /// The Ethernet address of every interface, and whether the interface has a global IP address.
+    interfaces: BTreeMap<Mac, bool>,
 }
 
 /// The network configuration of all nodes.
@@ -45,6 +51,10 @@ pub(super) struct Topology {
     pub(super) hosts: BTreeMap<String, Host>,
     /// The ports that identify the store's traffic.
     pub(super) store_ports: BTreeSet<Port>,
+    /// The store's IP protocols without ports, by number.
+    pub(super) store_protocols: BTreeSet<u8>,
+    /// Every address that a node has been seen with, other than the one that identifies it.
+    secondary_addresses: BTreeSet<IpAddr>,
 }
 
 impl Topology {
@@ -74,17 +84,20 @@ impl Topology {
         cx: &FaultContext,
         nodes: &[String],
     ) -> Result<()> {
-        let list =
-            |node| async move { sh(&**cx.remote(node)?, "ip -o addr show scope global").await };
+        let script = "ip -o addr show scope global; ip -o link";
+        let list = |node| async move { sh(&**cx.remote(node)?, script).await };
         for (node, output) in on_nodes(nodes, list).await? {
-            let found = output.lines().filter_map(|line| parse_ip(line.split_whitespace().nth(3)?));
-            let addresses = found.chain([cx.remote(&node)?.node().addr]).collect();
-            self.hosts.entry(node).or_default().addresses = addresses;
+            let own = cx.remote(&node)?.node().addr;
+            let host = self.hosts.entry(node).or_default();
+            (host.addresses, host.interfaces) = parse_interfaces(&output);
+            self.secondary_addresses.extend(host.addresses.iter().filter(|ip| **ip != own));
+            host.addresses.insert(own);
         }
         Ok(())
     }
 
-    /// Collects the ports that the services declare and those that their processes listen on.
+    /// Collects the ports that the services declare and those that their processes listen on, and
+    /// the protocols of their raw sockets.
     pub(super) async fn discover_store_ports(&mut self, cx: &FaultContext) -> Result<()> {
         let nodes = cx.node_names();
         let listening = on_nodes(&nodes, |node| async move {
@@ -94,9 +107,12 @@ impl Topology {
             }
             let mut listeners = sockets::listeners(remote).await?;
             listeners.retain(|listener| listener.pids.iter().any(|pid| pids.contains(pid)));
-            Ok(listeners)
+            Ok((listeners, sockets::raw_protocols(remote, &pids).await?))
         });
-        let listening = listening.await?.into_values().flatten();
+        let (listening, protocols): (Vec<_>, Vec<_>) = listening.await?.into_values().unzip();
+        let protocols = protocols.into_iter().flatten();
+        self.store_protocols = protocols.filter(|n| !COMMON_PROTOCOLS.contains(n)).collect();
+        let listening = listening.into_iter().flatten();
         // Ordered by number, so that ephemeral ports are the first to be left out.
         let discovered: BTreeSet<_> = listening
             .map(|found| (found.port, if found.tcp { Protocol::Tcp } else { Protocol::Udp }))
@@ -124,6 +140,26 @@ impl Topology {
         let mut owners = self.hosts.iter().filter(|(_, host)| host.addresses.contains(&ip));
         let (node, _) = owners.next()?;
         (owners.next().is_none() && !ip.is_loopback()).then_some(node)
+    }
+
+    /// Returns whether `ip` may have moved to another node since the addresses were read.
+    pub(super) fn may_move(&self, ip: IpAddr) -> bool {
+        self.secondary_addresses.contains(&ip)
+    }
+
+    /// Describes the addresses that may move, for a `receiver` that drops the packets of some nodes.
+    pub(super) fn roaming(&self, receiver: &str, drops: impl Fn(&str) -> bool) -> Roaming {
+        let mut roaming =
+            Roaming { addresses: self.secondary_addresses.clone(), ..Roaming::default() };
+        // VRRP can give all nodes an interface with the same Ethernet address.
+        let is_unique =
+            |mac| self.hosts.values().filter(|host| host.interfaces.contains_key(mac)).count() == 1;
+        for (node, host) in self.hosts.iter().filter(|(node, _)| *node != receiver) {
+            let own = host.interfaces.iter().filter(|(mac, in_use)| **in_use && is_unique(*mac));
+            let side = if drops(node) { &mut roaming.blocked } else { &mut roaming.open };
+            side.extend(own.map(|(mac, _)| mac));
+        }
+        roaming
     }
 
     /// Returns whether the controller's SSH connections originate on `node`.
@@ -171,6 +207,26 @@ pub(super) async fn connections_on(
         Ok(connections)
     })
     .await
+}
+
+/// Parses the output of `ip -o addr` and `ip -o link`, whose lines begin with the interface's index.
+fn parse_interfaces(output: &str) -> (BTreeSet<IpAddr>, BTreeMap<Mac, bool>) {
+    let (mut addresses, mut in_use, mut interfaces) =
+        (BTreeSet::new(), Vec::new(), BTreeMap::new());
+    for line in output.lines() {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        if let [index, _, "inet" | "inet6", address, ..] = words[..] {
+            addresses.extend(parse_ip(address));
+            in_use.push(index);
+        } else if let Some(&["link/ether", mac]) =
+            words.windows(2).find(|pair| pair[0] == "link/ether")
+            && let Some(mac) = Mac::parse(mac)
+        {
+            // The members of a bond share its address.
+            *interfaces.entry(mac).or_default() |= in_use.contains(&words[0]);
+        }
+    }
+    (addresses, interfaces)
 }
 
 fn parse_host(output: &str) -> Host {

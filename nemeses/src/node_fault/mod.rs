@@ -78,6 +78,11 @@ pub(crate) trait NodeFault: Send + Sync + 'static {
 
     async fn inject(&self, node: &TargetNode, state: &mut Self::State) -> Result<()>;
 
+    /// Sets off a fault that [`Self::inject`] has only prepared, on all nodes at the same moment.
+    async fn fire(&self, _node: &TargetNode) -> Result<()> {
+        Ok(())
+    }
+
     /// See [`Nemesis::has_fired`].
     async fn has_fired(&self, _node: &TargetNode, _state: &mut Self::State) -> Result<bool> {
         Ok(true)
@@ -143,6 +148,7 @@ pub(crate) fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option
         services,
         agents,
         active: Vec::new(),
+        footprints: BTreeMap::new(),
     }))
 }
 
@@ -156,6 +162,8 @@ struct Adapter<F: NodeFault> {
     services: BTreeMap<String, Vec<Service>>,
     agents: Agents,
     active: Vec<(TargetNode, F::State)>,
+    /// For disk faults, whether the store has been seen to use the data directory of each node.
+    footprints: BTreeMap<String, Result<()>>,
 }
 
 impl<F: NodeFault> Adapter<F> {
@@ -198,6 +206,18 @@ impl<F: NodeFault> Adapter<F> {
             injection: String::new(),
             parameters: Value::Null,
         })
+    }
+
+    /// Looks for the store's files on the active nodes, unless an earlier injection found some.
+    async fn find_footprints(&mut self) {
+        let mut searches = Vec::new();
+        for (node, _) in &self.active {
+            if !matches!(self.footprints.get(&node.name), Some(Ok(()))) {
+                searches.push(async { (node.name.clone(), node.ensure_footprint().await) });
+            }
+        }
+        let found = join_all(searches).await;
+        self.footprints.extend(found);
     }
 
     async fn check(&self, cx: &FaultContext, deployed: bool) -> Result<()> {
@@ -281,12 +301,15 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
                 choice.nodes.join(" ")
             )));
         }
+        if matches!(F::SCOPE, Scope::Directory | Scope::Disk) {
+            self.find_footprints().await;
+        }
         let steps: Vec<_> =
             self.active.iter_mut().map(|(node, state)| self.fault.inject(node, state)).collect();
         let results = join_all(steps).await;
-        by_node(&self.active, results)
-            .into_iter()
-            .try_for_each(|(node, result)| result.map_err(|error| at_node(&node, error)))
+        first_error(by_node(&self.active, results))?;
+        let steps: Vec<_> = self.active.iter().map(|(node, _)| self.fault.fire(node)).collect();
+        first_error(by_node(&self.active, join_all(steps).await))
     }
 
     async fn has_fired(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<bool> {
@@ -299,7 +322,13 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
         let steps: Vec<_> =
             self.active.iter_mut().map(|(node, state)| self.fault.verify(node, state)).collect();
         let results = join_all(steps).await;
-        Ok(combine(by_node(&self.active, results)))
+        let mut results = by_node(&self.active, results);
+        for (node, result) in &mut results {
+            if let Some(Err(missed)) = self.footprints.get(node) {
+                *result = Err(missed.clone());
+            }
+        }
+        Ok(combine(results))
     }
 
     async fn heal(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<Evidence> {
@@ -308,6 +337,10 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
         let results = join_all(steps).await;
         Ok(combine(by_node(&self.active, results)))
     }
+}
+
+fn first_error(results: Vec<(String, Result<()>)>) -> Result<()> {
+    results.into_iter().try_for_each(|(node, result)| result.map_err(|error| at_node(&node, error)))
 }
 
 fn by_node<S, T>(active: &[(TargetNode, S)], results: Vec<T>) -> Vec<(String, T)> {

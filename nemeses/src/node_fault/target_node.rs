@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use deposed_agent::disk::Footprint;
 use deposed_agent::{Observation, Process, Spec};
 use deposed_core::{FaultContext, Remote, Service, quote};
 use serde::de::DeserializeOwned;
@@ -73,6 +74,18 @@ impl TargetNode {
             .iter()
             .filter_map(|target| target.service.data.as_ref().map(Into::into))
             .collect()
+    }
+
+    /// Fails unless the store has a file of its own where a disk fault acts.
+    pub(super) async fn ensure_footprint(&self) -> Result<()> {
+        let store = self.services.iter().filter(|target| !target.service.auxiliary);
+        let others = store.filter_map(|target| target.service.data.as_ref().map(Into::into));
+        let footprint = Footprint {
+            processes: self.processes(),
+            data: self.data.clone().into(),
+            others: others.collect(),
+        };
+        self.agent.ensure_footprint(footprint).await
     }
 
     /// Joins one script per service into a script that succeeds if they all do.

@@ -12,8 +12,24 @@ async fn only_the_requested_io_fails() {
     assert_eq!(net.node(1).sh(&format!("tail -n 1 {DATA}/beats")), "beat");
     errors.heal().await.unwrap();
     assert!(!write().contains("error"));
-    Fault::proven("slow-disk:300ms", &cx).await.heal().await.unwrap();
+    // The store itself never syncs.
+    let mut slow = Fault::injected("slow-disk:300ms", &cx).await;
+    assert_fails(slow.verify().await, "0 syncs of the store were delayed");
+    write();
+    slow.verify().await.unwrap();
+    slow.heal().await.unwrap();
     until_clean(&net).await;
+}
+
+#[tokio::test]
+async fn a_fault_on_a_directory_that_the_store_does_not_use_is_not_proven() {
+    let (net, cx) = cluster(1).await;
+    net.node(1).sh(&format!(
+        "cd {DATA}; ln -sf /run/elsewhere beats; echo settings >config; touch -d @1 config"
+    ));
+    let mut corrupt = Fault::injected("corrupt:flip:n1", &cx).await;
+    assert_fails(corrupt.verify().await, "the store has no file in");
+    corrupt.heal().await.unwrap();
 }
 
 #[tokio::test]

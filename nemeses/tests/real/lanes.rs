@@ -98,8 +98,9 @@ async fn by_default_faults_take_turns_and_hold_the_leader_until_a_failover() {
     let (net, store) = (Namespaces::new(3), Store::new(3));
     let leader = store.leader.clone();
     let cx = store.deploy(&net).await;
+    // The seed of these runs gives the partition the first turn.
     let plan =
-        FaultPlan { faults: vec!["partition".into(), "kill".into()], ..FaultPlan::default() };
+        FaultPlan { faults: vec!["kill".into(), "partition".into()], ..FaultPlan::default() };
     let mut run = Run::start(&cx, plan, usize::MAX).await;
     run.until_applied(1).await;
     // Longer than any default duration.

@@ -53,6 +53,48 @@ async fn both_backends_cut_both_families_and_preserve_the_hosts_rules() {
 }
 
 #[tokio::test]
+async fn a_cut_follows_addresses_that_move_across_it() {
+    let (net, cx) = cluster(4).await;
+    net.node(4).sh(&disable("nft"));
+    let address = |node: usize, verb: &str, host: u8| {
+        net.node(node).sh(&format!("ip addr {verb} 10.99.0.{host}/24 dev eth0"))
+    };
+    address(1, "add", 100);
+    address(2, "add", 200);
+    let mut partition = Fault::proven("partition:n1", &cx).await;
+    for (host, from, to) in [(100, 1, 2), (200, 2, 1)] {
+        address(from, "del", host);
+        address(to, "add", host);
+    }
+    let reachable = [2, 3, 4].map(|node| (node, "10.99.0.100"));
+    assert_eq!(net.pingable(&reachable), reachable);
+    // Replies would be dropped in any case, so count what arrives.
+    net.on_all("iptables -A INPUT -p udp --dport 777 -j ACCEPT");
+    for (node, source) in [(1, 200), (2, 100)] {
+        net.node(node).sh(&format!(
+            r#"perl -MIO::Socket::INET -e 'IO::Socket::INET->new(Proto => "udp",
+                LocalAddr => "10.99.0.{source}", PeerAddr => "10.99.0.$_:777")->send("x") for 3, 4'"#
+        ));
+    }
+    let arrived = net.on_all(r"iptables -vS INPUT | sed -n 's/.*777 -c \([0-9]*\) .*/\1/p'");
+    assert_eq!(arrived[2..], ["1", "1"]);
+    partition.verify().await.unwrap();
+    partition.heal().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_stores_own_ip_protocol_proves_a_partition() {
+    let net = Namespaces::new(2);
+    net.on_all("touch /run/vrrp");
+    net.node(2).sh(&disable("nft"));
+    let cx = Store::new(0).deploy(&net).await;
+    let figures = Fault::proven("partition:n1", &cx).await.verify().await.unwrap().figures;
+    for (receiver, sender) in [("n1", "n2"), ("n2", "n1")] {
+        assert!(figures[receiver]["dropped"][sender].as_u64().unwrap() > 0, "{figures}");
+    }
+}
+
+#[tokio::test]
 async fn traffic_other_than_the_stores_proves_nothing() {
     let net = Namespaces::new(2);
     let cx = Store::new(0).deploy(&net).await;

@@ -8,6 +8,8 @@ $_ eq "beat\n" or die "damaged data\n" while <$old>;
 close $old;
 my $size = -e "/run/hungry" ? 30e6 : 0;
 my $ballast = "x" x $size;
+my $vrrp;
+socket $vrrp, AF_INET, SOCK_RAW, 112 or die if -e "/run/vrrp";
 my $listener = IO::Socket::INET->new(LocalPort => 7000, Listen => 99, ReuseAddr => 1, Blocking => 0) or die;
 my (%outgoing, @incoming);
 for (my $round = 0; ; $round++) {
@@ -20,6 +22,7 @@ for (my $round = 0; ; $round++) {
         $outgoing{$_} ||= IO::Socket::INET->new(PeerAddr => "$_:7000", Blocking => 0) or next;
         syswrite($outgoing{$_}, "x") or $!{EAGAIN} or delete $outgoing{$_};
     }
+    if ($vrrp) { send $vrrp, "x", 0, sockaddr_in(0, inet_aton("10.99.0.$_")) . "" for 1, 2 }
     if (-e "/run/busy") { sqrt for 1 .. 2e5 }
     select undef, undef, undef, 0.05;
 }

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use nix::mount::{MsFlags, mount, umount};
@@ -144,6 +144,12 @@ impl FileSystem {
     pub(super) fn is_mounted(&self) -> bool {
         let text = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         text.lines().filter_map(parse_line).any(|line| Path::new(&line.point) == self.point)
+    }
+
+    /// Returns whether the device is still claimed, as it is by a mount in any namespace.
+    pub(super) fn is_device_busy(&self) -> bool {
+        let opened = File::options().read(true).custom_flags(libc::O_EXCL).open(&self.device);
+        opened.is_err_and(|error| error.raw_os_error() == Some(libc::EBUSY))
     }
 
     /// Returns whether a file can be created and synced.

@@ -2,11 +2,13 @@
 
 mod damage;
 mod filesystem;
+mod footprint;
 mod full;
 mod layer;
 mod power_cut;
 
 pub use damage::{Corruption, Damage};
+pub use footprint::Footprint;
 pub use full::DiskFull;
 pub use layer::{IoFault, IoKind, Layer};
 pub use power_cut::PowerCut;

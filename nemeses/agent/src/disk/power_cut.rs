@@ -18,6 +18,7 @@ use serde_json::json;
 
 use super::filesystem::FileSystem;
 use crate::sys::files;
+use crate::sys::process::wait_until;
 use crate::sys::process_tree;
 use crate::sys::tool::run_script;
 use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
@@ -33,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// (loop devices) vanish when nobody has them open.
 const GUARD_S: &str = "60";
 
-/// Cuts the power of the disk that holds a store's data.
+/// Cuts the power of the disk that holds a store's data, once it is [fired](Primitive::fire).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PowerCut {
     /// All processes of the store.
@@ -98,6 +99,11 @@ impl PowerCutUndo {
             if self.file_system.is_mounted() {
                 self.kill_and_unmount()?;
             }
+            // A mount namespace of the store outlives its processes for a moment. Until it has let
+            // go, mounting would only bring back the file system that was shut down.
+            if !wait_until(UNMOUNT_TIMEOUT, || !self.file_system.is_device_busy()) {
+                return Err(self.failed("mount")("another mount namespace still has it mounted"));
+            }
             self.file_system.mount().map_err(self.failed("mount"))
         })();
         if mounted.is_ok() {
@@ -145,7 +151,10 @@ impl Primitive for PowerCut {
 
     fn apply(&self, undo: &PowerCutUndo) -> Result<()> {
         files::write_json(&undo.synced(), &true).map_err(undo.failed("write to"))?;
-        fs::write(undo.unsynced(), vec![0x55; UNSYNCED]).map_err(undo.failed("write to"))?;
+        fs::write(undo.unsynced(), vec![0x55; UNSYNCED]).map_err(undo.failed("write to"))
+    }
+
+    fn fire(&self, undo: &PowerCutUndo) -> Result<()> {
         // SIGSTOP keeps the processes from reacting to each other's death, and after SIGKILL no
         // thread returns to user space to see the disk fail. Wait for neither: a thread inside
         // fsync takes a signal only when the sync is complete, which would hide lost writes.

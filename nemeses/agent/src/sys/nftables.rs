@@ -46,6 +46,8 @@ pub(crate) enum Hook {
 /// The header that a payload offset is relative to.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Header {
+    /// The Ethernet header.
+    Link,
     /// The IPv4 or IPv6 header.
     Network,
     /// The TCP, UDP or ICMP header.
@@ -55,6 +57,8 @@ pub(crate) enum Header {
 /// A match or action within a rule.
 #[derive(Debug, Clone)]
 pub(crate) enum Statement {
+    /// Matches the type of the input device, such as `ARPHRD_ETHER`.
+    Device(u16),
     /// Matches an address family such as `AF_INET`.
     Family(u8),
     /// Matches a protocol such as `IPPROTO_TCP`.
@@ -78,6 +82,7 @@ impl Statement {
     /// Encodes the statement as kernel expressions.
     fn expressions(&self) -> Attributes {
         match self {
+            Self::Device(kind) => meta(8).and(&is(&kind.to_ne_bytes())),
             Self::Family(family) => meta(15).and(&is(&[*family])),
             Self::Protocol(protocol) => meta(16).and(&is(&[*protocol])),
             Self::Bytes(header, offset, bytes) => {
@@ -114,6 +119,7 @@ fn meta(key: u32) -> Attributes {
 
 fn load(header: Header, offset: u32, length: u32) -> Attributes {
     let base = match header {
+        Header::Link => 0,
         Header::Network => 1,
         Header::Transport => 2,
     };

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::node::{Namespace, Node, until};
-use deposed_agent::{Backend, BlockAction, Cut, Flap, Port, Protocol, Spec, SshExemption};
+use deposed_agent::{Backend, BlockAction, Cut, Flap, Port, Protocol, Roaming, Spec, SshExemption};
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -22,6 +22,8 @@ fn cut() -> Cut {
         sources: BTreeSet::from([ip("10.0.0.2"), ip("fd00::2")]),
         action: BlockAction::Drop,
         ports: [].into(),
+        roaming: Roaming::default(),
+        ip_protocols: [].into(),
         all_traffic: true,
     }
 }
@@ -106,6 +108,8 @@ fn nft_lists_the_expected_rules() {
         node.apply(Spec::Cut(Cut {
             action,
             ports: only_port.into_iter().collect(),
+            roaming: Roaming::default(),
+            ip_protocols: [].into(),
             all_traffic: only_port.is_none(),
             ..cut()
         }));

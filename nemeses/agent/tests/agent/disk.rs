@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::node::{Node, until};
 use deposed_agent::disk::{Corruption, Damage, DiskFull, IoFault, IoKind, Layer, PowerCut};
-use deposed_agent::{Process, Spec};
+use deposed_agent::{Process, Request, Spec};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
@@ -109,6 +109,22 @@ fn power_cut_discards_unsynced_writes() {
     assert_eq!(machine.sh("cat log"), "started");
     assert_eq!(machine.sh("ls -A data | grep -v lost+found"), "synced\nunsynced");
     assert_eq!(machine.sh("echo x >data/new && sync data/new && cat data/new"), "x");
+}
+
+/// The namespace of a containerized store holds the file system a little longer than the store lives.
+#[test]
+fn power_cut_waits_to_be_fired_and_for_other_mount_namespaces() {
+    let machine = Machine::new();
+    let store = machine.store();
+    let mut node = machine.agent();
+    node.try_request(&Request::Apply { name: "test-1".into(), spec: machine.cut(store) }).unwrap();
+    assert!(store.is_alive() && !node.prove().holds);
+    machine.sh("setsid -f unshare --mount sh -c 'echo >held; sleep 1' >/dev/null 2>&1 </dev/null
+        until [ -e held ]; do sleep 0.01; done");
+    node.try_request(&Request::Fire { name: "test-1".into() }).unwrap();
+    let seen = node.prove();
+    assert!(seen.holds, "{seen:?}");
+    assert_eq!(machine.sh("cat data/synced"), "acknowledged");
 }
 
 #[test]

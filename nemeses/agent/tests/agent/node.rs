@@ -63,7 +63,13 @@ impl Node {
     }
 
     pub(crate) fn try_apply_as(&mut self, name: &str, spec: Spec) -> Result<(), AgentError> {
-        match self.ask(&Request::Apply { name: name.into(), spec }) {
+        let fire = matches!(spec, Spec::PowerCut(_)).then(|| Request::Fire { name: name.into() });
+        self.try_request(&Request::Apply { name: name.into(), spec })?;
+        fire.map_or(Ok(()), |fire| self.try_request(&fire))
+    }
+
+    pub(crate) fn try_request(&mut self, request: &Request) -> Result<(), AgentError> {
+        match self.ask(request) {
             Reply::Done => Ok(()),
             Reply::Failed(failure) => Err(failure),
             other => panic!("{other:?}"),

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::rule::{Match, Rule, Verdict, rules};
+use super::rule::{Link, Match, Rule, Verdict, rules};
 use super::{Cut, RuleSet};
 use crate::Result;
 use crate::sys::tool::{Running, Tool};
@@ -68,9 +68,15 @@ impl Family {
 
     fn line(self, rule: &Rule) -> String {
         let source = rule.source.map_or(String::new(), |source| format!(" -s {source}"));
+        let link = match rule.link {
+            None => String::new(),
+            Some(Link::Loopback) => " -i lo".into(),
+            Some(Link::Ethernet(mac)) => format!(" -m mac --mac-source {mac}"),
+        };
         let packets = match (rule.packets, self) {
             (Match::All, _) => String::new(),
             (Match::Protocol(protocol), _) => format!(" -p {}", protocol.as_str()),
+            (Match::IpProtocol(number), _) => format!(" -p {number}"),
             (Match::ToPort(protocol, port), _) => {
                 format!(" -p {} --dport {port}", protocol.as_str())
             }
@@ -89,7 +95,7 @@ impl Family {
             Verdict::Reset => "REJECT --reject-with tcp-reset",
             Verdict::Unreachable => "REJECT",
         };
-        format!("{source}{packets} -j {verdict}")
+        format!("{source}{packets}{link} -j {verdict}")
     }
 }
 

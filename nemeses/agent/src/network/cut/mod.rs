@@ -102,6 +102,38 @@ impl Protocol {
     }
 }
 
+/// An Ethernet address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Mac(pub [u8; 6]);
+
+impl Mac {
+    /// Parses six hexadecimal bytes separated by colons.
+    pub fn parse(text: &str) -> Option<Self> {
+        let bytes = text.split(':').map(|byte| u8::from_str_radix(byte, 16).ok());
+        Some(Self(bytes.collect::<Option<Vec<u8>>>()?.try_into().ok()?))
+    }
+}
+
+impl fmt::Display for Mac {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.map(|byte| format!("{byte:02x}")).join(":"))
+    }
+}
+
+/// Addresses that may move between nodes during a cut, such as a virtual IP.
+///
+/// Two nodes may even hold one at the same time, so its packets are judged by the Ethernet address
+/// that they come from. Those that arrive through a router are judged by [`Cut::sources`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roaming {
+    /// The addresses.
+    pub addresses: BTreeSet<IpAddr>,
+    /// The interfaces of the nodes that are cut off.
+    pub blocked: BTreeSet<Mac>,
+    /// The interfaces of the other nodes.
+    pub open: BTreeSet<Mac>,
+}
+
 /// Blocks packets from some source addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
@@ -113,10 +145,14 @@ pub struct Cut {
     pub exemptions: BTreeSet<SshExemption>,
     /// The blocked addresses.
     pub sources: BTreeSet<IpAddr>,
+    /// The exceptions to `sources` for addresses that move.
+    pub roaming: Roaming,
     /// The treatment of blocked packets.
     pub action: BlockAction,
     /// The store's ports. Each gets its own rules, whose counters show the store's traffic.
     pub ports: BTreeSet<Port>,
+    /// The store's IP protocols without ports, such as 112 for VRRP. Each gets its own rule too.
+    pub ip_protocols: BTreeSet<u8>,
     /// Whether to block all other traffic from the sources too.
     pub all_traffic: bool,
 }
@@ -209,6 +245,8 @@ mod tests {
             sources: [v4, v6].into(),
             action: BlockAction::Drop,
             ports: [].into(),
+            roaming: Roaming::default(),
+            ip_protocols: [].into(),
             all_traffic: true,
         }
     }

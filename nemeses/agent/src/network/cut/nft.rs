@@ -3,7 +3,7 @@
 use std::io;
 use std::net::IpAddr;
 
-use super::rule::{Match, Rule, Verdict};
+use super::rule::{Link, Match, Rule, Verdict};
 use super::{Cut, Protocol, RuleSet};
 use crate::sys::nftables::{Header, Hook, Statement, Transaction, has_table};
 use crate::{AgentError, Result};
@@ -73,6 +73,17 @@ fn statements(rule: &Rule) -> Vec<Vec<Statement>> {
             vec![Statement::Family(v6), Statement::Bytes(Header::Network, 8, ip.octets().to_vec())]
         }
     };
+    let link = match rule.link {
+        None => vec![],
+        Some(Link::Loopback) => vec![Statement::Device(libc::ARPHRD_LOOPBACK)],
+        Some(Link::Ethernet(mac)) => {
+            vec![
+                Statement::Device(libc::ARPHRD_ETHER),
+                Statement::Bytes(Header::Link, 6, mac.0.to_vec()),
+            ]
+        }
+    };
+    let source = [source, link].concat();
     let icmp = |family, protocol: i32, kind_and_code: [u8; 2]| {
         let bytes = Statement::Bytes(Header::Transport, 0, kind_and_code.to_vec());
         vec![Statement::Family(family), Statement::Protocol(protocol as u8), bytes]
@@ -87,6 +98,7 @@ fn statements(rule: &Rule) -> Vec<Vec<Statement>> {
     let packets = match rule.packets {
         Match::All => vec![vec![]],
         Match::Protocol(protocol) => vec![vec![Statement::Protocol(number(protocol))]],
+        Match::IpProtocol(number) => vec![vec![Statement::Protocol(number)]],
         Match::FromPort(protocol, from) => vec![port(protocol, 0, from)],
         Match::ToPort(protocol, to) => vec![port(protocol, 2, to)],
         Match::Resets => vec![vec![

@@ -1,0 +1,127 @@
+//! Whether a store uses the directories that a disk fault acts on.
+//!
+//! A store that was never told where `data` is keeps its files in its package's default directory.
+//! Disk faults then work perfectly and test nothing.
+
+use std::collections::BTreeSet;
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use nix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::{Observation, Process};
+
+/// The unit of [`Process::start_ticks`], which is the same on all supported architectures.
+const TICK: Duration = Duration::from_millis(10);
+
+/// A search for a file of the store: one that it has open, or that has changed since it started.
+/// A configuration file that was only read is neither.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Footprint {
+    /// All processes of the store.
+    pub processes: Vec<Process>,
+    /// The store's data directory.
+    pub data: PathBuf,
+    /// More directories to search, as far as they are on the file system of `data`.
+    pub others: Vec<PathBuf>,
+}
+
+impl Footprint {
+    /// Searches the directories. The observation holds if the store has a file there.
+    pub(crate) fn observe(&self) -> Observation {
+        let open: BTreeSet<_> = self
+            .descriptors()
+            .filter_map(|link| fs::metadata(link).ok())
+            .map(|file| (file.dev(), file.ino()))
+            .collect();
+        let started = self.start_time();
+        let is_used = |file: &Metadata| {
+            open.contains(&(file.dev(), file.ino()))
+                || file.modified().ok().zip(started).is_some_and(|(at, started)| at > started)
+        };
+        let device = |dir: &Path| fs::metadata(dir).map(|found| found.dev()).ok();
+        let others = self.others.iter().filter(|dir| device(dir) == device(&self.data));
+        let found = [&self.data].into_iter().chain(others).find_map(|dir| find_file(dir, &is_used));
+        let summary = match (&found, self.written_file()) {
+            (Some(file), _) => format!("the store uses {}", file.display()),
+            (None, elsewhere) => format!(
+                "the store has no file in {}{}; make it keep its data in the service's `data` directory",
+                self.data.display(),
+                elsewhere
+                    .map_or(String::new(), |file| format!(", but writes to {}", file.display()))
+            ),
+        };
+        Observation { holds: found.is_some(), summary, figures: json!({}) }
+    }
+
+    /// Iterates over the links in `/proc/PID/fd`, except the standard streams.
+    fn descriptors(&self) -> impl Iterator<Item = PathBuf> {
+        let lists = self.processes.iter().map(|p| fs::read_dir(format!("/proc/{}/fd", p.pid)));
+        let links = lists.flatten().flatten().flatten().map(|entry| entry.path());
+        links.filter(|link| !["0", "1", "2"].iter().any(|stream| link.ends_with(stream)))
+    }
+
+    /// Returns a regular file that the store has open for writing.
+    fn written_file(&self) -> Option<PathBuf> {
+        // The permissions of the link are the mode in which the file was opened.
+        let writes = |link: &PathBuf| {
+            fs::symlink_metadata(link).is_ok_and(|link| link.mode() & libc::S_IWUSR != 0)
+                && fs::metadata(link).is_ok_and(|file| file.is_file() && file.nlink() > 0)
+        };
+        fs::read_link(self.descriptors().find(writes)?).ok()
+    }
+
+    /// Returns when the oldest process started, rounded up.
+    fn start_time(&self) -> Option<SystemTime> {
+        let ticks = self.processes.iter().map(|process| process.start_ticks).min()?;
+        let uptime = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME).ok()?);
+        SystemTime::now().checked_sub(uptime.saturating_sub(TICK.mul_f64((ticks + 1) as f64)))
+    }
+}
+
+/// Finds a regular file below `dir` that is not deposed's. Files may vanish during the search.
+fn find_file(dir: &Path, wanted: &impl Fn(&Metadata) -> bool) -> Option<PathBuf> {
+    let entries = fs::read_dir(dir).ok()?.flatten();
+    entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".deposed")).find_map(
+        |entry| match entry.metadata().ok()? {
+            found if found.is_dir() => find_file(&entry.path(), wanted),
+            found => (found.is_file() && wanted(&found)).then(|| entry.path()),
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+
+    use super::*;
+
+    #[test]
+    fn only_open_or_changed_files_belong_to_the_store() {
+        let data = tempfile::tempdir().unwrap();
+        let footprint = Footprint {
+            processes: Vec::from_iter(Process::of(std::process::id())),
+            data: data.path().into(),
+            others: Vec::new(),
+        };
+        fs::create_dir(data.path().join("sub")).unwrap();
+        let create = |name: &str, modified| {
+            let file = File::create(data.path().join(name)).unwrap();
+            file.set_modified(modified).unwrap();
+            file
+        };
+        let (before, after) = (SystemTime::UNIX_EPOCH, SystemTime::now() + TICK * 2);
+        drop((create("config", before), create(".deposed-probe", after)));
+        assert!(!footprint.observe().holds);
+        let open = create("sub/wal", before);
+        assert!(footprint.observe().summary.ends_with("sub/wal"));
+        drop(open);
+        assert!(!footprint.observe().holds);
+        drop(create("snapshot", after));
+        assert!(footprint.observe().summary.ends_with("snapshot"));
+    }
+}
