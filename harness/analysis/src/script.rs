@@ -15,7 +15,7 @@ use crate::{Assessment, Run, RunRecord};
 pub(crate) fn history(script: &str) -> History {
     let (mut ops, mut id) = (Vec::new(), 0);
     for (word, node) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
-        id += u64::from(matches!(word, "kill" | "corrupt"));
+        id += u64::from(matches!(word, "partition" | "kill" | "corrupt"));
         let f = if word.ends_with("-write") { "write" } else { "read" };
         let client = |kind, error: &str| {
             [OpType::Invoke, kind].map(|kind| Op {
@@ -49,6 +49,9 @@ pub(crate) fn history(script: &str) -> History {
             "refuse" | "refuse-write" => ops.extend(client(OpType::Fail, "read-only")),
             "unreachable" => ops.extend(client(OpType::Fail, "no client: timeout")),
             "kill" | "corrupt" => ops.extend(fault(FaultAction::Inject, json!(null))),
+            "partition" => {
+                ops.extend(fault(FaultAction::Inject, json!({ node: { "isolated": true } })))
+            }
             "heal" => ops.extend(fault(FaultAction::Heal, json!(null))),
             "no-restart" => ops
                 .extend(fault(FaultAction::Heal, json!({ node: { "failed_restart": "bad log" } }))),

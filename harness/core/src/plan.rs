@@ -81,6 +81,9 @@ pub struct SystemPlan {
     pub options: BTreeMap<String, String>,
     /// Derived: the guarantees that are checked.
     pub guarantees: Guarantees,
+    /// Derived: the time that the system says it needs to replace a failed node.
+    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    pub failover_time: Option<Duration>,
     /// Derived: statements from the vendor's documentation.
     pub claims: Vec<Claim>,
     /// Derived: regular expressions that mark a crash in a node's log.

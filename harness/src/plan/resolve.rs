@@ -105,6 +105,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
             .map_err(|_| Failure::usage(anyhow!(error)))
     })?;
     plan.system.name = system.name().to_owned();
+    plan.system.failover_time = system.info().failover_time;
     plan.system.crash_patterns.clone_from(&system.info().crash_patterns);
     for assignment in &plan.system.guarantee_overrides {
         let applied = plan.system.guarantees.apply(assignment);

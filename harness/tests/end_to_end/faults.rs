@@ -8,7 +8,8 @@ fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_director
     sandbox
         .run("run etcd --time 40s --faults partition,kill:primaries,pause --fail-fast")
         .exits(0)
-        .prints(&["valid", "partition", "kill", "pause", "report.html"]);
+        .prints(&["valid", "partition", "kill", "pause", "report.html"])
+        .prints(&["not tried", "power loss", "deposed validate etcd"]);
     let results = sandbox.json("results.json");
     assert_eq!(results["verdict"], "valid");
     sandbox.assert_proven_and_healed(&["partition", "kill", "pause"]);
@@ -39,7 +40,7 @@ fn clocks_links_and_disks_fail_and_come_back() {
     sandbox
         .run("run etcd --lab-nodes 3 --time 25s --faults clock:jump=-30s,packets,disk-power-loss:all")
         .exits(0)
-        .prints(&["valid", " ± ", "unsynced bytes gone"]);
+        .prints(&["valid", " ± ", "unsynced bytes gone", "cut before a sync of member/"]);
     sandbox.assert_proven_and_healed(&faults);
 }
 

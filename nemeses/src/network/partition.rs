@@ -124,6 +124,14 @@ impl Partitioner {
             figures[receiver]["backend"] = json!(self.topology.hosts[receiver].firewall);
             figures[receiver]["dropped"][sender] = packets.into();
         }
+        if self.mode != Mode::Flap && self.port.is_none() {
+            for node in &receivers {
+                let cut = |peer: &String| grudge.drops(node, peer) && grudge.drops(peer, node);
+                if cx.node_names().iter().all(|peer| peer == node || cut(peer)) {
+                    figures[node]["isolated"] = true.into();
+                }
+            }
+        }
         ensure!(total > 0, "no packet of the store was blocked");
         Ok((total, figures))
     }

@@ -6,7 +6,7 @@ mod pause;
 mod slow;
 mod status;
 mod supervisor;
-mod trace;
+pub(crate) mod trace;
 
 use crate::kind::{Exclusion, NemesisKind as Kind};
 use crate::node_fault::adapt;

@@ -1,6 +1,8 @@
 //! Faults that trace the store: `kill` with a trigger, `hold`, and `trace`, which lists the crash
 //! points that a trigger can name.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use deposed_agent::trace::{self, Action, Report, Restarts, TracedService};
 use deposed_agent::{Observation, Spec};
@@ -9,6 +11,7 @@ use deposed_history::{CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigg
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use crate::Result;
 use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
@@ -21,6 +24,29 @@ pub(super) fn hold(args: &FaultArgs<'_>) -> Built {
     let any_sync = CrashPoint { call: PointCall::Sync, subject: "*".into() };
     let trigger = args.trigger.cloned().unwrap_or_else(|| any_sync.trigger(When::Before, 1));
     adapt(Triggered { trigger, kills: false }, args, args.argument)
+}
+
+/// Holds the thread that next syncs a file, as part of another fault, until the agent undoes `name`.
+/// Returns the file if that happens `within` the given time. Does nothing if another fault is tracing.
+pub(crate) async fn hold_next_sync(
+    node: &TargetNode,
+    name: &str,
+    within: Duration,
+) -> Result<Option<String>> {
+    if !node.grep_processes("task/*/status", "^TracerPid:\\s[1-9]").await?.is_empty() {
+        return Ok(None);
+    }
+    let (when, call) = (trace::When::Before, trace::Call::Sync);
+    let action = Action::Hold(trace::Trigger { when, nth: 1, call, pattern: "*".into() });
+    node.agent.apply(name, named_spec(node, name, action)).await?;
+    let deadline = Instant::now() + within;
+    loop {
+        let report: Report = convert(node.agent.verify(name).await?.figures)?;
+        if report.hit.is_some() || Instant::now() > deadline {
+            return Ok(report.hit.and_then(|hit| hit.path));
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
 }
 
 /// Kills the services, or holds one thread, at a trigger. Proven if the tracer names the call, and
@@ -160,6 +186,10 @@ impl NodeFault for List {
 }
 
 fn spec(node: &TargetNode, action: Action) -> Spec {
+    named_spec(node, &node.injection, action)
+}
+
+fn named_spec(node: &TargetNode, name: &str, action: Action) -> Spec {
     let traced = |TargetService { service, processes, .. }: &TargetService| TracedService {
         processes: processes.clone(),
         data: service.data.as_ref().map(Into::into),
@@ -170,7 +200,7 @@ fn spec(node: &TargetNode, action: Action) -> Spec {
         },
     };
     Spec::Trace(trace::Trace {
-        name: node.injection.clone(),
+        name: name.to_owned(),
         services: node.services.iter().map(traced).collect(),
         nodes: node.cx.node_names(),
         action,

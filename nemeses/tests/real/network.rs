@@ -41,6 +41,7 @@ async fn both_backends_cut_both_families_and_preserve_the_hosts_rules() {
     let intact = [(2, "10.99.0.3"), (3, "fd99::2")];
     assert_eq!(net.pingable(&[&cut[..], &intact].concat()), intact);
     let figures = partition.verify().await.unwrap().figures;
+    assert!(figures["n1"]["isolated"] == true && figures["n2"]["isolated"].is_null(), "{figures}");
     for (node, backend) in [("n2", "iptables"), ("n3", "nft")] {
         assert_eq!(figures[node]["backend"], backend);
         assert!(figures[node]["dropped"]["n1"].as_u64().unwrap() > 0, "{figures}");

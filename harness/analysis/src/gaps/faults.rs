@@ -1,5 +1,7 @@
 //! Gaps in the evidence of faults.
 
+use deposed_core::FaultPlan;
+
 use super::Gap;
 use crate::Assessment;
 
@@ -9,12 +11,49 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
         .map(|e| {
             Gap::new(format!("{} on {} was not verified as healed", e.fault, e.nodes.join(" ")))
         })
+        .chain(too_short(assessment))
         .collect()
+}
+
+/// Reports faults that were cut short to fit into the run. Timing that the user chose, directly or
+/// with a preset, is taken to be intended.
+fn too_short(assessment: &Assessment<'_>) -> Option<Gap> {
+    let (plan, time) = (assessment.run.plan, assessment.unreached_failover_time()?);
+    let FaultPlan {
+        faults, interval: None, duration: None, schedule: None, scenario: None, ..
+    } = &plan.faults
+    else {
+        return None;
+    };
+    let listed = assessment.faults.iter().all(|episode| faults.contains(&episode.lane));
+    (listed && plan.required.failovers != Some(0)).then(|| {
+        Gap::new(format!("no fault lasted as long as the system's failover time of {time:?}"))
+            .advice("raise --time")
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::script::assert_gap;
+    use std::time::Duration;
+
+    use deposed_core::Node;
+
+    use crate::RunRecord;
+    use crate::script::{assert_gap, assert_gap_in, plan};
+
+    #[test]
+    fn a_default_duration_must_reach_the_failover_time() {
+        // The scripted fault lasts 2 s.
+        for (failover_s, duration, expected) in
+            [(2, None, ""), (3, None, "failover time of 3s"), (3, Some(Duration::from_secs(2)), "")]
+        {
+            let mut plan = plan();
+            plan.cluster.nodes = ["n1", "n2"].map(|n| Node::new(n, [10, 0, 0, 1].into())).into();
+            plan.system.failover_time = Some(Duration::from_secs(failover_s));
+            plan.faults.duration = duration;
+            assert_gap_in(&plan, &RunRecord::default(), "ok:n1 ok:n2 kill:n1 heal:n1", expected);
+        }
+    }
 
     #[test]
     fn every_fault_must_be_healed() {

@@ -103,6 +103,12 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
         facts.push(("Vendor's position", vendor_position(report, finding)));
         facts.extend(protection(finding).map(|protection| ("What prevents it", protection)));
     }
+    let caveats = report.fault_caveats();
+    facts.extend((!caveats.is_empty()).then(|| ("About the faults", caveats.join(" ").into())));
+    facts.extend(report.untried_sentence().map(|untried| {
+        let text = Text::from(untried + " For a wider search: ");
+        ("Not tried", text.and(Style::Code, report.validate_command()))
+    }));
     facts.extend(report.ending().map(|ending| ("Ending", sentence(&ending).into())));
     let options = settings::behavioral_options(&plan.system.options).join(", ");
     facts.push((

@@ -49,6 +49,10 @@ impl Report<'_> {
     pub fn closing(&self, report: &str, run: &str) -> Vec<Line> {
         let again = format!("deposed check {run}      reproduce: deposed run --plan {run}");
         let mut lines = self.verdict_lines();
+        if let Some(untried) = self.untried_sentence() {
+            let wider = format!("For a wider search: {}", self.validate_command());
+            lines.extend([Line::new("not tried", untried, None), Line::new("", wider, None)]);
+        }
         lines.extend([Line::new("report", report, None), Line::new("again", again, None)]);
         lines
     }
@@ -73,6 +77,7 @@ impl Report<'_> {
         }
         let mut remarks = self.waived();
         remarks.extend(self.gap_sentences());
+        remarks.extend(self.fault_caveats());
         if lines.is_empty() {
             remarks.retain(|remark| !headline.contains(&sentence(remark)));
             lines.push(line(headline));

@@ -1,5 +1,6 @@
 //! The wording that all formats share: headlines, explanations, settings and witnesses.
 
+mod caveats;
 pub(crate) mod comparison;
 pub(crate) mod glossary;
 pub(crate) mod guarantees;

@@ -1,0 +1,73 @@
+//! What a reader should know about the faults of a run before quoting its verdict.
+
+use deposed_analysis::{FailedInjections, FaultFamily, Untried};
+use deposed_checkers::Verdict;
+
+use super::Report;
+use crate::text::{self, counted};
+
+impl Report<'_> {
+    /// Returns sentences on the injections that failed, and on partitions that may have leaked.
+    pub(crate) fn fault_caveats(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        for FailedInjections { first, count, of } in self.failed_injections() {
+            let reason = first.evidence.as_ref().map_or("no evidence was recorded", |e| &e.summary);
+            sentences.push(text::with_full_stop(&format!(
+                "{count} of {} of {} {} not proven: {}",
+                counted(of, "injection"),
+                first.fault,
+                if count == 1 { "was" } else { "were" },
+                text::cut(reason, 300)
+            )));
+        }
+        let isolated = self.writes_while_isolated();
+        if !isolated.is_empty() {
+            let nodes = Vec::from_iter(isolated.keys().map(ToString::to_string));
+            sentences.push(format!(
+                "Clients of {} went on committing while their node was cut off from all others ({}). \
+                 Either a node commits alone, or clients or the store took a path that the partition \
+                 did not cut.",
+                text::list(&nodes),
+                counted(isolated.values().sum(), "write")
+            ));
+        }
+        sentences
+    }
+
+    /// Lists what a valid run left out. Other verdicts promise nothing that this would qualify.
+    pub(crate) fn untried_sentence(&self) -> Option<String> {
+        let mut items: Vec<String> = self.untried().into_iter().map(phrase).collect();
+        (self.verdict() == Verdict::Valid && !items.is_empty()).then(|| {
+            items.push("other workloads and settings".into());
+            text::sentence(&items.join(", "))
+        })
+    }
+
+    /// Returns the command that searches the system more widely.
+    pub(crate) fn validate_command(&self) -> String {
+        format!("deposed validate {}", deposed_core::quote(&self.run.plan.system.locator))
+    }
+}
+
+fn phrase(untried: Untried) -> String {
+    match untried {
+        Untried::LongFault(time) => {
+            let time = text::duration_ms(time.as_millis() as u64);
+            return format!("an outage as long as the failover time of {time}");
+        }
+        Untried::Leader => "faults on the leader",
+        Untried::Followers => "faults on followers only",
+        Untried::MajorityCrash => "a crash of a majority",
+        Untried::PartialPartition => "bridged or one-way partitions",
+        Untried::Family(FaultFamily::Partition) => "partitions",
+        Untried::Family(FaultFamily::Crash) => "crashes",
+        Untried::Family(FaultFamily::Pause) => "pauses",
+        Untried::Family(FaultFamily::PowerLoss) => "power loss",
+        Untried::Family(FaultFamily::Clock) => "clock jumps",
+        Untried::Family(FaultFamily::Disk) => "disk faults",
+        Untried::Family(FaultFamily::Packets) => "lossy or slow links",
+        Untried::CrashPoints => "crash points",
+        Untried::FullRate => "full load",
+    }
+    .into()
+}
