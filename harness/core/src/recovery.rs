@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use deposed_history::fencing::STALE_TOKEN;
-use deposed_history::{Op, OpType, PRECONDITION, Value};
+use deposed_history::{Op, OpType, Value};
+
+use crate::{Answer, Function};
 
 /// The number of identical answers, besides enough time, that show a replica to be at rest.
 pub const STABLE_READS: usize = 3;
@@ -14,16 +15,7 @@ const REFUSED_WRITES_MAX: u32 = 5;
 /// Returns whether a completion is a refusal: a definite failure that is not the store's answer to
 /// the request, as a failed precondition is.
 pub fn is_refusal(event: &Op) -> bool {
-    event.kind == OpType::Fail
-        && !matches!(event.error.as_str(), Some(PRECONDITION | STALE_TOKEN | "locked"))
-}
-
-fn is_write(event: &Op) -> bool {
-    let writes = |step: &Value| step.as_list().and_then(|s| s.first()?.as_str()) != Some("r");
-    match &*event.f {
-        "txn" => event.value.as_list().is_some_and(|steps| steps.iter().any(writes)),
-        f => !matches!(f, "read" | "watch"),
-    }
+    event.kind == OpType::Fail && Answer::of_completion(event) == Answer::Unserved
 }
 
 /// Tells a store in which every node serves clients from one in which only the primary does.
@@ -51,8 +43,9 @@ impl<N: Ord> ServingNodes<N> {
         if event.kind == OpType::Invoke || start.serves.is_some() {
             return;
         }
-        let served = event.kind != OpType::Info && !is_refusal(event);
-        match (is_write(event), served) {
+        let served = Answer::of_completion(event) != Answer::Unserved;
+        let may_write = Function::named(&event.f).is_none_or(|f| f.writes(&event.value));
+        match (may_write, served) {
             (false, _) => start.serves = Some(served),
             // After many refusals, this is a standby that was promoted.
             (true, true) => start.serves = Some(start.refused_writes < REFUSED_WRITES_MAX),
@@ -80,15 +73,16 @@ pub struct Observation {
 impl Observation {
     /// Decodes a successful `read`, or a successful transaction that consists of one read.
     pub fn of(event: &Op) -> Option<Self> {
-        let (key, contents) = match (event.kind, &*event.f, event.value.as_list()) {
-            (OpType::Ok, "txn", Some([step])) => match step.as_list()? {
+        let (key, contents) = match (event.kind, Function::named(&event.f)?, event.value.as_list())
+        {
+            (OpType::Ok, Function::Txn, Some([step])) => match step.as_list()? {
                 [f, key, value] if f.as_str() == Some("r") => (key.clone(), value.clone()),
                 _ => return None,
             },
-            (OpType::Ok, "read", Some([key @ Value::Str(_), result])) => {
+            (OpType::Ok, Function::Read, Some([key @ Value::Str(_), result])) => {
                 (key.clone(), unordered(result))
             }
-            (OpType::Ok, "read", _) => (Value::Nil, unordered(&event.value)),
+            (OpType::Ok, Function::Read, _) => (Value::Nil, unordered(&event.value)),
             _ => return None,
         };
         let is_empty = contents.as_list().is_some_and(<[Value]>::is_empty);

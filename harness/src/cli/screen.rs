@@ -152,7 +152,7 @@ impl State {
                 self.print(&clock(*time), "waiting for recovery", None)
             }
             RunEvent::Phase { phase: Phase::Final, time } => {
-                self.print(&clock(*time), "final reads", None)
+                self.print(&clock(*time), "final phase", None)
             }
             RunEvent::Progress(progress) => self.show_progress(progress),
             RunEvent::Fault { op } => self.show_nemesis(op),

@@ -439,7 +439,7 @@ impl Runner<'_, '_> {
             self.missing(format!("the store did not recover: {reason}"));
         }
         if outcome.finals == Finals::Incomplete {
-            self.missing("the final reads did not finish".into());
+            self.missing("the final phase did not finish".into());
         }
         Ok(())
     }

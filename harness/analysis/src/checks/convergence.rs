@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Undecided, introduction};
+use deposed_checkers::{
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Guarantees, Undecided, introduction,
+};
 use deposed_core::recovery::{Observation, STABLE_READS};
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, Outcome, Value};
@@ -16,9 +18,10 @@ use deposed_history::{Call, History, Outcome, Value};
 const LISTED_MAX: usize = 16;
 
 /// The checker for `replica-divergence` in the final reads. No read guarantee affects it.
-pub(super) struct Convergence {
+pub(super) struct Convergence<'a> {
     /// The time for which replicas at rest may disagree.
     pub(super) limit: Duration,
+    pub(super) guarantees: &'a Guarantees,
 }
 
 /// The final reads of one key through one node.
@@ -30,7 +33,7 @@ struct Replica {
     is_withdrawn: bool,
 }
 
-impl Checker for Convergence {
+impl Checker for Convergence<'_> {
     fn name(&self) -> &str {
         "convergence"
     }
@@ -68,10 +71,13 @@ impl Checker for Convergence {
             1 => format!("1 key compared between nodes, {count} diverged"),
             _ => format!("{compared} keys compared between nodes, {count} diverged"),
         };
-        let undecided = Vec::from_iter(undecided);
+        let undecided = Vec::from_iter(undecided.filter(|_| self.guarantees.convergence));
         let analysis = Analysis::from_findings(self.name(), summary, anomalies, undecided);
-        Analysis { anomaly_count: count, ..analysis }
-            .verified(history, budget, |anomaly| verify(history, anomaly, self.limit))
+        let analysis =
+            Analysis { anomaly_count: count, ..analysis }
+                .verified(history, budget, |anomaly| verify(history, anomaly, self.limit));
+        let analysis = super::apply_waivers(analysis, self.guarantees);
+        if compared > 0 { analysis.about(Guarantee::Convergence) } else { analysis }
     }
 }
 
@@ -208,7 +214,7 @@ mod tests {
 
     /// Checks rounds of final reads, 4 s apart, with a limit of 10 s. Each word has the answers of
     /// one node; `x` is a refusal.
-    fn verdict(nodes: &[&str]) -> Verdict {
+    fn check(nodes: &[&str], guarantees: &Guarantees) -> Analysis {
         let mut ops = vec![LogEvent::FinalPhase.to_op()];
         for round in 0..nodes[0].len() {
             for (node, answers) in (0..).zip(nodes) {
@@ -228,8 +234,27 @@ mod tests {
             }
         }
         let history = History::from_ops(Header::default(), &ops);
-        let checker = Convergence { limit: Duration::from_secs(10) };
-        checker.check(&history, &Budget::unlimited()).verdict
+        let checker = Convergence { limit: Duration::from_secs(10), guarantees };
+        checker.check(&history, &Budget::unlimited())
+    }
+
+    fn verdict(nodes: &[&str]) -> Verdict {
+        check(nodes, &Guarantees::default()).verdict
+    }
+
+    #[test]
+    fn only_waiving_convergence_permits_divergence() {
+        let nodes = ["9999", "1111"];
+        assert_eq!(
+            check(&nodes, &Guarantees { convergence: true, ..Guarantees::NONE }).verdict,
+            Invalid
+        );
+        let waived = check(&nodes, &Guarantees::NONE);
+        assert_eq!(waived.verdict, Valid);
+        assert_eq!(
+            waived.figures.waived(),
+            ["1 replica-divergence anomaly; convergence is waived"]
+        );
     }
 
     #[test]

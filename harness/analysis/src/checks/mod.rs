@@ -3,7 +3,7 @@
 mod convergence;
 mod positions;
 
-use deposed_checkers::{Checker, Stats};
+use deposed_checkers::{Analysis, Checker, Guarantees, Stats};
 
 use crate::record::RunRecord;
 use deposed_core::plan::Plan;
@@ -15,13 +15,38 @@ pub fn checkers<'a>(
     record: &'a RunRecord,
     history: &History,
 ) -> Vec<Box<dyn Checker + 'a>> {
-    let limit = plan.limits.convergence_time();
+    let (limit, guarantees) = (plan.limits.convergence_time(), &plan.system.guarantees);
     let mut checkers: Vec<Box<dyn Checker>> = vec![
         Box::new(Stats { required: plan.required.faults.clone() }),
-        Box::new(convergence::Convergence { limit }),
+        Box::new(convergence::Convergence { limit, guarantees }),
     ];
     if state_samples(history).is_some() {
-        checkers.push(Box::new(positions::Positions { limit, record }));
+        checkers.push(Box::new(positions::Positions { limit, guarantees, record }));
     }
     checkers
+}
+
+/// Turns the anomalies that break a waived guarantee into permitted ones.
+fn apply_waivers(analysis: Analysis, guarantees: &Guarantees) -> Analysis {
+    let Analysis { checker, summary, anomalies, undecided, mut figures, anomaly_count, .. } =
+        analysis;
+    // Only a checker with a single kind of anomaly counts more than it lists.
+    let (mut unlisted, mut violations) = (anomaly_count - anomalies.len() as u64, Vec::new());
+    for anomaly in anomalies {
+        let guarantee = anomaly.kind.guarantees()[0];
+        if !guarantees.waives(guarantee) {
+            violations.push(anomaly);
+            continue;
+        }
+        let permitted = figures.permitted.entry(anomaly.kind.clone()).or_default();
+        permitted.count += 1 + std::mem::take(&mut unlisted);
+        permitted.waived = guarantee.settings().first().map(|&name| name.into());
+        permitted.examples.push(anomaly);
+    }
+    let anomaly_count = violations.len() as u64 + unlisted;
+    Analysis {
+        figures,
+        anomaly_count,
+        ..Analysis::from_findings(&checker, summary, violations, undecided)
+    }
 }

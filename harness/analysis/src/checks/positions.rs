@@ -14,7 +14,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Undecided, introduction};
+use deposed_checkers::{
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Guarantees, Undecided, introduction,
+};
 use deposed_core::recovery::STABLE_READS;
 use deposed_history::fencing::final_phase;
 use deposed_history::{
@@ -27,6 +29,7 @@ use crate::{Ending, RunRecord, is_write};
 pub(super) struct Positions<'a> {
     /// The time for which a replica at rest may stay behind.
     pub(super) limit: Duration,
+    pub(super) guarantees: &'a Guarantees,
     pub(super) record: &'a RunRecord,
 }
 
@@ -42,11 +45,12 @@ impl Checker for Positions<'_> {
         let regression = samples.stale_answer().or_else(|| samples.all_went_back());
         let (mut anomalies, mut undecided) = (Vec::from_iter(regression), Vec::new());
         // After a regression, lag is only its consequence.
-        for node in samples.nodes.iter().filter(|_| anomalies.is_empty()).collect::<Vec<_>>() {
+        let is_explained = !anomalies.is_empty() && self.guarantees.durability;
+        for node in samples.nodes.iter().filter(|_| !is_explained) {
             match samples.stays_behind(node, self.limit) {
                 Some(Ok(anomaly)) => anomalies.push(anomaly),
-                Some(Err(lag)) => undecided.push(lag),
-                None => {}
+                Some(Err(lag)) if self.guarantees.convergence => undecided.push(lag),
+                _ => {}
             }
         }
         anomalies.extend(samples.digest_mismatch());
@@ -54,11 +58,13 @@ impl Checker for Positions<'_> {
             undecided.extend(samples.missing(self.record));
         }
         let summary = format!("{} samples of {} replicas", samples.all.len(), samples.nodes.len());
-        Analysis::from_findings(self.name(), summary, anomalies, undecided).verified(
-            history,
-            budget,
-            |anomaly| verify(history, anomaly),
-        )
+        let analysis = Analysis::from_findings(self.name(), summary, anomalies, undecided)
+            .verified(history, budget, |anomaly| verify(history, anomaly));
+        // Missing samples leave the workload's own guarantees decided.
+        match super::apply_waivers(analysis, self.guarantees) {
+            decided if decided.undecided.is_empty() => decided,
+            undecided => undecided.about(Guarantee::Convergence),
+        }
     }
 }
 
@@ -156,7 +162,7 @@ impl<'a> Samples<'a> {
             None => {
                 let (other, position) = (&ahead.state.node, last.state.position);
                 let summary = format!("{node} stays at position {position}, behind {other}");
-                self.anomaly("replica-divergence", summary, [ahead, last], &why)
+                self.anomaly(AnomalyKind::ReplicaDivergence, summary, [ahead, last], &why)
             }
         }))
     }
@@ -189,7 +195,7 @@ impl<'a> Samples<'a> {
                 let summary =
                     format!("{first} and {node} have different data at position {position}");
                 let why = "Replicas that have applied the same changes must hold the same data.";
-                self.anomaly("digest-mismatch", summary, [one, other], why)
+                self.anomaly(AnomalyKind::DigestMismatch, summary, [one, other], why)
             })
         })
     }
@@ -197,10 +203,16 @@ impl<'a> Samples<'a> {
     fn went_back(&self, high: &StateSample, low: &StateSample, why: &str) -> Anomaly {
         let [from, to] = [high, low].map(|s| format!("{} on {}", s.state.position, s.state.node));
         let summary = format!("the committed position went back from {from} to {to}");
-        self.anomaly("position-regression", summary, [high, low], why)
+        self.anomaly(AnomalyKind::PositionRegression, summary, [high, low], why)
     }
 
-    fn anomaly(&self, kind: &str, summary: String, pair: [&StateSample; 2], why: &str) -> Anomaly {
+    fn anomaly(
+        &self,
+        kind: AnomalyKind,
+        summary: String,
+        pair: [&StateSample; 2],
+        why: &str,
+    ) -> Anomaly {
         let introduce = |(number, sample): (usize, &StateSample)| {
             let ReplicaState { node, position, digest, .. } = &sample.state;
             let digest = digest.as_ref().map_or(String::new(), |d| format!(" and digest {d}"));
@@ -209,7 +221,7 @@ impl<'a> Samples<'a> {
         };
         let sentences = (1..).zip(pair).map(introduce).chain([why.to_owned()]).collect();
         let witness = pair.map(|sample| sample.answered).into();
-        Anomaly { kind: kind.into(), key: None, summary, sentences, witness, edges: Vec::new() }
+        Anomaly { kind, key: None, summary, sentences, witness, edges: Vec::new() }
     }
 }
 
@@ -273,7 +285,11 @@ mod tests {
             }
             ops.extend(events.into_iter().map(|op| Op { time: id * 3 * crate::SECOND, ..op }));
         }
-        let checker = Positions { limit: Duration::from_secs(10), record: &RunRecord::default() };
+        let checker = Positions {
+            limit: Duration::from_secs(10),
+            guarantees: &Guarantees::default(),
+            record: &RunRecord::default(),
+        };
         let analysis =
             checker.check(&History::from_ops(Header::default(), &ops), &Budget::unlimited());
         match analysis.verdict {

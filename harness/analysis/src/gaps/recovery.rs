@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use deposed_checkers::Guarantee;
 use deposed_core::recovery::ServingNodes;
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, Episode, History, OpRef, OpType, Outcome, PRECONDITION, leadership};
@@ -35,11 +36,16 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
 /// Reports the first way in which the final phase failed to demonstrate recovery. A readiness check
 /// may pass on a store that serves nothing, or only some kinds of operation.
 fn not_recovered(run: Run<'_>, load: &[Call], finals: &[Call]) -> Option<Gap> {
+    // If reads fail, nothing shows what became of the data, and no guarantee is tested.
+    let unread = unread_keys(run.history, finals);
+    let has_reads = |calls| succeeded(run.history, calls).iter().any(|(_, writes)| !writes);
+    let was_read = unread.is_none() && (has_reads(finals) || !has_reads(load));
     let problem = failing_operations(run.history, load, finals)
         .or_else(|| silent_nodes(run, finals))
-        .or_else(|| unread_keys(run.history, finals))?;
+        .or(unread)?;
     let gap =
         Gap::new(format!("the store did not recover after all faults were healed: {problem}"));
+    let gap = if was_read { gap.of(Guarantee::Recovery) } else { gap };
     Some(gap.advice("if it only needs longer, raise --recovery-time"))
 }
 
