@@ -15,7 +15,7 @@ pub(crate) fn kind(fault: &CustomFault) -> NemesisKind {
     NemesisKind {
         restarts_services: fault.disruptive,
         destroys_data: fault.destructive,
-        instantaneous: is_instantaneous(fault),
+        instantaneous: fault.is_instantaneous(),
         ..NemesisKind::new(&fault.name, &fault.about, move |args| {
             adapt(
                 CommandFault(definition.clone()),
@@ -24,10 +24,6 @@ pub(crate) fn kind(fault: &CustomFault) -> NemesisKind {
             )
         })
     }
-}
-
-fn is_instantaneous(fault: &CustomFault) -> bool {
-    fault.scripts.values().all(|scripts| scripts.heal.is_none())
 }
 
 struct CommandFault(CustomFault);
@@ -72,7 +68,7 @@ impl NodeFault for CommandFault {
     const SCOPE: Scope = Scope::Node;
 
     fn disables_node(&self) -> bool {
-        self.0.disruptive && !is_instantaneous(&self.0)
+        self.0.disruptive && !self.0.is_instantaneous()
     }
 
     fn applies_to(&self, node: &str, _: &Service) -> Result<(), &'static str> {
@@ -91,7 +87,7 @@ impl NodeFault for CommandFault {
     async fn verify(&self, node: &TargetNode, progress: &mut Progress) -> Result<Observation> {
         let check = || self.run(node, "verify", &self.0.scripts[&node.name].verify);
         match &progress.verified {
-            Some(observation) if is_instantaneous(&self.0) => Ok(observation.clone()),
+            Some(observation) if self.0.is_instantaneous() => Ok(observation.clone()),
             _ if std::mem::replace(&mut progress.waited, true) => check().await,
             _ => Ok(progress.verified.insert(eventually(self.0.timeout, check).await?).clone()),
         }

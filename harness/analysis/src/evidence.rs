@@ -51,7 +51,14 @@ fn outside_the_plan(assessment: &Assessment<'_>, guarantee: Guarantee) -> Option
         !timeline.failovers.is_empty() || !timeline.polled && timeline.terms.len() > 1;
     let needs_successor = guarantee == Guarantee::OneLeader
         || guarantee == Guarantee::Fencing && assessment.run.plan.workload.tests_failover;
-    if needs_successor && !has_successor {
+    let is_tested = timeline.failovers.iter().any(|failover| failover.tested_old_leader());
+    if needs_successor && !timeline.failovers.is_empty() && !is_tested {
+        Some(
+            Gap::new("no client wrote through a new leader while a fault held the old one").advice(
+                "use --faults partition:primaries or pause:primaries, without --fault-duration",
+            ),
+        )
+    } else if needs_successor && !has_successor {
         Some(
             Gap::new("no failover was seen")
                 .advice("use --faults partition:primaries or pause:primaries"),

@@ -18,8 +18,9 @@ pub struct Metrics {
     pub availability: Option<f64>,
     /// For each failover under load, the longest time without a served write, in nanoseconds.
     pub failover_ns: Vec<u64>,
-    /// The total time in which two nodes both served as leader, in nanoseconds.
-    pub dual_leader_ns: u64,
+    /// The total time in which two nodes both served as leader, in nanoseconds. It is measured
+    /// only if replies name their node.
+    pub dual_leader_ns: Option<u64>,
     /// The number of acknowledged writes that the checkers tracked.
     pub acknowledged_writes: u64,
     /// The number of those writes that were lost, even if durability is waived.
@@ -58,7 +59,8 @@ impl Metrics {
                 .iter()
                 .filter_map(|f| Some(f.outage?.length()))
                 .collect(),
-            dual_leader_ns: timeline.dual_leaders.iter().map(|window| window.length()).sum(),
+            dual_leader_ns: (timeline.names_primaries || !timeline.dual_leaders.is_empty())
+                .then(|| timeline.dual_leaders.iter().map(|window| window.length()).sum()),
             acknowledged_writes: tracking
                 .iter()
                 .map(|a| a.figures.acknowledged_writes)

@@ -41,9 +41,9 @@ pub struct Results {
     /// The result for each guarantee.
     #[serde(default)]
     pub guarantees: Vec<GuaranteeResult>,
-    /// The number of times that the primary changed. Zero if leadership could not be observed.
+    /// The number of times that the primary changed. `None` if no leader was ever observed.
     #[serde(default)]
-    pub failovers: u64,
+    pub failovers: Option<u64>,
     /// The reasons why the run did not test enough to be `valid`.
     #[serde(default)]
     pub gaps: Vec<String>,
@@ -107,7 +107,7 @@ impl Assessment<'_> {
             reason,
             findings: self.finding_records(),
             guarantees: self.guarantees.clone(),
-            failovers: self.timeline.failovers.len() as u64,
+            failovers: self.timeline.polled.then_some(self.timeline.failovers.len() as u64),
             gaps: self.gaps.iter().map(ToString::to_string).collect(),
             ending: self.run.record.ending.clone(),
             missing: self.run.record.missing.clone(),

@@ -4,9 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::DualLeaderWindow;
 use deposed_history::fencing::STALE_TOKEN;
-use deposed_history::{Call, Episode, Failover, History, Leadership, failovers, leadership};
+use deposed_history::{
+    Call, Episode, Failover, History, Leadership, Server, failovers, groups, leadership,
+};
 
 use crate::interval::{Interval, SECOND};
+use crate::leadership::{
+    DoubleClaim, EpochRegression, GroupWrites, acknowledged_writes, double_claims,
+    epoch_regressions, writes_through_successor,
+};
 use crate::reply::reply_field;
 use crate::run::Run;
 use crate::service::Service;
@@ -21,14 +27,21 @@ pub struct Timeline {
     pub load_end: u64,
     /// The end of the time axis: the last change of leader or fault, or the end of the load.
     pub end: u64,
-    /// Whether the primaries were polled. Otherwise the number of failovers is not known.
+    /// Whether a poll ever found a primary. Otherwise the number of failovers is not known.
     pub polled: bool,
     /// The periods in which a node claimed to lead.
     pub terms: Vec<Term>,
     /// The changes of leader, in order.
     pub failovers: Vec<FailoverCost>,
-    /// The windows in which a checker proved that two nodes served as leader.
+    /// The windows in which two nodes served as leader: a checker proved it from their epochs, or
+    /// both claimed to lead and replies name both.
     pub dual_leaders: Vec<Interval>,
+    /// Whether the run could have shown such a window.
+    pub(crate) names_primaries: bool,
+    /// The periods in which several nodes claimed to lead one group.
+    pub double_claims: Vec<DoubleClaim>,
+    /// The first time that each node's epoch went back.
+    pub epoch_regressions: Vec<EpochRegression>,
     /// Acknowledged writes that were lost, by position.
     pub lost: BTreeMap<u32, Write>,
     /// Writes that a resource rejected because of their token, by position.
@@ -40,6 +53,8 @@ pub struct Timeline {
 pub struct Term {
     /// The node's name.
     pub node: String,
+    /// The group that it led, if the store has several.
+    pub group: Option<String>,
     /// The polled epoch, or else those in the node's replies.
     pub epochs: Vec<u64>,
     /// The period, which never ends if the node still led at the last poll.
@@ -63,12 +78,23 @@ pub struct FailoverCost {
     pub change: Failover,
     /// The index of the fault that preceded the failover.
     pub fault: Option<usize>,
-    /// The longest interval without a served write, if the load was still running.
+    /// The longest interval in which its group served no write. `None` if the load had ended, or if
+    /// the history does not show when clients tried to write to that group.
     pub outage: Option<Interval>,
     /// The times at which the old leader acknowledged writes that were lost, ascending.
     pub lost: Vec<u64>,
+    /// The writes that the new leader acknowledged while a fault still held the old one.
+    pub writes_through_successor: u64,
     /// The time from the old leader's promotion until it was replaced and had stopped leading.
     tenure: Interval,
+}
+
+impl FailoverCost {
+    /// Returns whether the old leader came back to a store that had moved on. Otherwise it had
+    /// nothing to overwrite and no stale value to serve.
+    pub const fn tested_old_leader(&self) -> bool {
+        self.writes_through_successor > 0
+    }
 }
 
 impl Timeline {
@@ -87,34 +113,71 @@ impl Timeline {
         // successors. From then on, there is only one leader.
         let overlap = |window: &DualLeaderWindow| {
             let time = Interval { from: window.from_ns, to: window.to_ns };
-            let rivals =
-                terms.iter().filter(|term| term.node != window.old.0 && term.time.overlaps(time));
+            let own = terms.iter().rfind(|t| t.node == window.old.0 && t.time.from <= time.to);
+            let rivals = terms.iter().filter(|term| {
+                term.node != window.old.0
+                    && term.time.overlaps(time)
+                    && own.is_none_or(|own| own.group == term.group)
+            });
             Interval {
                 to: rivals.map(|term| term.time.to.min(time.to)).max().unwrap_or(time.to),
                 ..time
             }
         };
+        let (writes, groups) = (acknowledged_writes(history), groups(&polls));
+        let last_write = writes.iter().map(|write| write.time.to).fold(last, u64::max);
+        let double_claims = double_claims(&polls, &writes, last_write);
+        let both_writing = double_claims.iter().filter_map(|claim| claim.both_writing);
+        let mut primaries = writes.iter().filter_map(|write| write.primary);
         let mut timeline = Self {
             load_end: service.end,
             end,
-            polled: !polls.is_empty(),
-
+            polled: !groups.is_empty(),
             failovers: Vec::new(),
-            dual_leaders: Interval::union(windows.map(overlap)),
+            dual_leaders: Interval::union(windows.map(overlap).chain(both_writing)),
+            names_primaries: primaries.any(|server| server.epoch.is_some() || !groups.is_empty()),
+            double_claims,
+            epoch_regressions: epoch_regressions(history, &polls, &writes),
             terms,
             lost: lost.filter_map(|&position| history.call_at(position)).map(write).collect(),
             fenced: fenced_writes(history).map(write).collect(),
         };
+        let mut by_group = BTreeMap::new();
         for change in failovers(history) {
-            timeline.add_failover(change, faults, service);
+            let through_successor = writes_through_successor(&change, faults, &writes);
+            if groups.len() == 1 {
+                timeline.add_failover(
+                    change,
+                    faults,
+                    &service.write_gaps,
+                    |_| true,
+                    through_successor,
+                );
+                continue;
+            }
+            let group = by_group.entry(change.to.group.clone()).or_insert_with_key(|group| {
+                GroupWrites::new(history, group.as_deref(), &polls, &writes, service.end)
+            });
+            let gaps = group.as_ref().map_or(&[][..], |group| &group.gaps);
+            let is_outage = |gap| group.as_ref().is_some_and(|group| group.is_outage(gap));
+            timeline.add_failover(change, faults, gaps, is_outage, through_successor);
         }
         timeline.attribute_losses();
         timeline
     }
 
-    fn add_failover(&mut self, change: Failover, faults: &[Episode], service: &Service) {
-        let promoted = self.failovers.last().map_or(0, |previous| previous.change.time);
-        let stepped_down = (self.terms.iter())
+    /// Adds a failover. `write_gaps` are the intervals between the writes that its group served.
+    fn add_failover(
+        &mut self,
+        change: Failover,
+        faults: &[Episode],
+        write_gaps: &[Interval],
+        is_outage: impl Fn(Interval) -> bool,
+        writes_through_successor: u64,
+    ) {
+        let previous = self.failovers.iter().rfind(|f| f.change.to.group == change.to.group);
+        let promoted = previous.map_or(0, |previous| previous.change.time);
+        let stepped_down = (self.terms.iter().filter(|term| term.group == change.to.group))
             .rfind(|term| term.node == change.from.node && term.time.from < change.time)
             .map_or(change.time, |term| term.time.to);
         let in_office = Interval { from: promoted, to: change.time };
@@ -130,11 +193,19 @@ impl Timeline {
             from: start.clamp(promoted.min(change.time), change.time),
             to: until.max(change.time),
         };
-        let outage = (service.write_gaps.iter().copied())
-            .filter(|gap| change.time <= service.end && gap.overlaps(window))
-            .max_by_key(|gap| gap.length());
+        let outage = (write_gaps.iter().copied())
+            .filter(|gap| change.time <= self.load_end && gap.overlaps(window))
+            .max_by_key(|gap| gap.length())
+            .filter(|&gap| is_outage(gap));
         let tenure = Interval { from: promoted, to: stepped_down.max(change.time) };
-        self.failovers.push(FailoverCost { change, fault, outage, lost: Vec::new(), tenure });
+        self.failovers.push(FailoverCost {
+            change,
+            fault,
+            outage,
+            lost: Vec::new(),
+            writes_through_successor,
+            tenure,
+        });
     }
 
     /// Assigns each lost write to the failover that deposed the leader that acknowledged it.
@@ -154,7 +225,7 @@ impl Timeline {
 
 impl Write {
     fn new(history: &History, op: &Call) -> Self {
-        let server = reply_field(history, op, "node").and_then(|node| node.as_str());
+        let server = op.complete().and_then(|end| Server::of(history.op(end))).map(|by| by.node);
         Self {
             time: Interval::of_operation(history, op).to,
             node: server.or(history.op(op.invoke).node()).unwrap_or_default().into(),
@@ -182,18 +253,20 @@ fn fenced_writes(history: &History) -> impl Iterator<Item = Call> {
 fn terms(history: &History, polls: &[Leadership]) -> Vec<Term> {
     let mut served: BTreeMap<(&str, u64), Interval> = BTreeMap::new();
     for op in history.calls() {
-        let field = |name| reply_field(history, op, name);
-        if let Some(node) = field("node").and_then(|node| node.as_str())
-            && let Some(epoch) = field("epoch").and_then(|epoch| epoch.as_int()?.try_into().ok())
-        {
+        let server = op.complete().and_then(|end| Server::of(history.op(end)));
+        if let Some(Server { node, epoch: Some(epoch), leader: true }) = server {
             let at = Interval::of_operation(history, op).to;
             let time = served.entry((node, epoch)).or_insert(Interval { from: at, to: at });
             *time = Interval { from: time.from.min(at), to: time.to.max(at) };
         }
     }
     if polls.is_empty() {
-        let term =
-            |((node, epoch), time)| Term { node: String::from(node), epochs: vec![epoch], time };
+        let term = |((node, epoch), time)| Term {
+            node: String::from(node),
+            group: None,
+            epochs: vec![epoch],
+            time,
+        };
         return served.into_iter().map(term).collect();
     }
     let mut terms: Vec<Term> = Vec::new();
@@ -202,11 +275,19 @@ fn terms(history: &History, polls: &[Leadership]) -> Vec<Term> {
             Interval { from: poll.time, to: polls.get(i + 1).map_or(u64::MAX, |next| next.time) };
         for leader in &poll.leaders {
             let epochs = Vec::from_iter(leader.epoch);
-            match terms.iter_mut().rfind(|term| term.node == leader.node) {
+            match terms
+                .iter_mut()
+                .rfind(|term| term.node == leader.node && term.group == leader.group)
+            {
                 Some(term) if term.time.to == time.from && term.epochs == epochs => {
                     term.time.to = time.to
                 }
-                _ => terms.push(Term { node: leader.node.clone(), epochs, time }),
+                _ => terms.push(Term {
+                    node: leader.node.clone(),
+                    group: leader.group.clone(),
+                    epochs,
+                    time,
+                }),
             }
         }
     }
@@ -216,4 +297,45 @@ fn terms(history: &History, polls: &[Leadership]) -> Vec<Term> {
         term.epochs = during.map(|((_, epoch), _)| *epoch).collect();
     }
     terms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::leadership::script::history;
+    use crate::script::plan;
+    use crate::{Assessment, Metrics, RunRecord};
+
+    fn metrics(script: &str) -> Metrics {
+        let (plan, record, history) = (plan(), RunRecord::default(), history(script));
+        Assessment::new(Run { plan: &plan, record: &record, history: &history, checks: &[] })
+            .metrics
+    }
+
+    #[test]
+    fn the_downtime_of_a_group_ignores_the_writes_to_others() {
+        let downtime = |meanwhile: &str| {
+            let script = format!(
+                "lead:a/x+c/y w:a@1 w:c@2 pause:a {} lead:b/x+c/y w:b@1 w:b@1",
+                meanwhile.repeat(2)
+            );
+            metrics(&script).failover_ns
+        };
+        assert_eq!(downtime("fail:a@1 w:c@2 "), [15 * SECOND / 4]);
+        assert!(downtime("fail:c@2 w:c@2 ").is_empty(), "nobody tried to write to the group");
+    }
+
+    #[test]
+    fn the_time_with_two_leaders_is_measured_only_if_replies_name_them() {
+        for (writes, expected) in [
+            ("w:a w:b w:a w:b w:a", Some(3 * SECOND / 4)),
+            ("w:a w:a w:b w:b", Some(0)),
+            ("via:a via:b via:a via:b via:a", None),
+        ] {
+            assert_eq!(
+                metrics(&format!("lead:a lead:a+b {writes} lead:b")).dual_leader_ns,
+                expected
+            );
+        }
+    }
 }

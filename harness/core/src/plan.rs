@@ -125,6 +125,9 @@ pub struct Required {
     pub faults: BTreeMap<String, u64>,
     /// Failovers. The default is one for a failover workload under faults, otherwise zero.
     pub failovers: Option<u64>,
+    /// Derived: whether every fault is a single action, such as a switchover. No fault then holds
+    /// an old leader, so a failover is not expected to test one.
+    pub only_handovers: bool,
 }
 
 /// The nodes of a run.

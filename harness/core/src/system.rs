@@ -288,6 +288,13 @@ pub enum Operation {
     Maintenance,
 }
 
+impl CustomFault {
+    /// Returns whether the fault is a single action, with nothing to hold and nothing to heal.
+    pub fn is_instantaneous(&self) -> bool {
+        self.scripts.values().all(|scripts| scripts.heal.is_none())
+    }
+}
+
 /// The scripts of a [`CustomFault`] for one node. They run there as root and contain no secrets.
 /// Exit status 0 means success, and the standard output of a verification is its evidence.
 #[derive(Debug, Clone, PartialEq, Eq)]

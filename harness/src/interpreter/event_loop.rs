@@ -471,19 +471,22 @@ impl Interpreter {
         let Some(Release { successor, former, patience, .. }) = self.takeovers.due(now) else {
             return;
         };
-        let is_stuck = |node: &Node, flight: &InFlight| {
-            former.iter().all(|name| *name != *node.name)
-                && flight.invoked_at.saturating_add(patience) <= now
+        // A client that is still starting waits for no leader, and a new one would start no sooner.
+        let timeout = nanos(self.op_timeout);
+        let is_stuck = |slot: &Slot, flight: &InFlight| {
+            slot.has_client
+                && former.iter().all(|name| *name != *slot.node.name)
+                && flight.deadline.saturating_sub(timeout).saturating_add(patience) <= now
         };
         self.abandon_where(is_stuck, [format!("when {successor} had taken over").as_str(); 2]);
     }
 
     /// Abandons the operations selected by `over` and replaces their workers. `limits` word the
     /// reason for a client that has not started, and for one that has.
-    fn abandon_where(&mut self, over: impl Fn(&Node, &InFlight) -> bool, limits: [&str; 2]) {
+    fn abandon_where(&mut self, over: impl Fn(&Slot, &InFlight) -> bool, limits: [&str; 2]) {
         for thread in 0..self.slots.len() {
             let slot = &mut self.slots[thread];
-            if !slot.in_flight.as_ref().is_some_and(|flight| over(&slot.node, flight)) {
+            if !slot.in_flight.as_ref().is_some_and(|flight| over(slot, flight)) {
                 continue;
             }
             let fresh = Worker::start(&self.context, thread, slot.node.clone());

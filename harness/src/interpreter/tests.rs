@@ -12,7 +12,7 @@ use deposed_core::{
     Client, ClientError, ClientFactory, EventSender, FaultError, Generator, Invocation, Lane, Node,
     Stop,
 };
-use deposed_history::{Header, OpType, Value};
+use deposed_history::{Header, Leader, Leadership, OpType, Value};
 
 use super::*;
 use crate::run_dir::HISTORY;
@@ -453,6 +453,41 @@ impl Lane for OneFault {
         let _ = events.record_nemesis("fault", OpType::Info, "healed".into()).await;
         Ok(())
     }
+}
+
+/// A monitor that sees n2 take over from n1.
+struct Takeover;
+
+#[async_trait]
+impl Lane for Takeover {
+    fn name(&self) -> String {
+        "monitor".into()
+    }
+
+    async fn drive(self: Box<Self>, events: EventSender, _: Stop) -> Result<(), FaultError> {
+        for node in ["n1", "n2"] {
+            let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
+            let op = Leadership { leaders, ..Leadership::default() }.to_op();
+            events.record_nemesis(&op.f, op.kind, op.value).await.unwrap();
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_takeover_frees_the_waiting_clients_except_those_of_the_old_leader() {
+    let run = plain(RunSpec {
+        concurrency: 2,
+        monitor: Some(Box::new(Takeover)),
+        op_timeout: Duration::from_secs(3),
+        ..spec(ops(&["hang", "hang"]), Factory::new(Connect::Works))
+    })
+    .await;
+    let ends = lines(run.dir.path()).into_iter().filter(|l| l.f == "hang" && l.kind == "info");
+    assert_eq!(
+        Vec::from_iter(ends.map(|line| format!("{}: {}", line.node, line.error))),
+        ["n2: no answer when n2 had taken over", "n1: no answer within 3s"]
+    );
 }
 
 /// A lane that does not stop.

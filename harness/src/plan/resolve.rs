@@ -113,6 +113,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     }
     errors.extend(resolve_workload(&mut plan, &*system, &*workload));
     errors.extend(fault_errors(&plan, &*system, registry));
+    plan.required.only_handovers = only_handovers(&plan, &*system, registry);
 
     let redactor = Redactor::new(&system.info().secrets);
     if !errors.is_empty() {
@@ -246,6 +247,15 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
         ));
     }
     errors
+}
+
+/// Returns whether the plan has faults, and all of them are single actions that the system defines.
+fn only_handovers(plan: &Plan, system: &dyn System, registry: &Registry) -> bool {
+    let is_action = |name: &String| {
+        system.custom_faults().iter().any(|fault| fault.name == *name && fault.is_instantaneous())
+    };
+    (registry.nemeses.validate(&plan.faults, &plan.cluster.nodes, system, plan.limits.time))
+        .is_ok_and(|planned| !planned.is_empty() && planned.iter().all(is_action))
 }
 
 fn fault_errors(plan: &Plan, system: &dyn System, registry: &Registry) -> Vec<String> {

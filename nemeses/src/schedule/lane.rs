@@ -281,8 +281,12 @@ impl<'a> Driver<'a> {
             let deposes = replaced(&self.primaries, &disabled);
             let hits_leader = !deposes.is_empty();
             let hits_majority = disabled.len() * 2 > view.nodes.len();
-            let until_failover =
-                hits_leader && !hits_majority && turn.is_some() && !timing.exact_duration;
+            // A pair has no majority to lose: when it is split, the standby takes over.
+            let is_pair = view.nodes.len() == 2 && !self.fault.kind.restarts_services;
+            let until_failover = hits_leader
+                && (!hits_majority || is_pair)
+                && turn.is_some()
+                && !timing.exact_duration;
             if self.fault.kind.instantaneous && !timing.exact_duration {
                 duration = Duration::ZERO;
             } else if view.bias == TargetBias::Majority && hits_majority && !timing.exact_duration {

@@ -1,9 +1,10 @@
 //! The checkers that every run gets, whatever its workload.
 
 mod convergence;
+mod one_leader;
 mod positions;
 
-use deposed_checkers::{Analysis, Checker, Guarantees, Stats};
+use deposed_checkers::{Analysis, Checker, Guarantee, Guarantees, Stats};
 
 use crate::record::RunRecord;
 use deposed_core::plan::Plan;
@@ -22,6 +23,10 @@ pub fn checkers<'a>(
     ];
     if state_samples(history).is_some() {
         checkers.push(Box::new(positions::Positions { limit, guarantees, record }));
+    }
+    if one_leader::OneLeader::applies_to(history) {
+        let is_waived = guarantees.waives(Guarantee::OneLeader);
+        checkers.push(Box::new(one_leader::OneLeader { is_waived }));
     }
     checkers
 }

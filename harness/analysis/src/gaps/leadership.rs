@@ -1,55 +1,213 @@
-//! Gaps of a run that should have tested a failover.
+//! Gaps of a run that should have tested a failover, or whose leadership is in doubt.
 
-use deposed_history::{failovers, leadership};
+use deposed_checkers::Guarantee;
+use deposed_history::leadership;
 
 use super::Gap;
-use crate::{Assessment, Ending, Run};
+use crate::{Assessment, DoubleClaim, Ending, SECOND, Status};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     // After an early end, a missing failover would only restate it.
     let complete = assessment.run.record.ending == Ending::Normal;
-    Vec::from_iter(missing_failover(assessment.run).filter(|_| complete))
+    let missing = no_leader(assessment)
+        .or_else(|| missing_failover(assessment))
+        .or_else(|| old_leader_untested(assessment));
+    let mut gaps = Vec::from_iter(missing.filter(|_| complete));
+
+    let is_violated = (assessment.findings.iter())
+        .any(|f| f.status == Status::Violation && f.guarantees.contains(&Guarantee::OneLeader));
+    if !is_violated && !assessment.run.plan.system.guarantees.waives(Guarantee::OneLeader) {
+        let regression = assessment.timeline.epoch_regressions.first().map(|regression| {
+            Gap::new(format!("{regression}, so epochs do not tell which leader is the later one"))
+                .advice("check that the store keeps its term across restarts, and that [primaries] prints it")
+        });
+        let doubts = two_writers(&assessment.timeline.double_claims).into_iter().chain(regression);
+        gaps.extend(doubts.map(|gap| gap.of(Guarantee::OneLeader)));
+    }
+    gaps
 }
 
-fn missing_failover(Run { plan, history, .. }: Run<'_>) -> Option<Gap> {
-    let default = plan.workload.tests_failover && !plan.faults.is_empty();
-    let required = plan.required.failovers.unwrap_or(default.into());
-    let polls = leadership(history);
-    let (reason, advice) = match failovers(history).len() as u64 {
-        seen if seen >= required => return None,
-        _ if polls.iter().all(|poll| poll.leaders.is_empty()) => (
-            "no leader was ever observed, so no failover can be shown",
-            "add or fix [primaries] in system.toml",
-        ),
-        0 => (
-            "no failover happened, because the leader never changed",
+fn required_failovers(assessment: &Assessment<'_>) -> u64 {
+    let plan = assessment.run.plan;
+    plan.required
+        .failovers
+        .unwrap_or((plan.workload.tests_failover && !plan.faults.is_empty()).into())
+}
+
+/// Reports a probe that never named a leader. Faults then miss the leader, whatever the workload.
+fn no_leader(assessment: &Assessment<'_>) -> Option<Gap> {
+    let was_asked = !leadership(assessment.run.history).is_empty();
+    // A store on one node need not elect anyone.
+    let is_replicated = assessment.run.plan.cluster.nodes.len() != 1;
+    if assessment.timeline.polled {
+        None
+    } else if was_asked && is_replicated {
+        let gap = Gap::new("[primaries] never reported a leader, so failovers could not be seen");
+        Some(gap.advice("try it with `deposed doctor`, or remove it if the store has no leader"))
+    } else {
+        (required_failovers(assessment) > 0).then(|| {
+            Gap::new("no leader was ever observed, so no failover can be shown").advice(
+                "add [primaries] to system.toml; if no failover is expected, pass --min-failovers 0",
+            )
+        })
+    }
+}
+
+fn missing_failover(assessment: &Assessment<'_>) -> Option<Gap> {
+    let required = required_failovers(assessment);
+    match assessment.timeline.failovers.len() as u64 {
+        seen if seen >= required => None,
+        0 => Some(Gap::new("no failover happened, because the leader never changed").advice(
             "target the leader (--faults kill:primaries or partition:primaries), and make \
-             --fault-duration longer than the store's failure detection",
-        ),
+             --fault-duration longer than the store's failure detection; if no failover is \
+             expected, pass --min-failovers 0",
+        )),
         seen => {
             let reason = format!("only {seen} of {required} required failovers happened");
-            return Some(Gap::new(reason).advice("raise --time"));
+            Some(Gap::new(reason).advice("raise --time"))
         }
+    }
+}
+
+/// Reports failovers that gave the old leader nothing to overwrite and no stale value to serve.
+fn old_leader_untested(assessment: &Assessment<'_>) -> Option<Gap> {
+    let plan = assessment.run.plan;
+    let is_tested = assessment.timeline.failovers.iter().any(|f| f.tested_old_leader());
+    if is_tested || plan.required.only_handovers || required_failovers(assessment) == 0 {
+        return None;
+    }
+    let at_stake = [Guarantee::Fencing, Guarantee::OneLeader, Guarantee::LinearizableReads];
+    let guarantee = at_stake.into_iter().find(|&guarantee| {
+        plan.workload.tests_failover
+            && plan.workload.guarantees.contains(&guarantee)
+            && !plan.system.guarantees.waives(guarantee)
+    })?;
+    let advice = match (plan.faults.duration, plan.faults.interval) {
+        // The clients of a sharded store may have been busy with the logs of other shards.
+        (None, None)
+            if assessment.timeline.failovers.iter().any(|f| f.change.to.group.is_some()) =>
+        {
+            "raise --time, or lower the workload's ops-per-key so that clients visit each group sooner"
+        }
+        (None, None) => "raise --time, or target the leader (--faults pause:primaries)",
+        _ => "raise --fault-duration, or omit it and --fault-interval so that faults wait for that",
     };
-    Some(
-        Gap::new(reason)
-            .advice(format!("{advice}; if no failover is expected, pass --min-failovers 0")),
-    )
+    let reason = "no failover tested the old leader, because no client wrote through its successor \
+                  while the fault still held it";
+    Some(Gap::new(reason).advice(advice).of(guarantee))
+}
+
+/// Reports the longest period in which two claimants both acknowledged writes. Without epochs in
+/// the replies, a history cannot tell that from leadership that moved back and forth between polls.
+fn two_writers(claims: &[DoubleClaim]) -> Option<Gap> {
+    let contested = claims.iter().filter(|claim| claim.writes.len() > 1);
+    let claim = contested.max_by_key(|claim| claim.time.length())?;
+    let list = |words: Vec<String>| words.join(" and ");
+    let nodes = list(claim.writes.iter().map(|(node, _)| node.clone()).collect());
+    let counts = list(claim.writes.iter().map(|(_, count)| count.to_string()).collect());
+    let group = claim.group.as_ref().map(|group| format!(" group {group}")).unwrap_or_default();
+    let [from, to] = [claim.time.from, claim.time.to].map(|at| at as f64 / SECOND as f64);
+    let writes = match claim.is_named {
+        true => format!("they acknowledged {counts} writes"),
+        false => format!("their clients had {counts} writes acknowledged"),
+    };
+    let reason = format!(
+        "{nodes} claimed to lead{group} at once from {from:.1} s to {to:.1} s and {writes}, which \
+         suggests a split brain that the replies do not prove"
+    );
+    Some(Gap::new(reason).advice(
+        "have replies name their `node` and `epoch`; if these nodes lead different shards, print \
+         group=NAME in [primaries]",
+    ))
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::RunRecord;
-    use crate::script::{assert_gap_in, plan};
+    use deposed_core::plan::Plan;
+
+    use super::*;
+    use crate::leadership::script::history;
+    use crate::{Run, RunRecord};
+
+    fn plan(tests_failover: bool) -> Plan {
+        let mut plan = crate::script::plan();
+        plan.workload.tests_failover = tests_failover;
+        plan.workload.guarantees = vec![Guarantee::OneLeader];
+        plan
+    }
+
+    /// Asserts that each script has exactly the expected gap of this module, or none.
+    #[track_caller]
+    fn assert_gaps(plan: &Plan, cases: &[(&str, &str)]) {
+        for (script, expected) in cases {
+            let (history, record) = (history(script), RunRecord::default());
+            let run = Run { plan, record: &record, history: &history, checks: &[] };
+            let gaps = gaps(&Assessment::new(run));
+            assert_eq!(gaps.len(), usize::from(!expected.is_empty()), "{script}: {gaps:?}");
+            assert!(
+                gaps.iter().all(|gap| gap.to_string().contains(expected)),
+                "{script}: {gaps:?}"
+            );
+        }
+    }
 
     #[test]
-    fn a_failover_workload_needs_a_failover() {
-        let mut plan = plan();
-        plan.workload.tests_failover = true;
-        for (script, expected) in
-            [("", "[primaries]"), ("lead:n1", "never changed"), ("lead:n1 lead:n2", "")]
-        {
-            assert_gap_in(&plan, &RunRecord::default(), &format!("ok:n1 ok:n2 {script}"), expected);
-        }
+    fn a_failover_workload_needs_writes_through_the_successor_during_the_fault() {
+        let untested = "no failover tested the old leader";
+        assert_gaps(
+            &plan(true),
+            &[
+                ("w:a", "add [primaries]"),
+                ("lead:a w:a", "never changed"),
+                ("lead:a pause:a lead:b w:b heal:a", ""),
+                ("lead:a pause:a lead:b via:c heal:a", ""),
+                ("lead:a pause:a lead:b fail:b heal:a w:b", untested),
+                ("lead:a pause:a lead:b via:a w:a heal:a", untested),
+                ("lead:a pause:a via:c fail:c lead:b heal:a", untested),
+                ("lead:a pause:c lead:b w:b heal:c", untested),
+                ("lead:a/x+c/y pause:a lead:b/x+c/y w:c heal:a", untested),
+            ],
+        );
+        let mut switchover = plan(true);
+        switchover.required.only_handovers = true;
+        assert_gaps(&switchover, &[("lead:a pause:a heal:a lead:b w:b", "")]);
+    }
+
+    #[test]
+    fn a_probe_that_never_names_a_leader_is_a_gap_in_any_workload() {
+        assert_gaps(&plan(false), &[("w:a", ""), ("lead: w:a", "never reported a leader")]);
+    }
+
+    #[test]
+    fn two_claimants_matter_only_if_both_acknowledge_writes_in_one_group() {
+        let contested = "lead:a lead:a+b w:a w:b w:a lead:a";
+        assert_gaps(
+            &plan(false),
+            &[
+                (
+                    contested,
+                    "a and b claimed to lead at once from 0.2 s to 1.8 s and they acknowledged 2 and 1",
+                ),
+                ("lead:a lead:a+b via:a via:b lead:b", "their clients had 1 and 1"),
+                ("lead:a w:a lead:a+b fail:a w:b lead:b via:a", ""),
+                ("lead:a/x+b/y w:a w:b w:a", ""),
+            ],
+        );
+        let mut waived = plan(false);
+        waived.system.guarantees.apply("lease=false").unwrap();
+        assert_gaps(&waived, &[(contested, "")]);
+    }
+
+    #[test]
+    fn an_epoch_that_goes_back_is_reported() {
+        assert_gaps(
+            &plan(false),
+            &[
+                ("lead:a1 lead:b3 lead:b1", "b's epoch went back from 3 to 1"),
+                ("w:a2 w:a1", "a's epoch went back from 2 to 1"),
+                ("lead:a3/x lead:a1/y w:a2 w:a1@other", ""),
+                ("lead:a1 lead:b2 lead:a1+b2", ""),
+            ],
+        );
     }
 }

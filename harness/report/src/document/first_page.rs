@@ -37,7 +37,7 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
         };
         add(finding.kind.as_str(), value, detail, true);
         if let Some(lengths) = finding.analysis.figures.measures.get(finding.kind.as_str())
-            && metrics.dual_leader_ns == 0
+            && report.timeline.dual_leaders.is_empty()
         {
             let median = format!("median {}", text::signed_duration(lengths.p50_ns));
             add("Longest", text::signed_duration(lengths.max_ns), median, true);
@@ -48,9 +48,9 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
         let share = percent(lost as f64 / all.max(1) as f64);
         add("Writes lost", count(lost), format!("{share} of {}", count(all)), lost > 0);
     }
-    if metrics.dual_leader_ns > 0 {
+    if let Some(time) = metrics.dual_leader_ns.filter(|&time| time > 0) {
         let windows = counted(report.timeline.dual_leaders.len() as u64, "window");
-        add("Two leaders", duration(metrics.dual_leader_ns), format!("in {windows}"), true);
+        add("Two leaders", duration(time), format!("in {windows}"), true);
     }
     if report.timeline.polled {
         let worst =
@@ -218,7 +218,7 @@ fn timeline(report: &Report<'_>) -> Vec<Block> {
     let mut blocks = vec![Block::Figure("timeline".into(), plot::timeline::draw(report))];
     if !timeline.polled {
         blocks.push(Block::Note(
-            "The system does not report its leaders, so failovers are not counted.".into(),
+            "The system reported no leader, so failovers are not counted.".into(),
         ));
     }
     let all: Vec<_> = (1..).zip(&timeline.failovers).collect();
@@ -230,6 +230,14 @@ fn timeline(report: &Report<'_>) -> Vec<Block> {
     if all.len() > worst.len() {
         blocks.push(Block::Note(format!("These are the costliest of {} failovers.", all.len())));
         blocks.push(Block::Collapsed("All failovers".into(), vec![failover_table(report, &all)]));
+    }
+    let tested = timeline.failovers.iter().filter(|f| f.tested_old_leader()).count();
+    if tested < all.len() {
+        blocks.push(Block::Note(format!(
+            "In {tested} of {}, clients wrote through the new leader while a fault held the old one. \
+             Only such a failover tests the old leader.",
+            counted(all.len() as u64, "failover")
+        )));
     }
     let others = timeline.lost.len() - all.iter().map(|(_, f)| f.lost.len()).sum::<usize>();
     if others > 0 {
@@ -243,7 +251,10 @@ fn timeline(report: &Report<'_>) -> Vec<Block> {
 fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> Block {
     let row = |&(number, failover): &(usize, &FailoverCost)| {
         let outage = match failover.outage {
-            None => Text::new(Style::Soft, "load had ended"),
+            None if failover.change.time > report.timeline.load_end => {
+                Text::new(Style::Soft, "load had ended")
+            }
+            None => Text::new(Style::Soft, "not measured"),
             Some(outage) if outage.to == report.timeline.load_end => {
                 format!("at least {}", duration(outage.length())).into()
             }
@@ -257,10 +268,17 @@ fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> 
             None if report.metrics.lost_writes.is_some() => "0".into(),
             None => Text::new(Style::Soft, "not measured"),
         };
+        let group = failover.change.to.group.as_ref().map(|group| format!(" ({group})"));
         [
             number.to_string().into(),
             duration(failover.change.time).into(),
-            format!("{} → {}", failover.change.from.node, failover.change.to.node).into(),
+            format!(
+                "{} → {}{}",
+                failover.change.from.node,
+                failover.change.to.node,
+                group.unwrap_or_default()
+            )
+            .into(),
             failover.fault.map_or("none".into(), |i| fault::name(&report.faults[i])).into(),
             outage,
             lost,

@@ -15,12 +15,13 @@ pub(super) fn render(report: &Report<'_>) -> String {
     let plan = report.run.plan;
     let mut suite = TestSuite::new(clean(&plan.system.name));
     suite.set_timestamp(plan.created).set_time(Duration::from_nanos(report.counts.span_ns));
+    let failovers = report.timeline.polled.then_some(report.timeline.failovers.len());
     for (name, value) in [
         ("id", plan.id.clone()),
         ("seed", plan.seed.to_string()),
         ("version", plan.system_version().unwrap_or("unknown").into()),
         ("verdict", report.verdict().to_string()),
-        ("failovers", report.timeline.failovers.len().to_string()),
+        ("failovers", failovers.map_or("unknown".into(), |count| count.to_string())),
         ("title", report.title()),
         ("reason", report.headline()),
         ("report", "report.html".into()),

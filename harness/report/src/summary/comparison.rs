@@ -112,7 +112,7 @@ impl Pair<'_> {
         add("Writes lost", true, &lost_writes);
         add("Failovers", false, &|runs| total(runs, |results| results.failovers, count));
         add("Failover time", true, &|runs| median(runs, |m| floats(&m.failover_ns), time));
-        if self.0.iter().flatten().any(|run| run.results.metrics.dual_leader_ns > 0) {
+        if self.0.iter().flatten().any(|run| run.results.metrics.dual_leader_ns > Some(0)) {
             add("Time with two leaders", false, &|runs| {
                 total(runs, |r| r.metrics.dual_leader_ns, text::duration)
             });
@@ -137,7 +137,9 @@ impl Pair<'_> {
             let occurrences = |Results { metrics, .. }: &Results| -> u64 {
                 metrics.violations.get(name).into_iter().chain(metrics.permitted.get(name)).sum()
             };
-            add(&format!("Anomaly {name}"), false, &|runs| total(runs, occurrences, count));
+            add(&format!("Anomaly {name}"), false, &|runs| {
+                total(runs, |results| Some(occurrences(results)), count)
+            });
         }
         rows
     }
@@ -170,17 +172,19 @@ fn lost_writes(runs: &[&ComparedRun]) -> Option<Aggregate> {
 
 fn total(
     runs: &[&ComparedRun],
-    value: impl Fn(&Results) -> u64,
+    value: impl Fn(&Results) -> Option<u64>,
     format: fn(u64) -> String,
 ) -> Option<Aggregate> {
-    let values: Vec<_> = runs.iter().map(|run| value(&run.results)).filter(|&n| n > 0).collect();
+    // Runs that did not measure the figure are left out.
+    let runs: Vec<u64> = runs.iter().filter_map(|run| value(&run.results)).collect();
+    let values: Vec<u64> = runs.iter().copied().filter(|&n| n > 0).collect();
     let share = if values.is_empty() || values.len() == runs.len() {
         String::new()
     } else {
         format!("{} of ", values.len())
     };
     let basis = format!("in {share}{}", counted(runs.len() as u64, "run"));
-    Some(Aggregate { value: format(values.iter().sum()), basis })
+    (!runs.is_empty()).then(|| Aggregate { value: format(values.iter().sum()), basis })
 }
 
 fn median(

@@ -75,10 +75,21 @@ impl Report<'_> {
         self.analyses().flat_map(|a| a.figures.waived()).map(|phrase| sentence(&phrase)).collect()
     }
 
-    /// States the number of failovers, if leadership was recorded.
+    /// States the number of failovers, the longest double claim and every epoch that went back, if
+    /// leadership was recorded.
     pub(crate) fn failover_sentence(&self) -> Option<String> {
         let count = self.timeline.failovers.len() as u64;
-        self.timeline.polled.then(|| counted(count, "failover") + ".")
+        let longest = self.timeline.double_claims.iter().max_by_key(|claim| claim.time.length());
+        // Two claims in a single poll can be an artifact of asking the nodes at different moments.
+        let claim = longest.filter(|claim| claim.time.length() > 0).map(|claim| {
+            let (nodes, time) = (claim.nodes.join(" and "), text::duration(claim.time.length()));
+            format!("{nodes} claimed to lead at once for {time}")
+        });
+        let mut parts = Vec::from_iter(self.timeline.polled.then(|| counted(count, "failover")));
+        parts.extend(claim);
+        let regressions = self.timeline.epoch_regressions.iter().map(ToString::to_string);
+        parts.extend(regressions.filter(|text| self.gaps.iter().all(|g| !g.reason.contains(text))));
+        (!parts.is_empty()).then(|| parts.join("; ") + ".")
     }
 
     /// Returns a sentence for each gap in the evidence.

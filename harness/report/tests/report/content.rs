@@ -26,11 +26,14 @@ fn metrics_match_the_script() {
     let lossy = failover(false, &[]).report().results().metrics;
     assert_eq!((lossy.lost_writes, lossy.acknowledged_writes), (Some(50), 120));
     assert_eq!((lossy.availability, lossy.failover_ns), (Some(1.0), vec![100 * MS]));
-    assert_eq!(lossy.dual_leader_ns, (6_900 - 5_010) * MS);
+    assert_eq!(lossy.dual_leader_ns, Some((6_900 - 5_010) * MS));
     assert_eq!(lossy.violations["lost-acked-write"], 50);
 
     let safe = failover(true, &[]).report().results();
-    assert_eq!((safe.verdict, safe.failovers, safe.counts.ok_under_fault), (Verdict::Valid, 1, 30));
+    assert_eq!(
+        (safe.verdict, safe.failovers, safe.counts.ok_under_fault),
+        (Verdict::Valid, Some(1), 30)
+    );
     assert_eq!(
         (safe.metrics.availability, safe.metrics.failover_ns),
         (Some(0.7), vec![3_100 * MS])
@@ -46,7 +49,7 @@ fn two_leaders_are_counted_only_while_the_successor_leads() {
     // Cast n1, which stops leading at 7 s, as the successor.
     std::mem::swap(&mut window.old, &mut window.new);
     window.to_ns = 10_000 * MS;
-    assert_eq!(sample.report().results().metrics.dual_leader_ns, (7_000 - 5_010) * MS);
+    assert_eq!(sample.report().results().metrics.dual_leader_ns, Some((7_000 - 5_010) * MS));
 }
 
 #[test]

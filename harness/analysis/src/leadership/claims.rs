@@ -1,0 +1,79 @@
+//! Periods in which several nodes claimed to lead the same group.
+//!
+//! That alone is no defect: a leader that is cut off often keeps its claim but cannot commit. It
+//! matters if more than one of them acknowledged writes.
+
+use deposed_history::{Leadership, groups};
+
+use super::AcknowledgedWrite;
+use crate::Interval;
+
+/// A period in which the same two or more nodes claimed to lead one group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DoubleClaim {
+    /// The group, if the store has several.
+    pub group: Option<String>,
+    /// The claimants.
+    pub nodes: Vec<String>,
+    /// The time from the first poll that showed them to the last.
+    pub time: Interval,
+    /// The claimants that acknowledged writes within that time, and how many. A reply that names no
+    /// primary counts for the node of its client.
+    pub writes: Vec<(String, u64)>,
+    /// Whether all those replies named their primary.
+    pub is_named: bool,
+    /// The time in which replies show that two claimants were both acknowledging writes.
+    pub(crate) both_writing: Option<Interval>,
+}
+
+/// Returns the double claims of all groups in order of time. `end` is the end of the history.
+pub(crate) fn double_claims(
+    polls: &[Leadership],
+    writes: &[AcknowledgedWrite<'_>],
+    end: u64,
+) -> Vec<DoubleClaim> {
+    let mut claims = Vec::new();
+    for group in groups(polls) {
+        let nodes = |poll: &Leadership| -> Vec<String> {
+            poll.of_group(group).iter().map(|leader| leader.node.clone()).collect()
+        };
+        let mut periods = polls.chunk_by(|a, b| nodes(a) == nodes(b)).peekable();
+        while let Some([first, ..]) = periods.next() {
+            let to = periods.peek().map_or(end, |next| next[0].earliest());
+            let time = Interval { from: first.time, to: to.max(first.time) };
+            let nodes = Some(nodes(first)).filter(|nodes| nodes.len() > 1);
+            claims.extend(nodes.map(|nodes| DoubleClaim::new(group, nodes, time, writes)));
+        }
+    }
+    claims.sort_by_key(|claim| claim.time);
+    claims
+}
+
+impl DoubleClaim {
+    fn new(
+        group: Option<&str>,
+        nodes: Vec<String>,
+        time: Interval,
+        writes: &[AcknowledgedWrite<'_>],
+    ) -> Self {
+        let [first, last] =
+            [time.from, time.to].map(|at| writes.partition_point(|write| write.time.from < at));
+        let (mut counts, mut active, mut is_named) = (Vec::new(), Vec::new(), true);
+        for node in &nodes {
+            let own = writes[first..last].iter().filter(|w| w.node == node && w.time.to <= time.to);
+            let own: Vec<_> = own.collect();
+            counts.extend((!own.is_empty()).then(|| (node.clone(), own.len() as u64)));
+            is_named &= own.iter().all(|write| write.primary.is_some());
+            let from = own.iter().map(|write| write.time.to).min();
+            active.extend(from.zip(own.last()).map(|(from, w)| Interval { from, to: w.time.from }));
+        }
+        let pairs = (0..active.len()).flat_map(|a| (0..a).map(move |b| (a, b)));
+        let overlaps = pairs.map(|(a, b)| Interval {
+            from: active[a].from.max(active[b].from),
+            to: active[a].to.min(active[b].to),
+        });
+        let longest = overlaps.max_by_key(|overlap| overlap.length());
+        let both_writing = longest.filter(|overlap| is_named && overlap.length() > 0);
+        Self { group: group.map(Into::into), nodes, time, writes: counts, is_named, both_writing }
+    }
+}

@@ -1,0 +1,73 @@
+//! The writes that the store acknowledged, and the nodes that they went through.
+
+use deposed_history::{Call, Effect, Episode, Failover, History, Server};
+
+use crate::{Interval, is_progress, is_write, split};
+
+/// A write that made progress.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AcknowledgedWrite<'h> {
+    pub(crate) call: Call,
+    pub(crate) time: Interval,
+    /// The primary that the reply names, if it names one.
+    pub(crate) primary: Option<Server<'h>>,
+    /// That primary, or else the client's node.
+    pub(crate) node: &'h str,
+}
+
+impl AcknowledgedWrite<'_> {
+    /// Returns the key as text, if the history has keys.
+    pub(crate) fn key(&self, history: &History) -> Option<String> {
+        key_of(history, &self.call)
+    }
+}
+
+pub(super) fn key_of(history: &History, call: &Call) -> Option<String> {
+    split(history, call.invoke)
+        .0
+        .map(|key| key.as_str().map_or_else(|| key.to_string(), Into::into))
+}
+
+/// Returns the acknowledged writes in order of invocation.
+pub(crate) fn acknowledged_writes(history: &History) -> Vec<AcknowledgedWrite<'_>> {
+    let write = |call: &Call| {
+        let primary = Server::of(history.op(call.complete()?)).filter(|server| server.leader);
+        let node = primary.map(|primary| primary.node).or(history.op(call.invoke).node());
+        let time = Interval::of_operation(history, call);
+        Some(AcknowledgedWrite { call: *call, time, primary, node: node.unwrap_or_default() })
+    };
+    let calls = history.calls().iter();
+    calls
+        .filter(|call| is_progress(history, call) && is_write(history, call))
+        .filter_map(write)
+        .collect()
+}
+
+/// Counts the writes that the new leader acknowledged while a proven fault still held the old one.
+///
+/// A reply that names no primary counts if its client belongs to another node than the old leader,
+/// and it was invoked when the takeover may have happened.
+pub(crate) fn writes_through_successor(
+    change: &Failover,
+    faults: &[Episode],
+    writes: &[AcknowledgedWrite<'_>],
+) -> u64 {
+    let on_old_leader = faults.iter().filter(|fault| {
+        fault.effect() == Effect::Proven
+            && fault.nodes.contains(&change.from.node)
+            && fault.begin.time <= change.time
+    });
+    let held = on_old_leader.filter_map(|fault| {
+        Some(Interval { from: fault.applied?.time, to: fault.heal.map_or(u64::MAX, |at| at.time) })
+    });
+    let count = |held: Interval| {
+        let first = writes.partition_point(|write| write.time.from < held.from);
+        let during = writes[first..].iter().take_while(|write| write.time.from <= held.to);
+        let through_successor = |write: &&AcknowledgedWrite<'_>| match write.primary {
+            Some(primary) => primary.node == change.to.node && write.time.to >= change.earliest,
+            None => write.node != change.from.node && write.time.from >= change.earliest,
+        };
+        during.filter(|write| write.time.to <= held.to).filter(through_successor).count() as u64
+    };
+    held.filter(|held| held.to >= change.earliest).map(count).max().unwrap_or(0)
+}
