@@ -2,8 +2,8 @@
 //!
 //! A store that acknowledges a write just before it syncs it is exposed for a fraction of a
 //! millisecond, which a cut at a random time almost always misses. So the cut waits for the store's
-//! next sync and stalls it first, as a slow disk would. A correct store acknowledges nothing that
-//! depends on that sync.
+//! next sync, and stalls that and all further ones, as a slow disk would. A correct store acknowledges
+//! nothing that depends on them.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use deposed_agent::{Observation, Spec};
 use crate::Result;
 use crate::network::sockets::require_ss;
 use crate::node_fault::{NodeFault, Scope, TargetNode};
-use crate::process::trace::hold_next_sync;
+use crate::process::trace::hold_syncs;
 
 /// The longest wait for the store to sync. Many stores do so rarely or never.
 const SYNC_WAIT: Duration = Duration::from_millis(200);
@@ -61,11 +61,10 @@ impl NodeFault for PowerLoss {
         }
         node.apply(spec(node)).await?;
         // Where tracing is forbidden, the cut comes at a random time.
-        *stalled =
-            hold_next_sync(node, &stall_name(node), SYNC_WAIT).await.unwrap_or_else(|error| {
-                tracing::info!(node = node.name, %error, "cannot stall a sync");
-                None
-            });
+        *stalled = hold_syncs(node, &stall_name(node), SYNC_WAIT).await.unwrap_or_else(|error| {
+            tracing::info!(node = node.name, %error, "cannot stall a sync");
+            None
+        });
         if stalled.is_some() {
             tokio::time::sleep(STALL).await;
         }

@@ -26,9 +26,9 @@ pub(super) fn hold(args: &FaultArgs<'_>) -> Built {
     adapt(Triggered { trigger, kills: false }, args, args.argument)
 }
 
-/// Holds the thread that next syncs a file, as part of another fault, until the agent undoes `name`.
-/// Returns the file if that happens `within` the given time. Does nothing if another fault is tracing.
-pub(crate) async fn hold_next_sync(
+/// Holds every thread that syncs a file, as part of another fault, until the agent undoes `name`.
+/// Returns the first file if there is one `within` the given time. Does nothing if another fault is tracing.
+pub(crate) async fn hold_syncs(
     node: &TargetNode,
     name: &str,
     within: Duration,
@@ -37,7 +37,7 @@ pub(crate) async fn hold_next_sync(
         return Ok(None);
     }
     let (when, call) = (trace::When::Before, trace::Call::Sync);
-    let action = Action::Hold(trace::Trigger { when, nth: 1, call, pattern: "*".into() });
+    let action = Action::HoldAll(trace::Trigger { when, nth: 1, call, pattern: "*".into() });
     node.agent.apply(name, named_spec(node, name, action)).await?;
     let deadline = Instant::now() + within;
     loop {

@@ -49,6 +49,8 @@ pub enum Action {
     List,
     /// Keeps the thread that reaches the trigger stopped until the undo. The others run untraced.
     Hold(Trigger),
+    /// Keeps every thread that reaches the trigger stopped until the undo. The report has the first.
+    HoldAll(Trigger),
     /// Kills all processes of the services at the trigger. The undo starts them again.
     Kill {
         /// The moment.

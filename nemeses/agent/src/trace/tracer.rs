@@ -79,7 +79,9 @@ impl Tracer {
     fn new(trace: &Trace, report: &Path) -> Self {
         let trigger = match &trace.action {
             Action::List => None,
-            Action::Hold(trigger) | Action::Kill { trigger, .. } => Some(trigger),
+            Action::Hold(trigger) | Action::HoldAll(trigger) | Action::Kill { trigger, .. } => {
+                Some(trigger)
+            }
         };
         let mut state = State::default();
         state.report.tracer = Process::of(std::process::id());
@@ -184,7 +186,7 @@ impl Tracer {
             return Ok(());
         }
         let signal = if let Event::Signal(signal) = event { signal } else { 0 };
-        if state.report.hit.is_some() {
+        if state.report.hit.is_some() && !matches!(self.action, Action::HoldAll(_)) {
             let _ = match self.action {
                 // A process that was forked just before the trigger fired.
                 Action::Kill { .. } => {
@@ -205,7 +207,11 @@ impl Tracer {
             _ => None,
         };
         if let Some(hit) = hit {
-            return self.fire(&mut state, tid, hit);
+            if state.report.hit.is_none() {
+                return self.fire(&mut state, tid, hit);
+            }
+            let _ = ptrace::consume(tid);
+            return Ok(());
         }
         let _ = match event {
             Event::GroupStop => ptrace::listen(tid),
