@@ -206,7 +206,7 @@ pub enum FaultError {
         nodes: String,
     },
     /// A node does not allow ptrace, so crash points can be neither listed nor used as triggers.
-    #[error("{node} forbids tracing: {reason}")]
+    #[error("{node} forbids tracing, which crash points need: {reason}")]
     TracingForbidden {
         /// The node.
         node: String,

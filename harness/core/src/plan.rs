@@ -311,6 +311,11 @@ impl Plan {
             Some(scenario) => vec![scenario.name.as_str()],
             None => self.fault_specs(),
         };
-        [vec![self.workload.name.as_str()], faults].concat().join("+")
+        // A trigger has spaces and wildcards, which would need quoting in a path.
+        let cell = [vec![self.workload.name.as_str()], faults].concat().join("+");
+        match cell.contains(' ') {
+            true => cell.replace(' ', "-").replace(['*', '?', '$'], "_"),
+            false => cell,
+        }
     }
 }

@@ -245,7 +245,7 @@ impl State {
 
 fn describe(plan: &Plan) -> String {
     let rate = plan.load.rate.map_or("unthrottled".into(), |rate| format!("~{rate:.0} op/s"));
-    let faults = if plan.faults.is_empty() { "none".into() } else { plan.fault_specs().join(" ") };
+    let faults = if plan.faults.is_empty() { "none".into() } else { plan.fault_specs().join(",") };
     let (nodes, clients, seconds) =
         (plan.cluster.nodes.len(), plan.load.concurrency, plan.limits.time.as_secs());
     format!(

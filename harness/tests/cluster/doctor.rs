@@ -22,6 +22,12 @@ fn doctor_explains_each_problem_on_its_own_node() {
     assert_eq!(on("n1", "nft list ruleset | grep -i deposed; ls /var/lib/deposed"), "lost+found\n");
 
     on("n1", "rm /usr/bin/apt-get; umount /sys/fs/cgroup; echo x >/var/lib/deposed/foreign");
+    on(
+        "n1",
+        "id=$(cat /proc/sys/kernel/random/boot_id) && mount -t tmpfs none /proc/sys/kernel &&
+         cd /proc/sys/kernel && mkdir random yama && echo $id >random/boot_id &&
+         echo 3 >yama/ptrace_scope",
+    );
     on("n2", "mount -t tmpfs -o noexec none /var/lib/deposed-agent");
     on("n3", "mv /bin/uname /tmp; echo 'echo s390x' >/bin/uname; chmod +x /bin/uname");
     let report = doctor(&[], 3);
@@ -29,6 +35,7 @@ fn doctor_explains_each_problem_on_its_own_node() {
     expect(&report, "n1  warn  cgroups", "none are writable");
     expect(&report, "n1  ok    faults", "kill");
     expect(&report, "n1  warn  faults", "foreign is on the same file system");
+    expect(&report, "n1  warn  faults", "forbids tracing");
     expect(&report, "n2  FAIL  agent", "noexec");
     expect(&report, "n3  FAIL  agent", "s390x");
 

@@ -131,6 +131,35 @@ fn nodes_whose_controller_is_killed_heal_themselves_and_touch_nothing_else() {
 }
 
 #[test]
+fn a_thread_that_is_held_when_its_controller_is_killed_runs_on_untraced() {
+    let sandbox = &Sandbox::new();
+    let lab = DetachedLab::new(sandbox, "held", 1);
+    let mut run = lab
+        .deposed("run etcd --time 5m --fault-duration 4m --faults hold --at")
+        .arg("before 3rd sync member/wal/*")
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(run.stdout.take().unwrap()).lines().map_while(Result::ok);
+    let line = lines.find(|line| line.contains(" fault ")).unwrap();
+    assert!(line.contains("one thread held before syncing member/wal/0"), "{line}");
+    let pid = || lab.on("n1", "grep -lx etcd /proc/[0-9]*/comm").exits(0).text.clone();
+    let traced =
+        || lab.on("n1", "grep -sq '^TracerPid:.[1-9]' /proc/*/task/*/status").code == Some(0);
+    let before = pid();
+    for pid in process_tree(run.id()) {
+        let _ = Command::new("kill").args(["-s", "KILL", &pid.to_string()]).status();
+    }
+    run.wait().unwrap();
+    assert!(traced(), "the hold lasts until the lease expires");
+    until("the tracer has gone", || !traced());
+    assert_eq!(pid(), before);
+    // A write needs the thread that was held.
+    lab.on("n1", ". /etc/deposed/etcd-n1.sh; this_member put key value").exits(0);
+}
+
+#[test]
 fn an_interrupted_run_is_healed_and_checked_and_a_second_interrupt_only_heals() {
     let sandbox = Sandbox::new();
     let start =

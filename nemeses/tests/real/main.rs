@@ -4,6 +4,7 @@
 
 mod agents;
 mod clock;
+mod crash_points;
 mod disks;
 mod lanes;
 mod machines;

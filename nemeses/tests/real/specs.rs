@@ -81,6 +81,8 @@ fn errors_say_what_was_expected_and_are_reported_together() {
         ("wipe:primaries", "a majority must keep"),
         ("wipe:n1+n2", "at most 1 of 3"),
         ("memory:1M", "from 4M"),
+        ("pause after sync *", "only `kill` or `hold` can wait for a trigger"),
+        ("kill:one after fsync *", "expected a call, found `fsync`"),
         ("cpu:5:n1", "such as 5%"),
     ];
     for (faults, expected) in cases {
@@ -90,6 +92,15 @@ fn errors_say_what_was_expected_and_are_reported_together() {
     assert_eq!(all.lines().count(), cases.len());
     assert_fails(validate("partition", 1), "at least 2 nodes");
     assert_fails(validate("kill:minority", 2), "at least 3 nodes");
+}
+
+#[test]
+fn a_trigger_is_given_to_the_faults_that_take_one() {
+    let (registry, trigger) = (Nemeses::builtin(), "after sync *".parse().unwrap());
+    let mut specs = ["pause", "kill@main", "hold:n1 before log *"].map(String::from);
+    registry.set_trigger(&mut specs, &trigger).unwrap();
+    assert_eq!(specs, ["pause", "kill@main after sync *", "hold:n1 after sync *"]);
+    assert_fails(registry.set_trigger(&mut specs[..1], &trigger), "`kill` or `hold`");
 }
 
 #[test]

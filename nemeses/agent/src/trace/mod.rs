@@ -179,7 +179,7 @@ impl Primitive for Trace {
     const HELD: bool = true;
 
     fn plan(&self, state: &StateDir) -> Result<TraceUndo> {
-        permission::check().map_err(|reason| AgentError::new("use ptrace", reason))?;
+        permission::check().map_err(|reason| AgentError::new("ptrace", reason))?;
         let report = state.volatile().join(format!("faults/{}.trace", self.name));
         Ok(TraceUndo { report, action: self.action.clone() })
     }

@@ -11,6 +11,7 @@ mod netem;
 mod nfqueue;
 mod node;
 mod system_clock;
+mod trace;
 mod vdso;
 #[cfg(target_arch = "x86_64")]
 mod virtual_machine;

@@ -1,0 +1,33 @@
+// Replaces the file `state` on request. For each character of its input it answers with one line:
+// `t` saves from a new thread, `c` from a child process, and anything else only answers.
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <unistd.h>
+
+static void *save(void *argument) {
+    long version = (long)argument;
+    char name[32];
+    snprintf(name, sizeof name, "state.%ld.tmp", version);
+    unlink(name);
+    int file = open(name, O_WRONLY | O_CREAT, 0600);
+    dprintf(file, "%ld", version);
+    fsync(file);
+    close(file);
+    // This fails, because the directory does not exist.
+    rename(name, "backup/state");
+    rename(name, "state");
+    dprintf(2, "12:00:0%ld INFO saved version %ld\n", version, version);
+    dprintf(1, "saved\n");
+    return NULL;
+}
+
+int main(void) {
+    pthread_t thread;
+    long version = 0;
+    for (char request; read(0, &request, 1) == 1;) {
+        if (request == 't') pthread_create(&thread, NULL, save, (void *)++version);
+        else if (request != 'c') dprintf(1, "alive\n");
+        else if (++version, fork() == 0) save((void *)version), _exit(0);
+    }
+}
