@@ -5,6 +5,7 @@
 //! from them, and changes nothing in them, so they run on untraced however it ends. It cannot see
 //! writes through `mmap` or io_uring.
 
+mod listing;
 mod operation;
 mod permission;
 mod service;

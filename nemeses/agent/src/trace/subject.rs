@@ -64,6 +64,8 @@ pub(super) fn of_log_line(line: &str, nodes: &[String]) -> Option<String> {
         .split_whitespace()
         .map(|word| word.trim_matches(['.', ',', ':', ';', '!', '?']))
         .filter(|word| word.split(['-', '_', '.', '\'']).all(is_word))
+        // The qualified name of a logger or a setting says little.
+        .filter(|word| word.matches('.').count() < 2)
         .skip_while(|word| {
             word.len() == 1 || PREAMBLE.split(' ').any(|known| word.eq_ignore_ascii_case(known))
         });
@@ -191,6 +193,7 @@ mod tests {
                 "7:M 02 Jan 2026 03:04:05.678 * Background saving started by pid 9",
                 "Background saving started by pid",
             ),
+            ("[main] INFO org.example.Log - Creating new log file: log.1", "Creating new log file"),
             ("2026-01-02 03:04:05 UTC [9] LOG:  redo starts at 0/1A2B", "redo starts at"),
         ] {
             assert_eq!(of_log_line(line, &nodes()).as_deref(), Some(subject));

@@ -1,7 +1,7 @@
 //! The tracer process. Each service is traced by a thread of its own, which stops the service's
 //! threads on entry to and return from every system call.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
@@ -11,18 +11,13 @@ use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::{Pid, gettid};
 use wildmatch::WildMatch;
 
+use super::listing::Listing;
 use super::operation::{Decoder, Operation};
-use super::{
-    Action, Call, Hit, Point, Report, SeenPoint, Trace, TracedService, Trigger, When, subject,
-};
+use super::{Action, Call, Hit, Point, Report, Trace, TracedService, Trigger, When, subject};
 use crate::sys::process::status_field;
 use crate::sys::ptrace::{self, Event, SyscallStop, Tid};
 use crate::sys::{files, process_tree};
 use crate::{AgentError, Process, Result};
-
-/// The number of distinct points that are listed, of files and of log lines each. A service that
-/// puts variable words into its log cannot crowd out its file operations.
-const POINT_LIMIT: usize = 500;
 
 /// Traces until SIGTERM. Creates `ready` once every service is traced or will be when it starts.
 pub(super) fn run(trace: &Trace, report: &Path, ready: &Path) -> Result<()> {
@@ -47,6 +42,8 @@ pub(super) fn run(trace: &Trace, report: &Path, ready: &Path) -> Result<()> {
     terminate.wait().map_err(failed)?;
     let mut state = tracer.state();
     state.report.finished = state.report.failure.is_none();
+    state.report.crash_points = state.listing.points();
+    state.report.uncounted = state.listing.uncounted;
     let saved = tracer.save(&state);
     // The state stays locked until the process exits, so that no trigger fires after this report.
     std::mem::forget(state);
@@ -65,8 +62,7 @@ struct Tracer {
 #[derive(Default)]
 struct State {
     report: Report,
-    /// The position of each point in the report.
-    positions: HashMap<Point, usize>,
+    listing: Listing,
     /// The number of calls that have matched the trigger.
     matches: u32,
     /// The traced threads of all services.
@@ -230,7 +226,7 @@ impl Tracer {
         };
         let point = Point { call, subject };
         let Some((trigger, pattern)) = &self.trigger else {
-            self.count(state, point);
+            state.listing.add(point, self.start.elapsed());
             return None;
         };
         let forms = [&*point.subject, &text, &absolute.to_string_lossy()];
@@ -244,19 +240,6 @@ impl Tracer {
                 state.pending.insert(tid, hit);
                 None
             }
-        }
-    }
-
-    fn count(&self, State { report, positions, .. }: &mut State, point: Point) {
-        let is_log = |point: &Point| point.call == Call::Log;
-        if let Some(&position) = positions.get(&point) {
-            report.crash_points[position].count += 1;
-        } else if positions.keys().filter(|p| is_log(p) == is_log(&point)).count() < POINT_LIMIT {
-            positions.insert(point.clone(), report.crash_points.len());
-            let first_ms = self.start.elapsed().as_millis() as u64;
-            report.crash_points.push(SeenPoint { point, count: 1, first_ms });
-        } else {
-            report.uncounted += 1;
         }
     }
 
