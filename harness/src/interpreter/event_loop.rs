@@ -277,6 +277,9 @@ impl Interpreter {
         // Checkers treat the reads after this marker as final reads.
         let Stamp { time, wall } = self.clock.stamp();
         self.recorder.append(&mut Op { time, wall: Some(wall), ..LogEvent::FinalPhase.to_op() });
+        if self.threads.context(time).threads.is_empty() {
+            return Finals::Skipped;
+        }
         self.generator = generator;
         let ended = self.run_phase(Phase::Final, self.final_limit);
         while !self.threads.idle() {
@@ -395,10 +398,7 @@ impl Interpreter {
                         let is_up = |thread: Thread| {
                             !down.iter().any(|name| **name == *self.slots[thread].node.name)
                         };
-                        // If no node is ready, the final operations show what the store still does.
-                        if self.threads.idle() && (0..self.slots.len()).any(is_up) {
-                            self.threads.retain(is_up);
-                        }
+                        self.threads.retain(is_up);
                         Recovered::Yes
                     }
                     Err(reason) => Recovered::No { reason },

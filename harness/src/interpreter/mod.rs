@@ -156,7 +156,7 @@ pub enum Finals {
     Complete,
     /// They started but did not finish.
     Incomplete,
-    /// They never started, because the run stopped early.
+    /// They never started, because the run stopped early or every node is down.
     Skipped,
 }
 

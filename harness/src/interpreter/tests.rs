@@ -351,13 +351,15 @@ async fn final_operations_that_never_succeed_are_cut_short() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn final_operations_leave_out_nodes_that_are_down() {
-    let spec = RunSpec {
+    let with = |down: Vec<String>| RunSpec {
         concurrency: 6,
-        recovery: Some(Box::pin(async { Ok(vec!["n2".into()]) })),
+        recovery: Some(Box::pin(async { Ok(down) })),
         final_generator: Some(endless("nap").limit(20).boxed()),
         ..spec(ops(&["ok"]), Factory::new(Connect::Works))
     };
-    let run = plain(spec).await;
+    let all = ["n1", "n2", "n3"].map(String::from).into();
+    assert_eq!(plain(with(all)).await.outcome.finals, Finals::Skipped);
+    let run = plain(with(vec!["n2".into()])).await;
     let finals = lines(run.dir.path()).into_iter().filter(|line| line.f == "nap");
     let nodes: std::collections::BTreeSet<_> = finals.map(|line| line.node).collect();
     assert_eq!(Vec::from_iter(nodes), ["n1", "n3"]);

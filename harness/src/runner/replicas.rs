@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_core::recovery::STABLE_READS;
-use deposed_core::{EventSender, StateDetail, Stop, sample_states};
+use deposed_core::{EventSender, Remote, StateDetail, Stop, System, sample_states};
 use tokio::time::{Instant, sleep};
 
 use super::deployment::Deployment;
@@ -24,14 +24,13 @@ pub(super) async fn sample(
 ) {
     let Some(probe) = system.state_probe() else { return stop.wait().await };
     let remotes = || cluster.remotes().iter().map(|remote| &**remote).collect::<Vec<_>>();
-    let round = |detail| sample_states(probe, remotes(), detail, events);
     let under_load = async {
         let mut took = Duration::ZERO;
         loop {
             // On a slow node, sampling must not take the CPU from the store.
             sleep((took * 20).clamp(INTERVAL.0, INTERVAL.1)).await;
             let began = Instant::now();
-            round(StateDetail::Position).await;
+            sample_states(probe, remotes(), StateDetail::Position, events).await;
             took = began.elapsed();
         }
     };
@@ -40,13 +39,25 @@ pub(super) async fn sample(
         () = stop.wait() => {}
     }
 
-    let replicas = remotes().into_iter().filter(|remote| probe.covers(*remote)).count();
-    let (mut highest, mut behind, mut changed_at) = (Vec::new(), BTreeMap::new(), Instant::now());
+    let mut replicas = remotes();
+    replicas.retain(|remote| probe.covers(*remote));
+    let mut highest: Vec<Option<u64>> = Vec::new();
+    let (mut behind, mut changed_at) = (BTreeMap::new(), Instant::now());
     loop {
         let began = Instant::now();
-        let states = round(StateDetail::Digest).await;
+        let states = sample_states(probe, replicas.clone(), StateDetail::Digest, events).await;
+        if highest.is_empty() {
+            // A dead replica is reported with the crashes. Asking it again would only cost time.
+            for remote in replicas.clone() {
+                let node = remote.node();
+                let is_silent = states.iter().all(|state| *state.node != *node.name);
+                if is_silent && is_dead(&**system, remote).await {
+                    replicas.retain(|other| other.node() != node);
+                }
+            }
+        }
         let agree = states.is_sorted_by(|a, b| (a.position, &a.digest) == (b.position, &b.digest));
-        if states.len() == replicas && agree {
+        if states.len() == replicas.len() && agree {
             return;
         }
         // Positions may keep moving on an idle store, so the target is what was seen a while ago.
@@ -67,4 +78,14 @@ pub(super) async fn sample(
         }
         sleep((changed_at.elapsed() / 3).clamp(BACKOFF.0, BACKOFF.1)).await;
     }
+}
+
+/// Returns whether a service of a node has no process.
+async fn is_dead(system: &dyn System, remote: &dyn Remote) -> bool {
+    for service in system.services(remote.node()) {
+        if service.processes(remote).await.is_ok_and(|found| found.processes.is_empty()) {
+            return true;
+        }
+    }
+    false
 }

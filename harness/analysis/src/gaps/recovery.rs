@@ -77,6 +77,7 @@ fn failing_operations(history: &History, load: &[Call], finals: &[Call]) -> Opti
             let (f, error) = (kind(history, last).0, error(history, last));
             format!("no {f} succeeded again; the last error was: {error}")
         }
+        None if finals.is_empty() && !failing.is_empty() => "no node was ready".into(),
         None => format!("the final phase attempted no {}", failing.first()?.0),
     })
 }
@@ -228,6 +229,7 @@ mod tests {
                 "no write succeeded again; the last error was: read-only",
             ),
             ("ok:n1 ok:n2", "attempted no write"),
+            ("", "no node was ready"),
             ("ok-write:n1 refuse:n1 refuse:n2", "no read succeeded again"),
             ("ok-write:n1 ok:n1 refuse:n2", "n2 no longer served clients: read-only"),
             ("ok-write:n1 ok:n1", "n2 no longer served clients: the final phase sent it no"),
