@@ -58,11 +58,15 @@ fn tiles(card: &Scorecard) -> Vec<Tile> {
 fn guarantees(card: &Scorecard) -> Vec<Block> {
     let table = &card.guarantees;
     let rows = table.rows.iter().map(|row| {
-        (Text::from(&*row.guarantee), row.cells.iter().map(|cell| entry(card, cell)).collect())
+        (
+            Text::from(row.guarantee.title()),
+            row.cells.iter().map(|cell| entry(card, cell)).collect(),
+        )
     });
     let mut untested: Vec<(&str, &str, Vec<&str>)> = Vec::new();
     for (guarantee, family, cell) in table.cells() {
         let Cell::NotTested { why, .. } = cell else { continue };
+        let guarantee = guarantee.title();
         match untested.iter_mut().find(|group| (group.0, group.1) == (guarantee, why)) {
             Some((.., families)) => families.push(family),
             None => untested.push((guarantee, why, vec![family])),
@@ -189,7 +193,7 @@ pub(crate) fn comparison(comparison: &ScorecardComparison<'_>) -> Document {
             "violated" => Text::new(Style::Colored(Verdict::Invalid), label),
             _ => Text::new(Style::Soft, label),
         });
-        [change.guarantee.into(), change.family.into(), a, b]
+        [change.guarantee.title().into(), change.family.into(), a, b]
     });
     let caveat = "A finding that one side lacks may be rare there rather than absent. To tell, \
                   repeat its command with that side's version, or use `deposed bisect`.";

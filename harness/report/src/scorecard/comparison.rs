@@ -1,5 +1,7 @@
 //! Two scorecards side by side, such as those of two versions of a store.
 
+use deposed_checkers::Guarantee;
+
 use super::{Cell, Finding, Scorecard};
 use crate::text::counted;
 
@@ -9,7 +11,7 @@ pub struct ScorecardComparison<'a>(pub [&'a Scorecard; 2]);
 
 /// A guarantee whose outcome under one family of faults differs.
 pub(crate) struct Change<'a> {
-    pub(crate) guarantee: &'a str,
+    pub(crate) guarantee: Guarantee,
     pub(crate) family: &'a str,
     /// The outcomes in A and B. `None` if a scorecard has no such row or column.
     pub(crate) cells: [Option<&'a Cell>; 2],

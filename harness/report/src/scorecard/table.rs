@@ -1,6 +1,9 @@
 //! The table of guarantees by families of faults, folded from the results of trials.
 
-use deposed_checkers::Verdict;
+use std::collections::BTreeSet;
+
+use deposed_analysis::{FindingRecord, GuaranteeResult, Standing};
+use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 use serde::{Deserialize, Serialize};
 
 /// The outcome for each guarantee under each family of faults.
@@ -8,15 +11,15 @@ use serde::{Deserialize, Serialize};
 pub struct GuaranteeTable {
     /// The names of the columns, such as `no faults` and `partition`.
     pub families: Vec<String>,
-    /// One row for each guarantee that a trial has reported on.
+    /// One row for each guarantee that a trial has reported on, in the order of [`Guarantee`].
     pub rows: Vec<Row>,
 }
 
 /// The outcomes for one guarantee.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
-    /// The guarantee's name.
-    pub guarantee: String,
+    /// The guarantee.
+    pub guarantee: Guarantee,
     /// One cell for each of the table's families.
     pub cells: Vec<Cell>,
 }
@@ -104,17 +107,44 @@ impl GuaranteeTable {
         Self { families: families.iter().map(|&name| name.into()).collect(), rows: Vec::new() }
     }
 
+    /// Adds one trial under a family of faults. Violated cells refer to the ids of `findings`.
+    pub fn add(&mut self, family: &str, results: &[GuaranteeResult], findings: &[FindingRecord]) {
+        let among = |kinds: &[AnomalyKind]| {
+            let names = Vec::from_iter(kinds.iter().map(ToString::to_string));
+            findings.iter().filter(move |found| names.contains(&found.signature.anomaly))
+        };
+        for GuaranteeResult { guarantee, standing } in results {
+            let outcome = match standing {
+                Standing::Held { operations, .. } => {
+                    Cell::Held { trials: 1, operations: *operations }
+                }
+                Standing::Violated { anomalies } => {
+                    let violations = among(anomalies).filter(|found| found.is_violation());
+                    let ids = BTreeSet::from_iter(violations.map(|found| found.signature.id()));
+                    Cell::Violated { trials: 1, findings: ids.into_iter().collect() }
+                }
+                Standing::Waived { anomalies } => {
+                    let count: u64 = among(anomalies).map(|found| found.count).sum();
+                    Cell::Waived { anomalies: count.max(anomalies.len() as u64) }
+                }
+                Standing::NotTested { reason, required, .. } => {
+                    Cell::NotTested { why: reason.clone(), inconclusive: *required }
+                }
+            };
+            self.record(*guarantee, family, outcome);
+        }
+    }
+
     /// Merges an outcome into its cell, adding the row and the column if they are new.
-    pub fn record(&mut self, guarantee: &str, family: &str, outcome: Cell) {
+    pub fn record(&mut self, guarantee: Guarantee, family: &str, outcome: Cell) {
         let column = self.families.iter().position(|name| name == family).unwrap_or_else(|| {
             self.families.push(family.into());
             self.families.len() - 1
         });
-        let row =
-            self.rows.iter().position(|row| row.guarantee == guarantee).unwrap_or_else(|| {
-                self.rows.push(Row { guarantee: guarantee.into(), cells: Vec::new() });
-                self.rows.len() - 1
-            });
+        let row = self.rows.partition_point(|row| row.guarantee < guarantee);
+        if self.rows.get(row).is_none_or(|row| row.guarantee != guarantee) {
+            self.rows.insert(row, Row { guarantee, cells: Vec::new() });
+        }
         for row in &mut self.rows {
             row.cells.resize(self.families.len(), Cell::no_trial());
         }
@@ -123,22 +153,24 @@ impl GuaranteeTable {
     }
 
     /// Returns every cell with its guarantee and its family, row by row.
-    pub fn cells(&self) -> impl Iterator<Item = (&str, &str, &Cell)> {
+    pub fn cells(&self) -> impl Iterator<Item = (Guarantee, &str, &Cell)> {
         self.rows.iter().flat_map(|row| {
             let cells = self.families.iter().zip(&row.cells);
-            cells.map(|(family, cell)| (row.guarantee.as_str(), family.as_str(), cell))
+            cells.map(|(family, cell)| (row.guarantee, family.as_str(), cell))
         })
     }
 
     /// Returns the cell of a guarantee and a family, if the table has both.
-    pub fn cell(&self, guarantee: &str, family: &str) -> Option<&Cell> {
+    pub fn cell(&self, guarantee: Guarantee, family: &str) -> Option<&Cell> {
         self.cells().find(|cell| (cell.0, cell.1) == (guarantee, family)).map(|cell| cell.2)
     }
 
-    /// Returns the families that had trials, none of which was conclusive about any guarantee.
+    /// Returns the families that had trials, none of which was conclusive about any guarantee. That
+    /// nothing crashed is not enough, because a store that serves nobody achieves it too.
     pub(super) fn inconclusive_families(&self) -> Vec<&str> {
         let is_inconclusive = |name: &&str| {
-            let column = || self.cells().filter(|cell| cell.1 == *name).map(|cell| cell.2);
+            let is_own = |cell: &(_, &str, _)| cell.0 != Guarantee::NoCrash && cell.1 == *name;
+            let column = || self.cells().filter(is_own).map(|cell| cell.2);
             column().any(|cell| matches!(cell, Cell::NotTested { inconclusive: true, .. }))
                 && !column().any(|cell| matches!(cell, Cell::Held { .. } | Cell::Violated { .. }))
         };

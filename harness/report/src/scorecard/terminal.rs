@@ -8,7 +8,7 @@ const COLUMNS: usize = 80;
 /// The width of the column of labels.
 const LABEL: usize = 10;
 /// The width of the column of guarantees.
-const GUARANTEE: usize = 22;
+const GUARANTEE: usize = 34;
 
 impl Scorecard {
     /// Renders the table, the findings with their commands, what was left out, and the verdict.
@@ -17,7 +17,13 @@ impl Scorecard {
         for finding in &self.findings {
             text += &paragraph(&finding.signature.id(), &with_full_stop(&finding.title));
             let (conditions, rate) = (finding.conditions(), finding.rate_phrase());
-            text += &paragraph("", &format!("{}; {conditions}; {rate}", finding.signature));
+            text += &paragraph(
+                "",
+                &format!(
+                    "{}; {conditions}; {rate}",
+                    finding.signature.clone().without_crash_point()
+                ),
+            );
             if !finding.settings.is_empty() {
                 text += &paragraph("", &format!("settings: {}", finding.settings_phrase()));
             }
@@ -56,9 +62,9 @@ impl Scorecard {
         };
         for row in &table.rows {
             let marks = String::from_iter(row.cells.iter().map(mark));
-            text += &format!(" {:GUARANTEE$}{marks}\n", cut(&row.guarantee, GUARANTEE));
+            text += &format!(" {:GUARANTEE$}{marks}\n", cut(row.guarantee.title(), GUARANTEE));
         }
-        text + &format!(" {:GUARANTEE$} (+ held, X violated, w waived, . not tested)\n\n", "")
+        text + " (+ held, X violated, w waived, . not tested)\n\n"
     }
 }
 
@@ -78,7 +84,8 @@ impl ScorecardComparison<'_> {
         }
         text.push('\n');
         for change in self.changes() {
-            let ([a, b], guarantee, family) = (change.labels(), change.guarantee, change.family);
+            let ([a, b], guarantee, family) =
+                (change.labels(), change.guarantee.title(), change.family);
             text += &paragraph("differs", &format!("{guarantee}, {family}: {a} → {b}"));
         }
         text

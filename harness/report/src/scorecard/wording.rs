@@ -19,13 +19,12 @@ impl Scorecard {
     pub fn title(&self) -> String {
         let (store, trials) = (self.store(), counted(self.trials, "trial"));
         let rows = |test: fn(&Cell) -> bool| {
-            let rows = self.guarantees.rows.iter().filter(|row| row.cells.iter().any(test));
-            Vec::from_iter(rows.map(|row| row.guarantee.clone()))
+            self.guarantees.rows.iter().filter(|row| row.cells.iter().any(test)).count() as u64
         };
-        let violated = rows(|cell| matches!(cell, Cell::Violated { .. })).len() as u64;
+        let violated = rows(|cell| matches!(cell, Cell::Violated { .. }));
         let tested = rows(|cell| matches!(cell, Cell::Violated { .. } | Cell::Held { .. }));
         let broken = rows(|cell| matches!(cell, Cell::Waived { anomalies: 1.., .. }));
-        let guarantees = counted(tested.len() as u64, "tested guarantee");
+        let guarantees = counted(tested, "tested guarantee");
         match self.verdict() {
             Verdict::Invalid if violated > 0 => {
                 format!("{store} violated {violated} of {guarantees}")
@@ -37,9 +36,9 @@ impl Scorecard {
                 )
             }
             Verdict::Unknown => format!("{store} was not tested enough for a verdict"),
-            Verdict::Valid if broken.is_empty() => format!("{store} kept {guarantees} in {trials}"),
+            Verdict::Valid if broken == 0 => format!("{store} kept {guarantees} in {trials}"),
             Verdict::Valid => {
-                format!("{store} kept {guarantees}, but not the waived {}", list(&broken))
+                format!("{store} kept {guarantees}, but not {broken} that it waives")
             }
         }
     }
@@ -68,8 +67,10 @@ impl Scorecard {
 impl Finding {
     /// Lists the workload, faults and crash point: `set workload; kill, after rename log.N`.
     pub(crate) fn conditions(&self) -> String {
-        let faults = if self.faults.is_empty() { "no fault".into() } else { list(&self.faults) };
-        let point = self.crash_point.iter().map(|point| format!(", {point}"));
+        let faults: String =
+            if self.faults.is_empty() { "no fault".into() } else { list(&self.faults) };
+        let unnamed = self.crash_point.iter().filter(|point| !faults.contains(point.as_str()));
+        let point = unnamed.map(|point| format!(", {point}"));
         format!("{} workload; {faults}{}", self.workload, String::from_iter(point))
     }
 

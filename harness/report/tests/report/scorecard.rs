@@ -1,6 +1,7 @@
 //! The scorecard: its table, its formats, and the comparison of two.
 
-use deposed_analysis::Signature;
+use deposed_analysis::{FindingRecord, GuaranteeResult, Severity, Signature, Standing};
+use deposed_checkers::Guarantee::{self, Durability, Fencing};
 use deposed_checkers::Verdict;
 use deposed_report::scorecard::{
     Cell, EpisodeSweep, Finding, GuaranteeTable, Omission, Scorecard, ScorecardComparison,
@@ -23,10 +24,10 @@ fn inconclusive() -> Cell {
     Cell::NotTested { why: "the leader never changed".into(), inconclusive: true }
 }
 
-fn card(cells: &[(&str, &str, Cell)], findings: &[Finding]) -> Scorecard {
+fn card(cells: &[(Guarantee, &str, Cell)], findings: &[Finding]) -> Scorecard {
     let mut guarantees = GuaranteeTable::new(&["no faults", "partition", "power loss"]);
     for (guarantee, family, cell) in cells {
-        guarantees.record(guarantee, family, cell.clone());
+        guarantees.record(*guarantee, family, cell.clone());
     }
     let (system, trials) = ("toy".into(), cells.len() as u64);
     Scorecard { system, trials, guarantees, findings: findings.into(), ..Scorecard::default() }
@@ -64,10 +65,10 @@ fn a_cell_shows_the_same_outcome_in_whichever_order_its_trials_end() {
     ] {
         for _ in 0..3 {
             outcomes.rotate_left(1);
-            let card = card(&outcomes.clone().map(|cell| ("durability", "kill", cell)), &[]);
-            assert_eq!(card.guarantees.cell("durability", "kill"), Some(&expected));
+            let card = card(&outcomes.clone().map(|cell| (Durability, "kill", cell)), &[]);
+            assert_eq!(card.guarantees.cell(Durability, "kill"), Some(&expected));
             assert_eq!(
-                card.guarantees.cell("durability", "partition").unwrap().label(),
+                card.guarantees.cell(Durability, "partition").unwrap().label(),
                 "not tested"
             );
         }
@@ -75,12 +76,27 @@ fn a_cell_shows_the_same_outcome_in_whichever_order_its_trials_end() {
 }
 
 #[test]
+fn a_violated_cell_refers_only_to_the_findings_that_break_its_guarantee() {
+    let found = |anomaly| FindingRecord {
+        signature: Signature::new("toy", anomaly),
+        severity: Severity::Violation,
+        count: 1,
+        faults: Vec::new(),
+    };
+    let standing = Standing::Violated { anomalies: vec!["lost-acked-write".into()] };
+    let mut table = GuaranteeTable::default();
+    let results = [GuaranteeResult { guarantee: Durability, standing }];
+    table.add("kill", &results, &["crash", "lost-acked-write"].map(found));
+    assert_eq!(table.cell(Durability, "kill"), Some(&violated(&loss())));
+}
+
+#[test]
 fn a_scorecard_is_valid_only_with_evidence_from_a_search_that_ended() {
-    let good = ("durability", "no faults", held(5));
+    let good = (Durability, "no faults", held(5));
     let valid = card(std::slice::from_ref(&good), &[]);
     for (card, verdict) in [
         (card(&[], &[]), Verdict::Unknown),
-        (card(&[good.clone(), ("durability", "partition", inconclusive())], &[]), Verdict::Unknown),
+        (card(&[good.clone(), (Durability, "partition", inconclusive())], &[]), Verdict::Unknown),
         (card(&[good], &[loss()]), Verdict::Invalid),
         (Scorecard { interrupted: Some("SIGINT".into()), ..valid.clone() }, Verdict::Unknown),
         (valid, Verdict::Valid),
@@ -92,9 +108,9 @@ fn a_scorecard_is_valid_only_with_evidence_from_a_search_that_ended() {
 #[test]
 fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_text() {
     let cells = [
-        ("durability", "no faults", held(12_345)),
-        ("durability", "power loss", violated(&loss())),
-        ("fencing", "partition", held(5)),
+        (Durability, "no faults", held(12_345)),
+        (Durability, "power loss", violated(&loss())),
+        (Fencing, "partition", held(5)),
     ];
     let card = Scorecard {
         crash_points: vec![EpisodeSweep {
@@ -129,12 +145,12 @@ fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_tex
 
 #[test]
 fn a_comparison_does_not_call_a_finding_absent_where_nobody_looked() {
-    let old = card(&[("durability", "power loss", violated(&loss()))], &[loss()]);
+    let old = card(&[(Durability, "power loss", violated(&loss()))], &[loss()]);
     for (family, sighting, change) in [
         ("power loss", "B: not found in 1 trial", "violated → held"),
         ("partition", "B: not tested", "violated → not tested"),
     ] {
-        let new = card(&[("durability", family, held(5))], &[]);
+        let new = card(&[(Durability, family, held(5))], &[]);
         let comparison = ScorecardComparison([&old, &new]);
         let text = comparison.terminal();
         assert!(text.contains(sighting) && text.contains(change), "{text}");
