@@ -66,6 +66,11 @@ impl Guarantee {
         Self::Other,
     ];
 
+    /// Returns the name that files use: `linearizable_reads`.
+    pub fn name(self) -> String {
+        serde_json::json!(self).as_str().unwrap_or_default().into()
+    }
+
     /// Returns the guarantee as a short statement: `Acknowledged writes survive`.
     pub const fn title(self) -> &'static str {
         match self {

@@ -36,7 +36,7 @@ pub use guarantees::{Guarantee, Guarantees};
 pub use invariants::{
     Bank, CounterBounds, LeaseExpiry, SetFull, TotalQueue, TxnDurability, UniqueIds, Watch,
 };
-pub use linearizable::{Linearizable, ModelKind};
+pub use linearizable::{Linearizable, ModelKind, Registers};
 pub use log_patterns::{LogMatch, LogPatterns};
 pub use metrics::{Availability, Staleness, Stats};
 pub use registry::{MODELS, ModelOptions, NamedModel, checker};

@@ -255,8 +255,11 @@ impl<'h> Sweep<'_, 'h> {
                 accept.earliest_ns.zip(newer_ns).map(|(at, newer)| at.saturating_sub(newer));
             findings.note("stale-token-accepted", self.guarantees.fencing, after_ns, || {
                 let summary = format!(
-                    "{} accepted token {} after it had seen a newer one",
-                    self.resource, accept.token
+                    "{} accepted token {} after {}",
+                    self.resource,
+                    accept.token,
+                    (accepts.iter().find(|other| other.position == newer))
+                        .map_or("a newer one".into(), |other| format!("token {}", other.token))
                 );
                 let proof = self.proof("stale-token-accepted", &[newer, accept.position], summary);
                 self.backwards(proof, newer, accept.position).end()

@@ -42,6 +42,7 @@ pub(crate) use search::limits::GaveUp;
 pub use checker::{Linearizable, ModelKind};
 pub use model::{CallView, Malformed, Model};
 pub use reductions::{Effect, Reductions};
+pub use register::diagnosis::Registers;
 
 /// The return time of an optional operation, later than every other time.
 const NEVER: u32 = u32::MAX;

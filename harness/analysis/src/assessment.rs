@@ -9,6 +9,7 @@ use crate::counts::Counts;
 use crate::findings::{self, Finding, Status};
 use crate::gaps::{self, Gap};
 use crate::guarantees::{self, GuaranteeResult};
+use crate::interval::Interval;
 use crate::metrics::Metrics;
 use crate::run::Run;
 use crate::service::Service;
@@ -38,6 +39,8 @@ pub struct Assessment<'a> {
     pub strength: Strength,
     /// Leaders, failovers and lost writes over time.
     pub timeline: Timeline,
+    /// The periods in which clients tried to write and no write survived, in order.
+    pub outages: Vec<Interval>,
     /// The figures by which runs are compared.
     pub metrics: Metrics,
 }
@@ -66,6 +69,7 @@ impl<'a> Assessment<'a> {
             counts,
             strength,
             timeline,
+            outages: service.outages,
             metrics,
         };
         assessment.gaps = gaps::find(&assessment);

@@ -89,7 +89,7 @@ fn testing<'h>(assessment: &Assessment<'h>, guarantee: Guarantee) -> (Vec<&'h Ca
             let end = if has_resource_log(history) { Some(u32::MAX) } else { last_read() };
             let mut read_back: Vec<_> = updates().filter(|call| call.complete() < end).collect();
             // Some workloads read back only their recent keys, and their checker counts those writes.
-            let tracked = assessment.metrics.acknowledged_writes as usize;
+            let tracked = assessment.metrics.acknowledged_writes.unwrap_or(0) as usize;
             if guarantee == Guarantee::Durability && (1..read_back.len()).contains(&tracked) {
                 read_back.drain(..read_back.len() - tracked);
             }

@@ -90,16 +90,25 @@ impl Finding<'_> {
 
     fn locate(&mut self, history: &History) {
         self.examples.sort_by_cached_key(|anomaly| Reverse(lateness(history, anomaly)));
-        let time = |&at: &u32| Some(Interval::of_operation(history, &history.call_at(at)?).to);
-        self.times = if self.is_loss() {
-            self.analysis.figures.lost_writes.iter().filter_map(time).collect()
-        } else {
-            // An entry of a collected log has no usable time, so such a witness has none either.
-            let last = |a: &&Anomaly| {
-                a.witness.iter().try_fold(None, |t, at| Some(t.max(Some(time(at)?))))?
-            };
-            self.examples.iter().filter_map(last).collect()
-        };
+        let time = |&at: &u32| Interval::of_event(history, at);
+        let lost = self.analysis.figures.lost_writes.iter().filter(|_| self.is_loss());
+        self.times = lost.filter_map(time).map(|write| write.to).collect();
+        let of_examples = self.examples.iter().filter_map(|anomaly| {
+            let times = anomaly.witness.iter().map(time);
+            match self.kind {
+                // The loss is that of the first operation, the write.
+                _ if self.is_loss() => Some(times.flatten().next()?.to),
+                // Two leaders overlap from the later start.
+                AnomalyKind::DualLeader => times.flatten().map(|time| time.from).max(),
+                // An entry of a collected log may lack a time, and then the witness has none either.
+                _ => {
+                    times.map(|time| Some(time?.to)).collect::<Option<Vec<_>>>()?.into_iter().max()
+                }
+            }
+        });
+        if self.times.is_empty() {
+            self.times = of_examples.collect();
+        }
         self.times.sort_unstable();
     }
 }

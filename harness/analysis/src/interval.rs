@@ -1,6 +1,6 @@
 //! Closed intervals of run time.
 
-use deposed_history::{Call, Episode, History};
+use deposed_history::{Call, Episode, History, LogEvent};
 
 /// One second in nanoseconds.
 pub const SECOND: u64 = 1_000_000_000;
@@ -24,6 +24,28 @@ impl Interval {
     pub fn of_operation(history: &History, op: &Call) -> Self {
         let from = history.op(op.invoke).time();
         Self { from, to: op.complete().map_or(from, |end| history.op(end).time().max(from)) }
+    }
+
+    /// Returns the time of the operation or the log entry at a position. An entry of a collected log
+    /// has the time that it records, if any, and not the time at which it was collected.
+    pub fn of_event(history: &History, position: u32) -> Option<Self> {
+        if let Some(call) = history.call_at(position) {
+            return Some(Self::of_operation(history, &call));
+        }
+        let op = ((position as usize) < history.len()).then(|| history.op(position))?;
+        let at = match LogEvent::parse(op) {
+            Some(LogEvent::LeaderPeriod { from_ns, to_ns, .. }) => {
+                return Some(Self { from: from_ns, to: to_ns.max(from_ns) });
+            }
+            Some(
+                LogEvent::Write { at, .. }
+                | LogEvent::Granted { at, .. }
+                | LogEvent::Ended { at, .. },
+            ) => at?.at_ns,
+            Some(LogEvent::Snapshot { .. }) => return None,
+            Some(LogEvent::FinalPhase) | None => op.time(),
+        };
+        Some(Self { from: at, to: at })
     }
 
     /// Returns the length in nanoseconds.

@@ -13,24 +13,32 @@ use crate::timeline::Timeline;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Metrics {
-    /// The fraction of the load phase's seconds in which a write was served. Idle seconds are
-    /// left out.
+    /// The fraction of the load phase outside outages.
     pub availability: Option<f64>,
-    /// For each failover under load, the longest time without a served write, in nanoseconds.
+    /// The length of each outage in nanoseconds: a time in which clients tried to write, and no
+    /// write survived.
+    pub outages_ns: Vec<u64>,
+    /// Whether writes were lost that the checkers cannot identify. Those count as served, so the
+    /// availability is then an upper bound, and outages and failover times are lower bounds.
+    pub counts_lost_writes: bool,
+    /// For each failover under load, the longest time without a surviving write, in nanoseconds.
     pub failover_ns: Vec<u64>,
     /// The total time in which two nodes both served as leader, in nanoseconds. It is measured
     /// only if replies name their node.
     pub dual_leader_ns: Option<u64>,
     /// The number of acknowledged writes that the checkers tracked.
-    pub acknowledged_writes: u64,
+    pub acknowledged_writes: Option<u64>,
     /// The number of those writes that were lost, even if durability is waived.
     pub lost_writes: Option<u64>,
+    /// The most that can have been lost, if that is more: an operation without a reply may have
+    /// removed a missing element.
+    pub lost_writes_max: Option<u64>,
     /// The median latency of successful operations, in nanoseconds.
     pub latency_p50_ns: Option<u64>,
     /// The 99th percentile of that latency.
     pub latency_p99_ns: Option<u64>,
     /// Successful operations per second of the load phase.
-    pub throughput: f64,
+    pub throughput: Option<f64>,
     /// The time in which the controller was stalled or all clients were restarting, in nanoseconds.
     /// No other figure includes it.
     pub stalled_ns: u64,
@@ -51,7 +59,10 @@ impl Metrics {
         let tracking: Vec<_> = analyses.filter(|a| a.figures.acknowledged_writes > 0).collect();
         // Zero losses are claimed only if the writes were read back and the check was complete.
         let verified = service.has_final_reads && tracking.iter().any(|a| a.undecided.is_empty());
-        let lost = timeline.lost.len() as u64;
+        let missing = timeline.lost.len() as u64;
+        let losses = || findings.iter().filter(|finding| finding.is_loss());
+        let lost = losses().map(|loss| loss.count.min(missing)).max().unwrap_or(0);
+        let tested = service.end.saturating_sub(service.stalled);
         let mut metrics = Self {
             availability: service.availability.map(|fraction| round(fraction, 6)),
             failover_ns: timeline
@@ -61,19 +72,15 @@ impl Metrics {
                 .collect(),
             dual_leader_ns: (timeline.names_primaries || !timeline.dual_leaders.is_empty())
                 .then(|| timeline.dual_leaders.iter().map(|window| window.length()).sum()),
-            acknowledged_writes: tracking
-                .iter()
-                .map(|a| a.figures.acknowledged_writes)
-                .max()
-                .unwrap_or(0),
+            acknowledged_writes: tracking.iter().map(|a| a.figures.acknowledged_writes).max(),
             lost_writes: (verified || lost > 0).then_some(lost),
+            lost_writes_max: (missing > lost).then_some(missing),
+            outages_ns: service.outages.iter().map(|outage| outage.length()).collect(),
+            counts_lost_writes: missing == 0 && losses().next().is_some(),
             latency_p50_ns: percentile(&service.latencies, 50),
             latency_p99_ns: percentile(&service.latencies, 99),
-            throughput: round(
-                service.latencies.len() as f64 * 1e9
-                    / service.end.saturating_sub(service.stalled).max(1) as f64,
-                2,
-            ),
+            throughput: (tested > 0)
+                .then(|| round(service.latencies.len() as f64 * 1e9 / tested as f64, 2)),
             stalled_ns: service.stalled,
             ..Self::default()
         };

@@ -1,23 +1,39 @@
-//! Availability and latency as the clients experienced them while the load was running.
+//! Outages, availability and latency as the clients experienced them while the load was running.
+//!
+//! Only writes that survived count as service. A deposed leader that acknowledges writes which are
+//! then lost is no better for its clients than one that refuses them.
+
+use std::collections::BTreeSet;
 
 use deposed_core::{Answer, Function};
-use deposed_history::fencing::LogEvent;
-use deposed_history::{Call, History, Outcome, Process, stalls};
+use deposed_history::fencing::final_phase;
+use deposed_history::{Call, History, Outcome, stalls};
 
 use crate::interval::{Interval, SECOND};
+use crate::metrics::percentile;
 use crate::run::Run;
+
+/// The shortest wait for a write that is an outage.
+const OUTAGE_MIN: u64 = SECOND / 4;
+/// An outage is also at least this many times the median latency of a write, so that a slow store
+/// does not count as down.
+const OUTAGE_LATENCIES: u64 = 10;
 
 /// Measurements of the load phase, which excludes recovery and the final reads.
 #[derive(Debug)]
 pub(crate) struct Service {
     /// The end of the load phase.
     pub(crate) end: u64,
-    /// The intervals between served writes, which together cover the load phase except its stalls.
+    /// The waits for a surviving write, in order. Each lasts from the first attempt after one such
+    /// write to the acknowledgement of the next. Stalls are cut out.
     pub(crate) write_gaps: Vec<Interval>,
+    /// The waits that are long enough to be outages.
+    pub(crate) outages: Vec<Interval>,
     /// The latencies of successful operations in nanoseconds, ascending.
     pub(crate) latencies: Vec<u64>,
     /// The time in the load phase for which deposed itself could not test, in nanoseconds.
     pub(crate) stalled: u64,
+    /// The fraction of the load phase outside outages, or `None` if no write was attempted.
     pub(crate) availability: Option<f64>,
     /// Whether any operation succeeded in the final phase.
     pub(crate) has_final_reads: bool,
@@ -25,12 +41,9 @@ pub(crate) struct Service {
 
 impl Service {
     pub(crate) fn new(run: &Run<'_>) -> Self {
-        let (history, marker) = (run.history, LogEvent::FinalPhase.to_op());
-        let final_phase = (history.ops())
-            .find(|op| op.process() == Process::Log && op.f() == &*marker.f)
-            .map_or(u32::MAX, |op| op.position());
-        let ops = history.calls();
-        let (load, finals) = ops.split_at(ops.partition_point(|op| op.invoke < final_phase));
+        let (history, lost) = (run.history, lost_writes(run));
+        let (ops, start) = (history.calls(), final_phase(history).unwrap_or(u32::MAX));
+        let (load, finals) = ops.split_at(ops.partition_point(|op| op.invoke < start));
         let last = load.iter().map(|op| Interval::of_operation(history, op).to).max();
         let planned = run.plan.limits.time.as_nanos() as u64;
         let end = last.unwrap_or(0).min(planned);
@@ -40,42 +53,73 @@ impl Service {
         let is_stalled =
             |time: Interval| stalls.iter().any(|s| s.from < time.to && time.from < s.to);
 
-        // A second counts only if it shows something: a pending write, or an unserved operation.
-        let mut seconds: Vec<Option<bool>> = vec![None; end.div_ceil(SECOND) as usize];
-        let (mut writes, mut latencies) = (vec![0, end], Vec::new());
+        let (mut attempts, mut served, mut latencies) = (Vec::new(), Vec::new(), Vec::new());
         for op in load {
             let time = Interval::of_operation(history, op);
-            let (write, served) = (is_write(history, op), is_served(history, op));
-            let (first, last) = ((time.from / SECOND) as usize, (time.to / SECOND) as usize);
-            if write || !served {
-                for (second, up) in seconds.iter_mut().enumerate().take(last + 1).skip(first) {
-                    *up.get_or_insert(false) |= served && second == last;
-                }
+            if let Some(is_served) = serves_write(history, op) {
+                attempts.push(Interval { to: op.complete().map_or(end, |_| time.to), ..time });
+                served.extend((is_served && !lost.contains(&op.invoke)).then_some(time));
             }
-            writes.extend((write && served && time.to < end).then_some(time.to));
             latencies.extend(
                 (op.outcome() == Outcome::Ok && !is_stalled(time)).then_some(time.length()),
             );
         }
-        for (from, second) in (0..).step_by(SECOND as usize).zip(&mut seconds) {
-            second.take_if(|up| !*up && is_stalled(Interval { from, to: from + SECOND }));
-        }
-        writes.sort_unstable();
         latencies.sort_unstable();
-        let observed = seconds.iter().flatten().count();
-        let up = seconds.iter().filter(|up| **up == Some(true)).count();
+        let mut write_latencies = Vec::from_iter(served.iter().map(|time| time.length()));
+        write_latencies.sort_unstable();
+        let typical = percentile(&write_latencies, 50).unwrap_or(0);
+        let shortest = typical.saturating_mul(OUTAGE_LATENCIES).max(OUTAGE_MIN);
+
+        let attempts = Interval::union(attempts);
+        let write_gaps: Vec<_> =
+            waits(&served, &attempts, end).flat_map(|wait| wait.without(&stalls)).collect();
+        let outages: Vec<_> =
+            write_gaps.iter().copied().filter(|gap| gap.length() >= shortest).collect();
+        let down: u64 = outages.iter().map(|outage| outage.length()).sum();
+        let stalled_until =
+            |end: u64| stalls.iter().map(|s| s.to.min(end).saturating_sub(s.from)).sum();
+        let tested = end.saturating_sub(stalled_until(end));
         Self {
             end,
-            write_gaps: writes
-                .windows(2)
-                .flat_map(|w| Interval { from: w[0], to: w[1] }.without(&stalls))
-                .collect(),
-            stalled: stalls.iter().map(|s| s.to.min(planned).saturating_sub(s.from)).sum(),
+            write_gaps,
+            outages,
+            stalled: stalled_until(planned),
             latencies,
-            availability: (observed > 0).then(|| up as f64 / observed as f64),
+            availability: (!attempts.is_empty() && tested > 0)
+                .then(|| 1.0 - down as f64 / tested as f64),
             has_final_reads: finals.iter().any(|op| op.outcome() == Outcome::Ok),
         }
     }
+}
+
+/// Returns the invocations of the acknowledged writes that a checker found to be lost.
+pub(crate) fn lost_writes(run: &Run<'_>) -> BTreeSet<u32> {
+    run.checks.iter().flat_map(|check| &check.analysis.figures.lost_writes).copied().collect()
+}
+
+/// Returns whether an operation shows that the store takes writes, or `None` if it shows neither.
+fn serves_write(history: &History, op: &Call) -> Option<bool> {
+    match (Answer::of(history, op), Function::of(history, op).filter(|_| is_write(history, op))?) {
+        // Waiting for a lock that another client holds is not an outage.
+        (Answer::Progress, _) | (Answer::Declined, Function::Acquire) => Some(true),
+        // A write that is fenced off went through a deposed leader or holder.
+        (Answer::Unserved, _) | (Answer::Declined, Function::FencedWrite) => Some(false),
+        (Answer::Declined, _) => None,
+    }
+}
+
+/// Returns the part of each interval between two served writes from its first attempt to its last.
+/// `attempts` are the disjoint periods in which some write was pending, in order.
+fn waits(served: &[Interval], attempts: &[Interval], end: u64) -> impl Iterator<Item = Interval> {
+    let mut times: Vec<u64> = served.iter().map(|time| time.to.min(end)).chain([0, end]).collect();
+    times.sort_unstable();
+    times.dedup();
+    (1..times.len()).filter_map(move |at| {
+        let (from, to) = (times[at - 1], times[at]);
+        let first = attempts.partition_point(|attempt| attempt.to <= from);
+        let within = attempts.get(first..attempts.partition_point(|attempt| attempt.from < to))?;
+        Some(Interval { from: within.first()?.from.max(from), to: within.last()?.to.min(to) })
+    })
 }
 
 /// Returns whether the store processed an operation. A correct rejection is service too.

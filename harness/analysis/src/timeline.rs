@@ -15,7 +15,7 @@ use crate::leadership::{
 };
 use crate::reply::reply_field;
 use crate::run::Run;
-use crate::service::Service;
+use crate::service::{Service, lost_writes};
 
 /// The time by which a poll can lag behind a change of leader.
 const POLL_LAG: u64 = 2 * SECOND;
@@ -78,7 +78,7 @@ pub struct FailoverCost {
     pub change: Failover,
     /// The index of the fault that preceded the failover.
     pub fault: Option<usize>,
-    /// The longest interval in which its group served no write. `None` if the load had ended, or if
+    /// The longest interval in which no write to its group survived. `None` if the load had ended, or if
     /// the history does not show when clients tried to write to that group.
     pub outage: Option<Interval>,
     /// The times at which the old leader acknowledged writes that were lost, ascending.
@@ -156,7 +156,7 @@ impl Timeline {
                 continue;
             }
             let group = by_group.entry(change.to.group.clone()).or_insert_with_key(|group| {
-                GroupWrites::new(history, group.as_deref(), &polls, &writes, service.end)
+                GroupWrites::new(history, group.as_deref(), &polls, &writes, &lost_writes(run), service.end)
             });
             let gaps = group.as_ref().map_or(&[][..], |group| &group.gaps);
             let is_outage = |gap| group.as_ref().is_some_and(|group| group.is_outage(gap));

@@ -86,6 +86,8 @@ pub struct SystemPlan {
     pub failover_time: Option<Duration>,
     /// Derived: statements from the vendor's documentation.
     pub claims: Vec<Claim>,
+    /// Derived: the options that protect against anomalies.
+    pub protections: Vec<Protection>,
     /// Derived: regular expressions that mark a crash in a node's log.
     pub crash_patterns: Vec<String>,
 }
@@ -93,12 +95,25 @@ pub struct SystemPlan {
 /// A statement from a vendor's documentation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// The checker that tests the statement, or `None` for a general one.
-    pub checker: Option<String>,
+    /// The name of the anomaly, guarantee or checker that the statement is about.
+    pub subject: String,
     /// The statement, as given in the system's description.
     pub quote: String,
     /// The place where it is published.
     pub source: String,
+}
+
+/// An option of a system that protects against an anomaly.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Protection {
+    /// The name of the anomaly, guarantee or checker that the option is about.
+    pub subject: String,
+    /// The option's name.
+    pub option: String,
+    /// The value that turns the protection on.
+    pub value: String,
+    /// What it does, and its limits.
+    pub note: Option<String>,
 }
 
 /// The workload and its options.
@@ -263,12 +278,6 @@ impl Plan {
     pub fn system_version(&self) -> Option<&str> {
         let found = self.environment.as_ref().and_then(|e| e.system_version.as_deref());
         found.or(self.system.version.as_deref())
-    }
-
-    /// The vendor's statements that concern a checker, including general ones.
-    pub fn claims<'p>(&'p self, checker: &'p str) -> impl Iterator<Item = &'p Claim> {
-        let claims = self.system.claims.iter();
-        claims.filter(move |claim| claim.checker.as_deref().is_none_or(|name| name == checker))
     }
 
     /// Records the guarantees that `workload` tests. Returns an error for each of the `NAME=VALUE`

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::anyhow;
 use chrono::Utc;
 use deposed_checkers::Guarantees;
-use deposed_core::plan::{Claim, ClusterPlan, PLAN_SCHEMA, Plan};
+use deposed_core::plan::{ClusterPlan, PLAN_SCHEMA, Plan};
 use deposed_core::{Node, RunDefaults, System, Workload, WorkloadOptions};
 use deposed_lab::{LabSpec, MAX_NODES};
 use deposed_nemeses::Nemeses;
@@ -93,8 +93,6 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     for name in &plan.extra_checkers {
         registry.checker(name)?;
     }
-    plan.system.claims =
-        summary.claims.iter().map(|(checker, text)| claim(checker, text)).collect();
 
     let mut errors = Vec::new();
     let system = load_system(&mut plan, &definition, registry, consent).or_else(|error| {
@@ -159,13 +157,6 @@ fn apply_defaults(plan: &mut Plan, defaults: &RunDefaults) {
     }
 }
 
-/// Splits `statement (source)`.
-fn claim(checker: &str, text: &str) -> Claim {
-    let cited = text.trim_end().strip_suffix(')').and_then(|text| text.rsplit_once(" ("));
-    let (quote, source) = cited.unwrap_or((text, ""));
-    Claim { checker: Some(checker.into()), quote: quote.into(), source: source.into() }
-}
-
 /// Instantiates the system, and stores its description, options and guarantees in the plan.
 fn load_system(
     plan: &mut Plan,
@@ -210,6 +201,8 @@ fn load_system(
     planned.source = Some(source.clone());
     planned.options.clone_from(system.options());
     planned.guarantees.clone_from(system.guarantees());
+    planned.claims = system.claims().into();
+    planned.protections = system.protections().into();
     Ok(Arc::new(system))
 }
 

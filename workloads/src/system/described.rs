@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_checkers::Guarantees;
+use deposed_core::plan::{Claim, Protection};
 use deposed_core::{
     Client, ClientError, ClientFactory, Cluster, Command, CustomFault, Endpoint, NoAnswer, Node,
     NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary, Probe, ReadRecords,
@@ -30,8 +31,6 @@ const PRIMARIES_TIMEOUT: Duration = Duration::from_millis(1500);
 pub struct SystemSummary {
     /// The general properties. Loading adds the failover time and the secrets of a run.
     pub info: SystemInfo,
-    /// The vendor's claims, by checker name, for quotation in reports.
-    pub claims: BTreeMap<String, String>,
     /// The options, by name.
     pub options: BTreeMap<String, SystemOption>,
     /// The system's own faults. Loading adds their scripts.
@@ -43,6 +42,10 @@ pub struct DescribedSystem {
     pub(super) summary: SystemSummary,
     pub(super) options: BTreeMap<String, String>,
     pub(super) guarantees: Guarantees,
+    pub(super) claims: Vec<Claim>,
+    pub(super) protections: Vec<Protection>,
+    /// The file names under `[logs] audit`.
+    pub(super) audit_logs: Vec<String>,
     pub(super) nodes: Vec<NodeConfig>,
     pub(super) may_install: bool,
     pub(super) store: Option<StoreBuild>,
@@ -91,6 +94,16 @@ pub(super) enum PrimaryQuery {
 }
 
 impl DescribedSystem {
+    /// The vendor's statements that apply to the chosen options.
+    pub fn claims(&self) -> &[Claim] {
+        &self.claims
+    }
+
+    /// The system's own options that protect against anomalies.
+    pub fn protections(&self) -> &[Protection] {
+        &self.protections
+    }
+
     /// The part of the description that is the same on every node.
     pub const fn summary(&self) -> &SystemSummary {
         &self.summary
@@ -279,7 +292,7 @@ impl System for DescribedSystem {
     }
 
     fn records(&self) -> Option<&dyn Records> {
-        self.records.is_some().then_some(self)
+        (self.records.is_some() || !self.audit_logs.is_empty()).then_some(self)
     }
 
     async fn clients_on_nodes(
@@ -338,6 +351,9 @@ impl Primaries for DescribedSystem {
 
 impl Records for DescribedSystem {
     fn read(&self, file_name: &str, text: &str, clock: &NodeClock) -> Result<Vec<Op>, String> {
+        if self.audit_logs.iter().any(|name| name == file_name) {
+            return super::audit_log::read(file_name, text, clock);
+        }
         self.records.map_or(Ok(Vec::new()), |read| read(file_name, text, clock))
     }
 }

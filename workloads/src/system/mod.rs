@@ -3,6 +3,7 @@
 //! `source` finds the text, `schema` parses it, `load` renders and validates it for every node,
 //! and `described` deploys the result. Only the last step touches a node.
 
+mod audit_log;
 mod described;
 mod load;
 mod schema;

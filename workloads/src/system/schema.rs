@@ -50,9 +50,20 @@ pub(super) struct SystemFile {
     #[serde(default)]
     pub(super) faults: IndexMap<String, Spanned<FaultSection>>,
     #[serde(default)]
-    pub(super) claims: BTreeMap<String, String>,
+    pub(super) claims: IndexMap<String, Template>,
+    #[serde(default)]
+    pub(super) prevents: IndexMap<String, PreventsEntry>,
     #[serde(default)]
     pub(super) guarantees: IndexMap<String, Scalar>,
+}
+
+/// An option of the system that protects against an anomaly.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PreventsEntry {
+    /// `NAME=VALUE`, as for `--set`.
+    pub(super) set: Spanned<String>,
+    pub(super) note: Option<String>,
 }
 
 /// An option that users choose with `--set NAME=VALUE`.
@@ -153,6 +164,7 @@ pub(super) struct InitSection {
 pub(super) struct LogsSection {
     pub(super) dir: Option<Template>,
     pub(super) files: Vec<Template>,
+    pub(super) audit: Vec<Template>,
     pub(super) crash: Vec<Spanned<String>>,
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use deposed_checkers::{Guarantee, Linearizable, ModelKind, Staleness};
+use deposed_checkers::{Guarantee, Registers, Staleness};
 use deposed_core::generator::{from_fn, independent, reserve};
 use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
@@ -40,12 +40,7 @@ pub(super) const REGISTER: Definition = Definition {
     guarantees: |_| {
         vec![Guarantee::Durability, Guarantee::LinearizableReads, Guarantee::Linearizability]
     },
-    checkers: |_| {
-        vec![
-            Box::new(Linearizable::new(ModelKind::CasRegister).keyed(true)),
-            Box::new(Staleness { keyed: true }),
-        ]
-    },
+    checkers: |_| vec![Box::new(Registers), Box::new(Staleness { keyed: true })],
 };
 
 /// The key that each group of writers is using, by the group's first thread.

@@ -4,6 +4,7 @@
 mod automaton;
 pub(super) mod checker;
 mod compact;
+pub(super) mod diagnosis;
 mod explain;
 mod frontier;
 mod layer;

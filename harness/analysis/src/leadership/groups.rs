@@ -15,7 +15,7 @@ const IDLE_MAX: u64 = SECOND;
 /// The times at which one group served writes, and at which clients tried to write to it.
 #[derive(Debug)]
 pub(crate) struct GroupWrites {
-    /// The intervals between its acknowledged writes, which together cover the load phase.
+    /// The intervals between its surviving writes, which together cover the load phase.
     pub(crate) gaps: Vec<Interval>,
     /// The disjoint periods in which a write was pending, each extended by [`IDLE_MAX`].
     attempts: Vec<Interval>,
@@ -29,6 +29,7 @@ impl GroupWrites {
         group: Option<&str>,
         polls: &[Leadership],
         writes: &[AcknowledgedWrite<'_>],
+        lost: &BTreeSet<u32>,
         load_end: u64,
     ) -> Option<Self> {
         let (own, others): (Vec<_>, Vec<_>) = (polls.iter().flat_map(|poll| &poll.leaders))
@@ -44,7 +45,8 @@ impl GroupWrites {
             let is_own = nodes.contains(write.node);
             *holds.entry(write.key(history)).or_default() |= is_own;
             attempts.extend(is_own.then_some(write.time));
-            served.extend(is_own.then_some(write.time.to).filter(|&at| at < load_end));
+            let survived = is_own && !lost.contains(&write.call.invoke);
+served.extend(survived.then_some(write.time.to).filter(|&at| at < load_end));
         }
         if served.is_empty() {
             return None;

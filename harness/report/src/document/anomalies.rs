@@ -55,9 +55,7 @@ fn witness(report: &Report<'_>, index: usize) -> Vec<Block> {
             Block::List(abridge(first.sentences.clone(), PROOF_LINES_MAX)),
         ],
         Some(witness) => {
-            let mut caption =
-                "Each bar runs from request to reply. Order is exact; distances are not to scale."
-                    .to_owned();
+            let mut caption = witness.caption().to_owned();
             if witness.arrows.iter().any(|arrow| arrow.contradictory) {
                 caption += " A red arrow contradicts real time or the other arrows.";
             }

@@ -17,7 +17,7 @@ pub(crate) fn document(comparison: &Comparison<'_>, examples: &[Report<'_>]) -> 
     };
     blocks.push(Block::Note(
         "Counts are totals; times and rates are medians. Failover time is the longest time without \
-         a served write. It and availability count writes that were later lost as served. A \
+         a surviving write. It and availability depend on the faults that each side got. A \
          difference within the ranges shown, or between single runs, may be chance.".into(),
     ));
     for (side, report) in ["A", "B"].iter().zip(examples) {
@@ -73,8 +73,14 @@ fn direct(pair: &Pair<'_>) -> Vec<Block> {
 }
 
 fn suites(comparison: &Comparison<'_>) -> Vec<Block> {
-    const COLUMNS: [&str; 5] =
-        ["Verdict", "Writes lost", "Failover time", "Write availability", "Median latency"];
+    const COLUMNS: [&str; 6] = [
+        "Verdict",
+        "Writes lost",
+        "Failover time",
+        "Write availability",
+        "Median latency",
+        "Proven faults",
+    ];
     let overview = comparison.pairs.iter().map(|(name, pair)| {
         let rows = pair.rows();
         let figures = COLUMNS

@@ -19,9 +19,9 @@ const LIMITS: [&str; 4] = [
      indeterminate: it may take effect later or never, and is never counted as lost.",
     "Leaders are polled, so their terms can lag by a second or two, and a paused leader is not \
      shown. No anomaly is derived from these polls.",
-    "RTO is the longest time around a failover in which no node served a write, and availability \
-     is the share of seconds in which one did. Both count writes that were later lost, and both \
-     depend on the clients' rate and timeout.",
+    "An outage is a time of at least 250 ms in which clients tried to write and no write survived. \
+     RTO is the longest such wait around a failover, and availability is the share of the load \
+     outside outages. Both depend on the clients' rate and timeout.",
 ];
 
 pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {

@@ -26,35 +26,48 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
 
 fn tiles(report: &Report<'_>) -> Vec<Tile> {
     let (metrics, mut tiles) = (&report.metrics, Vec::new());
+    let (at_least, at_most) = if metrics.counts_lost_writes { ("≥ ", "≤ ") } else { ("", "") };
     let mut add = |label: &str, value, detail, alarming| {
         tiles.push(Tile { label: label.into(), value, detail, alarming });
     };
-    if let Some(finding) = report.main_finding().filter(|finding| !finding.is_loss()) {
-        let detail = format!("in {}", counted(report.counts.total.total(), "operation"));
-        let value = match finding.counts_keys() {
-            true => counted(finding.count, "key"),
-            false => count(finding.count),
+    if let Some(finding) =
+        report.main_finding().filter(|f| !f.is_loss() || metrics.lost_writes.is_none())
+    {
+        let (value, detail) = match finding.counts_keys() {
+            true => {
+                (counted(finding.count, "key"), format!("with {}", glossary::noun(finding.kind, 2)))
+            }
+            false => (count(finding.count), glossary::noun(finding.kind, finding.count)),
         };
-        add(finding.kind.as_str(), value, detail, true);
+        let bound = if finding.is_lower_bound { "≥ " } else { "" };
+        add(finding.kind.as_str(), format!("{bound}{value}"), detail, true);
         if let Some(lengths) = finding.analysis.figures.measures.get(finding.kind.as_str())
+            && lengths.max_ns > 0
+            && !glossary::measure(finding.kind.as_str()).is_empty()
             && report.timeline.dual_leaders.is_empty()
         {
             let median = format!("median {}", text::signed_duration(lengths.p50_ns));
             add("Longest", text::signed_duration(lengths.max_ns), median, true);
         }
     }
-    if let Some(lost) = metrics.lost_writes {
-        let all = metrics.acknowledged_writes;
-        let share = percent(lost as f64 / all.max(1) as f64);
-        add("Writes lost", count(lost), format!("{share} of {}", count(all)), lost > 0);
+    if let Some((lost, all)) = metrics.lost_writes.zip(metrics.acknowledged_writes) {
+        let range = |format: &dyn Fn(u64) -> String| {
+            Vec::from_iter([lost].into_iter().chain(metrics.lost_writes_max).map(format))
+                .join(" to ")
+        };
+        let share = range(&|lost| percent(lost as f64 / all as f64));
+        add("Writes lost", range(&count), format!("{share} of {}", count(all)), lost > 0);
     }
     if let Some(time) = metrics.dual_leader_ns.filter(|&time| time > 0) {
         let windows = counted(report.timeline.dual_leaders.len() as u64, "window");
         add("Two leaders", duration(time), format!("in {windows}"), true);
     }
     if report.timeline.polled {
-        let worst =
-            metrics.failover_ns.iter().max().map(|&ns| format!("worst RTO {}", duration(ns)));
+        let worst = metrics
+            .failover_ns
+            .iter()
+            .max()
+            .map(|&ns| format!("worst RTO {at_least}{}", duration(ns)));
         add(
             "Failovers",
             report.timeline.failovers.len().to_string(),
@@ -63,7 +76,16 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
         );
     }
     if let Some(availability) = metrics.availability {
-        add("Write availability", percent(availability), "of seconds had a write".into(), false);
+        let detail = match metrics.outages_ns.len() as u64 {
+            0 if metrics.counts_lost_writes => "counting lost writes".into(),
+            0 => "no outage".into(),
+            n => format!(
+                "{}, {} in all",
+                counted(n, "outage"),
+                duration(metrics.outages_ns.iter().sum())
+            ),
+        };
+        add("Write availability", format!("{at_most}{}", percent(availability)), detail, false);
     }
     if let Some((median, p99)) = metrics.latency_p50_ns.zip(metrics.latency_p99_ns) {
         add("Median latency", duration(median), format!("p99 {}", duration(p99)), false);
@@ -101,7 +123,8 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
             ),
         ));
         facts.push(("Vendor's position", vendor_position(report, finding)));
-        facts.extend(protection(finding).map(|protection| ("What prevents it", protection)));
+        facts
+            .extend(protection(report, finding).map(|protection| ("What prevents it", protection)));
     }
     let caveats = report.fault_caveats();
     facts.extend((!caveats.is_empty()).then(|| ("About the faults", caveats.join(" ").into())));
@@ -143,7 +166,7 @@ fn guarantees(report: &Report<'_>) -> Block {
 fn what_broke(report: &Report<'_>, main: &Finding<'_>) -> String {
     let meaning = glossary::anomaly(main.kind).map(|entry| entry.meaning.to_owned());
     let mut sentences = Vec::from_iter(meaning);
-    if let Some(example) = main.examples.first().filter(|_| !main.is_loss()) {
+    if let Some(example) = main.examples.first().filter(|_| !main.is_loss() || main.counts_keys()) {
         sentences
             .push(text::with_full_stop(&format!("Example: {}", text::cut(&example.summary, 200))));
     }
@@ -192,19 +215,25 @@ fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
 
 /// Cites the system description's summary of the documentation. It is not a quotation.
 fn vendor_position(report: &Report<'_>, finding: &Finding<'_>) -> Text {
-    let Some(claim) = report.run.plan.claims(&finding.analysis.checker).next() else {
-        return "Unknown: the system description cites no documentation for this check.".into();
+    let Some(claim) = report.claim(finding) else {
+        return "Unknown: the system description cites no documentation for this anomaly.".into();
     };
     Text::from(format!("The documentation, paraphrased: {} ", text::with_full_stop(&claim.quote)))
         .and(Style::Source, &claim.source)
 }
 
-fn protection(finding: &Finding<'_>) -> Option<Text> {
-    let protection = glossary::anomaly(finding.kind)?.protection;
-    let advice = Text::from(protection.advice);
-    Some(match protection.cell {
-        None => advice,
-        Some(cell) => advice
+fn protection(report: &Report<'_>, finding: &Finding<'_>) -> Option<Text> {
+    let advice = report.advice(finding)?;
+    let text = match advice.setting {
+        Some(setting) => {
+            Text::from("Try ").and(Style::Code, format!("--set {setting}")).plain(". ")
+        }
+        None => Text::default(),
+    };
+    let text = text.plain(advice.text);
+    Some(match advice.cell {
+        None => text,
+        Some(cell) => text
             .plain(" Demonstration: ")
             .and(Style::Code, format!("deposed protections --only {cell}")),
     })
@@ -240,9 +269,16 @@ fn timeline(report: &Report<'_>) -> Vec<Block> {
         )));
     }
     let others = timeline.lost.len() - all.iter().map(|(_, f)| f.lost.len()).sum::<usize>();
-    if others > 0 {
+    if others > 0 && timeline.polled {
         blocks.push(Block::Note(
-            counted(others as u64, "lost write") + " cannot be attributed to a failover.",
+            counted(
+                others as u64,
+                if report.metrics.lost_writes_max.is_some() {
+                    "missing write"
+                } else {
+                    "lost write"
+                },
+            ) + " cannot be attributed to a failover.",
         ));
     }
     blocks
@@ -255,15 +291,21 @@ fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> 
                 Text::new(Style::Soft, "load had ended")
             }
             None => Text::new(Style::Soft, "not measured"),
-            Some(outage) if outage.to == report.timeline.load_end => {
+            Some(outage)
+                if outage.to == report.timeline.load_end || report.metrics.counts_lost_writes =>
+            {
                 format!("at least {}", duration(outage.length())).into()
             }
             Some(outage) => duration(outage.length()).into(),
         };
         let lost = match failover.lost.first().zip(failover.lost.last()) {
             Some((first, last)) => {
-                Text::new(Style::Colored(Verdict::Invalid), count(failover.lost.len() as u64))
-                    .plain(format!(" over {}", duration(last - first)))
+                let bound = if report.metrics.lost_writes_max.is_some() { "up to " } else { "" };
+                Text::new(
+                    Style::Colored(Verdict::Invalid),
+                    format!("{bound}{}", count(failover.lost.len() as u64)),
+                )
+                .plain(format!(" over {}", duration(last - first)))
             }
             None if report.metrics.lost_writes.is_some() => "0".into(),
             None => Text::new(Style::Soft, "not measured"),
@@ -290,7 +332,7 @@ fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> 
             "At",
             "Leader",
             "Preceding fault",
-            "No write served (RTO)",
+            "No write survived (RTO)",
             "Writes lost (RPO)",
         ],
         failovers.iter().map(row),

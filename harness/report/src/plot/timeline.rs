@@ -25,14 +25,19 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
         .filter(|node| seen.insert(*node))
         .take(30)
         .collect();
-    let witnessed = report.main_finding().filter(|f| !f.is_loss() && !f.times.is_empty());
-    let (has_dual, has_failovers) =
-        (!timeline.dual_leaders.is_empty(), !timeline.failovers.is_empty());
+    let witnessed = report
+        .main_finding()
+        .filter(|f| (!f.is_loss() || timeline.lost.is_empty()) && !f.times.is_empty());
+    // A short wait around a failover is its RTO, although it is no outage.
+    let waits = timeline.failovers.iter().filter_map(|failover| failover.outage);
+    let outages: BTreeSet<Interval> = report.outages.iter().copied().chain(waits).collect();
+    let has_dual = !timeline.dual_leaders.is_empty();
+    let has_outages = !outages.is_empty() || !timeline.failovers.is_empty();
     let node_height = if writes().next().is_some() { ROW + 26.0 } else { ROW + 4.0 };
     let nodes_height = node_height * nodes.len() as f64;
     let rows = kinds.len()
         + usize::from(has_dual)
-        + usize::from(has_failovers)
+        + usize::from(has_outages)
         + usize::from(witnessed.is_some());
     let mut frame = Frame::new(report, "Failover timeline", ROW * rows as f64 + nodes_height + 4.0);
 
@@ -61,8 +66,8 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
         node_row(&mut frame, timeline, node, top + 2.0);
         top += node_height;
     }
-    if has_failovers {
-        failover_row(&mut frame, timeline, top);
+    if has_outages {
+        outage_row(&mut frame, timeline, &outages, top);
         top += ROW;
     }
     if let Some(finding) = witnessed {
@@ -79,7 +84,7 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
         (has_dual, "dual", "two leaders serve"),
         (!timeline.lost.is_empty(), "lost", "acknowledged, then lost"),
         (!timeline.fenced.is_empty(), "fenced", "fenced write"),
-        (!report.metrics.failover_ns.is_empty(), "outage", "no write served"),
+        (!outages.is_empty(), "outage", "no write survived"),
         (witnessed.is_some(), "round lost", witnessed.map_or("", |finding| finding.kind.as_str())),
     ];
     frame.canvas.legend(
@@ -134,15 +139,16 @@ fn node_row(frame: &mut Frame, timeline: &Timeline, node: &str, top: f64) {
     }
 }
 
-fn failover_row(frame: &mut Frame, timeline: &Timeline, top: f64) {
-    frame.row("soft", top + BAR / 2.0, "failovers");
-    for outage in timeline.failovers.iter().filter_map(|failover| failover.outage) {
+/// Draws every outage, and the number of each failover.
+fn outage_row(frame: &mut Frame, timeline: &Timeline, outages: &BTreeSet<Interval>, top: f64) {
+    frame.row("soft", top + BAR / 2.0, "outages");
+    for &outage in outages {
         frame.canvas.rect("outage", frame.bar(outage, top, BAR), &frame.period(outage));
     }
     for (number, failover) in (1..).zip(&timeline.failovers) {
         frame.canvas.badge("ink", (frame.x(failover.change.time), top + BAR / 2.0), number);
     }
-    for outage in timeline.failovers.iter().filter_map(|failover| failover.outage) {
+    for &outage in outages {
         let (bar, label) = (frame.bar(outage, top, BAR), text::duration(outage.length()));
         if !frame.canvas.label_inside("on-fill", bar, &[&label]) {
             label_beside(&mut frame.canvas, "halo", bar, &label);

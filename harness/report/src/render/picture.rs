@@ -5,7 +5,7 @@ use deposed_history::History;
 
 use crate::plot::{self, canvas::Canvas};
 use crate::summary::witness::{Witness, abridge};
-use crate::text::{self, operation::process_name};
+use crate::text;
 
 /// An anomaly's diagram and proof. Of a large witness, the most relevant operations are drawn.
 pub struct Picture<'a> {
@@ -48,8 +48,8 @@ impl<'a> Picture<'a> {
         );
         if let Some(witness) = &self.witness {
             for (i, member) in witness.members.iter().enumerate() {
-                let process = process_name(witness.history.op(member.op.invoke).process());
-                let label = escape(&format!("{process}: {} {}", member.name, member.description));
+                let label =
+                    escape(&format!("{}: {} {}", member.actor, member.name, member.description));
                 dot += &format!("  n{i} [label=\"{label}\"{}];\n", red(member.offending));
             }
             for (number, arrow) in (1..).zip(&witness.arrows) {

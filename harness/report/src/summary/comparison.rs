@@ -110,15 +110,24 @@ impl Pair<'_> {
         let floats = |ns: &[u64]| Vec::from_iter(ns.iter().map(|&ns| ns as f64));
         add("Verdict", true, &verdicts);
         add("Writes lost", true, &lost_writes);
+        add("Proven faults", false, &proven_faults);
         add("Failovers", false, &|runs| total(runs, |results| results.failovers, count));
-        add("Failover time", true, &|runs| median(runs, |m| floats(&m.failover_ns), time));
+        add("Failover time", true, &|runs| {
+            bound(runs, "≥", median(runs, |m| floats(&m.failover_ns), time))
+        });
+        add("Longest outage", false, &|runs| {
+            let longest = |m: &Metrics| {
+                m.availability.map(|_| m.outages_ns.iter().copied().max().unwrap_or(0))
+            };
+            bound(runs, "≥", median(runs, |m| floats(longest(m).as_slice()), time))
+        });
         if self.0.iter().flatten().any(|run| run.results.metrics.dual_leader_ns > Some(0)) {
             add("Time with two leaders", false, &|runs| {
                 total(runs, |r| r.metrics.dual_leader_ns, text::duration)
             });
         }
         add("Write availability", true, &|runs| {
-            median(runs, |m| Vec::from_iter(m.availability), percent)
+            bound(runs, "≤", median(runs, |m| Vec::from_iter(m.availability), percent))
         });
         add("Median latency", true, &|runs| {
             median(runs, |m| floats(m.latency_p50_ns.as_slice()), time)
@@ -127,7 +136,7 @@ impl Pair<'_> {
             median(runs, |m| floats(m.latency_p99_ns.as_slice()), time)
         });
         add("Successful operations", false, &|runs| {
-            median(runs, |m| vec![m.throughput], |n| format!("{n:.1}/s"))
+            median(runs, |m| Vec::from_iter(m.throughput), |n| format!("{n:.1}/s"))
         });
         let anomalies: BTreeSet<_> = (self.0.iter().flatten().map(|run| &run.results.metrics))
             .flat_map(|metrics| metrics.violations.keys().chain(metrics.permitted.keys()))
@@ -154,13 +163,35 @@ fn verdicts(runs: &[&ComparedRun]) -> Option<Aggregate> {
     Some(Aggregate { value: worst.to_string(), basis: Vec::from_iter(counts).join(", ") })
 }
 
+/// Totals the proven injections. More faults mean more outages and more chances to lose writes.
+fn proven_faults(runs: &[&ComparedRun]) -> Option<Aggregate> {
+    let mut by_fault: BTreeMap<&str, u64> = BTreeMap::new();
+    for (fault, coverage) in runs.iter().flat_map(|run| &run.results.faults) {
+        *by_fault.entry(fault).or_default() += coverage.proven;
+    }
+    let each = Vec::from_iter(by_fault.iter().map(|(fault, n)| format!("{} {fault} ", count(*n))));
+    let basis = format!("{}in {}", each.join("+ "), counted(runs.len() as u64, "run"));
+    Some(Aggregate { value: count(by_fault.values().sum()), basis })
+}
+
+/// Marks a figure as a bound if it counts writes that were lost.
+fn bound(runs: &[&ComparedRun], sign: &str, figure: Option<Aggregate>) -> Option<Aggregate> {
+    let is_bound = runs.iter().any(|run| run.results.metrics.counts_lost_writes);
+    figure.map(|figure| match is_bound {
+        true => Aggregate { value: format!("{sign} {}", figure.value), ..figure },
+        false => figure,
+    })
+}
+
 fn lost_writes(runs: &[&ComparedRun]) -> Option<Aggregate> {
     let metrics = runs.iter().map(|run| &run.results.metrics);
     let measured: Vec<_> = metrics.filter(|metrics| metrics.lost_writes.is_some()).collect();
     let lost: u64 = measured.iter().filter_map(|metrics| metrics.lost_writes).sum();
-    let all: u64 = measured.iter().map(|metrics| metrics.acknowledged_writes).sum();
+    let all: u64 = measured.iter().filter_map(|metrics| metrics.acknowledged_writes).sum();
+    let at_least =
+        if measured.iter().any(|metrics| metrics.lost_writes_max.is_some()) { "≥ " } else { "" };
     (all > 0).then(|| Aggregate {
-        value: percent(lost as f64 / all as f64),
+        value: format!("{at_least}{}", percent(lost as f64 / all as f64)),
         basis: format!(
             "{} of {} in {}",
             count(lost),

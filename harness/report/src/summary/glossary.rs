@@ -1,6 +1,6 @@
 //! Explanations of anomalies and checkers, and the protection that addresses each anomaly.
 
-use deposed_checkers::AnomalyKind as Kind;
+use deposed_checkers::{AnomalyKind as Kind, Guarantee};
 
 /// The explanation of one kind of anomaly.
 pub(crate) struct Entry {
@@ -15,17 +15,25 @@ pub(crate) struct Protection {
     pub(crate) advice: &'static str,
     /// The cell of `deposed protections` that demonstrates the mechanism.
     pub(crate) cell: Option<&'static str>,
+    /// The guarantee that shows the mechanism at work if it holds in spite of the anomaly.
+    pub(crate) shown_by: Option<Guarantee>,
 }
 
 const fn measured(cell: &'static str, advice: &'static str) -> Protection {
-    Protection { advice, cell: Some(cell) }
+    Protection { advice, cell: Some(cell), shown_by: None }
 }
 
 const fn advice(advice: &'static str) -> Protection {
-    Protection { advice, cell: None }
+    Protection { advice, cell: None, shown_by: None }
 }
 
-const QUORUM: Protection = measured(
+impl Protection {
+    const fn shown_by(self, guarantee: Guarantee) -> Self {
+        Self { shown_by: Some(guarantee), ..self }
+    }
+}
+
+pub(super) const QUORUM: Protection = measured(
     "log-quorum-partition",
     "Acknowledge a write only once it is on disk at a quorum or a synchronous standby, and promote \
      only a node that has it. A deposed leader then cannot commit. A shorter failover timeout \
@@ -36,13 +44,15 @@ const SINGLE_LEADER: Protection = measured(
     "Fence the old leader before promoting another: revoke its access, or power it off, for \
      example with a watchdog. Or commit only with a quorum, which a deposed leader cannot reach. \
      A failover timeout alone does not stop the old leader.",
-);
+)
+.shown_by(Guarantee::Fencing);
 const FENCING: Protection = measured(
     "volume-token-pause",
     "Send a fencing token with every write, and have the resource reject any token below the \
      highest it has seen. If the resource cannot check tokens, revoke the old holder's access. A \
      lease alone depends on bounded pauses and clock error.",
-);
+)
+.shown_by(Guarantee::Fencing);
 const FRESH_READS: Protection = measured(
     "reads-lease-partition",
     "Confirm each read with a quorum, or serve reads only under a lease that expires before a new \
@@ -86,7 +96,7 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
     let (noun, meaning, protection) = match kind {
         Kind::LostAckedWrite | Kind::LostElement => (
             "lost write{s}",
-            "The store acknowledged writes that were missing after recovery.",
+            "The store acknowledged writes, and later no longer had them.",
             QUORUM,
         ),
         Kind::DualLeader => {
@@ -97,9 +107,14 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "The old leader kept serving clients after its successor had taken over.",
             SINGLE_LEADER,
         ),
-        Kind::StaleRead | Kind::StaleElement | Kind::StaleReadUnderLease => (
+        Kind::StaleElement => (
+            "element{s} missed by a stale read",
+            "A read missed an element that had been acknowledged before the read began.",
+            FRESH_READS,
+        ),
+        Kind::StaleRead | Kind::StaleReadUnderLease => (
             "stale read{s}",
-            "A read missed a write that had been acknowledged before the read began.",
+            "A read missed a write that had been acknowledged, or seen, before the read began.",
             FRESH_READS,
         ),
         Kind::NotLinearizable => (
@@ -112,7 +127,12 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "A lock was granted while another client still held it.",
             FENCING,
         ),
-        Kind::StaleTokenAccepted | Kind::TokenRegression => (
+        Kind::TokenRegression => (
+            "drop{s} in the accepted token",
+            "In a resource's log, a write with a smaller token directly follows one with a greater.",
+            FENCING,
+        ),
+        Kind::StaleTokenAccepted => (
             "write{s} accepted with a stale token",
             "A resource accepted a former holder's write after one from its successor.",
             FENCING,
@@ -172,7 +192,7 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
         ),
         Kind::RolledBackRead => (
             "read{s} of a rolled-back write",
-            "A read returned a write that was never acknowledged, and that the store later undid.",
+            "A read returned a write that was never acknowledged, and that later operations no longer saw.",
             COMMITTED_READS,
         ),
         Kind::DuplicateDelivery => (
@@ -181,7 +201,7 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             IDEMPOTENCE,
         ),
         Kind::ReplicaDivergence => (
-            "replica divergence{s}",
+            "key{s} on which replicas diverged",
             "Nodes still returned different data long after all faults were healed.",
             DEFECT,
         ),
@@ -289,7 +309,7 @@ pub fn is_known_anomaly(name: &str) -> bool {
 }
 
 /// Returns the noun phrase for `count` occurrences of an anomaly.
-pub(super) fn noun(kind: &Kind, count: u64) -> String {
+pub(crate) fn noun(kind: &Kind, count: u64) -> String {
     match anomaly(kind).filter(|entry| !entry.noun.is_empty()) {
         Some(entry) => entry.noun.replace("{s}", if count == 1 { "" } else { "s" }),
         None => format!("{kind} {}", if count == 1 { "anomaly" } else { "anomalies" }),

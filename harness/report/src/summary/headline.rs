@@ -135,11 +135,15 @@ impl Report<'_> {
 
     fn scope(&self) -> String {
         let faults = match self.coverage.values().map(|fault| fault.proven).sum() {
-            0 if self.run.plan.fault_specs().is_empty() => "without faults".into(),
-            0 => "with no fault proven".into(),
-            proven => format!("under {}", counted(proven, "proven fault")),
+            0 if self.run.plan.fault_specs().is_empty() => " without faults".into(),
+            0 => " with no fault proven".into(),
+            proven => format!(
+                ", {} of them under {}",
+                count(self.counts.ok_under_fault),
+                counted(proven, "proven fault")
+            ),
         };
-        format!("in {} {faults}", counted(self.counts.total.ok, "successful operation"))
+        format!("in {}{faults}", counted(self.counts.total.ok, "successful operation"))
     }
 }
 
@@ -148,6 +152,8 @@ pub(crate) fn phrase(finding: &Finding<'_>) -> String {
     let (n, acknowledged) = (count(finding.count), finding.analysis.figures.acknowledged_writes);
     let bound = if finding.is_lower_bound { "at least " } else { "" };
     if finding.is_loss() && acknowledged > 0 {
+        let missing = finding.analysis.figures.lost_writes.len() as u64;
+        let n = if missing > finding.count { format!("{n} to {}", count(missing)) } else { n };
         format!("{n} of {} lost", counted(acknowledged, "acknowledged write"))
     } else if finding.counts_keys() {
         format!("{} on {bound}{}", glossary::noun(finding.kind, 2), counted(finding.count, "key"))

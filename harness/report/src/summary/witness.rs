@@ -2,7 +2,7 @@
 
 use deposed_analysis::Interval;
 use deposed_checkers::{Anomaly, Edge, EdgeKind};
-use deposed_history::{Call, History, Outcome};
+use deposed_history::{Call, History, Outcome, Process};
 
 use crate::text::{self, operation};
 
@@ -19,11 +19,13 @@ pub(crate) struct Witness<'a> {
     omitted: usize,
 }
 
-/// An operation of a witness. A log event counts as an operation without duration.
+/// An operation of a witness. A log entry counts as an operation that ends where it begins.
 pub(crate) struct Member {
     pub(crate) op: Call,
     /// The name that the proof uses, such as `T1`.
     pub(crate) name: String,
+    /// The process, node or resource in whose row it is drawn.
+    pub(crate) actor: String,
     pub(crate) description: String,
     /// Whether this operation returned the impossible result.
     pub(crate) offending: bool,
@@ -64,10 +66,15 @@ impl<'a> Witness<'a> {
         let offending = anomaly.offending_ops(history);
         let member = |&at: &u32| {
             let op = history.call_at(at).unwrap_or(Call::completed(at, at, Outcome::Ok));
+            let (actor, description) = operation::log_entry(history.op(at)).unwrap_or_else(|| {
+                let process = operation::process_name(history.op(at).process());
+                (process, operation::describe(history, &op, anomaly.key.is_none()))
+            });
             Member {
                 op,
                 name: anomaly.name_of(at).unwrap_or(format!("op {}", history.op(at).index())),
-                description: operation::describe(history, &op, anomaly.key.is_none()),
+                actor,
+                description,
                 offending: offending.contains(&at),
             }
         };
@@ -88,10 +95,29 @@ impl<'a> Witness<'a> {
     /// Returns a member that must precede another although it began later, that other member, and
     /// the nanoseconds between them.
     pub(super) fn real_time_conflict(&self) -> Option<(&Member, &Member, u64)> {
-        let arrow = self.arrows.iter().find(|a| a.edge.contradicts_real_time(self.history))?;
+        // The position of a log entry in the history says nothing about its time.
+        let is_call = |index: usize| self.history.call_at(self.members[index].op.invoke).is_some();
+        let mut between_calls = self.arrows.iter().filter(|a| is_call(a.from) && is_call(a.to));
+        let arrow = between_calls.find(|a| a.edge.contradicts_real_time(self.history))?;
         let (late, early) = (&self.members[arrow.from], &self.members[arrow.to]);
         let time = |member: &Member| Interval::of_operation(self.history, &member.op);
         Some((late, early, time(late).from.saturating_sub(time(early).to)))
+    }
+
+    /// Explains how to read the diagram.
+    pub(crate) fn caption(&self) -> &'static str {
+        match self
+            .members
+            .iter()
+            .any(|member| self.history.op(member.op.invoke).process() == Process::Log)
+        {
+            true => {
+                "A log entry begins at the time that it records, by its node's clock. Distances are not to scale."
+            }
+            false => {
+                "Each bar runs from request to reply. Order is exact; distances are not to scale."
+            }
+        }
     }
 
     /// Describes the conflict with real time: `T2 (read → nil, process 5 on n1) began 3.7 s after

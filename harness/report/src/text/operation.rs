@@ -2,7 +2,8 @@
 
 use deposed_analysis::split;
 use deposed_checkers::transactions::txn_text;
-use deposed_history::{Call, History, Outcome, Process, ValueRef};
+use deposed_history::fencing::FencedWrite;
+use deposed_history::{Call, History, LogEvent, OpRef, Outcome, Process, ValueRef};
 
 use super::cut;
 
@@ -39,10 +40,16 @@ pub(crate) fn describe(history: &History, op: &Call, with_key: bool) -> String {
     let (key, argument) = split(history, op.invoke);
     let reply = op.complete().filter(|_| op.outcome() == Outcome::Ok);
     let reply = reply.map(|position| split(history, position).1);
+    let fenced = FencedWrite::parse(argument);
+    let token = fenced
+        .as_ref()
+        .and_then(|write| Some(format!("token {}: write {}", write.token?, write.id)));
     let mut words = vec![f.to_owned()];
     words.extend(key.filter(|_| with_key).map(brief));
     match reply {
         _ if f == "txn" => words = vec![txn_text(reply.unwrap_or(argument))],
+        // The token comes first, because a diagram cuts long labels short.
+        _ if token.is_some() => words[0] = token.unwrap_or_default(),
         // A reply to a write repeats its id and adds to it.
         Some(reply) if argument.as_map().is_some() && reply.as_map().is_some() => {
             words.push(brief(reply));
@@ -59,6 +66,27 @@ pub(crate) fn describe(history: &History, op: &Call, with_key: bool) -> String {
         Outcome::Info => " → ?",
     };
     cut(&words.join(" "), CHARS_MAX) + suffix
+}
+
+/// Describes an entry of a collected log as its author and what it says, the token first.
+pub(crate) fn log_entry(op: OpRef<'_>) -> Option<(String, String)> {
+    let (author, entry) = match LogEvent::parse(op)? {
+        LogEvent::Write { resource, token, id, accepted, .. } => {
+            let token = token.map_or("a write".into(), |token| format!("token {token}"));
+            let id = id.map_or(String::new(), |id| format!(" ({id})"));
+            (resource, format!("{token} {}{id}", if accepted { "accepted" } else { "rejected" }))
+        }
+        LogEvent::Granted { resource, token, .. } => (resource, format!("token {token} granted")),
+        LogEvent::Ended { resource, token, revoked, .. } => {
+            (resource, format!("token {token} {}", if revoked { "revoked" } else { "expired" }))
+        }
+        LogEvent::LeaderPeriod { node, epoch, .. } => (node, format!("leads in epoch {epoch}")),
+        LogEvent::Snapshot { resource, node, .. } => {
+            (node.unwrap_or("replica"), format!("{resource} after recovery"))
+        }
+        LogEvent::FinalPhase => ("run", "the final reads begin".into()),
+    };
+    Some((cut(author, CHARS_MAX), cut(&entry, CHARS_MAX)))
 }
 
 /// Returns the error of a failed or indeterminate operation.
@@ -90,6 +118,7 @@ fn brief(value: ValueRef<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use deposed_history::fencing::FencedWrite;
     use deposed_history::{Header, Op, OpType, Value};
 
     use super::*;

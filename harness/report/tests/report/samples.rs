@@ -93,7 +93,7 @@ impl Script {
         plan.system.name = "store".into();
         plan.system.version = Some("3.0".into());
         let (quote, source) = ("Commits are durable".into(), "https://example.com/docs".into());
-        plan.system.claims = vec![Claim { checker: None, quote, source }];
+        plan.system.claims = vec![Claim { subject: "durability".into(), quote, source }];
         plan.workload.name = workload.into();
         plan.workload.guarantees = vec![Guarantee::Durability, Guarantee::LinearizableReads];
         plan.workload.guarantees.push(match workload {
@@ -195,7 +195,7 @@ pub(crate) fn hostile() -> Sample {
     (sample.plan.id, sample.plan.system.name) = (text(), text());
     sample.plan.argv.push(text());
     sample.plan.system.claims =
-        vec![Claim { checker: None, quote: text(), source: "javascript:alert(1)".into() }];
+        vec![Claim { subject: text(), quote: text(), source: "javascript:alert(1)".into() }];
     sample.checks[0].analysis.anomalies[0].kind = text().into();
     let lines = vec![LogLine { number: 1, wall_ns: None, text: text() }];
     sample.logs = vec![LogExcerpt {

@@ -65,7 +65,15 @@ pub(crate) fn read(name: &str, text: &str, clock: &NodeClock) -> Result<Vec<Op>,
     let events = (1..).zip(whole.lines()).map(|(number, line)| {
         event(line, clock).map_err(|error| format!("{name}, line {number}: {error}"))
     });
-    events.collect()
+    let mut events: Vec<Op> = events.collect::<Result<_, _>>()?;
+    if name == "led.jsonl" {
+        // A running term is logged repeatedly, and its last line counts.
+        let term = |op: &Op| ["epoch", "from_ns"].map(|field| op.value.get(field).cloned());
+        events.reverse();
+        events.dedup_by_key(|op| term(op));
+        events.reverse();
+    }
+    Ok(events)
 }
 
 fn volume_write(line: &str, clock: &NodeClock) -> serde_json::Result<Op> {
@@ -167,7 +175,8 @@ mod tests {
         let grants = "{\"wall_ns\":1,\"token\":3,\"node\":\"n1\"}\n";
         assert_eq!(&*read("grants.jsonl", grants, &clock).unwrap()[0].f, "granted");
         let led = r#"{"node":"n1","token":3,"from_wall_ns":900,"wall_ns":1100,"over_ns":40}"#;
-        let ops = read("led.jsonl", &format!("{led}\n"), &clock).unwrap();
+        let ops = read("led.jsonl", &format!("{}\n{led}\n", led.replace("1100", "1050")), &clock)
+            .unwrap();
         let history = History::from_ops(Header::default(), &ops);
         let expected =
             LogEvent::LeaderPeriod { node: "n1", epoch: 3, from_ns: 0, to_ns: 60, error_ns: 7 };

@@ -1,5 +1,6 @@
 //! Validation and rendering of a `system.toml` for a cluster. All errors are reported together.
 
+mod claims;
 mod client;
 mod faults;
 mod options;
@@ -51,11 +52,12 @@ pub fn load_source(
     let (values, mut errors) = options::resolve(&file, &options.set);
     let mut summary = summarize(&file, options);
     let mut guarantees = Guarantees::default();
-    let mut configs = Vec::new();
+    let (mut configs, mut claims, mut protections) = (Vec::new(), Vec::new(), Vec::new());
     let mut nodes_by_error = BTreeMap::<_, Vec<&str>>::new();
     for (index, node) in nodes.iter().enumerate() {
         let mut r = Renderer::new(&file, nodes, index, &values, options);
         render_shared(&file, &mut summary.info, &mut guarantees, &mut r);
+        (claims, protections) = (claims::render(&file, &mut r), claims::protections(&file, &mut r));
         configs.extend(render_node(&file, source, nodes, options, &mut summary.faults, &mut r));
         for error in r.errors {
             nodes_by_error.entry(error).or_default().push(&node.name);
@@ -102,11 +104,18 @@ pub fn load_source(
         summary,
         options: values,
         guarantees,
+        claims,
+        protections,
+        audit_logs: file.logs.audit.iter().map(|path| file_name(path.get_ref()).into()).collect(),
         nodes: configs,
         may_install: options.install,
         store: options.store.clone(),
         records: client::kind(&file, &options.client_kinds).and_then(|kind| kind.records),
     })
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
 }
 
 fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
@@ -125,12 +134,7 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         attached: file.is_attached(),
         allow_data_loss: options.allow_data_loss,
     };
-    SystemSummary {
-        info,
-        claims: file.claims.clone(),
-        options: file.options.clone(),
-        faults: faults::declare(file),
-    }
+    SystemSummary { info, options: file.options.clone(), faults: faults::declare(file) }
 }
 
 /// Renders and validates the fields that apply to the whole cluster.
@@ -144,6 +148,18 @@ fn render_shared(
         if let Err(error) = regex::Regex::new(pattern.get_ref()) {
             r.error("logs.crash", pattern, error.to_string().lines().last().unwrap_or_default());
         }
+    }
+    for path in file
+        .logs
+        .audit
+        .iter()
+        .filter(|path| file_name(path.get_ref()).contains(['{', '*', '?', '[']))
+    {
+        r.error(
+            "logs.audit",
+            path,
+            "the file's own name must be literal, without a template or a pattern",
+        );
     }
     if let Some(template) = &file.failover_time {
         let text = r.text("failover_time", template);

@@ -54,7 +54,8 @@ pub(super) fn render(
         if r.has_role(section.get_ref().role.as_ref()) {
             commands(&mut service, field, section, r);
             readiness(&mut service, field, section, &ports, r);
-            let logs = section.get_ref().logs.iter().chain(&file.logs.files);
+            let logs =
+                section.get_ref().logs.iter().chain(&file.logs.files).chain(&file.logs.audit);
             service.logs = logs.map(|pattern| r.path("logs", pattern)).collect();
             files.extend(section.get_ref().files.iter().map(|section| NodeFile {
                 owner: service.user.clone(),

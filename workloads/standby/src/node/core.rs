@@ -46,13 +46,14 @@ struct Progress {
     confirmed: Option<Instant>,
 }
 
-/// A line of `led.jsonl`: a wall-clock period in which the node considered itself the leader.
+/// A line of `led.jsonl`: a wall-clock period in which the node considered itself the leader. A later
+/// line with the same start replaces it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct LeaderPeriod {
     node: String,
     token: u64,
     from_wall_ns: u64,
-    /// The time at which it stepped down.
+    /// The time at which it stepped down, or at which it still led.
     wall_ns: u64,
     /// The time since its lease had expired, at that point.
     over_ns: u64,
@@ -191,6 +192,7 @@ impl Core {
 
     fn demote(&mut self, leader: Option<String>) {
         self.log_leadership();
+        self.leading = None;
         self.role = RaftRole::Follower;
         self.leader = leader;
         self.lease.end();
@@ -202,10 +204,10 @@ impl Core {
         }
     }
 
-    /// Logs the leadership that just ended. Wall-clock leases are skipped, because their true
-    /// expiry is unknown.
-    fn log_leadership(&mut self) {
-        let Some((token, from_wall_ns)) = self.leading.take() else { return };
+    /// Logs the leadership so far. Wall-clock leases are skipped, because their true expiry is
+    /// unknown.
+    pub(super) fn log_leadership(&mut self) {
+        let Some((token, from_wall_ns)) = self.leading else { return };
         let over = match (self.config.failover, self.config.clock) {
             (Failover::Lease, Clock::Wall) => None,
             (Failover::Lease, _) => self.lease.expired_for(),

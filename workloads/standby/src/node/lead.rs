@@ -1,7 +1,7 @@
 //! Leader election, and lease renewal with the observer.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -12,10 +12,15 @@ use crate::{Clock, Failover, Link, Reply, Request};
 /// The timeout of a renewal, in lease terms. Replies are delayed on purpose.
 const RENEWAL_TERMS: u32 = 3;
 
+/// The time between records of a running term. A leader that is killed, or that still leads when
+/// its log is collected, never records the end of its term.
+const LOG_INTERVAL: Duration = Duration::from_millis(500);
+
 impl Node {
     /// Runs the election or renewal loop forever.
     pub(super) async fn lead(self: Arc<Self>) {
         let mut observer = Link::new(self.config.observer, &self.config.name);
+        let mut logged = Instant::now();
         loop {
             match self.config.failover {
                 Failover::Quorum => self.campaign_if_needed().await,
@@ -23,6 +28,10 @@ impl Node {
             }
             // Expired read leases may unblock commits.
             self.change(|core| core.advance());
+            if logged.elapsed() >= LOG_INTERVAL {
+                self.core().log_leadership();
+                logged = Instant::now();
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 //! millisecond and a pause of ten seconds fit into one diagram.
 
 use deposed_analysis::Interval;
-use deposed_history::History;
+use deposed_history::{History, Process};
 
 use crate::plot::canvas::{Anchor, Canvas};
 use crate::plot::frame::RIGHT;
@@ -16,6 +16,8 @@ pub(super) struct Axis {
     stops: Vec<Stop>,
     left: f64,
     pub(super) right: f64,
+    /// Whether the time of every event is known. Otherwise the axis shows only their order.
+    pub(super) is_timed: bool,
 }
 
 struct Stop {
@@ -27,19 +29,32 @@ struct Stop {
 
 impl Axis {
     /// Lays out one or more bars, each given as its invocation, completion and minimum width.
+    ///
+    /// Operations are in the order of the history. An entry of a collected log comes last in the
+    /// history, so it is placed by the time that it records.
     pub(super) fn new(history: &History, bars: &[(u32, Option<u32>, f64)], left: f64) -> Self {
-        let ends = bars.iter().filter_map(|&(_, end, _)| Some((end?, true)));
-        let mut events: Vec<_> =
-            bars.iter().map(|&(start, ..)| (start, false)).chain(ends).collect();
+        let mut events = Vec::new();
+        for &(start, end, _) in bars {
+            events.extend([(start, false)].into_iter().chain(end.map(|end| (end, true))));
+        }
         events.sort_unstable();
-        let mut axis = Self { stops: Vec::new(), left, right: 0.0 };
+        let time_of = |(position, is_end): (u32, bool)| match history.op(position).process() {
+            Process::Log => Interval::of_event(history, position)
+                .map(|own| if is_end { own.to } else { own.from }),
+            _ => Some(history.op(position).time()),
+        };
+        let is_timed = events.iter().all(|&event| time_of(event).is_some());
+        if is_timed && events.iter().any(|&(at, _)| history.op(at).process() == Process::Log) {
+            events.sort_by_key(|&event| time_of(event));
+        }
+        let mut axis = Self { stops: Vec::new(), left, right: 0.0, is_timed };
         let needed = |axis: &Self, end, x| {
             let ending = bars.iter().filter(|bar| bar.1 == end);
             ending.map(|&(start, _, width)| axis.invocation(start) + width).fold(x, f64::max)
         };
         for event @ (position, is_end) in events {
             let previous = axis.stops.last();
-            let time = history.op(position).time().max(previous.map_or(0, |stop| stop.time));
+            let time = time_of(event).unwrap_or(0).max(previous.map_or(0, |stop| stop.time));
             let step = |stop: &Stop| 26.0 + 7.0 * ((time - stop.time) as f64 / 1e6).ln_1p();
             let x = previous.map_or(0.0, |stop| stop.x + step(stop));
             let x = if is_end { needed(&axis, Some(position), x) } else { x };
@@ -53,11 +68,15 @@ impl Axis {
     }
 
     pub(super) fn invocation(&self, position: u32) -> f64 {
-        self.stops[self.stops.partition_point(|stop| stop.event < (position, false))].x
+        self.stop((position, false))
     }
 
     pub(super) fn completion(&self, position: u32) -> f64 {
-        self.stops[self.stops.partition_point(|stop| stop.event < (position, true))].x
+        self.stop((position, true))
+    }
+
+    fn stop(&self, event: (u32, bool)) -> f64 {
+        self.stops.iter().find(|stop| stop.event == event).map_or(self.left, |stop| stop.x)
     }
 
     pub(super) fn span(&self) -> Interval {

@@ -9,7 +9,7 @@ use deposed_history::{Effect, Episode, Outcome};
 
 use super::canvas::{Anchor, Canvas, Rect, shorten, text_width};
 use crate::summary::witness::{Member, Witness};
-use crate::text::operation::{outcome_name, process_name};
+use crate::text::operation::outcome_name;
 use crate::text::{self, fault};
 use axis::Axis;
 
@@ -33,13 +33,15 @@ pub(crate) fn draw(witness: &Witness<'_>, faults: &[Episode]) -> Canvas {
         .map(|(member, label)| (member.op.invoke, end(member), text_width("", label) + 12.0));
     let axis = Axis::new(history, &Vec::from_iter(extents), GUTTER);
 
-    let faults: Vec<_> =
-        faults.iter().filter(|f| Interval::of_fault(f).overlaps(axis.span())).collect();
+    let faults: Vec<_> = faults
+        .iter()
+        .filter(|f| axis.is_timed && Interval::of_fault(f).overlaps(axis.span()))
+        .collect();
     let mut kinds = Vec::new();
     let fault_rows: Vec<_> = faults.iter().map(|fault| row_of(&mut kinds, &fault.fault)).collect();
     let mut processes = Vec::new();
     let bar = |member: &Member| {
-        let row = row_of(&mut processes, history.op(member.op.invoke).process());
+        let row = row_of(&mut processes, member.actor.clone());
         let top = FAULT_ROW * kinds.len() as f64 + 14.0 + ROW * row;
         let right = end(member).map_or(axis.right, |end| axis.completion(end));
         Rect { left: axis.invocation(member.op.invoke), right, top, bottom: top + BAR }
@@ -71,9 +73,14 @@ pub(crate) fn draw(witness: &Witness<'_>, faults: &[Episode]) -> Canvas {
     }
     for ((member, &bar), label) in members.iter().zip(&bars).zip(&labels) {
         let (invoke, y) = (history.op(member.op.invoke), bar.center().1);
-        if canvas.label("bold", (4.0, y - 7.0), Anchor::Start, &process_name(invoke.process())) {
+        if canvas.label(
+            "bold",
+            (4.0, y - 7.0),
+            Anchor::Start,
+            &shorten("bold", &member.actor, GUTTER - 8.0),
+        ) {
             canvas.line("grid", (GUTTER, y), (axis.right, y));
-            if let Some(node) = invoke.node() {
+            if let Some(node) = invoke.node().filter(|_| invoke.process().client().is_some()) {
                 canvas.label(
                     "soft",
                     (4.0, y + 9.0),
@@ -103,7 +110,7 @@ pub(crate) fn draw(witness: &Witness<'_>, faults: &[Episode]) -> Canvas {
         canvas.rect(&class, bar, &member.description);
     }
     arrows::label(&mut canvas, witness, &curves);
-    if history.is_timed() {
+    if history.is_timed() && axis.is_timed {
         axis.draw(&mut canvas);
     }
     canvas

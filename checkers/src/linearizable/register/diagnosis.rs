@@ -1,0 +1,377 @@
+//! Tells lost writes and reads of rolled-back writes from stale reads.
+//!
+//! All three look alike to a search for a legal order: an operation sees a value that had been
+//! replaced. They have different cures, so this module looks at who saw the old value. A read may
+//! come from a lagging replica. A successful compare-and-set, or the final reads of every node, show
+//! the state that the store really has.
+
+use std::collections::BTreeMap;
+
+use deposed_history::fencing::final_phase;
+use deposed_history::{Call, History, Outcome, ValueRef};
+use indexmap::IndexMap;
+use rustc_hash::FxHashMap;
+
+use crate::analysis::{counted, introduction};
+use crate::{
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Edge, EdgeKind, Linearizable, ModelKind,
+    Occurrences, Verdict,
+};
+
+/// At most this many keys are listed for each kind; all are counted.
+const LISTED_MAX: usize = 16;
+
+/// Checks that keyed compare-and-set registers are linearizable, and names the worst anomaly that
+/// each key proves: `lost-acked-write`, then `rolled-back-read`, then whatever the search found.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Registers;
+
+impl Checker for Registers {
+    fn name(&self) -> &str {
+        "linearizable"
+    }
+
+    fn check(&self, history: &History, budget: &Budget) -> Analysis {
+        let mut analysis =
+            Linearizable::new(ModelKind::CasRegister).keyed(true).check(history, budget);
+        // Without a decision on every key, the diagnosed keys may not be among those counted.
+        if analysis.verdict != Verdict::Invalid || !analysis.undecided.is_empty() {
+            return analysis;
+        }
+        let mut keys: IndexMap<ValueRef<'_>, Vec<Step<'_>>> = IndexMap::new();
+        for (key, step) in history.calls().iter().filter_map(|call| Step::parse(history, call)) {
+            keys.entry(key).or_default().push(step);
+        }
+        let mut listed = [Vec::new(), Vec::new()];
+        for (key, steps) in keys.iter().take_while(|_| budget.check().is_ok()) {
+            let Some(reversal) = Register::new(steps).diagnose(history) else { continue };
+            if !reversal.holds_in(steps) {
+                continue;
+            }
+            let anomaly = reversal.explain(history, *key);
+            analysis.anomalies.retain(|other| other.key != anomaly.key);
+            let all: &mut Occurrences =
+                analysis.figures.violations.entry(anomaly.kind.clone()).or_default();
+            all.count += 1;
+            if all.count <= LISTED_MAX as u64 {
+                listed[usize::from(!anomaly.kind.is_loss())].push(anomaly);
+            }
+        }
+        analysis.anomalies.splice(..0, listed.concat());
+        for (kind, all) in &analysis.figures.violations {
+            analysis.summary += &format!("; {kind} on {}", counted(all.count as usize, "key"));
+        }
+        analysis
+    }
+}
+
+/// An operation on one register that did not fail.
+#[derive(Debug, Clone, Copy)]
+struct Step<'h> {
+    invoke: u32,
+    /// The completion, if the operation succeeded.
+    acknowledged: Option<u32>,
+    /// The value that a successful read returned, or that a successful compare-and-set replaced.
+    saw: Option<ValueRef<'h>>,
+    wrote: Option<ValueRef<'h>>,
+}
+
+impl<'h> Step<'h> {
+    fn parse(history: &'h History, call: &Call) -> Option<(ValueRef<'h>, Self)> {
+        let request = history.op(call.invoke);
+        let (key, argument) = request.pair().filter(|_| call.outcome() != Outcome::Fail)?;
+        let acknowledged = call.complete().filter(|_| call.outcome() == Outcome::Ok);
+        let (saw, wrote) = match request.f() {
+            "read" => (Some(history.op(acknowledged?).pair()?.1), None),
+            "write" => (None, Some(argument)),
+            "cas" => {
+                let pair = argument.as_list()?;
+                (acknowledged.and(pair.get(0)), Some(pair.get(1)?))
+            }
+            _ => return None,
+        };
+        Some((key, Self { invoke: call.invoke, acknowledged, saw, wrote }))
+    }
+}
+
+/// A write that certainly replaced a value, and a later operation that saw that value again.
+#[derive(Debug, Clone, Copy)]
+struct Reversal<'h> {
+    write: Step<'h>,
+    /// The operation that shows that the write took effect: itself if it was acknowledged, or else
+    /// the first to see its value.
+    shown_by: Step<'h>,
+    observer: Step<'h>,
+}
+
+struct Register<'s, 'h> {
+    steps: &'s [Step<'h>],
+    /// The position by which each value was written for the last time, where that is known.
+    settled: FxHashMap<ValueRef<'h>, Option<u32>>,
+    /// The writes that took effect with what shows it, in order of invocation.
+    effective: Vec<(Step<'h>, Step<'h>)>,
+}
+
+impl<'s, 'h> Register<'s, 'h> {
+    fn new(steps: &'s [Step<'h>]) -> Self {
+        let mut writers: FxHashMap<ValueRef<'h>, u32> = FxHashMap::default();
+        let mut first_sight: FxHashMap<ValueRef<'h>, Step<'h>> = FxHashMap::default();
+        for step in steps {
+            step.wrote.into_iter().for_each(|value| *writers.entry(value).or_default() += 1);
+            if let Some(value) = step.saw {
+                let first = first_sight.entry(value).or_insert(*step);
+                if step.acknowledged < first.acknowledged {
+                    *first = *step;
+                }
+            }
+        }
+        let mut settled = FxHashMap::from_iter([(ValueRef::Nil, Some(0))]);
+        let mut effective = Vec::new();
+        for (write, value) in steps.iter().filter_map(|step| Some((*step, step.wrote?))) {
+            let is_unique = writers[&value] == 1 && !value.is_nil();
+            let seen = first_sight
+                .get(&value)
+                .filter(|seen| is_unique && seen.acknowledged > Some(write.invoke));
+            let shown_by = write.acknowledged.map(|_| write).or(seen.copied());
+            effective.extend(shown_by.map(|shown_by| (write, shown_by)));
+            let by =
+                [shown_by, seen.copied()].into_iter().filter_map(|step| step?.acknowledged).min();
+            let last = settled.entry(value).or_insert(Some(0));
+            *last = last.zip(by).map(|(last, by)| last.max(by));
+        }
+        Self { steps, settled, effective }
+    }
+
+    /// Returns every operation that saw a value after an acknowledged write, or else after an
+    /// unacknowledged one, had replaced it.
+    fn reversals(&self, acknowledged: bool) -> Vec<Reversal<'h>> {
+        let mut writes = self.effective.clone();
+        writes.retain(|(write, _)| write.acknowledged.is_some() == acknowledged);
+        // For each write, the one that is shown soonest among it and those invoked later.
+        let mut soonest = writes.clone();
+        for at in (1..soonest.len()).rev() {
+            if soonest[at].1.acknowledged < soonest[at - 1].1.acknowledged {
+                soonest[at - 1] = soonest[at];
+            }
+        }
+        let reversal = |&observer: &Step<'h>| {
+            let settled = (*self.settled.get(&observer.saw?)?)?;
+            let &(write, shown_by) =
+                soonest.get(writes.partition_point(|(write, _)| write.invoke < settled))?;
+            (shown_by.acknowledged? < observer.invoke).then_some(Reversal {
+                write,
+                shown_by,
+                observer,
+            })
+        };
+        self.steps.iter().filter_map(reversal).collect()
+    }
+
+    fn diagnose(&self, history: &History) -> Option<Reversal<'h>> {
+        let start = final_phase(history).unwrap_or(u32::MAX);
+        let finals = self.steps.iter().filter(|step| step.invoke > start && step.wrote.is_none());
+        let last_by_node: BTreeMap<_, _> =
+            finals.map(|read| (history.op(read.invoke).node(), read.invoke)).collect();
+        let authoritative = |found: &[Reversal<'h>]| {
+            let at =
+                |invoke: &u32| found.iter().find(|reversal| reversal.observer.invoke == *invoke);
+            let on_every_node: Option<Vec<_>> = last_by_node.values().map(at).collect();
+            let by_cas = || found.iter().find(|reversal| reversal.observer.wrote.is_some());
+            on_every_node.and_then(|all| all.last().copied()).or_else(by_cas).copied()
+        };
+        let (missed, undone) = (self.reversals(true), self.reversals(false));
+        // A replica that misses acknowledged writes also misses others that are not undone.
+        let never_seen_again = || {
+            let reversal = *undone.first().filter(|_| missed.is_empty())?;
+            let mut later = self.steps.iter().filter(|step| step.invoke > reversal.observer.invoke);
+            later.all(|step| step.saw != reversal.write.wrote).then_some(reversal)
+        };
+        authoritative(&missed).or_else(|| authoritative(&undone)).or_else(never_seen_again)
+    }
+}
+
+impl<'h> Reversal<'h> {
+    /// Verifies the contradiction directly from the operations of the key.
+    fn holds_in(&self, steps: &[Step<'h>]) -> bool {
+        let Self { write, shown_by, observer } = *self;
+        let writers = |value| steps.iter().filter(move |step| step.wrote == value);
+        let ends_before =
+            |step: &Step<'_>, position| step.acknowledged.is_some_and(|end| end < position);
+        let is_identified = |value: Option<ValueRef<'h>>| {
+            writers(value).count() == 1 && value != Some(ValueRef::Nil)
+        };
+        let took_effect = shown_by.invoke == write.invoke
+            || shown_by.saw == write.wrote && is_identified(write.wrote);
+        let was_written_before = writers(observer.saw).all(|old| ends_before(old, write.invoke))
+            || is_identified(observer.saw)
+                && steps
+                    .iter()
+                    .any(|step| step.saw == observer.saw && ends_before(step, write.invoke));
+        took_effect
+            && was_written_before
+            && ends_before(&shown_by, observer.invoke)
+            && write.wrote != observer.saw
+    }
+
+    fn explain(&self, history: &History, key: ValueRef<'h>) -> Anomaly {
+        let Self { write, shown_by, observer } = *self;
+        let [new, old] = [write.wrote, observer.saw].map(|value| value.unwrap_or(ValueRef::Nil));
+        let key = key.to_value().to_string();
+        let is_final = final_phase(history).is_some_and(|start| start < observer.invoke);
+        let (saw, evidence) = match (observer.wrote, is_final) {
+            (Some(next), _) => (
+                format!("changed the value from {old} to {next}"),
+                format!("a later compare-and-set found {old}"),
+            ),
+            (None, true) => {
+                (format!("read {old} after recovery"), format!("a final read returned {old}"))
+            }
+            (None, false) => (format!("read {old}"), format!("a later read returned {old}")),
+        };
+        let (kind, summary, mut did) = match write.acknowledged {
+            Some(_) => (
+                AnomalyKind::LostAckedWrite,
+                format!("the write of {new} was acknowledged, but {evidence}"),
+                vec![(write.invoke, format!("wrote {new}"))],
+            ),
+            None => (
+                AnomalyKind::RolledBackRead,
+                format!("the unacknowledged write of {new} was seen, but {evidence}"),
+                vec![
+                    (write.invoke, format!("tried to write {new}, with an unknown outcome")),
+                    (shown_by.invoke, format!("saw {new}")),
+                ],
+            ),
+        };
+        did.push((observer.invoke, saw));
+        let (shown, last) = (did.len() - 1, did.len());
+        let edge = |from: Step<'_>, to: Step<'_>, kind, because| Edge {
+            from: from.invoke,
+            to: to.invoke,
+            kind,
+            because,
+        };
+        let replaced = match old.is_nil() {
+            true => "the key was no longer empty after T1".into(),
+            false => format!("{old} was written before T1 began, and never again"),
+        };
+        let mut edges = vec![
+            edge(
+                shown_by,
+                observer,
+                EdgeKind::RealTime,
+                format!("T{shown} had returned before T{last} was invoked"),
+            ),
+            edge(
+                observer,
+                write,
+                EdgeKind::ReadWrite,
+                format!("T{last} saw {old}, but {replaced}"),
+            ),
+        ];
+        if write.acknowledged.is_none() {
+            edges.insert(
+                0,
+                edge(
+                    write,
+                    shown_by,
+                    EdgeKind::WriteRead,
+                    format!("only T1 wrote the {new} that T2 saw"),
+                ),
+            );
+        }
+        let introductions =
+            (1..).zip(&did).map(|(number, (at, did))| introduction(history, number, *at, did));
+        Anomaly {
+            kind,
+            summary: format!("key {key}: {summary}"),
+            key: Some(key),
+            sentences: introductions.collect(),
+            witness: did.iter().map(|(at, _)| *at).collect(),
+            edges,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_history::{Header, LogEvent, Op, OpType, Process, Value};
+
+    use super::*;
+
+    /// Builds consecutive operations: `w1` writes 1, `w1?` without a reply, `c12` changes 1 to 2,
+    /// `r1` reads 1, `R1` does so through a second node, 0 is nil, and `|` starts the final phase.
+    fn history(script: &str) -> History {
+        let mut ops = Vec::new();
+        for (process, word) in (0..).zip(script.split_whitespace()) {
+            let value = |at: usize| match word.as_bytes()[at] - b'0' {
+                0 => Value::Nil,
+                digit => Value::Int(digit.into()),
+            };
+            let (f, request, reply) = match &word[..1] {
+                "|" => {
+                    ops.push(LogEvent::FinalPhase.to_op());
+                    continue;
+                }
+                "w" => ("write", value(1), value(1)),
+                "c" => ("cas", Value::pair(value(1), value(2)), Value::pair(value(1), value(2))),
+                _ => ("read", Value::Nil, value(1)),
+            };
+            let end = if word.ends_with('?') { OpType::Info } else { OpType::Ok };
+            ops.extend([(OpType::Invoke, request), (end, reply)].map(|(kind, value)| Op {
+                node: Some(if word.starts_with('R') { "n2" } else { "n1" }.into()),
+                ..Op::new(kind, Process::Client(process), f, Value::pair("k", value))
+            }));
+        }
+        (0..).zip(&mut ops).for_each(|(index, op)| op.index = index);
+        History::from_ops(Header { keyed: true, ..Header::default() }, &ops)
+    }
+
+    #[test]
+    fn each_key_is_named_after_the_worst_that_it_proves() {
+        for (script, expected) in [
+            ("w1 w2 | r1 R1", "lost-acked-write"),
+            ("w1 | r0", "lost-acked-write"),
+            ("w1 w2 r1 c13 | r3", "lost-acked-write"),
+            ("w1 w2 r1 r2 w3 | r2", "lost-acked-write"),
+            ("w1 w2 r1 | r2", "stale-read"),
+            ("w1 w2 | r1 r2", "stale-read"),
+            ("w1 w2 | r1 R2", "stale-read"),
+            ("w1 w2? r2 | r1", "rolled-back-read"),
+            ("w1 w2? r2 r1 w3 | r3", "rolled-back-read"),
+            ("w1 w2? r2 R1 r2 | r2", "stale-read"),
+            ("w1 w2? r2 R1 w3 R1 | r3", "stale-read"),
+            ("w1 w2? | r1", ""),
+            ("w1? w2 | r1", ""),
+        ] {
+            let analysis = Registers.check(&history(script), &Budget::unlimited());
+            let kinds =
+                Vec::from_iter(analysis.anomalies.iter().map(|anomaly| anomaly.kind.as_str()));
+            assert_eq!(kinds.join(" "), expected, "{script}");
+        }
+    }
+
+    #[test]
+    fn a_reversal_is_never_linearizable() {
+        let words = ["w1", "w2", "w1?", "w2?", "c12", "c12?", "c21", "r0", "r1", "r2"];
+        let mut found = 0;
+        for number in 0..10_000 {
+            let script = [1, 10, 100, 1000].map(|digit| words[number / digit % 10]).join(" ");
+            let history = history(&script);
+            let steps =
+                history.calls().iter().filter_map(|call| Some(Step::parse(&history, call)?.1));
+            let steps = Vec::from_iter(steps);
+            let register = Register::new(&steps);
+            for reversal in [register.reversals(true), register.reversals(false)].concat() {
+                let search =
+                    Linearizable::new(ModelKind::CasRegister).check(&history, &Budget::unlimited());
+                assert!(
+                    reversal.holds_in(&steps) && search.verdict == Verdict::Invalid,
+                    "{script}"
+                );
+                found += 1;
+            }
+        }
+        assert!(found > 1000, "{found}");
+    }
+}

@@ -1,0 +1,105 @@
+//! The vendor's position on a finding, and what prevents it.
+
+use deposed_analysis::{Finding, Standing};
+use deposed_checkers::{AnomalyKind, Guarantee};
+use deposed_core::plan::{Claim, Protection};
+
+use super::{Report, glossary};
+use crate::text::{self, counted};
+
+/// What a report recommends.
+pub(crate) struct Advice {
+    /// The system's own setting as `NAME=VALUE`, if it has one that was not in use.
+    pub(crate) setting: Option<String>,
+    /// Whole sentences.
+    pub(crate) text: String,
+    /// The cell of `deposed protections` that demonstrates the mechanism.
+    pub(crate) cell: Option<&'static str>,
+}
+
+impl Report<'_> {
+    /// Returns the system's most specific claim about a finding.
+    pub(crate) fn claim(&self, finding: &Finding<'_>) -> Option<&Claim> {
+        most_specific(finding, &self.run.plan.system.claims, |claim| &claim.subject)
+    }
+
+    /// Returns what prevents a finding, without recommending anything that the run already had.
+    pub(crate) fn advice(&self, finding: &Finding<'_>) -> Option<Advice> {
+        let system = &self.run.plan.system;
+        let mut general = glossary::anomaly(finding.kind).map(|entry| entry.protection);
+        // Isolation levels do nothing for single registers.
+        if *finding.kind == AnomalyKind::LostUpdate
+            && !finding.guarantees.contains(&Guarantee::Isolation)
+        {
+            general = Some(glossary::QUORUM);
+        }
+        let mut sentences = Vec::new();
+        let held = general.as_ref().and_then(|general| self.held(general.shown_by?));
+        let mut general = general.filter(|_| held.is_none());
+        let mut setting = None;
+        if let Some(Protection { option, value, note, .. }) =
+            most_specific(finding, &system.protections, |own| &own.subject)
+        {
+            if system.options.get(option) == Some(value) {
+                sentences.push(format!("The run had {option}={value}, which did not prevent it."));
+                general = None;
+            } else {
+                setting = Some(format!("{option}={value}"));
+            }
+            sentences.extend(note.as_deref().map(text::with_full_stop));
+        }
+        sentences.extend(held);
+        sentences.extend(general.as_ref().map(|general| general.advice.to_owned()));
+        if *finding.kind == AnomalyKind::StaleRead
+            && finding.counts_keys()
+            && !self.faults.is_empty()
+        {
+            sentences.push(
+                "On a register, a lost write that is soon overwritten also looks like this; the set \
+                 and failover-log workloads tell the two apart."
+                    .into(),
+            );
+        }
+        let cell = general.and_then(|general| general.cell);
+        (setting.is_some() || !sentences.is_empty()).then(|| Advice {
+            setting,
+            text: sentences.join(" "),
+            cell,
+        })
+    }
+
+    /// States that the protection behind a guarantee was on and held, if it did.
+    fn held(&self, guarantee: Guarantee) -> Option<String> {
+        let result = self.guarantees.iter().find(|result| result.guarantee == guarantee)?;
+        let Standing::Held { operations, .. } = result.standing else { return None };
+        let rejected = match self.timeline.fenced.len() as u64 {
+            0 => String::new(),
+            fenced => format!(
+                ", and {} rejected",
+                counted(fenced, "stale write") + if fenced == 1 { " was" } else { " were" }
+            ),
+        };
+        Some(format!(
+            "The guarantee \"{}\" held in {}{rejected}, so the guarded resource came to no harm. \
+             Anything else that the old holder touches is not protected.",
+            guarantee.title(),
+            counted(operations, "write"),
+        ))
+    }
+}
+
+/// Selects the entry about the finding's anomaly, or else about its guarantee or its checker.
+fn most_specific<'e, T>(
+    finding: &Finding<'_>,
+    entries: &'e [T],
+    subject: impl Fn(&T) -> &String,
+) -> Option<&'e T> {
+    // A lost write on a register whose durability is waived is still a matter of durability.
+    let own = finding.kind.guarantees().first().filter(|_| finding.is_loss());
+    let guarantees = own.into_iter().chain(&finding.guarantees).map(|guarantee| guarantee.name());
+    // The checker `fencing` shares its name with one of the many guarantees that it decides.
+    let checker =
+        Some(finding.analysis.checker.clone()).filter(|name| *name != Guarantee::Fencing.name());
+    let mut subjects = [finding.kind.to_string()].into_iter().chain(guarantees).chain(checker);
+    subjects.find_map(|name| entries.iter().find(|entry| *subject(entry) == name))
+}
