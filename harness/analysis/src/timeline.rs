@@ -156,7 +156,14 @@ impl Timeline {
                 continue;
             }
             let group = by_group.entry(change.to.group.clone()).or_insert_with_key(|group| {
-                GroupWrites::new(history, group.as_deref(), &polls, &writes, &lost_writes(run), service.end)
+                GroupWrites::new(
+                    history,
+                    group.as_deref(),
+                    &polls,
+                    &writes,
+                    &lost_writes(run),
+                    service.end,
+                )
             });
             let gaps = group.as_ref().map_or(&[][..], |group| &group.gaps);
             let is_outage = |gap| group.as_ref().is_some_and(|group| group.is_outage(gap));

@@ -46,7 +46,7 @@ impl GroupWrites {
             *holds.entry(write.key(history)).or_default() |= is_own;
             attempts.extend(is_own.then_some(write.time));
             let survived = is_own && !lost.contains(&write.call.invoke);
-served.extend(survived.then_some(write.time.to).filter(|&at| at < load_end));
+            served.extend(survived.then_some(write.time.to).filter(|&at| at < load_end));
         }
         if served.is_empty() {
             return None;

@@ -1,7 +1,7 @@
 //! The wording that all formats share: headlines, explanations, settings and witnesses.
 
-mod caveats;
 mod advice;
+mod caveats;
 pub(crate) mod comparison;
 pub(crate) mod glossary;
 pub(crate) mod guarantees;

@@ -25,8 +25,9 @@ fn every_figure_names_the_runs_behind_it() {
         "# store 3.0: synchronous false (A) against true (B)",
         "| Option synchronous | false | true |",
         "| Writes lost | 41.7% (100 of 240 in 2 runs) | 0% (0 of 70 in 1 run) |",
-        "| Failover time | 100 ms (in 1 run) | 3.1 s (in 1 run) |",
-        "| Write availability | 95% (90% to 100% in 2 runs) | 70% (in 1 run) |",
+        "| Failover time | 3.01 s (in 1 run) | 3.01 s (in 1 run) |",
+        "| Proven faults | 2 (2 partition in 2 runs) | 1 (1 partition in 1 run) |",
+        "| Write availability | 79.8% (69.6% to 90% in 2 runs) | 69.6% (in 1 run) |",
         "| Anomaly lost-acked-write | 100 (in 2 runs) | 0 (in 1 run) |",
     ];
     assert_rows(&a, &[compared(&failover(true, &[]))], &rows);

@@ -14,18 +14,20 @@ fn formats(sample: &Sample) -> Vec<String> {
     [terminal].into_iter().chain(files.map(|file| file.text)).collect()
 }
 
+/// After an intended change, run this with `INSTA_UPDATE=always` and review the difference.
 #[test]
-fn the_first_page_is_as_reviewed() {
-    let markdown = failover(false, &[]).file("report.md");
-    let page = markdown.split("\n## Witness").next().unwrap();
-    assert!(page == include_str!("first_page.md"), "the page is now:\n{page}");
+fn every_file_is_as_reviewed() {
+    let sample = failover(false, &[]);
+    for file in ["results.json", "junit.xml", "report.md"] {
+        insta::assert_snapshot!(file, sample.file(file));
+    }
 }
 
 #[test]
 fn metrics_match_the_script() {
     let lossy = failover(false, &[]).report().results().metrics;
-    assert_eq!((lossy.lost_writes, lossy.acknowledged_writes), (Some(50), 120));
-    assert_eq!((lossy.availability, lossy.failover_ns), (Some(1.0), vec![100 * MS]));
+    assert_eq!((lossy.lost_writes, lossy.acknowledged_writes), (Some(50), Some(120)));
+    assert_eq!((lossy.availability, lossy.failover_ns), (Some(0.696266), vec![3_010 * MS]));
     assert_eq!(lossy.dual_leader_ns, Some((6_900 - 5_010) * MS));
     assert_eq!(lossy.violations["lost-acked-write"], 50);
 
@@ -36,7 +38,7 @@ fn metrics_match_the_script() {
     );
     assert_eq!(
         (safe.metrics.availability, safe.metrics.failover_ns),
-        (Some(0.7), vec![3_100 * MS])
+        (Some(0.696266), vec![3_010 * MS])
     );
     assert_eq!((safe.metrics.lost_writes, safe.metrics.latency_p99_ns), (Some(0), Some(10 * MS)));
     assert_eq!(samples::stale_read(0).report().results().metrics.lost_writes, None);

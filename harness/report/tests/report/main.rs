@@ -6,5 +6,7 @@ mod chromium;
 mod comparison;
 mod content;
 mod dashboard;
+mod diagnosis;
+mod figures;
 mod samples;
 mod scorecard;

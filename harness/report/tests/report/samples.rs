@@ -5,9 +5,12 @@ use std::time::Duration;
 use deposed_analysis::{
     Assessment, Check, Ending, ExcerptReason, LogExcerpt, LogLine, Run, RunRecord,
 };
-use deposed_checkers::{Budget, Checker, Fencing, Guarantee, Guarantees, Linearizable, ModelKind};
+use deposed_checkers::{
+    Budget, Checker, Fencing, Guarantee, Guarantees, Linearizable, ModelKind, Registers,
+};
 use deposed_core::Node;
 use deposed_core::plan::{Claim, Plan};
+use deposed_history::fencing::Stamp;
 use deposed_history::{Header, History, LogEvent, Op, OpType, Process};
 use deposed_report::{OutputFile, Report, ShrinkSummary};
 use serde_json::{Value, json};
@@ -47,11 +50,18 @@ pub(crate) fn find<'f>(files: &'f [OutputFile], name: &str) -> &'f str {
 }
 
 #[derive(Default)]
-struct Script(Vec<Op>);
+pub(crate) struct Script(pub(crate) Vec<Op>);
 
 impl Script {
     /// Adds a successful operation that takes 10 ms.
-    fn operation(&mut self, at: u64, process: u32, node: &str, f: &str, values: [Value; 2]) {
+    pub(crate) fn operation(
+        &mut self,
+        at: u64,
+        process: u32,
+        node: &str,
+        f: &str,
+        values: [Value; 2],
+    ) {
         for ((kind, at), value) in
             [(OpType::Invoke, at), (OpType::Ok, at + 10)].into_iter().zip(values)
         {
@@ -64,12 +74,12 @@ impl Script {
         self.0.push(Op { time: at * MS, ..Op::new(kind, Process::Nemesis, f, value.into()) });
     }
 
-    fn leaders(&mut self, at: u64, leaders: &[(&str, u64)]) {
+    pub(crate) fn leaders(&mut self, at: u64, leaders: &[(&str, u64)]) {
         let leaders = leaders.iter().map(|(node, epoch)| json!({ "node": node, "epoch": epoch }));
         self.nemesis(at, OpType::Info, "leaders", json!({ "leaders": Vec::from_iter(leaders) }));
     }
 
-    fn fault(&mut self, name: &str, from: u64, to: u64, node: &str, figures: &Value) {
+    pub(crate) fn fault(&mut self, name: &str, from: u64, to: u64, node: &str, figures: &Value) {
         for (action, at) in [("inject", from), ("heal", to)] {
             let mut event = json!({ "id": from, "lane": name, "action": action, "nodes": [node] });
             event["choice"] = json!({ "target": "primaries" });
@@ -81,7 +91,7 @@ impl Script {
         }
     }
 
-    fn check(mut self, workload: &str, seconds: u64, checker: &dyn Checker) -> Sample {
+    pub(crate) fn check(mut self, workload: &str, seconds: u64, checker: &dyn Checker) -> Sample {
         self.0.sort_by_key(|op| op.time);
         self.0.iter_mut().zip(0..).for_each(|(op, index)| op.index = index);
         let history = History::from_ops(Header { keyed: true, ..Header::default() }, &self.0);
@@ -98,6 +108,7 @@ impl Script {
         plan.workload.guarantees = vec![Guarantee::Durability, Guarantee::LinearizableReads];
         plan.workload.guarantees.push(match workload {
             "failover-log" => Guarantee::OneLeader,
+            "fenced-register" => Guarantee::Fencing,
             _ => Guarantee::Linearizability,
         });
         plan.faults.faults = vec!["partition:primaries".into()];
@@ -152,6 +163,55 @@ pub(crate) fn failover(synchronous: bool, guarantees: &[&str]) -> Sample {
     sample.plan.system.set.insert("synchronous".into(), synchronous.to_string());
     sample.plan.system.options = sample.plan.system.set.clone();
     sample
+}
+
+/// A leader is paused from 2 s to 6 s and replaced at 4 s. When it resumes, it believes for 100 ms
+/// that it still leads, and its write reaches a volume that does or does not check tokens.
+pub(crate) fn deposed_writer(fenced: bool) -> Sample {
+    let mut script = Script::default();
+    script.fault("pause", 2_000, 6_000, "n1", &Value::Null);
+    script.leaders(0, &[("n1", 1)]);
+    script.leaders(4_000, &[("n2", 2)]);
+    let mut log = Vec::new();
+    for (seq, (at, node, token)) in
+        (1..).zip([(1_000, "n1", 1), (5_000, "n2", 2), (6_000, "n1", 1)])
+    {
+        let (id, accepted) = (format!("w{seq}"), seq < 3 || !fenced);
+        let write = json!(["volume", { "token": null, "id": id, "value": 1 }]);
+        script.operation(
+            if seq == 3 { 1_990 } else { at },
+            seq as u32,
+            node,
+            "fenced-write",
+            [write.clone(), write],
+        );
+        if seq == 3 {
+            script.0.last_mut().unwrap().kind = OpType::Info;
+        }
+        let at = Some(Stamp { at_ns: at * MS, error_ns: 0 });
+        let (resource, token, id) = ("volume", Some(token), Some(&*id));
+        log.push(
+            LogEvent::Write { resource, seq, token, id, value: 1.into(), accepted, at }.to_op(),
+        );
+    }
+    for (node, epoch, from, to) in [("n1", 1, 0, 6_100), ("n2", 2, 4_000, 9_000)] {
+        log.push(
+            LogEvent::LeaderPeriod { node, epoch, from_ns: from * MS, to_ns: to * MS, error_ns: 0 }
+                .to_op(),
+        );
+    }
+    script.0.extend(log.into_iter().map(|entry| Op { time: 30_000 * MS, ..entry }));
+    script.check("fenced-register", 10, &Fencing::default())
+}
+
+/// A register that is empty after a kill at 2 s.
+pub(crate) fn emptied_register() -> Sample {
+    let mut script = Script::default();
+    script.operation(1_000, 0, "n1", "write", [json!(["k", 1]), json!(["k", 1])]);
+    script.fault("kill", 2_000, 3_000, "n1", &Value::Null);
+    script.0.push(Op { time: 4_000 * MS, ..LogEvent::FinalPhase.to_op() });
+    script.operation(4_001, 0, "n1", "read", [json!(["k", null]), json!(["k", null])]);
+    script.check("register", 4, &Registers)
 }
 
 /// A stale read at 3 s, of a key on a node that are both called `name`, followed by `filler` writes.

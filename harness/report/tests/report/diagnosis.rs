@@ -1,0 +1,92 @@
+//! The name, the place and the advice that a finding gets.
+
+use deposed_checkers::{Guarantees, TotalQueue};
+use deposed_core::plan::{Claim, Protection};
+use serde_json::{Value, json};
+
+use crate::samples::{self, Sample, Script, failover};
+
+#[track_caller]
+fn assert_says(page: &str, present: &[&str], absent: &[&str]) {
+    for text in present {
+        assert!(page.contains(text), "`{text}` is not in\n{page}");
+    }
+    for text in absent {
+        assert!(!page.contains(text), "`{text}` is in\n{page}");
+    }
+}
+
+#[test]
+fn a_register_that_lost_its_data_is_not_said_to_have_stale_reads() {
+    let page = samples::emptied_register().file("report.md");
+    let present = ["lost writes on 1 key when the leader was killed", "**≤ 100%**"];
+    assert_says(&page, &present, &["Confirm each read", "stale-read", "| Writes lost |"]);
+}
+
+#[test]
+fn a_stale_write_is_shown_at_its_own_time_with_both_tokens() {
+    let sample = samples::deposed_writer(false);
+    let present = ["when the leader was paused", "accepted token 1 after token 2", "pause on n1"];
+    assert_says(&sample.file("report.md"), &present, &["Longest"]);
+    let witness = sample.file("report-witness-1.svg");
+    assert_says(&witness, &["token 2 accepted", "token 1 accepted", "from 5.000 s"], &["at_ns"]);
+    assert_says(&sample.file("report-timeline.svg"), &["<title>6.000 s</title>"], &[]);
+}
+
+#[test]
+fn overlapping_terms_are_drawn_overlapping_and_fencing_that_held_is_not_advised() {
+    let sample = samples::deposed_writer(true);
+    let present = ["held in 2 writes, and 1 stale write was rejected"];
+    assert_says(&sample.file("report.md"), &present, &["Fence the old leader"]);
+    // The second term begins after 4 s, and the first ends 2.1 s later.
+    let present = ["leads in epoch 1", "leads in epoch 2", ">4 s<", ">2.1 s<"];
+    assert_says(&sample.file("report-witness-1.svg"), &present, &["from_ns"]);
+}
+
+#[test]
+fn a_setting_is_advised_only_if_it_was_off() {
+    let page = |value: &str| {
+        let mut sample = failover(false, &[]);
+        let (subject, option) = ("durability".into(), "synchronous".into());
+        sample.plan.system.protections =
+            vec![Protection { subject, option, value: value.into(), note: None }];
+        sample.file("report.md")
+    };
+    assert_says(&page("true"), &["`--set synchronous=true`", "on disk at a quorum"], &[]);
+    let present = ["had synchronous=false, which did not prevent it"];
+    assert_says(&page("false"), &present, &["--set synchronous", "on disk at a quorum"]);
+}
+
+#[test]
+fn the_vendors_position_is_the_one_on_the_anomaly() {
+    let page = |subjects: &[&str]| {
+        let claim = |subject: &&str| Claim {
+            subject: (*subject).into(),
+            quote: format!("About {subject}"),
+            source: String::new(),
+        };
+        let mut sample: Sample = failover(false, &[]);
+        sample.plan.system.claims = subjects.iter().map(claim).collect();
+        sample.file("report.md")
+    };
+    assert_says(
+        &page(&["fencing", "durability", "lost-acked-write"]),
+        &["About lost-acked-write"],
+        &[],
+    );
+    assert_says(&page(&["fencing", "durability"]), &["About durability"], &[]);
+    assert_says(&page(&["fencing", "stale-read"]), &["cites no documentation"], &[]);
+}
+
+#[test]
+fn an_uncertain_loss_is_one_range() {
+    let mut script = Script::default();
+    for element in 1..=3 {
+        script.operation(element * 100, 0, "n1", "enqueue", [json!(element), json!(element)]);
+    }
+    script.operation(400, 1, "n1", "dequeue", [Value::Null, Value::Null]);
+    script.0.last_mut().unwrap().kind = deposed_history::OpType::Info;
+    script.operation(500, 0, "n1", "dequeue", [Value::Null, Value::Null]);
+    let page = script.check("queue", 1, &TotalQueue::new(&Guarantees::default())).file("report.md");
+    assert_says(&page, &["2 to 3 of 3 acknowledged writes lost", "**2 to 3**"], &[]);
+}
