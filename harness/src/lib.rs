@@ -26,7 +26,7 @@ pub mod run_dir;
 pub mod runner;
 pub mod shrink;
 mod suite;
-pub mod validate;
+mod validate;
 
 pub use async_trait::async_trait;
 pub use cli::main;

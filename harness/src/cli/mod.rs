@@ -24,6 +24,7 @@ mod shrink;
 mod signals;
 mod sudo;
 mod suite;
+mod validate;
 mod values;
 
 use std::path::Path;
@@ -43,6 +44,10 @@ use crate::{Failure, Registry, exit};
 ///
 ///     deposed run etcd --time 30s --faults partition,kill,pause
 ///
+/// A search for the store's bugs, which ends with a scorecard:
+///
+///     deposed validate etcd
+///
 /// Exit codes: 0 valid, 1 invalid, 2 unknown, 3 the lab or a node failed, 4 no such name or run,
 /// 64 usage or configuration, 70 a bug in deposed, 130 or 143 interrupted.
 #[derive(Debug, Parser)]
@@ -55,6 +60,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     Run(Box<run::Args>),
+    Validate(Box<validate::Args>),
     Check(check::Args),
     Shrink(shrink::Args),
     Bisect(bisect::Args),
@@ -75,6 +81,8 @@ enum Command {
     Completions(completions::Args),
     #[command(hide = true)]
     Client(client::Args),
+    #[command(hide = true)]
+    Trials(validate::worker::Args),
 }
 
 /// Runs the `deposed` command line with the given components.
@@ -100,6 +108,8 @@ pub fn main(registry: Registry) -> ExitCode {
     };
     let done = match cli.command {
         Command::Run(args) => run::main(&args, &registry),
+        Command::Validate(args) => validate::main(&args, &registry),
+        Command::Trials(args) => validate::worker::main(&args, &registry),
         Command::Check(args) => check::main(&args, &registry),
         Command::Shrink(args) => shrink::main(&args),
         Command::Bisect(args) => bisect::main(&args),

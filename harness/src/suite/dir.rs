@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::attempt::{Attempt, summarize};
 use super::expectation::Evaluation;
-use super::manifest::{Cell, Manifest, slug};
+use super::manifest::{Cell, Manifest, Task, slug};
 use crate::child::Exit;
 use crate::run_dir::{io_failure, link_latest, read_json, write_atomically};
 use crate::{Failure, exit};
@@ -185,10 +185,24 @@ impl SuiteDir {
 
     fn evaluate_attempts(&self, cell: &Cell, attempts: &[Attempt]) -> Evaluation {
         let Manifest { retries, known_issues, started, .. } = &self.manifest;
+        if cell.task == Task::Trials
+            && attempts.last().is_some_and(|last| last.exit == Some(Exit::Code(exit::VALID)))
+        {
+            return Evaluation { status: Status::Passed, finished: true, ..Evaluation::default() };
+        }
         cell.expect.evaluate(attempts, *retries, |found, run| {
             let (subject, version) = (&cell.subject, run.version.as_deref());
             let occurrence = Occurrence { found, subject, version, date: started.date_naive() };
             known_issues.iter().any(|issue| issue.covers(occurrence))
+        })
+    }
+
+    /// Describes the first cell that could not be run, if there is one.
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.manifest.own_cells().find_map(|cell| {
+            let Evaluation { status, detail, .. } = self.evaluate(cell);
+            let log = self.cell_dir(cell).display().to_string();
+            (status == Status::Error).then(|| format!("{} failed: {detail} (see {log})", cell.name))
         })
     }
 
@@ -264,7 +278,7 @@ impl SuiteDir {
 }
 
 /// Takes an exclusive lock on a file, or returns `None` if it is held.
-pub(super) fn try_lock(path: &Path) -> Result<Option<File>, Failure> {
+pub(crate) fn try_lock(path: &Path) -> Result<Option<File>, Failure> {
     let file =
         File::options().create(true).append(true).open(path).map_err(io_failure("create", path))?;
     match file.try_lock() {
@@ -279,12 +293,12 @@ fn is_locked(path: &Path) -> bool {
         .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-pub(super) fn write(path: &Path, text: &str) -> Result<(), Failure> {
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), Failure> {
     write_atomically(path, |file| file.write_all(text.as_bytes()))
         .map_err(io_failure("write", path))
 }
 
-pub(super) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
+pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
     write(path, &(serde_json::to_string_pretty(value).map_err(Failure::bug)? + "\n"))
 }
 

@@ -188,6 +188,7 @@ impl SuiteFile {
             about: entry.about.clone(),
             labels: pairs(&entry.labels),
             subject: subject.clone(),
+            task: super::manifest::Task::Run,
             args: args.clone(),
             seed: *seed,
             expect: entry.expect.clone(),

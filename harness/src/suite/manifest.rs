@@ -1,5 +1,6 @@
 //! `suite.json`: the planned cells of one execution of a suite.
 
+use std::path::Path;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -51,7 +52,7 @@ impl Manifest {
 }
 
 /// One configuration with one seed, and the result expected of it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Cell {
     /// The 1-based position in the expanded suite file.
     pub(crate) number: usize,
@@ -59,7 +60,9 @@ pub(crate) struct Cell {
     pub(crate) about: String,
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) subject: Subject,
-    /// The arguments of `deposed run`. `${NAME}` is not yet expanded, so they hold no secrets.
+    #[serde(default)]
+    pub(crate) task: Task,
+    /// The arguments of the task's command. `${NAME}` is not yet expanded, so they hold no secrets.
     pub(crate) args: Vec<String>,
     pub(crate) seed: u64,
     pub(crate) expect: Expectation,
@@ -71,7 +74,41 @@ pub(crate) struct Cell {
     pub(crate) timeout: Duration,
 }
 
+/// The command that each attempt at a cell executes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Task {
+    /// `deposed run`, whose result is compared with the cell's expectation.
+    #[default]
+    Run,
+    /// A worker of a validation. Its results go to the validation, so it only has to end well.
+    Trials,
+}
+
 impl Cell {
+    /// Creates the cell of a validation's worker, which ends by itself within `time`.
+    pub(crate) fn trials(number: usize, args: Vec<String>, time: Duration) -> Self {
+        Self {
+            number,
+            name: format!("worker-{number}"),
+            task: Task::Trials,
+            args,
+            timeout: time + Duration::from_secs(600),
+            ..Self::default()
+        }
+    }
+
+    /// The command line of an attempt, without the cluster and the user's consent.
+    pub(super) fn command(&self, seed: u64, run_dir: &Path) -> Result<Vec<String>, String> {
+        Ok(match self.task {
+            Task::Run => {
+                let own = [format!("--seed={seed}"), format!("--run-dir={}", run_dir.display())];
+                [vec!["run".into()], expand_variables(&self.args)?, own.into()].concat()
+            }
+            Task::Trials => [&["trials".into()], &self.args[..]].concat(),
+        })
+    }
+
     /// The expected duration of one attempt, including setup and checking.
     pub(crate) fn estimate(&self) -> Duration {
         self.time + Duration::from_secs(15)
@@ -94,7 +131,7 @@ impl Cell {
 }
 
 /// Replaces each `${NAME}` with the value of that environment variable.
-pub(super) fn expand_variables(args: &[String]) -> Result<Vec<String>, String> {
+pub(crate) fn expand_variables(args: &[String]) -> Result<Vec<String>, String> {
     let expand = |arg: &String| {
         let mut parts = arg.split("${");
         let mut text = parts.next().unwrap_or_default().to_owned();

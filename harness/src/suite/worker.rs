@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::attempt::{Attempt, summarize};
 use super::dir::{SuiteDir, try_lock, write_json};
-use super::manifest::{Cell, expand_variables};
+use super::manifest::Cell;
 use crate::child::{self, Exit, GRACE};
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::run_dir::{RunDir, io_failure};
@@ -89,11 +89,8 @@ impl Worker<'_> {
             let run_dir = cell_dir.join((self.dir.run_dirs(cell).len() + 1).to_string());
             // The stride keeps the trials of cells with consecutive seeds apart.
             let seed = cell.seed.wrapping_add(1000 * u64::from(state.trials));
-            let mut args = vec!["run".to_owned()];
-            args.extend(
-                expand_variables(&cell.args).map_err(|error| Failure::usage(anyhow!(error)))?,
-            );
-            args.extend([format!("--seed={seed}"), format!("--run-dir={}", run_dir.display())]);
+            let mut args =
+                cell.command(seed, &run_dir).map_err(|error| Failure::usage(anyhow!(error)))?;
             args.extend(cluster.iter().map(|(file, _)| format!("--cluster={}", file.display())));
             args.extend(self.settings.run_flags.iter().cloned());
             let exit = self.spawn(cell, &args, &run_dir)?;

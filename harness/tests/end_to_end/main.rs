@@ -24,4 +24,5 @@ mod shrinking;
 mod stores;
 mod suites;
 mod trust;
+mod validation;
 mod waiting;

@@ -1,34 +1,24 @@
 //! Starts or resumes a suite on an executor, and prints its results.
 
 use std::collections::BTreeSet;
-use std::num::NonZeroUsize;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use chrono::Utc;
 
+use super::executor::ExecutorArgs;
 use super::progress::Progress;
 use super::publish::PublishArgs;
 use super::select::SelectArgs;
-use crate::cli::runs::size;
 use crate::cli::{duration, lab, note, signals, sudo};
 use crate::interrupt::Interrupt;
+use crate::suite::builds;
 use crate::suite::dir::{SUITES_DIR, SuiteDir};
 use crate::suite::file::SuiteFile;
 use crate::suite::manifest::{Manifest, slug};
 use crate::suite::publish::write_dashboard;
 use crate::suite::worker::{Settings, Worker};
-use crate::suite::{builds, slurm};
 use crate::{Failure, Registry, exit, runner};
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Executor {
-    /// Processes on this machine
-    Local,
-    /// Slurm job arrays; all machines need deposed and the results directory at the same paths
-    Slurm,
-}
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ExecuteArgs {
@@ -40,24 +30,11 @@ pub(super) struct ExecuteArgs {
     /// A name for what is tested, such as a commit; shown with the results and their findings
     #[arg(long, value_name = "TEXT", env = "DEPOSED_LABEL")]
     label: Option<String>,
-    /// Number of cells to run at once [default: one per cluster; otherwise 1, or no limit on Slurm]
-    #[arg(long, short, value_name = "N")]
-    jobs: Option<NonZeroUsize>,
-    /// Where cells run
-    #[arg(long, value_enum, default_value_t = Executor::Local)]
-    executor: Executor,
-    /// Pass an option to sbatch, e.g. --sbatch-arg=--partition=night
-    #[arg(long, value_name = "OPTION", allow_hyphen_values = true)]
-    sbatch_arg: Vec<String>,
     /// Stop after this time, and report the remaining cells as not run [default: the suite's]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     budget: Option<Duration>,
-    /// Stop when the results directory has less free space than this
-    #[arg(long, value_name = "SIZE", value_parser = size, default_value = "1G")]
-    min_free: u64,
-    /// Fail if packages are missing, instead of installing them
-    #[arg(long)]
-    no_install: bool,
+    #[command(flatten)]
+    executor: ExecutorArgs,
     #[command(flatten)]
     publish: PublishArgs,
 }
@@ -75,7 +52,7 @@ impl ExecuteArgs {
             [] => SuiteFile::name_of(locator),
             only => slug(&format!("{}-only-{}", SuiteFile::name_of(locator), only.join("-"))),
         };
-        let prepared = self.check_executor().and_then(|()| match self.resume {
+        let prepared = self.executor.check(&self.select.cluster).and_then(|()| match self.resume {
             true => self.reopen(&name, registry),
             false => {
                 let mut file = SuiteFile::find(locator)?;
@@ -110,15 +87,7 @@ impl ExecuteArgs {
     }
 
     fn uses_local_labs(&self) -> bool {
-        self.executor == Executor::Local && self.select.cluster.is_empty()
-    }
-
-    fn check_executor(&self) -> Result<(), Failure> {
-        match self.executor {
-            Executor::Slurm => slurm::probe(&self.sbatch_arg),
-            Executor::Local if self.uses_local_labs() => sudo::ensure_root(),
-            Executor::Local => Ok(()),
-        }
+        self.executor.uses_local_labs(&self.select.cluster)
     }
 
     /// Finds the execution to resume, and makes sure that it would go on with the same builds.
@@ -159,20 +128,14 @@ impl ExecuteArgs {
         };
         // If this process is killed, the dashboard must not go on showing the previous night.
         refresh();
-        if self.uses_local_labs() && !self.no_install {
+        if self.uses_local_labs() && !self.executor.no_install {
             install_packages(dir, registry);
         }
 
         let _runtime = listen(interrupt)?;
         let worker = Worker { dir, settings, interrupt, warn: &|line| progress.note(line) };
-        let jobs = self.jobs.or(NonZeroUsize::new(settings.clusters.len())).map(NonZeroUsize::get);
-        progress.show_while(jobs.unwrap_or(1), &refresh, || match self.executor {
-            Executor::Slurm => slurm::run(&worker, jobs, &self.sbatch_arg),
-            Executor::Local => {
-                worker.run_locally(jobs.unwrap_or(1));
-                Ok(())
-            }
-        })?;
+        let jobs = self.executor.jobs(settings.clusters.len()).unwrap_or(1);
+        progress.show_while(jobs, &refresh, || self.executor.execute(&worker))?;
 
         if let Some(mixture) = builds::mixture(&tested_before, &builds::tested(dir)) {
             return Err(Failure::infrastructure(anyhow!(mixture)));
@@ -192,19 +155,8 @@ impl ExecuteArgs {
     }
 
     fn settings(&self, dir: &SuiteDir) -> Result<Settings, Failure> {
-        let clusters = self.select.cluster.iter().map(std::path::absolute);
-        let flags =
-            [("--no-install", self.no_install), ("--allow-data-loss", self.select.allow_data_loss)];
-        Ok(Settings {
-            clusters: clusters.collect::<Result<_, _>>().map_err(Failure::usage)?,
-            run_flags: flags
-                .into_iter()
-                .filter(|(_, given)| *given)
-                .map(|(flag, _)| flag.into())
-                .collect(),
-            deadline: self.budget.or(dir.manifest.budget).map(|budget| Utc::now() + budget),
-            min_free_bytes: self.min_free,
-        })
+        let budget = self.budget.or(dir.manifest.budget);
+        self.executor.settings(&self.select.cluster, self.select.allow_data_loss, budget)
     }
 }
 
@@ -235,7 +187,7 @@ pub(super) fn work(dir: &Path, number: usize, settings: &str) -> Result<u8, Fail
 }
 
 /// Turns signals into interrupts for as long as the returned runtime exists.
-fn listen(interrupt: &Interrupt) -> Result<tokio::runtime::Runtime, Failure> {
+pub(in crate::cli) fn listen(interrupt: &Interrupt) -> Result<tokio::runtime::Runtime, Failure> {
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     let listening = async { signals::listen(interrupt, "continue with --resume".into()) };
     runtime.block_on(listening).map_err(Failure::infrastructure)?;

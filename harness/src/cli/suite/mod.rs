@@ -1,6 +1,7 @@
 //! `deposed suite`, `deposed protections` and `deposed dashboard`.
 
 mod execute;
+mod executor;
 mod progress;
 pub(super) mod protections;
 mod publish;
@@ -13,6 +14,8 @@ use anyhow::anyhow;
 use deposed_report::dashboard::text_table;
 
 use self::execute::ExecuteArgs;
+pub(super) use self::execute::listen;
+pub(super) use self::executor::ExecutorArgs;
 use self::publish::PublishArgs;
 use self::select::SelectArgs;
 use super::runs::Format;

@@ -1,0 +1,187 @@
+//! `deposed validate`: plans a validation, starts its workers, and shows its scorecard.
+
+mod progress;
+mod target;
+pub(super) mod worker;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::anyhow;
+use deposed_checkers::Verdict;
+use deposed_report::scorecard::Scorecard;
+
+use self::progress::Progress;
+use self::target::TargetArgs;
+use super::suite::ExecutorArgs;
+use super::{ResultsArgs, duration, lab, note, out, sudo};
+use crate::cluster::inventory::ClusterArgs;
+use crate::interrupt::Interrupt;
+use crate::plan::{Consent, Test};
+use crate::suite::dir::{SuiteDir, write};
+use crate::suite::manifest::{Cell, Manifest};
+use crate::suite::worker::Worker;
+use crate::validate::dir::ValidationDir;
+use crate::validate::scorecard::Validation;
+use crate::validate::store::Store;
+use crate::{Failure, Registry, exit, runner};
+
+const DEFAULT_BUDGET: Duration = Duration::from_secs(20 * 60);
+/// The time by which the last trials may overrun the budget before they are stopped.
+const OVERRUN: Duration = Duration::from_secs(30);
+
+/// Search for a store's bugs, knowing nothing but its description.
+///
+/// Runs every workload against every family of faults, kills the store at each of its crash
+/// points, and tries random combinations. Findings are repeated and reduced, and the result is
+/// a scorecard on one page.
+///
+///     deposed validate etcd
+///     deposed validate etcd --store-version 3.4.16 --jobs 2 --budget 1h
+///     deposed validate mystore/system.toml --cluster cluster.toml
+///
+/// Press Ctrl-C to stop early and get the scorecard so far; --resume continues from there.
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(super) struct Args {
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Time for the whole validation [default: 20m, or with --resume what it was]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    budget: Option<Duration>,
+    /// Continue the latest validation of the same build and settings
+    #[arg(long, conflicts_with = "run_dir")]
+    resume: bool,
+    /// Random seed for operations and faults [default: random]
+    #[arg(long)]
+    seed: Option<u64>,
+    #[command(flatten)]
+    results: ResultsArgs,
+    /// Store the validation in exactly this new directory, instead of below --results
+    #[arg(long, value_name = "DIR")]
+    run_dir: Option<PathBuf>,
+    /// Run on this cluster instead of in labs. Repeat it for a pool of clusters of equal size
+    #[arg(long, value_name = "FILE", env = "DEPOSED_CLUSTER", conflicts_with = "lab_nodes")]
+    cluster: Vec<PathBuf>,
+    /// Allow deleting or corrupting data directories that deposed did not create
+    #[arg(long)]
+    allow_data_loss: bool,
+    #[command(flatten)]
+    executor: ExecutorArgs,
+}
+
+pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
+    args.executor.check(&args.cluster)?;
+    let test = args.resolve(registry)?;
+    if args.executor.uses_local_labs(&args.cluster) {
+        lab::ensure(&runner::lab_requirements(test.system.info()), args.executor.no_install)?;
+    }
+    let mut dir = args.open(&test)?;
+    let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
+    dir.start_clock(args.budget.unwrap_or(dir.manifest.budget))?;
+    let (store, interrupt) = (&Store::new(&test), &Interrupt::new());
+    let workers = &args.plan_workers(&dir)?;
+    let (path, run_flags) = (&relative(&dir.path), &args.run_flags());
+    let publish = |dir: &ValidationDir, interrupted: Option<String>| {
+        let ValidationDir { manifest, records, .. } = dir;
+        let validation = Validation { store, manifest, records, path, run_flags };
+        let card = validation.scorecard(manifest.elapsed(), interrupted);
+        card.files().iter().try_for_each(|file| write(&dir.path.join(&file.name), &file.text))?;
+        Ok::<Scorecard, Failure>(card)
+    };
+
+    let _runtime = super::suite::listen(interrupt)?;
+    let limit = dir.manifest.remaining() + OVERRUN;
+    let settings = &args.executor.settings(&args.cluster, args.allow_data_loss, Some(limit))?;
+    let progress = Progress::new(&dir, path);
+    let worker = Worker { dir: workers, settings, interrupt, warn: &|line| progress.note(line) };
+    let executed = progress.show_while(
+        &mut dir,
+        // If this process is killed, the last scorecard must not pass for a complete one.
+        |dir| publish(dir, Some("a stop before its end".into())),
+        || args.executor.execute(&worker),
+    );
+
+    drop(dir.take_turn()?);
+    let failure = executed.err().map(|error| error.to_string()).or_else(|| workers.failure());
+    failure.iter().for_each(|failure| note(failure));
+    let stopped = interrupt.by().map(String::from);
+    let card = publish(&dir, stopped.or(failure.as_ref().map(|_| "a failure".into())))?;
+    out(&format!(
+        "\n{}\n scorecard  {}\n",
+        card.terminal(),
+        path.join("scorecard.html").display()
+    ))?;
+    Ok(match (card.verdict(), interrupt.by()) {
+        (Verdict::Invalid, _) => exit::INVALID,
+        (_, Some("SIGINT")) => exit::INTERRUPTED,
+        (_, Some("SIGTERM" | "SIGHUP")) => exit::TERMINATED,
+        _ if card.interrupted.is_some() => exit::INFRASTRUCTURE,
+        (verdict, _) => exit::of(verdict),
+    })
+}
+
+impl Args {
+    /// Checks the user's choices against every cluster, and fetches the store.
+    fn resolve(&self, registry: &Registry) -> Result<Test, Failure> {
+        let consent =
+            Consent { install: !self.executor.no_install, data_loss: self.allow_data_loss };
+        let on = |file: Option<&PathBuf>| {
+            let cluster = ClusterArgs { cluster: file.cloned(), ..ClusterArgs::default() };
+            self.target.resolve(&cluster, registry, consent).map(|target| target.test)
+        };
+        let mut test = on(self.cluster.first())?;
+        for file in self.cluster.iter().skip(1) {
+            if on(Some(file))?.plan.cluster.nodes.len() != test.plan.cluster.nodes.len() {
+                return Err(Failure::usage(anyhow!(
+                    "{} and {} differ in size, but any trial may run on either: pass clusters of equal size",
+                    self.cluster[0].display(),
+                    file.display()
+                )));
+            }
+        }
+        self.target.refuse_literal_secrets(&test)?;
+        test.plan.seed = self.seed.unwrap_or(test.plan.seed);
+        Ok(test)
+    }
+
+    /// Starts a new validation, or finds the one to resume.
+    fn open(&self, test: &Test) -> Result<ValidationDir, Failure> {
+        let (results, plan) = (&self.results.results, test.plan.clone());
+        if !self.resume {
+            let budget = self.budget.unwrap_or(DEFAULT_BUDGET);
+            return ValidationDir::create(results, self.run_dir.as_deref(), plan, budget);
+        }
+        ValidationDir::latest(results, &plan).ok_or_else(|| {
+            Failure::nothing_selected(anyhow!(
+                "nothing to resume: {} has no validation of {} with this description, build and settings",
+                results.display(),
+                plan.system.name
+            ))
+        })
+    }
+
+    /// Writes a suite with one cell for each worker.
+    fn plan_workers(&self, dir: &ValidationDir) -> Result<SuiteDir, Failure> {
+        let mut args = self.target.words()?;
+        args.push(format!("--dir={}", dir.path.display()));
+        let time = dir.manifest.remaining() + OVERRUN;
+        let numbers = 1..=self.executor.jobs(self.cluster.len()).unwrap_or(1);
+        let cells = numbers.map(|number| Cell::trials(number, args.clone(), time)).collect();
+        // With the same id, Slurm finds the workers of an execution whose coordinator was killed.
+        let manifest =
+            Manifest { id: dir.manifest.plan.id.clone(), cells, ..Manifest::new("workers") };
+        SuiteDir::create(&dir.path, manifest)
+    }
+
+    /// The flags with which a trial can be repeated. Consent is left for the user to give again.
+    fn run_flags(&self) -> Vec<String> {
+        self.cluster.iter().take(1).map(|file| format!("--cluster={}", file.display())).collect()
+    }
+}
+
+/// Shortens a path below the working directory.
+fn relative(path: &Path) -> PathBuf {
+    let here = std::env::current_dir().unwrap_or_default();
+    path.strip_prefix(here).unwrap_or(path).to_owned()
+}

@@ -1,0 +1,106 @@
+//! Shows a validation's progress by watching its directory, which works for every executor.
+
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use deposed_report::scorecard::Scorecard;
+use indicatif::{ProgressBar, ProgressStyle};
+
+use crate::Failure;
+use crate::cli::note;
+use crate::validate::dir::ValidationDir;
+use crate::validate::findings::group;
+use crate::validate::trial::{Purpose, Trial};
+
+/// The time between updates of the scorecard, and between status lines if there is no terminal.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A line for each finding and, on a terminal, a bar with the trials that are running.
+pub(super) struct Progress {
+    bar: ProgressBar,
+}
+
+impl Progress {
+    pub(super) fn new(dir: &ValidationDir, path: &Path) -> Self {
+        let style =
+            ProgressStyle::with_template(" {bar:16} {wide_msg}").expect("the template is valid");
+        let progress =
+            Self { bar: ProgressBar::new(dir.manifest.budget.as_secs()).with_style(style) };
+        let (system, time) = (&dir.manifest.plan.system.name, clock(dir.manifest.remaining()));
+        progress.note(&format!("validating {system} for {time} minutes; Ctrl-C stops early"));
+        progress.note(&format!("results in {}", path.display()));
+        progress
+    }
+
+    pub(super) fn note(&self, line: &str) {
+        self.bar.suspend(|| note(&line.replace(char::is_control, " ")));
+    }
+
+    /// Runs `work` on another thread, and reports on the trials until it returns. `publish` writes
+    /// the scorecard.
+    pub(super) fn show_while<T: Send>(
+        &self,
+        dir: &mut ValidationDir,
+        publish: impl Fn(&ValidationDir) -> Result<Scorecard, Failure>,
+        work: impl FnOnce() -> T + Send,
+    ) -> T {
+        let (mut announced, mut updated) = (group(&dir.records).len(), Instant::now());
+        thread::scope(|scope| {
+            let work = scope.spawn(work);
+            while !work.is_finished() {
+                thread::sleep(Duration::from_millis(500));
+                let is_due = updated.elapsed() >= UPDATE_INTERVAL;
+                let has_news = dir.refresh().is_ok() && group(&dir.records).len() > announced;
+                if is_due || has_news {
+                    match publish(dir) {
+                        Ok(card) => self.announce(&card, &mut announced),
+                        Err(error) => self.note(&error.to_string()),
+                    }
+                }
+                if is_due {
+                    updated = Instant::now();
+                    self.bar.is_hidden().then(|| self.note(&status(dir)));
+                }
+                self.bar.set_position(dir.manifest.elapsed().as_secs());
+                self.bar.set_message(status(dir));
+            }
+            self.bar.finish_and_clear();
+            work.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
+    fn announce(&self, card: &Scorecard, announced: &mut usize) {
+        for finding in card.findings.iter().skip(*announced) {
+            let time = clock(Duration::from_secs(finding.found_after_seconds));
+            self.note(&format!("{time} FOUND {}: {}", finding.signature.id(), finding.signature));
+            self.note(&format!("      {}", finding.title));
+        }
+        *announced = card.findings.len();
+    }
+}
+
+/// The time, the number of trials, and the latest trial that is running.
+fn status(dir: &ValidationDir) -> String {
+    let ended = dir.records.iter().filter(|record| record.verdict().is_some()).count();
+    let running = dir.records.iter().rfind(|record| record.outcome.is_none());
+    let running = running.map(|record| describe(&record.trial)).unwrap_or_default();
+    format!("{} trials: {ended}  {running}", clock(dir.manifest.elapsed()))
+}
+
+fn describe(Trial { purpose, family, recipe }: &Trial) -> String {
+    match purpose {
+        Purpose::Survey { workload, .. } => format!("survey: {workload}, {}", family.title()),
+        Purpose::List { window, .. } => format!("listing the crash points of {}", window.episode),
+        Purpose::Crash { window, trigger, .. } => format!("{}: {trigger}", window.episode),
+        Purpose::Random { .. } => {
+            format!("random mix: {}, {}", recipe.workload, recipe.fault_specs().join(", "))
+        }
+        Purpose::FollowUp { finding, .. } => format!("following up trial {finding}"),
+    }
+}
+
+/// Formats a duration as `MM:SS`.
+fn clock(time: Duration) -> String {
+    format!("{:02}:{:02}", time.as_secs() / 60, time.as_secs() % 60)
+}

@@ -1,0 +1,123 @@
+//! The flags that say what a validation tests. The coordinator passes them on to its workers.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::anyhow;
+use deposed_lab::MAX_NODES;
+
+use crate::cli::values::{GuaranteeArgs, pair};
+use crate::cluster::inventory::{ClusterArgs, Environment, NodeSpec};
+use crate::plan::{self, Consent, Plan, Test};
+use crate::suite::manifest::expand_variables;
+use crate::validate::store::Store;
+use crate::{Failure, Registry};
+
+/// The smallest cluster with a majority and a minority, which has the fastest trials.
+const DEFAULT_LAB_NODES: u8 = 3;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct TargetArgs {
+    /// A system from `deposed list`, or the path of a system.toml
+    system: String,
+    /// Set an option of the system in all trials. Pass a secret as '${VARIABLE}'
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair::<'=', String>)]
+    set: Vec<(String, String)>,
+    /// Fetch and test this version of the store instead of the packaged one
+    #[arg(long, value_name = "VERSION")]
+    store_version: Option<String>,
+    /// Test your own build of the store from this directory
+    #[arg(long, value_name = "DIR", conflicts_with = "store_version")]
+    store_path: Option<PathBuf>,
+    #[command(flatten)]
+    guarantees: GuaranteeArgs,
+    /// Number of nodes in each temporary lab [default: the system's, or 3]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
+    lab_nodes: Option<u8>,
+}
+
+/// The user's choices on one cluster.
+pub(super) struct Target {
+    /// The plan that trials start from. It is unresolved and has secrets, but names the build.
+    pub(super) base: Plan,
+    /// The same plan resolved, without faults.
+    pub(super) test: Test,
+    pub(super) store: Store,
+    /// The login details of the nodes, or `None` for a lab.
+    pub(super) nodes: Option<Vec<NodeSpec>>,
+}
+
+impl TargetArgs {
+    /// Builds the plan, and fetches the store unless it is cached.
+    pub(super) fn resolve(
+        &self,
+        cluster: &ClusterArgs,
+        registry: &Registry,
+        consent: Consent,
+    ) -> Result<Target, Failure> {
+        let mut base = Plan::new(&self.system, plan::random_seed());
+        let (names, values): (Vec<_>, Vec<_>) = self.set.iter().cloned().unzip();
+        let values = expand_variables(&values).map_err(|error| Failure::usage(anyhow!(error)))?;
+        base.system.set = names.into_iter().zip(values).collect();
+        base.system.version.clone_from(&self.store_version);
+        base.system.path = self.store_path.as_deref().map(absolute).transpose()?;
+        base.faults.faults = vec!["none".into()];
+
+        let mut nodes = None;
+        if cluster.name_a_cluster() {
+            let specs = cluster.inventory(&Environment::here()).map_err(Failure::usage)?.nodes;
+            base.cluster.origin = cluster.origin();
+            base.cluster.nodes = specs.iter().map(|spec| spec.node.clone()).collect();
+            nodes = Some(specs);
+        } else {
+            let declared = registry.system(&self.system)?.summary()?.info.defaults.nodes;
+            let declared = declared.map(|size| size.clamp(1, MAX_NODES.into()) as u8);
+            base.cluster =
+                plan::embedded_lab(self.lab_nodes.or(declared).unwrap_or(DEFAULT_LAB_NODES));
+        }
+        let mut test = plan::resolve(base.clone(), registry, consent)?;
+        base.system.build.clone_from(&test.plan.system.build);
+
+        // One workload need not check every guarantee that the user asks for, but some workload must.
+        base.system.guarantee_overrides = self.guarantees.assignments();
+        let refuse = |one: &str, why: &str| Failure::usage(anyhow!("--guarantee {one}: {why}"));
+        for one in &base.system.guarantee_overrides {
+            test.plan.system.guarantees.apply(one).map_err(|why| refuse(one, &why))?;
+        }
+        let store = Store::new(&test);
+        match base.system.guarantee_overrides.iter().find(|one| !store.can_check(one)) {
+            Some(one) => {
+                Err(refuse(one, "none of the workloads that the client supports checks it"))
+            }
+            None => Ok(Target { base, test, store, nodes }),
+        }
+    }
+
+    /// Refuses a secret that would be stored with the workers' arguments.
+    pub(super) fn refuse_literal_secrets(&self, test: &Test) -> Result<(), Failure> {
+        match self.set.iter().find(|(_, value)| test.redactor.text(value) != *value) {
+            None => Ok(()),
+            Some((name, _)) => Err(Failure::usage(anyhow!(
+                "--set {name} holds a secret, which must not be stored: put it into an environment \
+                 variable and pass --set '{name}=${{VARIABLE}}'"
+            ))),
+        }
+    }
+
+    /// Returns these flags as arguments that mean the same in any working directory.
+    pub(super) fn words(&self) -> Result<Vec<String>, Failure> {
+        let file = Some(Path::new(&self.system)).filter(|path| path.is_file());
+        let system = file.map(absolute).transpose()?.map(|path| path.display().to_string());
+        let path = self.store_path.as_deref().map(absolute).transpose()?;
+        let mut words = vec![system.unwrap_or_else(|| self.system.clone())];
+        words.extend(self.set.iter().map(|(name, value)| format!("--set={name}={value}")));
+        words.extend(self.store_version.iter().map(|version| format!("--store-version={version}")));
+        words.extend(path.map(|path| format!("--store-path={}", path.display())));
+        words.extend(self.guarantees.assignments().iter().map(|one| format!("--guarantee={one}")));
+        words.extend(self.lab_nodes.map(|nodes| format!("--lab-nodes={nodes}")));
+        Ok(words)
+    }
+}
+
+fn absolute(path: &Path) -> Result<PathBuf, Failure> {
+    std::path::absolute(path).map_err(Failure::usage)
+}

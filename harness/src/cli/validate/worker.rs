@@ -1,0 +1,73 @@
+//! `deposed trials`: one worker of a validation, as the suite runner starts it.
+
+use std::path::PathBuf;
+
+use super::target::{Target, TargetArgs};
+use crate::cli::{lab, note, run_log, signals, sudo};
+use crate::cluster::inventory::ClusterArgs;
+use crate::event::{Event, Events};
+use crate::interrupt::Interrupt;
+use crate::plan::Consent;
+use crate::runner::{self, Testbed};
+use crate::validate::dir::ValidationDir;
+use crate::validate::worker::Worker;
+use crate::{Failure, Registry, exit};
+
+/// Run trials of a validation until its budget is used up.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Args {
+    #[command(flatten)]
+    target: TargetArgs,
+    /// The validation's directory
+    #[arg(long)]
+    dir: PathBuf,
+    #[arg(long)]
+    cluster: Option<PathBuf>,
+    #[arg(long)]
+    no_install: bool,
+    #[arg(long)]
+    allow_data_loss: bool,
+}
+
+pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
+    let cluster = ClusterArgs { cluster: args.cluster.clone(), ..ClusterArgs::default() };
+    let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
+    let Target { base, test, store, nodes } = args.target.resolve(&cluster, registry, consent)?;
+    let mut dir = ValidationDir::open(&args.dir)?;
+    let (nodes, _lab) = match nodes {
+        Some(nodes) => (nodes, None),
+        None => {
+            sudo::ensure_root()?;
+            lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
+            runner::start_lab(base.cluster.nodes.len()).map(|(nodes, lab)| (nodes, Some(lab)))?
+        }
+    };
+    let worker = Worker {
+        store: &store,
+        base: &base,
+        registry,
+        consent,
+        events: &Events::new(|event| match event {
+            Event::Planned { dir, .. } => note(&format!("starting {dir}")),
+            Event::Done { step, took_ms, .. } => note(&format!("{step} took {took_ms} ms")),
+            Event::Warned { warning } => note(&warning),
+            _ => {}
+        }),
+        interrupt: &Interrupt::new(),
+        on_start: &|run| {
+            let started = run_log::start(&run.file("run.log"), test.redactor.clone());
+            started.unwrap_or_else(|error| note(&error.to_string()));
+        },
+    };
+    let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
+    let result = runtime.block_on(async {
+        signals::listen(worker.interrupt, runner::heal_advice(&test.plan))
+            .map_err(Failure::infrastructure)?;
+        let mut testbed = Testbed::new(&nodes);
+        let worked = worker.work(&mut dir, &mut testbed).await;
+        worked.and(testbed.close().await)
+    });
+    // Do not wait for operations that were abandoned after their timeout.
+    runtime.shutdown_background();
+    result.map(|()| exit::VALID)
+}

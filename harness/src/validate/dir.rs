@@ -1,0 +1,240 @@
+//! The directory of one validation: `results/validations/<system>/<UTC time>-<id>/`.
+//!
+//! Trial `N` has its run directory in `trials/N/` and its [`Record`] in `trials/N.json`. While it
+//! runs, its worker holds a lock on `trials/N.lock`, so the trials of a dead worker can be told.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::anyhow;
+use chrono::{DateTime, Utc};
+use deposed_analysis::Ending;
+use deposed_checkers::Verdict;
+use deposed_core::plan::Plan;
+use deposed_history::{ReadOptions, episodes};
+use serde::{Deserialize, Serialize};
+
+use super::trial::{End, Outcome, Purpose, Record, Trial};
+use crate::Failure;
+use crate::analysis::load_history;
+use crate::event::Events;
+use crate::run_dir::{RunDir, io_failure, link_latest, read_json};
+use crate::suite::dir::{try_lock, write_json};
+use crate::suite::manifest::slug;
+
+/// The directory below the results directory that holds all validations.
+pub(crate) const VALIDATIONS_DIR: &str = "validations";
+const MANIFEST: &str = "validation.json";
+
+/// The file `validation.json`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    /// The resolved plan that holds the user's choices. Its id, time and seed are the validation's.
+    pub(crate) plan: Plan,
+    /// The time for all executions together.
+    #[serde(with = "humantime_serde")]
+    pub(crate) budget: Duration,
+    /// The end of the budget in the current execution.
+    pub(crate) deadline: DateTime<Utc>,
+    /// The crash-point trials that earlier validations of the same store have run.
+    pub(crate) tried_earlier: BTreeSet<Purpose>,
+}
+
+impl Manifest {
+    /// The part of the budget that is left.
+    pub(crate) fn remaining(&self) -> Duration {
+        (self.deadline - Utc::now()).to_std().unwrap_or_default().min(self.budget)
+    }
+
+    /// The part of the budget that is used, or more if the last trials have overrun it.
+    pub(crate) fn elapsed(&self) -> Duration {
+        (Utc::now() - (self.deadline - self.budget)).to_std().unwrap_or_default()
+    }
+
+    /// Whether another plan tests the same build and configuration on as many nodes.
+    fn tests_same_store(&self, other: &Plan) -> bool {
+        let store = |plan: &Plan| {
+            let system = &plan.system;
+            let build = system.build.as_ref().map(|build| build.sha256.clone());
+            let description = system.source.as_ref().map(|source| source.text.clone());
+            (
+                description,
+                build,
+                system.set.clone(),
+                system.guarantees.clone(),
+                plan.cluster.nodes.len(),
+            )
+        };
+        store(&self.plan) == store(other)
+    }
+}
+
+/// One validation on disk.
+#[derive(Debug)]
+pub(crate) struct ValidationDir {
+    pub(crate) path: PathBuf,
+    pub(crate) manifest: Manifest,
+    /// The trials as of the last [`Self::refresh`], by number.
+    pub(crate) records: Vec<Record>,
+}
+
+/// A trial that this process is running.
+pub(super) struct Claim {
+    pub(super) record: Record,
+    _lock: File,
+}
+
+impl ValidationDir {
+    /// Starts a validation, in `exact_path` or else in a new directory below `results`.
+    pub(crate) fn create(
+        results: &Path,
+        exact_path: Option<&Path>,
+        plan: Plan,
+        budget: Duration,
+    ) -> Result<Self, Failure> {
+        let mut tried_earlier = BTreeSet::new();
+        if let Some(mut earlier) = Self::latest(results, &plan) {
+            earlier.refresh()?;
+            let swept = earlier.records.into_iter().filter(|record| record.verdict().is_some());
+            let purposes = swept.map(|record| record.trial.purpose);
+            tried_earlier
+                .extend(purposes.filter(|purpose| matches!(purpose, Purpose::Crash { .. })));
+            tried_earlier.extend(earlier.manifest.tried_earlier);
+        }
+        let parent = results.join(VALIDATIONS_DIR).join(slug(&plan.system.name));
+        let name = format!("{}-{}", plan.created.format("%Y-%m-%dT%H-%M-%SZ"), plan.id);
+        let path = exact_path.map_or_else(|| parent.join(&name), Path::to_owned);
+        if path.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+            return Err(Failure::usage(anyhow!("{} is not empty", path.display())));
+        }
+        fs::create_dir_all(path.join("trials")).map_err(io_failure("create", &path))?;
+        let manifest = Manifest { plan, budget, deadline: Utc::now() + budget, tried_earlier };
+        write_json(&path.join(MANIFEST), &manifest)?;
+        if exact_path.is_none() {
+            link_latest(&parent, name.as_ref())?;
+        }
+        Self::open(&path)
+    }
+
+    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
+        let manifest = read_json(&path.join(MANIFEST))?;
+        let path = path.canonicalize().map_err(io_failure("open", path))?;
+        Ok(Self { path, manifest, records: Vec::new() })
+    }
+
+    /// Finds the newest validation below `results` of the store that a resolved plan tests.
+    pub(crate) fn latest(results: &Path, plan: &Plan) -> Option<Self> {
+        let entries =
+            fs::read_dir(results.join(VALIDATIONS_DIR).join(slug(&plan.system.name))).ok()?;
+        let all = entries.flatten().filter_map(|entry| Self::open(&entry.path()).ok());
+        all.filter(|dir| dir.manifest.tests_same_store(plan))
+            .max_by_key(|dir| dir.manifest.plan.created)
+    }
+
+    /// Locks the validation against a second execution until the file is closed.
+    pub(crate) fn lock(&self) -> Result<File, Failure> {
+        let busy = || Failure::infrastructure(anyhow!("{} is still running", self.path.display()));
+        try_lock(&self.path.join(".lock"))?.ok_or_else(busy)
+    }
+
+    /// Starts the clock for an execution, which gets what the earlier ones have left of `budget`.
+    pub(crate) fn start_clock(&mut self, budget: Duration) -> Result<(), Failure> {
+        self.refresh()?;
+        let outcomes = self.records.iter().filter_map(|record| record.outcome.as_ref());
+        let used = outcomes.map(|outcome| outcome.ended_after).max().unwrap_or_default();
+        self.manifest.budget = budget.max(used);
+        self.manifest.deadline = Utc::now() + budget.saturating_sub(used);
+        write_json(&self.path.join(MANIFEST), &self.manifest)
+    }
+
+    /// Reads the records that are new or were unfinished.
+    pub(crate) fn refresh(&mut self) -> Result<(), Failure> {
+        for index in 0.. {
+            let path = self.run_path(index + 1).with_extension("json");
+            match self.records.get_mut(index) {
+                Some(record) if record.outcome.is_some() => {}
+                Some(record) => *record = read_json(&path)?,
+                None if path.exists() => self.records.push(read_json(&path)?),
+                None => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// The run directory of a trial, relative to the validation's.
+    pub(crate) fn relative_run_path(number: usize) -> String {
+        format!("trials/{number:04}")
+    }
+
+    pub(crate) fn run_path(&self, number: usize) -> PathBuf {
+        self.path.join(Self::relative_run_path(number))
+    }
+
+    /// Records the trial that `choose` selects as running. No other worker chooses meanwhile.
+    pub(super) fn claim(
+        &mut self,
+        choose: impl FnOnce(&Self) -> Option<Trial>,
+    ) -> Result<Option<Claim>, Failure> {
+        let _turn = self.take_turn()?;
+        let Some(trial) = choose(self) else { return Ok(None) };
+        let record = Record { number: self.records.len() + 1, trial, outcome: None };
+        let path = self.run_path(record.number).with_extension("lock");
+        let held = || Failure::infrastructure(anyhow!("{} is held", path.display()));
+        let lock = try_lock(&path)?.ok_or_else(held)?;
+        write_json(&path.with_extension("json"), &record)?;
+        Ok(Some(Claim { record, _lock: lock }))
+    }
+
+    /// Records the end of a trial. `end` applies unless the run directory has a violation.
+    pub(super) fn finish(&self, claim: Claim, end: End, took: Duration) -> Result<Record, Failure> {
+        let path = self.run_path(claim.record.number);
+        let checked = RunDir::open(&path).and_then(|run| read_outcome(&run, &end));
+        let outcome = checked.unwrap_or(Outcome { end, ..Outcome::default() });
+        let outcome = Some(Outcome { took, ended_after: self.manifest.elapsed(), ..outcome });
+        let record = Record { outcome, ..claim.record };
+        write_json(&path.with_extension("json"), &record)?;
+        let _ = fs::remove_file(path.with_extension("lock"));
+        Ok(record)
+    }
+
+    /// Waits until no other process is choosing a trial, and brings the records up to date. Trials
+    /// whose worker has died are recorded as cut off.
+    pub(crate) fn take_turn(&mut self) -> Result<File, Failure> {
+        let path = self.path.join("trials/.lock");
+        let turn = File::create(&path).and_then(|file| file.lock().map(|()| file));
+        let turn = turn.map_err(io_failure("lock", &path))?;
+        self.refresh()?;
+        for record in self.records.iter().filter(|record| record.outcome.is_none()) {
+            let path = self.run_path(record.number);
+            let Some(lock) = try_lock(&path.with_extension("lock"))? else { continue };
+            // Its worker may have finished it since it was read.
+            let record: Record = read_json(&path.with_extension("json"))?;
+            if record.outcome.is_none() {
+                self.finish(Claim { record, _lock: lock }, End::CutOff, Duration::ZERO)?;
+            }
+        }
+        self.refresh().map(|()| turn)
+    }
+}
+
+/// Summarizes a run directory that has results.
+fn read_outcome(run: &RunDir, end: &End) -> Option<Outcome> {
+    let results = run.results().ok()?;
+    let history = load_history(&run.history(), &ReadOptions::default(), &Events::new(drop)).ok()?;
+    let injections = episodes(&history);
+    let listed = injections.iter().flat_map(|injection| injection.crash_points());
+    let hits = injections.iter().flat_map(|injection| injection.hits());
+    let counts = results.verdict == Verdict::Invalid || results.ending == Ending::Normal;
+    Some(Outcome {
+        end: if counts { End::Checked { verdict: results.verdict } } else { end.clone() },
+        version: results.run.version,
+        title: results.title,
+        guarantees: results.guarantees,
+        findings: results.findings,
+        points: listed.flat_map(|(_, points)| points).collect(),
+        fired: hits.map(|(_, hit)| hit.trigger()).collect(),
+        ..Outcome::default()
+    })
+}

@@ -1,0 +1,183 @@
+//! The trials that follow a finding: they measure its rate, and reduce it to what it needs.
+//!
+//! The procedure is written as if it ran the trials itself. It looks up each result that it needs,
+//! and stops at the first that is missing, which is then the next trial to run.
+
+use std::time::Duration;
+
+use deposed_core::FaultPlan;
+use deposed_report::HitRate;
+
+use super::findings::Finding;
+use super::trial::{End, Purpose, Recipe, Record, Trial};
+
+/// The repetitions that precede a reduction, and that confirm its result.
+const REPEATS: usize = 3;
+/// The attempts at each simpler recipe, for a finding that does not recur every time.
+const ATTEMPTS_IF_RARE: usize = 3;
+/// The duration of a trial whose scenario is taken away.
+const FAULTLESS_TIME: Duration = Duration::from_secs(10);
+
+/// What is known about the cause of a finding.
+#[derive(Debug)]
+pub(super) struct Investigation<'a> {
+    /// A trial with the simplest recipe that is known to reproduce the finding.
+    pub(super) simplest: &'a Record,
+    /// The repetitions of that recipe after its first hit.
+    pub(super) repeats: HitRate,
+    /// The trials with the vendor's defaults for all options.
+    pub(super) with_defaults: HitRate,
+    /// Whether every simplification was tried.
+    pub(super) reduced: bool,
+    /// The number of follow-ups so far.
+    pub(super) trials: usize,
+    /// The next trial, unless the investigation is complete or waits for a running one.
+    pub(super) next: Option<Trial>,
+}
+
+/// Evaluates the follow-ups of a finding.
+pub(super) fn investigate<'a>(finding: &Finding<'a>, records: &'a [Record]) -> Investigation<'a> {
+    let is_own = |record: &&Record| matches!(record.trial.purpose, Purpose::FollowUp { finding: key, .. } if key == finding.key());
+    let own: Vec<&Record> = records.iter().filter(is_own).collect();
+    let mut procedure =
+        Procedure { finding, own: &own, steps: vec![finding.first], reduced: false };
+    let missing = procedure.run().err();
+
+    // A single hit can be luck. The result is the last step that recurred after it was taken.
+    let confirmed = procedure.steps.iter().rfind(|step| procedure.repeats(step).hits > 0);
+    let simplest = confirmed.copied().unwrap_or(finding.first);
+    let defaults = Recipe { settings: Default::default(), ..finding.first.trial.recipe.clone() };
+    let idle = own.iter().all(|record| record.outcome.is_some());
+    Investigation {
+        simplest,
+        repeats: procedure.repeats(simplest),
+        with_defaults: procedure.rate(procedure.results(&defaults)),
+        reduced: procedure.reduced && procedure.last().number == simplest.number,
+        trials: own.len(),
+        next: missing.filter(|_| idle).map(|recipe| Trial {
+            purpose: Purpose::FollowUp { finding: finding.key(), attempt: own.len() },
+            family: finding.first.trial.family,
+            recipe: *recipe,
+        }),
+    }
+}
+
+/// A step of the procedure. The error is the recipe whose result is missing.
+type Step<T> = Result<T, Box<Recipe>>;
+
+struct Procedure<'a, 'b> {
+    finding: &'b Finding<'a>,
+    /// The finding's follow-ups.
+    own: &'b [&'a Record],
+    /// The first sighting, and then the first hit of each simpler recipe.
+    steps: Vec<&'a Record>,
+    reduced: bool,
+}
+
+impl<'a> Procedure<'a, '_> {
+    fn run(&mut self) -> Step<()> {
+        let rate = self.repeat()?;
+        let attempts = if rate.hits == rate.runs { 1 } else { ATTEMPTS_IF_RARE };
+        self.simplify(attempts.max(2), |recipe| recipe.settings.clear())?;
+        if rate.hits == 0 {
+            // A miss says nothing about a simplification of so rare a finding.
+            return Ok(());
+        }
+        self.confirm()?;
+        self.simplify(1, |recipe| {
+            if recipe.faults.scenario.is_some() {
+                recipe.time = FAULTLESS_TIME;
+            }
+            recipe.faults = FaultPlan::default();
+        })?;
+        for name in self.recipe().settings.clone().keys() {
+            self.simplify(attempts, |recipe| drop(recipe.settings.remove(name)))?;
+        }
+        self.confirm()?;
+        let mut position = 0;
+        while let Some(faults) = simpler_faults(&self.recipe().faults).into_iter().nth(position) {
+            // After a success the list is shorter, and its next entry is at the same position.
+            position += usize::from(!self.simplify(attempts, |recipe| recipe.faults = faults)?);
+        }
+        self.reduced = true;
+        self.repeat().map(drop)
+    }
+
+    /// Takes a simplification if the finding recurs with it within `attempts` trials.
+    fn simplify(&mut self, attempts: usize, change: impl FnOnce(&mut Recipe)) -> Step<bool> {
+        let mut recipe = self.recipe().clone();
+        change(&mut recipe);
+        if self.steps.iter().any(|step| step.trial.recipe == recipe) {
+            return Ok(false);
+        }
+        let results = self.results(&recipe);
+        match results.iter().find(|record| self.finding.recurs_in(record)) {
+            Some(hit) => self.steps.push(hit),
+            None if results.len() < attempts => return Err(recipe.into()),
+            None => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Repeats the current recipe once, so that a report on the way can offer it.
+    fn confirm(&self) -> Step<()> {
+        if self.later_results(self.last()).is_empty() {
+            Err(self.recipe().clone().into())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Measures the rate of the current recipe.
+    fn repeat(&self) -> Step<HitRate> {
+        match self.later_results(self.last()).len() {
+            ..REPEATS => Err(self.recipe().clone().into()),
+            _ => Ok(self.repeats(self.last())),
+        }
+    }
+
+    fn last(&self) -> &'a Record {
+        self.steps[self.steps.len() - 1]
+    }
+
+    fn recipe(&self) -> &'a Recipe {
+        &self.last().trial.recipe
+    }
+
+    /// The follow-ups with a recipe that have ended, other than by an interruption.
+    fn results(&self, recipe: &Recipe) -> Vec<&'a Record> {
+        let ended = self.own.iter().filter(|r| r.end().is_some_and(|end| *end != End::CutOff));
+        ended.filter(|record| record.trial.recipe == *recipe).copied().collect()
+    }
+
+    fn later_results(&self, step: &Record) -> Vec<&'a Record> {
+        let mut results = self.results(&step.trial.recipe);
+        results.retain(|record| record.number > step.number);
+        results
+    }
+
+    fn repeats(&self, step: &Record) -> HitRate {
+        self.rate(self.later_results(step))
+    }
+
+    /// Counts hits. A trial that failed to run is neither a hit nor a miss.
+    fn rate(&self, mut records: Vec<&Record>) -> HitRate {
+        records.retain(|record| record.verdict().is_some());
+        let hits = records.iter().filter(|record| self.finding.recurs_in(record)).count();
+        HitRate { hits: hits as _, runs: records.len() as _ }
+    }
+}
+
+/// Returns the plans that lack one fault or one part of the scenario.
+fn simpler_faults(plan: &FaultPlan) -> Vec<FaultPlan> {
+    if let Some(scenario) = &plan.scenario {
+        let with = |scenario| FaultPlan { scenario: Some(scenario), ..plan.clone() };
+        return scenario.simpler().into_iter().map(with).collect();
+    }
+    let without = |index| {
+        let mut plan = plan.clone();
+        plan.faults.remove(index);
+        plan
+    };
+    (0..plan.faults.len()).filter(|_| plan.faults.len() > 1).map(without).collect()
+}

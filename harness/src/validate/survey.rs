@@ -1,0 +1,166 @@
+//! The survey: every workload against every family of faults.
+//!
+//! That is more than a short budget holds, so the order matters. Each family threatens some
+//! guarantees in particular: a clock jump threatens leases, and a power loss durability. Those pairs
+//! come first and get long trials. All other pairs follow with short ones.
+
+use std::time::Duration;
+
+use deposed_core::FaultPlan;
+
+use super::store::{Store, StoreWorkload};
+use super::trial::{Family, Purpose, Recipe, Trial};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The longest lease that a workload asks for.
+const LEASE: Duration = Duration::from_secs(3);
+/// A jump must outlast a lease and the delay that `lease-expiry` tolerates, with room to spare.
+const JUMP_DURATION: Duration = Duration::from_secs(12);
+/// Enough clients that the store batches their writes.
+const MANY_CLIENTS: usize = 48;
+
+/// Returns all trials of the survey, the most promising first.
+pub(super) fn trials(store: &Store) -> Vec<Trial> {
+    let families = Family::ALL.into_iter().filter(|family| applies(*family, store));
+    let families: Vec<Family> = families.collect();
+    let mut focused = Vec::new();
+    for &family in &families {
+        let supported = |name: &&str| store.workload(name);
+        let kinds = threatened(family).iter();
+        let mut workloads: Vec<_> =
+            kinds.filter_map(|kind| kind.iter().find_map(supported)).collect();
+        // The system's default workload stands in, so that every family is tried early.
+        workloads.extend(store.workloads.first().filter(|_| workloads.is_empty()));
+        for (rank, workload) in workloads.into_iter().enumerate() {
+            let variants = if family == Family::ClockJumps { 2 } else { 1 };
+            focused
+                .extend((0..variants).map(|v| (rank + v, trial(store, family, workload, v, true))));
+        }
+    }
+    focused.sort_by_key(|(rank, _)| *rank);
+    let mut all: Vec<Trial> = focused.into_iter().map(|(_, trial)| trial).collect();
+
+    // Each round pairs every family with another workload, so that any prefix covers both widely.
+    for round in 0..store.workloads.len() {
+        for (index, &family) in families.iter().enumerate() {
+            let workload = &store.workloads[(round + index) % store.workloads.len()];
+            let is_pair = |t: &Trial| t.family == family && t.recipe.workload == workload.name;
+            if !all.iter().any(is_pair) {
+                all.push(trial(store, family, workload, round, false));
+            }
+        }
+    }
+    all
+}
+
+/// Whether the survey has trials of a family for this store.
+pub(super) fn applies(family: Family, store: &Store) -> bool {
+    match family {
+        Family::Partitions | Family::SlowNetwork => store.nodes > 1,
+        Family::SmallestCluster => store.smallest.is_some(),
+        Family::Operations => !store.operations.is_empty(),
+        Family::CrashPoints | Family::Combinations => false,
+        _ => true,
+    }
+}
+
+/// The kinds of workload that a family of faults is most likely to break. Of each kind, the first
+/// workload that the store supports is taken.
+fn threatened(family: Family) -> &'static [&'static [&'static str]] {
+    const TRANSACTIONS: &[&str] = &["list-append", "rw-register", "bank"];
+    const FRESH_READS: &[&str] = &["register", "lease-reads"];
+    // Nothing is overwritten in these, so the loss of any write shows.
+    const EVERY_WRITE: &[&str] = &["failover-log", "set", "queue", "list-append"];
+    // Writers of a set do not contend, so many of them can be in flight.
+    const MANY_WRITERS: &[&str] = &["set", "failover-log", "queue", "list-append"];
+    const LOCKS: &[&str] = &["lock", "fenced-register"];
+    const LEASES: &[&str] = &["lease-expiry", "lock"];
+    match family {
+        Family::NoFaults => &[TRANSACTIONS],
+        Family::Partitions => &[FRESH_READS, EVERY_WRITE],
+        Family::Crashes | Family::PowerLoss => &[EVERY_WRITE],
+        Family::SmallestCluster => &[MANY_WRITERS],
+        Family::Pauses => &[LOCKS],
+        Family::ClockJumps => &[LEASES],
+        _ => &[],
+    }
+}
+
+/// Builds one trial. `variant` selects among the faults of a family that has several.
+fn trial(
+    store: &Store,
+    family: Family,
+    workload: &StoreWorkload,
+    variant: usize,
+    focused: bool,
+) -> Trial {
+    let leader = if store.has_leader { "primaries" } else { "one" };
+    let one_of = |faults: &[&str]| vec![faults[variant % faults.len()].to_owned()];
+    let plan = |faults, duration| FaultPlan { faults, duration, ..FaultPlan::default() };
+    // One turn of the default schedule: the fault, a failover, and some time to recover.
+    let turn = store.failover_time * 2 + SECOND * 4;
+    let turns = |turn: Duration, focused_turns: u32| match focused && !threatened(family).is_empty()
+    {
+        true => (turn * focused_turns).min(SECOND * 60).max(turn),
+        false => turn,
+    };
+    let power_cuts = |interval| FaultPlan {
+        interval: Some(interval),
+        ..plan(one_of(&["disk-power-loss:all"]), Some(SECOND / 10))
+    };
+
+    let base = store.recipe(workload);
+    let recipe = match family {
+        Family::Partitions => {
+            Recipe { faults: plan(one_of(&["partition"]), None), time: turns(turn, 2), ..base }
+        }
+        Family::Crashes => {
+            Recipe { faults: plan(one_of(&["kill"]), None), time: turns(turn, 2), ..base }
+        }
+        Family::Pauses => {
+            // The store must replace the node, and every lease that it knows of must run out.
+            let pause = LEASE + LEASE.max(store.failover_time);
+            let faults = plan(vec![format!("pause:{leader}")], Some(pause));
+            Recipe { faults, time: turns(pause + SECOND * 6, 5), ..base }
+        }
+        Family::ClockJumps => {
+            let jump = format!("clock:jump={}600s:{leader}", ["-", "+"][variant % 2]);
+            let duration = if variant % 2 == 0 { JUMP_DURATION } else { LEASE * 2 };
+            Recipe { faults: plan(vec![jump], Some(duration)), time: duration + SECOND * 5, ..base }
+        }
+        Family::PowerLoss => {
+            let cycle = store.failover_time + SECOND * 3;
+            Recipe { faults: power_cuts(cycle), time: turns(cycle, 3), ..base }
+        }
+        Family::SmallestCluster => Recipe {
+            nodes: store.smallest.unwrap_or(store.nodes),
+            faults: power_cuts(SECOND * 3 / 2),
+            concurrency: MANY_CLIENTS,
+            rate: None,
+            time: turns(SECOND * 8, 5),
+            ..base
+        },
+        Family::SlowNetwork => {
+            Recipe { faults: plan(one_of(&["packets", "flap"]), None), time: turn, ..base }
+        }
+        Family::DiskErrors => {
+            let faults = plan(one_of(&["disk-full", "disk-error", "slow-disk"]), None);
+            Recipe { faults, time: turn, ..base }
+        }
+        Family::Operations => {
+            let operations: Vec<&str> = store.operations.iter().map(String::as_str).collect();
+            Recipe { faults: plan(one_of(&operations), None), time: turn, ..base }
+        }
+        Family::NoFaults | Family::CrashPoints | Family::Combinations => Recipe {
+            concurrency: base.concurrency.max(12),
+            rate: None,
+            time: turns(SECOND * 5, 4),
+            ..base
+        },
+    };
+    Trial {
+        purpose: Purpose::Survey { family, workload: workload.name.clone(), variant },
+        family,
+        recipe,
+    }
+}

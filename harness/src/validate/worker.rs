@@ -1,0 +1,116 @@
+//! Runs the trials of a validation one after another, on one set of nodes.
+
+use std::time::{Duration, Instant};
+
+use anyhow::anyhow;
+use deposed_analysis::Ending;
+use deposed_core::plan::Plan;
+
+use super::dir::ValidationDir;
+use super::search::Search;
+use super::store::Store;
+use super::trial::{End, Purpose, Recipe, Record};
+use crate::event::Events;
+use crate::interrupt::{Interrupt, InterruptLevel};
+use crate::plan::{self, Consent, Test};
+use crate::run_dir::RunDir;
+use crate::runner::{Afterwards, Keep, Testbed, run_on};
+use crate::{Failure, Registry};
+
+/// After this many failed trials in a row, the nodes themselves are taken to be broken.
+const FAILURES_MAX: u32 = 3;
+/// The pause of a worker that has nothing to do until another's trial has ended.
+const IDLE: Duration = Duration::from_secs(1);
+
+/// The context in which trials run.
+pub(crate) struct Worker<'a> {
+    pub(crate) store: &'a Store,
+    /// The user's choices, with secrets, and with the build of the store already fetched.
+    pub(crate) base: &'a Plan,
+    pub(crate) registry: &'a Registry,
+    pub(crate) consent: Consent,
+    pub(crate) events: &'a Events,
+    pub(crate) interrupt: &'a Interrupt,
+    /// Called with each trial's run directory before the trial starts.
+    pub(crate) on_start: &'a dyn Fn(&RunDir),
+}
+
+impl Worker<'_> {
+    /// Runs trials until the budget is used up or the worker is interrupted.
+    pub(crate) async fn work(
+        &self,
+        dir: &mut ValidationDir,
+        testbed: &mut Testbed<'_>,
+    ) -> Result<(), Failure> {
+        let (mut last, mut failures) = (None::<Recipe>, 0);
+        while self.interrupt.level() == InterruptLevel::None {
+            let claim = dir.claim(|ValidationDir { manifest, records, .. }| {
+                let search = Search {
+                    store: self.store,
+                    seed: manifest.plan.seed,
+                    records,
+                    tried_earlier: &manifest.tried_earlier,
+                    budget: manifest.budget,
+                    remaining: manifest.remaining(),
+                    deployed: last.as_ref(),
+                };
+                search.next()
+            })?;
+            let Some(claim) = claim else {
+                if dir.records.iter().all(|record| record.outcome.is_some()) {
+                    break;
+                }
+                tokio::time::sleep(IDLE).await;
+                continue;
+            };
+            let start = Instant::now();
+            let end = self.run(dir, &claim.record, testbed).await?;
+            let record = dir.finish(claim, end, start.elapsed())?;
+            match record.end() {
+                Some(End::Failed { reason }) if failures + 1 == FAILURES_MAX => {
+                    return Err(Failure::infrastructure(anyhow!("{reason}")));
+                }
+                Some(End::Failed { .. }) => failures += 1,
+                Some(End::Checked { .. }) => failures = 0,
+                _ => {}
+            }
+            last = Some(record.trial.recipe);
+        }
+        Ok(())
+    }
+
+    /// Runs one trial, and returns the way in which it ended unless its run directory has a verdict.
+    async fn run(
+        &self,
+        dir: &ValidationDir,
+        Record { number, trial, .. }: &Record,
+        testbed: &mut Testbed<'_>,
+    ) -> Result<End, Failure> {
+        let seed = dir.manifest.plan.seed.wrapping_add(*number as u64);
+        let plan = self.store.plan(&trial.recipe, self.base, seed);
+        let mut test: Test = match plan::validate(plan, self.registry, self.consent) {
+            Ok(test) => test,
+            Err(refusal) => return Ok(End::Unsupported { reason: refusal.to_string() }),
+        };
+        // A follow-up measures what the user will see, who repeats it on a new deployment. It also
+        // stops the store gracefully, as one trial of the survey does, which may reveal a crash.
+        let is_follow_up = matches!(trial.purpose, Purpose::FollowUp { .. });
+        if !is_follow_up {
+            test.plan.workload.first_key = testbed.first_free_key(&test).unwrap_or(0);
+        }
+        let ends = is_follow_up || *number == 1;
+        let afterwards = if ends { Afterwards::End(Keep::Never) } else { Afterwards::Reuse };
+
+        let run_dir = RunDir::create_at(&dir.run_path(*number))?;
+        (self.on_start)(&run_dir);
+        let result =
+            run_on(testbed, &test, &run_dir, afterwards, self.events, self.interrupt).await;
+        Ok(match result.ending {
+            Ending::Infrastructure { reason } if result.unsupported => End::Unsupported { reason },
+            Ending::Infrastructure { reason }
+            | Ending::Client { reason }
+            | Ending::Bug { reason } => End::Failed { reason },
+            Ending::Normal | Ending::Interrupted { .. } | Ending::Unknown => End::CutOff,
+        })
+    }
+}

@@ -1,0 +1,46 @@
+//! `deposed validate`, on the store of the tutorial.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::processes::signal;
+use crate::sandbox::{Finished, Sandbox};
+use crate::waiting::within;
+
+/// The store removes its journal just before it renames the new one. Only a crash in the
+/// microseconds between the two calls loses data.
+#[test]
+fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
+    let sandbox = Sandbox::new();
+    sandbox.run("new journalkv").exits(0);
+    sandbox.write("journalkv/server.py", include_str!("../../examples/tutorial/server.py"));
+    sandbox.write("journalkv/system.toml", include_str!("../../examples/tutorial/system.toml"));
+    sandbox.run("validate journalkv --resume").exits(4).prints(&["nothing to resume"]);
+
+    let dir = sandbox.results().join("validations/journalkv/latest");
+    let scorecard = || -> Value {
+        let text = std::fs::read(dir.join("scorecard.json")).unwrap_or_default();
+        serde_json::from_slice(&text).unwrap_or_default()
+    };
+    let mut validate = sandbox.deposed("validate journalkv --budget 2m");
+    let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    within(Duration::from_secs(180), "a finding", || scorecard()["findings"][0].is_object());
+    signal(&child, "INT");
+    Finished::of(child.wait_with_output().unwrap()).exits(1).prints(&["FOUND", "scorecard.html"]);
+
+    let first = scorecard();
+    let finding = &first["findings"][0];
+    assert_eq!(finding["crash_point"], "after unlink journal", "{first:#}");
+    assert_eq!(first["interrupted"], "SIGINT");
+    assert!(dir.join(finding["report"].as_str().unwrap()).is_file());
+    let command = finding["command"].as_str().unwrap().replace('\'', "");
+    sandbox.run(command.strip_prefix("deposed ").unwrap()).exits(1).prints(&["removing journal"]);
+
+    let budget = first["elapsed_seconds"].as_u64().unwrap() + 15;
+    sandbox.run(&format!("validate journalkv --resume --budget {budget}s")).exits(1);
+    let resumed = scorecard();
+    assert!(resumed["trials"].as_u64() > first["trials"].as_u64(), "{resumed:#}");
+    assert!(resumed["interrupted"].is_null(), "{resumed:#}");
+}
