@@ -17,7 +17,6 @@ mod guarantees;
 mod interner;
 mod invariants;
 pub mod linearizable;
-mod log_patterns;
 mod metrics;
 mod parallel;
 mod prefix;
@@ -37,7 +36,6 @@ pub use invariants::{
     Bank, CounterBounds, LeaseExpiry, SetFull, TotalQueue, TxnDurability, UniqueIds, Watch,
 };
 pub use linearizable::{Linearizable, ModelKind, Registers};
-pub use log_patterns::{LogMatch, LogPatterns};
 pub use metrics::{Availability, Staleness, Stats};
 pub use registry::{MODELS, ModelOptions, NamedModel, checker};
 pub use transactions::{Consistency, ListAppend, LongFork, RwRegister};

@@ -67,7 +67,9 @@ impl Redactor {
             *text = self.text(text);
         }
         // The patterns are matched against logs that have been redacted.
-        for pattern in &mut plan.system.crash_patterns {
+        for pattern in
+            plan.system.crash_patterns.iter_mut().chain(&mut plan.system.shutdown_patterns)
+        {
             *pattern = self.text(pattern).replace(REDACTED, &regex::escape(REDACTED));
         }
         plan

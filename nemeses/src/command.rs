@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use deposed_agent::Observation;
 use deposed_core::{Command, CustomFault, Service};
+use deposed_history::FaultImpact;
 use serde_json::json;
 
 use crate::Result;
@@ -14,6 +15,7 @@ pub(crate) fn kind(fault: &CustomFault) -> NemesisKind {
     let definition = fault.clone();
     NemesisKind {
         restarts_services: fault.disruptive,
+        impact: if fault.disruptive { FaultImpact::Stops } else { FaultImpact::None },
         destroys_data: fault.destructive,
         instantaneous: fault.is_instantaneous(),
         ..NemesisKind::new(&fault.name, &fault.about, move |args| {

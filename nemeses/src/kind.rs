@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use deposed_core::{Nemesis, Node, System, Trigger};
+use deposed_history::FaultImpact;
 
 use crate::agents::Agents;
 use crate::syntax::{Keyword, closest};
@@ -26,8 +27,8 @@ pub struct NemesisKind {
     /// Whether the fault may leave services down. After healing, the lane then starts them and
     /// waits until they are ready.
     pub restarts_services: bool,
-    /// Whether a crash is a correct response to the fault, as it is to a full disk.
-    pub excuses_crash: bool,
+    /// What the fault may do to the store's processes, which decides the deaths that it accounts for.
+    pub impact: FaultImpact,
     /// Whether the fault can destroy data. On an attached store it then needs the user's consent.
     pub destroys_data: bool,
     /// Whether the fault is a single event, which by default is not held.
@@ -51,7 +52,7 @@ impl NemesisKind {
             arguments: Target::KEYWORDS.to_vec(),
             exclusion: Exclusion::Nodes,
             restarts_services: false,
-            excuses_crash: false,
+            impact: FaultImpact::None,
             destroys_data: false,
             instantaneous: false,
             takes_trigger: false,
@@ -73,15 +74,15 @@ impl NemesisKind {
     }
 
     pub(crate) fn restarting(self) -> Self {
-        Self { restarts_services: true, ..self }
+        Self { restarts_services: true, impact: FaultImpact::Stops, ..self }
     }
 
     pub(crate) fn destructive(self) -> Self {
         Self { destroys_data: true, ..self.restarting() }
     }
 
-    pub(crate) fn excusing_crashes(self) -> Self {
-        Self { excuses_crash: true, ..self }
+    pub(crate) fn with_impact(self, impact: FaultImpact) -> Self {
+        Self { impact, ..self }
     }
 }
 

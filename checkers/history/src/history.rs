@@ -54,7 +54,7 @@ impl HistoryBuilder {
         self.push_op(op, true);
     }
 
-    fn push_op(&mut self, op: &Op, timed: bool) {
+    pub(crate) fn push_op(&mut self, op: &Op, timed: bool) {
         let arena = &mut self.arena;
         let event = Event {
             kind: op.kind,

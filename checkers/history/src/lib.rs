@@ -13,6 +13,7 @@ mod history;
 mod op;
 mod payload;
 mod storage;
+mod time_order;
 mod validate;
 mod value;
 
@@ -28,13 +29,13 @@ pub use payload::crash_point::{
     CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, TriggerError, When,
 };
 pub use payload::fault::{
-    Coverage, Effect, Episode, Evidence, FaultAction, FaultEvent, Moment, coverage, episodes,
+    Coverage, Effect, Episode, Evidence, FaultAction, FaultEvent, FaultImpact, Moment, coverage,
+    episodes,
 };
 pub use payload::fencing::{self, LogEvent};
 pub use payload::leadership::{
     Failover, Leader, Leadership, Server, failovers, groups, leadership,
 };
-pub use payload::monitor::ServiceChange;
 pub use payload::replica::{ReplicaState, StateQuery, StateSample, state_samples};
 pub use payload::stall::{Stall, StallCause, stalls};
 pub use storage::strings::Symbol;

@@ -9,8 +9,8 @@ use crate::{Diagnostic, Diagnostics, History, OpRef, OpType, Process, ValueRef};
 pub enum Rules {
     /// For histories that deposed recorded, where any irregularity means a bug or a corrupt file.
     Own,
-    /// For histories from other tools. Checkers rely only on event order, so irregular times and
-    /// indices, and a process reused after `info`, are warnings.
+    /// For histories from other tools. Irregular times and indices, and a process reused after
+    /// `info`, are warnings. The reader then puts the events into the order of their times.
     Foreign,
 }
 

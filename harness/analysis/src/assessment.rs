@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use deposed_checkers::{Analysis, Verdict};
+use deposed_core::Span;
 use deposed_history::{Coverage, Effect, Episode, coverage, episodes};
 
 use crate::counts::Counts;
@@ -15,6 +16,11 @@ use crate::run::Run;
 use crate::service::Service;
 use crate::strength::Strength;
 use crate::timeline::Timeline;
+
+/// The time before and after a finding from which logs are shown.
+const MARGIN_NS: i64 = 1_500_000_000;
+/// The furthest that they reach back to the start of a fault.
+const LEAD_UP_NS: i64 = 20_000_000_000;
 
 /// Everything that is measured and decided about one run.
 #[derive(Debug)]
@@ -53,7 +59,7 @@ impl<'a> Assessment<'a> {
         let coverage = coverage(run.history);
         let counts = Counts::new(run.history, &faults);
         let strength = Strength::new(&counts, &coverage);
-        let mut findings = findings::group(run.history, run.checks);
+        let mut findings = findings::group(&run);
         findings.iter_mut().for_each(|finding| finding.narrow(run.plan));
         let service = Service::new(&run);
         let timeline = Timeline::new(&run, &faults, &service);
@@ -90,6 +96,28 @@ impl<'a> Assessment<'a> {
     /// Returns the result of each checker.
     pub fn analyses(&self) -> impl Iterator<Item = &'a Analysis> + use<'a> {
         self.run.checks.iter().map(|check| &check.analysis)
+    }
+
+    /// Returns the interval in which the logs may explain the first example of the main finding. It
+    /// reaches back to the start of the fault that was active when the example began.
+    pub fn focus(&self) -> Option<Span> {
+        let finding = self.main_finding()?;
+        let crash = self.run.crashes.found.iter().find(|crash| crash.kind == *finding.kind);
+        let Span { from_ns, to_ns } = match crash {
+            Some(crash) => crash.time_ns.map(|time| Span { from_ns: time, to_ns: time })?,
+            None => finding
+                .spans
+                .first()
+                .map(|s| Span { from_ns: s.from as i64, to_ns: s.to as i64 })?,
+        };
+        let causes =
+            finding.nearby_faults(&self.faults).into_iter().map(|fault| fault.begin.time as i64);
+        let cause = causes.filter(|&begin| begin <= from_ns).max().unwrap_or(from_ns);
+        let from_ns = cause.max(from_ns.saturating_sub(LEAD_UP_NS));
+        Some(Span {
+            from_ns: from_ns.saturating_sub(MARGIN_NS),
+            to_ns: to_ns.saturating_add(MARGIN_NS),
+        })
     }
 
     /// Returns the finding that leads the report: the first violation, or else waived anomaly.

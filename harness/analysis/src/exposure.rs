@@ -211,6 +211,7 @@ fn isolated_nodes(episode: &Episode) -> Vec<&str> {
 
 #[cfg(test)]
 mod tests {
+    use crate::script::NO_CRASHES;
     use deposed_core::Node;
 
     use super::*;
@@ -220,7 +221,13 @@ mod tests {
     fn assess<T>(script: &str, read: impl Fn(&Assessment<'_>) -> T) -> T {
         let (mut plan, record, history) = (plan(), RunRecord::default(), history(script));
         plan.cluster.nodes = ["n1", "n2", "n3"].map(|n| Node::new(n, [10, 0, 0, 1].into())).into();
-        read(&Assessment::new(Run { plan: &plan, record: &record, history: &history, checks: &[] }))
+        read(&Assessment::new(Run {
+            plan: &plan,
+            record: &record,
+            history: &history,
+            crashes: &NO_CRASHES,
+            checks: &[],
+        }))
     }
 
     #[test]

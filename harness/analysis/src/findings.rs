@@ -8,7 +8,7 @@ use deposed_core::plan::Plan;
 use deposed_history::{Episode, History};
 
 use crate::interval::{Interval, SECOND};
-use crate::run::Check;
+use crate::run::Run;
 
 /// The longest distance between a fault and an anomaly that are reported together.
 pub const NEARBY: u64 = 10 * SECOND;
@@ -32,6 +32,8 @@ pub struct Finding<'a> {
     pub examples: Vec<&'a Anomaly>,
     /// The times of the examples or, for lost writes, of all occurrences, ascending.
     pub times: Vec<u64>,
+    /// The time that each example covers, from its first request to its last reply.
+    pub spans: Vec<Interval>,
 }
 
 /// The effect of a finding on the verdict.
@@ -63,8 +65,28 @@ impl Finding<'_> {
         })
     }
 
-    /// Returns the faults that were active at each occurrence, or else nearest to it.
+    /// Returns the faults that were active during each witness, or else nearest to the occurrences.
+    /// The witness of a loss lasts until the final reads, so there the nearest faults come first.
     pub fn nearby_faults<'e>(&self, faults: &'e [Episode]) -> Vec<&'e Episode> {
+        let nearest = self.nearest_faults(faults);
+        if self.is_loss() && !nearest.is_empty() {
+            return nearest;
+        }
+        let is_nearest = |fault: &Episode| nearest.iter().any(|near| near.id == fault.id);
+        let during = faults.iter().any(|fault| self.overlaps(fault));
+        faults
+            .iter()
+            .filter(|fault| if during { self.overlaps(fault) } else { is_nearest(fault) })
+            .collect()
+    }
+
+    /// Returns whether a fault was active during some part of a witness.
+    pub fn overlaps(&self, fault: &Episode) -> bool {
+        let active = Interval::of_fault(fault);
+        self.spans.iter().any(|span| span.from <= active.to && active.from <= span.to)
+    }
+
+    fn nearest_faults<'e>(&self, faults: &'e [Episode]) -> Vec<&'e Episode> {
         let mut nearby = BTreeSet::new();
         for &time in &self.times {
             let distances = (faults.iter().map(Interval::of_fault).enumerate())
@@ -88,7 +110,7 @@ impl Finding<'_> {
         }
     }
 
-    fn locate(&mut self, history: &History) {
+    fn locate(&mut self, &Run { history, crashes, .. }: &Run<'_>) {
         self.examples.sort_by_cached_key(|anomaly| Reverse(lateness(history, anomaly)));
         let time = |&at: &u32| Interval::of_event(history, at);
         let lost = self.analysis.figures.lost_writes.iter().filter(|_| self.is_loss());
@@ -109,6 +131,22 @@ impl Finding<'_> {
         if self.times.is_empty() {
             self.times = of_examples.collect();
         }
+        let span = |anomaly: &&Anomaly| {
+            let bounds = anomaly.witness.iter().filter_map(|&at| {
+                let time = Interval::of_event(history, at)?;
+                // An operation without a reply would extend the witness to the end of the run.
+                let is_open = history.call_at(at).is_some_and(|call| call.complete().is_none());
+                Some([time.from, if is_open { time.from } else { time.to }])
+            });
+            let times = Vec::from_iter(bounds.flatten());
+            Some(Interval { from: *times.iter().min()?, to: *times.iter().max()? })
+        };
+        self.spans = self.examples.iter().filter_map(span).collect();
+        for crash in crashes.found.iter().filter(|crash| crash.kind == *self.kind) {
+            let time = crash.time_ns.map(|time| time.max(0) as u64);
+            self.times.extend(time);
+            self.spans.extend(time.map(|time| Interval { from: time, to: time }));
+        }
         self.times.sort_unstable();
     }
 }
@@ -122,9 +160,10 @@ fn lateness(history: &History, anomaly: &Anomaly) -> Option<u64> {
 }
 
 /// Groups the anomalies of all checkers: violations first, and data loss before other kinds.
-pub(crate) fn group<'a>(history: &History, checks: &'a [Check]) -> Vec<Finding<'a>> {
-    let mut findings: Vec<_> = checks.iter().flat_map(|check| by_kind(&check.analysis)).collect();
-    findings.iter_mut().for_each(|finding| finding.locate(history));
+pub(crate) fn group<'a>(run: &Run<'a>) -> Vec<Finding<'a>> {
+    let mut findings: Vec<_> =
+        run.checks.iter().flat_map(|check| by_kind(&check.analysis)).collect();
+    findings.iter_mut().for_each(|finding| finding.locate(run));
     findings.sort_by_key(|f| {
         let no_witness = f.examples.first().is_none_or(|example| example.witness.is_empty());
         (f.status != Status::Violation, f.status == Status::Permitted, !f.is_loss(), no_witness)
@@ -142,6 +181,7 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         is_lower_bound: false,
         examples,
         times: Vec::new(),
+        spans: Vec::new(),
     };
     let total = |kind: &AnomalyKind| analysis.figures.violations.get(kind).map(|all| all.count);
     let (mut findings, mut seen) = (Vec::new(), BTreeSet::new());
@@ -161,15 +201,4 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         finding(name, status, found.count, found.examples.iter().collect())
     }));
     findings
-}
-
-/// Returns the first and last wall-clock time of the witness that leads the report, in nanoseconds
-/// since the Unix epoch. The nodes' logs are worth excerpting there.
-pub fn window_of_interest(history: &History, checks: &[Check]) -> Option<(i64, i64)> {
-    let finding = group(history, checks).into_iter().find(|f| f.status != Status::Permitted)?;
-    let positions = finding.examples.first()?.witness.iter();
-    let walls = positions
-        .filter(|&&at| (at as usize) < history.len())
-        .filter_map(|&at| history.op(at).wall());
-    walls.clone().min().zip(walls.max())
 }

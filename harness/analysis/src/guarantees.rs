@@ -178,8 +178,14 @@ mod tests {
         let checks =
             Vec::from_iter(analyses.into_iter().map(|analysis| Check { analysis, elapsed_ms: 0 }));
         let (history, record) = (history(script), RunRecord::default());
-        let assessment =
-            Assessment::new(Run { plan, record: &record, history: &history, checks: &checks });
+        let crashes = &Default::default();
+        let assessment = Assessment::new(Run {
+            plan,
+            record: &record,
+            history: &history,
+            crashes,
+            checks: &checks,
+        });
         let rows = assessment
             .guarantees
             .iter()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use deposed_core::{CollectedLog, Death};
 use serde::{Deserialize, Serialize};
 
 use crate::run::Ending;
@@ -17,20 +18,9 @@ pub struct RunRecord {
     pub not_recovered: BTreeMap<String, String>,
     /// The log files that were collected.
     pub logs: Vec<CollectedLog>,
+    /// The ends of the services' processes, whether or not a fault caused them.
+    #[serde(default)]
+    pub deaths: Vec<Death>,
     /// One message for each thing that could not be collected, healed or verified.
     pub missing: Vec<String>,
-}
-
-/// A log file copied from a node.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CollectedLog {
-    /// The node's name.
-    pub node: String,
-    /// The copy's path, relative to the run directory.
-    pub file: String,
-    /// The copy's size, which reveals a truncated copy of the run directory.
-    pub bytes: u64,
-    /// The number of lines that the file had just before each injection that may crash the store,
-    /// by injection id. Crash messages often have no timestamp, so they are dated by position.
-    pub lines_before: BTreeMap<u64, u64>,
 }

@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
 use crate::counts::Counts;
-use crate::excerpt::LogExcerpt;
+use crate::crashes::Crashes;
 use crate::finding_record::FindingRecord;
 use crate::guarantees::GuaranteeResult;
+use crate::logs::LogExcerpt;
 use crate::metrics::Metrics;
 use crate::run::{Check, Ending};
 use crate::signature::short_digest;
@@ -63,7 +64,10 @@ pub struct Results {
     pub strength: Strength,
     /// The result of each checker.
     pub checks: Vec<Check>,
-    /// Excerpts from the nodes' logs.
+    /// The crashes, each with its lines from the log.
+    #[serde(default)]
+    pub crashes: Crashes,
+    /// The nodes' logs around the first finding.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub logs: Vec<LogExcerpt>,
 }
@@ -116,6 +120,7 @@ impl Assessment<'_> {
             faults: self.coverage.clone(),
             strength: self.strength.clone(),
             checks: self.run.checks.to_vec(),
+            crashes: self.run.crashes.clone(),
             logs,
         }
     }

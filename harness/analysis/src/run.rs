@@ -5,6 +5,7 @@ use deposed_core::plan::Plan;
 use deposed_history::History;
 use serde::{Deserialize, Serialize};
 
+use crate::crashes::Crashes;
 use crate::record::RunRecord;
 
 /// A checked run.
@@ -16,6 +17,8 @@ pub struct Run<'a> {
     pub record: &'a RunRecord,
     /// The client operations, faults and leadership observations.
     pub history: &'a History,
+    /// The result of the search for crashes.
+    pub crashes: &'a Crashes,
     /// The result of each checker.
     pub checks: &'a [Check],
 }
@@ -32,6 +35,8 @@ pub enum Ending {
         /// The cause, such as `SIGINT`.
         by: String,
     },
+    /// The store crashed when it was first started, so no operation was performed.
+    CrashedInSetup,
     /// The lab, a node or a package failed. A retry may succeed.
     Infrastructure {
         /// The error.

@@ -4,18 +4,30 @@ use std::time::Duration;
 
 use deposed_core::plan::Plan;
 use deposed_history::{
-    Effect, Evidence, FaultAction, FaultEvent, Header, History, Leader, Leadership, Op, OpType,
-    Process, ServiceChange, Value,
+    Effect, Evidence, FaultAction, FaultEvent, FaultImpact, Header, History, Leader, Leadership,
+    Op, OpType, Process, Value,
 };
 use serde_json::json;
 
-use crate::{Assessment, Run, RunRecord};
+use crate::{Assessment, Crashes, Run, RunRecord};
+
+/// The result of a search that found nothing.
+pub(crate) static NO_CRASHES: Crashes =
+    Crashes { found: Vec::new(), unlisted: 0, excused: 0, gaps: Vec::new() };
 
 /// Builds a history with one event per word, such as `ok:n1` or `kill:n2`.
 pub(crate) fn history(script: &str) -> History {
     let (mut ops, mut id) = (Vec::new(), 0);
     for (word, node) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
-        id += u64::from(matches!(word, "partition" | "kill" | "corrupt"));
+        let injected = match word {
+            "partition" => Some(FaultImpact::None),
+            "slow-disk" => Some(FaultImpact::Restarts),
+            "kill" => Some(FaultImpact::Stops),
+            "disk-full" => Some(FaultImpact::FailsDisk),
+            "corrupt" => Some(FaultImpact::CorruptsData),
+            _ => None,
+        };
+        id += u64::from(injected.is_some());
         let f = if word.ends_with("-write") { "write" } else { "read" };
         let client = |kind, error: &str| {
             [OpType::Invoke, kind].map(|kind| Op {
@@ -31,13 +43,13 @@ pub(crate) fn history(script: &str) -> History {
                 figures: figures.into(),
             };
             [None, Some(proven)].map(|evidence| {
-                let choice = json!({ "excuses_crash": word == "corrupt" }).into();
                 FaultEvent {
                     fault: word.into(),
                     id,
                     lane: word.into(),
                     action,
-                    choice,
+                    choice: Value::Nil,
+                    impact: injected.unwrap_or_default(),
                     nodes: vec![node.into()],
                     evidence,
                 }
@@ -48,10 +60,10 @@ pub(crate) fn history(script: &str) -> History {
             "ok" | "ok-write" => ops.extend(client(OpType::Ok, "")),
             "refuse" | "refuse-write" => ops.extend(client(OpType::Fail, "read-only")),
             "unreachable" => ops.extend(client(OpType::Fail, "no client: timeout")),
-            "kill" | "corrupt" => ops.extend(fault(FaultAction::Inject, json!(null))),
             "partition" => {
                 ops.extend(fault(FaultAction::Inject, json!({ node: { "isolated": true } })))
             }
+            _ if injected.is_some() => ops.extend(fault(FaultAction::Inject, json!(null))),
             "heal" => ops.extend(fault(FaultAction::Heal, json!(null))),
             "no-restart" => ops
                 .extend(fault(FaultAction::Heal, json!({ node: { "failed_restart": "bad log" } }))),
@@ -60,15 +72,6 @@ pub(crate) fn history(script: &str) -> History {
                 let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
                 ops.push(Leadership { leaders, ..Leadership::default() }.to_op());
             }
-            "die" => ops.push(
-                ServiceChange {
-                    node: node.into(),
-                    service: "db".into(),
-                    running: false,
-                    within_ns: 0,
-                }
-                .to_op(),
-            ),
             other => panic!("unknown word {other}"),
         }
     }
@@ -97,7 +100,8 @@ pub(crate) fn assert_gap(script: &str, expected: &str) {
 #[track_caller]
 pub(crate) fn assert_gap_in(plan: &Plan, record: &RunRecord, script: &str, expected: &str) {
     let history = history(script);
-    let gaps = Assessment::new(Run { plan, record, history: &history, checks: &[] }).gaps;
+    let crashes = &Crashes::default();
+    let gaps = Assessment::new(Run { plan, record, history: &history, crashes, checks: &[] }).gaps;
     assert_eq!(gaps.len(), usize::from(!expected.is_empty()), "{script}: {gaps:?}");
     assert!(gaps.iter().all(|gap| gap.to_string().contains(expected)), "{script}: {gaps:?}");
 }

@@ -310,13 +310,20 @@ fn terms(history: &History, polls: &[Leadership]) -> Vec<Term> {
 mod tests {
     use super::*;
     use crate::leadership::script::history;
+    use crate::script::NO_CRASHES;
     use crate::script::plan;
     use crate::{Assessment, Metrics, RunRecord};
 
     fn metrics(script: &str) -> Metrics {
         let (plan, record, history) = (plan(), RunRecord::default(), history(script));
-        Assessment::new(Run { plan: &plan, record: &record, history: &history, checks: &[] })
-            .metrics
+        Assessment::new(Run {
+            plan: &plan,
+            record: &record,
+            history: &history,
+            crashes: &NO_CRASHES,
+            checks: &[],
+        })
+        .metrics
     }
 
     #[test]

@@ -64,6 +64,7 @@ mod tests {
             fault: "clock".into(),
             id: 1,
             lane: "clock".into(),
+            impact: Default::default(),
             choice: serde_json::json!({ "motions": { "n4": motion } }).into(),
             nodes: vec!["n4".into()],
             begin: moment(1_000),

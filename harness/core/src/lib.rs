@@ -14,6 +14,7 @@ mod leadership;
 mod load_control;
 mod machine;
 mod nemesis;
+mod observed;
 pub mod plan;
 mod records;
 pub mod recovery;
@@ -43,13 +44,14 @@ pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};
 pub use nemesis::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, TargetBias,
 };
+pub use observed::{Batch, CollectedLog, Death, Span};
 pub use records::{NodeClock, Records, WrongTime};
 pub use remote::{Command, LineChannel, Output, Remote, RemoteError};
 pub use remote_clock::ClockReading;
 pub use schedule::{FaultPlan, Injection, SCHEDULE_FILE};
 pub use service::{
-    LogFile, NodeState, Package, Process, ProcessSet, Readiness, Service, SystemError,
-    preflight_services, run_step,
+    Exit, ExitStatus, NodeState, Package, Process, ProcessSet, Readiness, Service, ServiceStatus,
+    SystemError, preflight_services, run_step,
 };
 pub use shell::quote;
 pub use state::{StateDetail, StateProbe, sample_positions, sample_states};

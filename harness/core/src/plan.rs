@@ -90,6 +90,8 @@ pub struct SystemPlan {
     pub protections: Vec<Protection>,
     /// Derived: regular expressions that mark a crash in a node's log.
     pub crash_patterns: Vec<String>,
+    /// Derived: regular expressions that announce a stop on purpose in a node's log.
+    pub shutdown_patterns: Vec<String>,
 }
 
 /// A statement from a vendor's documentation.

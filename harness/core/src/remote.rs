@@ -158,6 +158,20 @@ pub enum RemoteError {
     },
 }
 
+impl RemoteError {
+    /// Names the step that failed instead of its script, which may be long or contain secrets.
+    #[must_use]
+    pub fn in_step(mut self, step: &str) -> Self {
+        if let Self::Deadline { command, .. }
+        | Self::Lost { command, .. }
+        | Self::Exit { command, .. } = &mut self
+        {
+            step.clone_into(command);
+        }
+        self
+    }
+}
+
 /// A line-based request channel to a program on a node. Dropping it closes the program's stdin.
 #[async_trait]
 pub trait LineChannel: Send + Sync {

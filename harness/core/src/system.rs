@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::service::lifecycle;
 use crate::{
-    ClientFactory, Cluster, LogFile, Node, NodeState, Primaries, Records, Remote, Service,
-    SystemError,
+    ClientFactory, Cluster, Node, NodeState, Primaries, Records, Remote, Service, SystemError,
 };
 
 /// Names of operations, such as `read` and `cas`, that a system supports or a workload requires.
@@ -19,8 +18,8 @@ pub type OpSet = BTreeSet<String>;
 /// A store under test.
 ///
 /// Only the first three methods are required: the lifecycle is derived from the services. A run
-/// calls [`preflight`](Self::preflight), [`install`](Self::install), [`setup`](Self::setup),
-/// [`log_files`](Self::log_files) and [`teardown`](Self::teardown) in that order. Methods that
+/// calls [`preflight`](Self::preflight), [`install`](Self::install), [`setup`](Self::setup)
+/// and [`teardown`](Self::teardown) in that order. Methods that
 /// take a [`Remote`] may run on all nodes concurrently.
 #[async_trait]
 pub trait System: Send + Sync {
@@ -51,6 +50,11 @@ pub trait System: Send + Sync {
     /// Describes what a run installs, writes, starts and deletes on `node`, one step per entry.
     fn dry_run(&self, node: &Node) -> Vec<String> {
         self.services(node).iter().flat_map(Service::dry_run).collect()
+    }
+
+    /// Describes the programs that a run starts and the files that it reads on the controller.
+    fn controller_steps(&self) -> Vec<String> {
+        Vec::new()
     }
 
     /// Makes every check that can refuse a run, without changing the node. Returns warnings.
@@ -133,11 +137,6 @@ pub trait System: Send + Sync {
         Ok(None)
     }
 
-    /// The files on a node that hold everything its services have logged during this run.
-    async fn log_files(&self, remote: &dyn Remote) -> Result<Vec<LogFile>, SystemError> {
-        lifecycle::log_files(remote, &self.services(remote.node())).await
-    }
-
     /// Undoes the setup of this or an earlier run; see [`NodeState::teardown`]. Idempotent.
     async fn teardown(&self, remote: &dyn Remote) -> Result<(), SystemError> {
         NodeState::new(self.name(), remote.node()).teardown(remote).await
@@ -190,6 +189,8 @@ pub struct SystemInfo {
     pub uploads: BTreeSet<PathBuf>,
     /// Regular expressions that identify a crash in the logs.
     pub crash_patterns: Vec<String>,
+    /// Regular expressions that announce a stop on purpose, as when a supervisor demotes a primary.
+    pub shutdown_patterns: Vec<String>,
     /// The settings of a run without flags.
     pub defaults: RunDefaults,
     /// The size of the smallest cluster that the store supports, if it is declared.

@@ -28,4 +28,5 @@ pub use render::picture::Picture;
 pub use render::terminal::{Line, check_line};
 pub use summary::comparison::{ComparedRun, Comparison};
 pub use summary::glossary::is_known_anomaly;
+pub use summary::journal::{JournalEntry, JournalSource, journal_lines};
 pub use summary::{Report, ShrinkSummary};

@@ -8,4 +8,5 @@ pub(crate) mod online;
 
 pub use check::{load_history, run_checker};
 pub use compare::compare;
+pub use logs::Selection;
 pub use offline::{Analyzed, analyze};

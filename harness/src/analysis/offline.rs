@@ -1,17 +1,20 @@
 //! Checks a finished run and writes its results and reports.
 
 use anyhow::anyhow;
-use deposed_analysis::{Assessment, Check, Ending, LogExcerpt, Run, checkers, window_of_interest};
+use deposed_analysis::{Assessment, Check, Crashes, Ending, LogExcerpt, LogReader, Run, checkers};
 use deposed_checkers::Checker;
 use deposed_core::plan::Plan;
-use deposed_history::{History, ReadOptions, episodes};
+use deposed_history::{History, ReadOptions};
 use deposed_report::{Line, Report, ShrinkSummary};
 
 use super::check::{load_history, run_checker};
-use super::logs;
+use super::logs::{self, Selection};
 use crate::event::Events;
 use crate::run_dir::{RunDir, RunRecord, Status, read_json};
 use crate::{Failure, Registry};
+
+/// The number of log lines that reports show, which all logs share.
+const EXCERPT_LINES_MAX: usize = 360;
 
 /// A checked run: all inputs of its reports.
 #[derive(Debug)]
@@ -25,6 +28,7 @@ pub struct Analyzed {
     /// The result of each checker.
     pub checks: Vec<Check>,
     record: RunRecord,
+    crashes: Crashes,
     logs: Vec<LogExcerpt>,
     shrink: Option<ShrinkSummary>,
 }
@@ -47,7 +51,7 @@ pub fn analyze(
             dir.path().display()
         )));
     }
-    let history = load_history(&dir.history(), &ReadOptions::default(), events)?;
+    let history = load_run_history(dir, events)?;
     let mut record = dir.record().unwrap_or_else(|error| {
         events.warn(error.to_string());
         RunRecord { ending: Ending::Unknown, ..RunRecord::default() }
@@ -62,20 +66,10 @@ pub fn analyze(
     if let Some(other) = history.header().plan.as_ref().filter(|id| **id != plan.id) {
         record.missing.push(format!("the history belongs to run {other}, not to run {}", plan.id));
     }
-    let (crashes, unsearched) = logs::find_crashes(
-        dir.path(),
-        &record.logs,
-        &plan.system.crash_patterns,
-        &episodes(&history),
-    );
-    record.missing.extend(unsearched);
-    let mut logs = logs::crash_excerpts(&crashes);
+    let crashes = Crashes::search(&plan, &record, &history, |log| logs::open(dir, log));
 
     let (workload, guarantees) = (registry.workload(&plan.workload.name), &plan.system.guarantees);
     let mut selected: Vec<Box<dyn Checker>> = Vec::new();
-    if crashes.files > 0 {
-        selected.push(Box::new(crashes));
-    }
     let extra =
         plan.extra_checkers.iter().map(|name| Ok(vec![(registry.checker(name)?.make)(guarantees)]));
     for made in [workload.map(|workload| workload.checkers(guarantees))].into_iter().chain(extra) {
@@ -84,15 +78,25 @@ pub fn analyze(
             Err(error) => record.missing.push(format!("this binary cannot check the run: {error}")),
         }
     }
-    let checks: Vec<Check> = (checkers(&plan, &record, &history).iter().chain(&selected))
+    let checks: Vec<Check> = (checkers(&plan, &record, &history, &crashes).iter().chain(&selected))
         .filter(|checker| only.is_empty() || only.iter().any(|name| name == checker.name()))
         .map(|checker| run_checker(&history, &**checker, &plan.limits, events))
         .collect();
-    if let Some(window) = window_of_interest(&history, &checks) {
-        logs.extend(logs::excerpts_around(dir.path(), &record.logs, &plan, window));
+    let (dir, logs, shrink) = (dir.clone(), Vec::new(), read_shrink(dir, events));
+    let mut analyzed = Analyzed { dir, plan, history, checks, record, crashes, logs, shrink };
+    let focus = analyzed.checks.iter().any(has_finding).then(|| analyzed.report().focus());
+    if let Some(window) = focus.flatten() {
+        let limit = EXCERPT_LINES_MAX / analyzed.record.logs.len().max(1);
+        let selection = Selection { window, filter: &|_| true, fold: true, limit };
+        // The search for crashes has reported the logs that cannot be read.
+        analyzed.logs = analyzed.excerpts(|_| true, &selection, &Events::new(drop));
     }
-    let shrink = read_shrink(dir, events);
-    Ok(Analyzed { dir: dir.clone(), plan, history, checks, record, logs, shrink })
+    Ok(analyzed)
+}
+
+/// Whether a check found an anomaly. If none did, an assessment need not be made to look for one.
+fn has_finding(Check { analysis, .. }: &Check) -> bool {
+    !analysis.anomalies.is_empty() || !analysis.figures.permitted.is_empty()
 }
 
 impl Analyzed {
@@ -108,13 +112,14 @@ impl Analyzed {
         Ok(Self {
             dir: dir.clone(),
             plan: dir.plan()?,
-            history: load_history(&dir.history(), &ReadOptions::default(), events)?,
+            history: load_run_history(dir, events)?,
             checks: results.checks,
             record: RunRecord {
                 ending: results.ending,
                 missing: results.missing,
                 ..dir.record().unwrap_or_default()
             },
+            crashes: results.crashes,
             logs: results.logs,
             shrink: read_shrink(dir, events),
         })
@@ -122,9 +127,24 @@ impl Analyzed {
 
     /// Builds the report, which has the verdict.
     pub fn report(&self) -> Report<'_> {
-        let Self { plan, record, history, checks, logs, shrink, .. } = self;
-        let assessment = Assessment::new(Run { plan, record, history, checks });
+        let Self { plan, record, history, crashes, checks, logs, shrink, .. } = self;
+        let assessment = Assessment::new(Run { plan, record, history, crashes, checks });
         Report { assessment, logs, shrink: shrink.as_ref() }
+    }
+
+    /// Extracts lines from the logs of the `wanted` nodes, and warns of logs that cannot be read.
+    pub fn excerpts(
+        &self,
+        wanted: impl Fn(&str) -> bool,
+        selection: &Selection<'_>,
+        events: &Events,
+    ) -> Vec<LogExcerpt> {
+        let reader = LogReader::new(&self.history);
+        let read = self.record.logs.iter().filter(|log| wanted(&log.node)).filter_map(|log| {
+            let excerpt = logs::excerpt(&self.dir, &reader, log, selection);
+            excerpt.inspect_err(|error| events.warn(format!("read {}: {error}", log.file))).ok()
+        });
+        read.filter(|excerpt| !excerpt.lines.is_empty()).collect()
     }
 
     /// Writes the results and reports into the run directory, and returns the terminal summary.
@@ -138,8 +158,13 @@ impl Analyzed {
     }
 }
 
+fn load_run_history(dir: &RunDir, events: &Events) -> Result<History, Failure> {
+    let path = dir.input(dir.history().file_name().unwrap_or_default())?;
+    load_history(&path, &ReadOptions::default(), events)
+}
+
 /// Reads the result of `deposed shrink`, if there is one.
 fn read_shrink(dir: &RunDir, events: &Events) -> Option<ShrinkSummary> {
-    let path = Some(dir.file("shrink.json")).filter(|path| path.exists())?;
+    let path = dir.resolve("shrink.json").ok()?;
     read_json(&path).inspect_err(|error| events.warn(error.to_string())).ok()
 }

@@ -167,6 +167,7 @@ impl Tested {
             Build::Path(path) => (None, Some(path.clone())),
         };
         // Every build gets the same seeds, starting with the one that is known to work.
+        plan.system.path.iter().for_each(|dir| crate::plan::trust_build(dir));
         plan.seed = plan.seed.wrapping_add(self.trials.len() as u64);
         let (name, results) = replays.run(&plan)?;
         self.trials.push(name);

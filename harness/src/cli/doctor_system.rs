@@ -1,5 +1,7 @@
 //! `deposed doctor SYSTEM`: starts a store and tries its client.
 
+use std::path::PathBuf;
+
 use deposed_lab::MAX_NODES;
 
 use super::values::pair;
@@ -18,6 +20,12 @@ pub(super) struct SystemArgs {
     /// Set an option of the system
     #[arg(long, requires = "system", value_name = "NAME=VALUE", value_parser = pair::<'=', String>)]
     set: Vec<(String, String)>,
+    /// Fetch and try this version of the store instead of the packaged one
+    #[arg(long, requires = "system", value_name = "VERSION")]
+    store_version: Option<String>,
+    /// Try your own build of the store from this directory
+    #[arg(long, requires = "system", value_name = "DIR", conflicts_with = "store_version")]
+    store_path: Option<PathBuf>,
     /// Number of nodes in the temporary lab [default: the system's, or 5]
     #[arg(long, requires = "system", value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
     lab_nodes: Option<u8>,
@@ -37,6 +45,9 @@ pub(super) fn main(
 ) -> Result<u8, Failure> {
     let mut plan = Plan::new(args.system.as_deref().unwrap_or_default(), 0);
     plan.system.set.extend(args.set.clone());
+    plan.system.version.clone_from(&args.store_version);
+    plan.system.path =
+        args.store_path.as_ref().map(std::path::absolute).transpose().map_err(Failure::usage)?;
     plan.faults.faults = vec!["none".into()];
     let mut nodes = Vec::new();
     if cluster.name_a_cluster() {

@@ -11,6 +11,7 @@ mod doctor_system;
 mod heal;
 mod lab;
 mod list;
+mod logs;
 mod new;
 mod output;
 mod plan_args;
@@ -65,6 +66,7 @@ enum Command {
     Shrink(shrink::Args),
     Bisect(bisect::Args),
     Report(report::Args),
+    Logs(logs::Args),
     Compare(compare::Args),
     List(list::Args),
     New(new::Args),
@@ -114,6 +116,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Shrink(args) => shrink::main(&args),
         Command::Bisect(args) => bisect::main(&args),
         Command::Report(args) => report::main(&args),
+        Command::Logs(args) => logs::main(&args),
         Command::Compare(args) => compare::main(&args),
         Command::List(args) => list::main(&args, &registry),
         Command::New(args) => new::main(&args),

@@ -34,6 +34,9 @@ pub(super) struct Args {
     /// Repeat a plan: a run's directory, id, `latest`, or a plan.json. Other flags override it
     #[arg(long, value_name = "RUN|FILE")]
     plan: Option<String>,
+    /// Run the commands of a plan that was written elsewhere. They run as root: see --dry-run first
+    #[arg(long, requires = "plan")]
+    trust_plan: bool,
     /// Print what would be installed, written, deleted and injected, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -67,7 +70,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     if !args.dry_run && !args.cluster.name_a_cluster() {
         sudo::ensure_root()?;
     }
-    let mut plan = args.plan()?;
+    let mut plan = args.plan(registry)?;
     let nodes = args.select_cluster(&mut plan)?;
     let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
     if args.dry_run {
@@ -84,17 +87,21 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
 }
 
 impl Args {
-    fn plan(&self) -> Result<Plan, Failure> {
+    fn plan(&self, registry: &Registry) -> Result<Plan, Failure> {
         let results = &self.results.results;
         let mut plan = match self.plan.as_deref().map(|name| (name, Path::new(name))) {
             None => Plan::new("", plan::random_seed()),
             Some((_, file)) if file.exists() && !file.is_dir() => read_plan(file)?,
             Some((run, _)) => RunDir::find(results, run)?.plan()?,
         };
+        let stored = plan.clone();
         if let Some(locator) = self.system.clone() {
             plan.system = SystemPlan { locator, source: None, ..plan.system };
         }
         self.overrides.clone().apply(&mut plan, results)?;
+        if !self.trust_plan && !self.dry_run {
+            plan::ensure_trusted(&stored, &plan, registry)?;
+        }
         plan.argv = std::env::args_os().map(|word| word.to_string_lossy().into()).collect();
         Ok(plan)
     }

@@ -77,7 +77,7 @@ impl Screen {
         }
         out("\n")?;
         match ending {
-            Ending::Normal | Ending::Unknown => {}
+            Ending::Normal | Ending::CrashedInSetup | Ending::Unknown => {}
             Ending::Interrupted { by } => {
                 state.print("ended", &format!("interrupted by {by}"), Some(Verdict::Unknown))
             }

@@ -4,7 +4,7 @@ use humantime::format_duration;
 
 use super::resolve::Test;
 
-/// Lists what a test installs, writes, deletes and injects on each node.
+/// Lists what a test runs on the controller, and installs, writes, deletes and injects on each node.
 pub fn dry_run(test: &Test) -> String {
     let Test { plan, system, registry, .. } = test;
     let mut lines = vec![format!(
@@ -15,6 +15,18 @@ pub fn dry_run(test: &Test) -> String {
         plan.load.concurrency,
         format_duration(plan.limits.time)
     )];
+    let mut here = system.controller_steps();
+    here.extend(
+        plan.system
+            .version
+            .iter()
+            .map(|version| format!("download version {version} of the store")),
+    );
+    if plan.cluster.is_embedded() {
+        here.push("create a lab, whose nodes run as root on this machine's kernel".into());
+    }
+    lines.push("\nthis machine".into());
+    lines.extend(here.iter().map(|step| format!("  {step}")));
     let specs = plan.fault_specs();
     for node in &plan.cluster.nodes {
         let mut steps = vec![

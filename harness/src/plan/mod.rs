@@ -2,8 +2,11 @@
 
 mod dry_run;
 mod resolve;
+mod trust;
 
 pub use deposed_core::plan::*;
 pub use dry_run::dry_run;
 pub(crate) use resolve::uploads_checksum;
 pub use resolve::{Consent, Test, embedded_lab, random_seed, resolve, validate};
+pub use trust::ensure_trusted;
+pub(crate) use trust::trust_build;

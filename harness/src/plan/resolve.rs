@@ -56,12 +56,13 @@ pub fn embedded_lab(nodes: u8) -> ClusterPlan {
 }
 
 /// Resolves a plan for running. This may download the requested version of the store, so call it
-/// before entering a lab.
+/// before entering a lab. The plan's commands count as [trusted](super::ensure_trusted) from now on.
 pub fn resolve(mut plan: Plan, registry: &Registry, consent: Consent) -> Result<Test, Failure> {
     plan.system.build = None;
     let mut test = validate(plan.clone(), registry, consent)?;
     plan.system.uploads_sha256 = uploads_checksum(&*test.system);
     test.plan.system.uploads_sha256.clone_from(&plan.system.uploads_sha256);
+    super::trust::remember(&test.plan, registry);
     let RegisteredSystem::Described(source) = find_system(&plan, registry)? else {
         return Ok(test);
     };
@@ -104,6 +105,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     })?;
     plan.system.name = system.name().to_owned();
     plan.system.failover_time = system.info().failover_time;
+    plan.system.shutdown_patterns.clone_from(&system.info().shutdown_patterns);
     plan.system.crash_patterns.clone_from(&system.info().crash_patterns);
     for assignment in &plan.system.guarantee_overrides {
         let applied = plan.system.guarantees.apply(assignment);

@@ -5,7 +5,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
@@ -151,8 +151,9 @@ impl RunDir {
         let file = File::options()
             .create(true)
             .append(true)
+            .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
             .open(&path)
-            .or_else(|_| File::open(&path))
+            .or_else(|_| File::open(self.resolve(".lock")?))
             .or_else(|_| File::open(&self.0));
         let file = file.map_err(io_failure("open", &path))?;
         match file.try_lock() {
@@ -175,6 +176,26 @@ impl RunDir {
         self.0.join(name)
     }
 
+    /// Resolves the name of a file that is to be read. A run directory from elsewhere may name or
+    /// link to any file on this machine.
+    ///
+    /// # Errors
+    /// Unless it is a regular file inside the directory.
+    pub fn resolve(&self, name: impl AsRef<Path>) -> io::Result<PathBuf> {
+        let path = self.0.join(name).canonicalize()?;
+        if path.starts_with(self.0.canonicalize()?) && path.is_file() {
+            Ok(path)
+        } else {
+            Err(io::Error::other("it is not a regular file inside the run directory"))
+        }
+    }
+
+    /// Like [`Self::resolve`], with an error for the user.
+    pub fn input(&self, name: impl AsRef<Path>) -> Result<PathBuf, Failure> {
+        let shown = self.0.join(&name);
+        self.resolve(name).map_err(|e| Failure::usage(anyhow!("read {}: {e}", shown.display())))
+    }
+
     /// The path of the history, which is uncompressed until compression has been verified.
     pub fn history(&self) -> PathBuf {
         self.file(if self.file(HISTORY).is_file() { HISTORY } else { COMPRESSED_HISTORY })
@@ -188,22 +209,22 @@ impl RunDir {
 
     /// Reads `plan.json`.
     pub fn plan(&self) -> Result<Plan, Failure> {
-        read_plan(&self.file("plan.json"))
+        read_plan(&self.input("plan.json")?)
     }
 
     /// Reads `run.json`.
     pub fn record(&self) -> Result<RunRecord, Failure> {
-        read_json(&self.file("run.json"))
+        read_json(&self.input("run.json")?)
     }
 
     /// Reads `results.json`.
     pub fn results(&self) -> Result<Results, Failure> {
-        read_json(&self.file("results.json"))
+        read_json(&self.input("results.json")?)
     }
 
     /// Reads the injections that the run performed.
     pub fn schedule(&self) -> Result<Vec<Injection>, Failure> {
-        super::read::read_schedule(&self.file(SCHEDULE_FILE))
+        super::read::read_schedule(&self.input(SCHEDULE_FILE)?)
     }
 
     /// Returns the faults that repeat this run: its scenario, or else the recorded schedule. A
@@ -314,6 +335,20 @@ mod tests {
                 results.path().file_name()
             );
         }
+    }
+
+    #[test]
+    fn nothing_outside_the_directory_is_read() {
+        let results = tempfile::tempdir().unwrap();
+        let (run, private) =
+            (create(results.path(), "aaaa", "kill"), results.path().join("private"));
+        fs::write(&private, "{}").unwrap();
+        symlink(&private, run.file("plan.json")).unwrap();
+        run.resolve("status").unwrap();
+        for name in [private.to_str().unwrap(), "../../../private", "plan.json"] {
+            assert!(run.resolve(name).unwrap_err().to_string().contains("inside"), "{name}");
+        }
+        run.plan().unwrap_err();
     }
 
     #[test]

@@ -4,11 +4,11 @@ use std::fs::{self, File};
 use std::io::Write;
 
 use anyhow::anyhow;
-use deposed_core::{ClockReading, NodeClock, wrong_times};
+use deposed_core::{ClockReading, CollectedLog, NodeClock, wrong_times};
 use deposed_history::{Op, ReadOptions, episodes, jsonl, read};
 
 use super::deployment::{Deployment, on_each};
-use crate::run_dir::{CollectedLog, HISTORY, RunDir};
+use crate::run_dir::{HISTORY, RunDir};
 
 /// Parses the collected logs with the system's record parser, if it has one, and appends the
 /// events to the history. Returns their number.

@@ -1,11 +1,13 @@
 //! A trial of a system's description and client without faults, for `deposed doctor SYSTEM`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::anyhow;
-use deposed_core::ClientFactory;
+use deposed_core::{ClientFactory, Cluster, Primaries, Primary, SystemError};
 use deposed_workloads::client::exercise;
 use serde::Serialize;
+use tokio::time::{Instant, sleep};
 
 use super::clients::StartedClients;
 use super::deployment::{Deployment, all, connect, on_each};
@@ -26,6 +28,9 @@ pub struct ConformanceCheck {
     /// The observation or the mismatch, with secrets redacted.
     pub detail: String,
 }
+
+/// The least time that a store gets for its first election.
+const ELECTION_LIMIT: Duration = Duration::from_secs(15);
 
 type Steps = Vec<(String, Result<String, String>)>;
 
@@ -67,6 +72,22 @@ pub async fn check_conformance(
     Ok(checks.collect())
 }
 
+/// Asks for the primaries until there is one, and returns the last answer.
+async fn await_election(
+    discovery: &dyn Primaries,
+    cluster: &Cluster,
+    limit: Duration,
+) -> Result<Vec<Primary>, SystemError> {
+    let deadline = Instant::now() + limit;
+    loop {
+        let answer = discovery.primaries(cluster).await;
+        if answer.as_ref().is_ok_and(|found| !found.is_empty()) || Instant::now() >= deadline {
+            return answer;
+        }
+        sleep(Duration::from_millis(400)).await;
+    }
+}
+
 async fn try_system(deployment: &Deployment, events: &Events) -> Steps {
     let Deployment { cluster, system } = deployment;
     if let Err(error) = deployment.setup(events).await {
@@ -80,15 +101,17 @@ async fn try_system(deployment: &Deployment, events: &Events) -> Steps {
         steps.push(("version".into(), version.map_err(|error| error.to_string())));
     }
     if let Some(discovery) = system.primaries() {
-        let primaries = discovery.primaries(cluster).await.unwrap_or_default();
+        let limit =
+            system.info().failover_time.map_or(ELECTION_LIMIT, |time| ELECTION_LIMIT.max(time * 2));
+        let found = await_election(discovery, cluster, limit).await;
+        let primaries = found.clone().unwrap_or_default();
         let names = primaries
             .iter()
             .map(|primary| primary.node.name.to_string())
             .reduce(|list, name| list + " " + &name);
-        steps.push((
-            "primaries".into(),
-            names.ok_or("no node reports a primary: check [primaries]".into()),
-        ));
+        let none = format!("no node reported a primary within {limit:?}: check [primaries]");
+        let found = found.map_err(|error| error.to_string()).and(names.ok_or(none));
+        steps.push(("primaries".into(), found));
         // Some stores accept writes only on the primary.
         targets.sort_by_key(|node| primaries.iter().all(|primary| primary.node != *node));
     }

@@ -16,11 +16,12 @@ use tokio::task::spawn_blocking;
 
 use super::clients::StartedClients;
 use super::deployment::{Deployment, all, on_each};
-use super::logs::LogCollector;
+use super::follower::{Follower, Observed};
 use super::monitor::Monitor;
+use super::shutdown::{self, CheckedRun};
 use super::testbed::{Connection, Running, Testbed};
-use super::{audit_logs, node_lock};
-use crate::analysis::{analyze, online};
+use super::{audit_logs, evidence, node_lock};
+use crate::analysis::online;
 use crate::cluster::inventory::NodeSpec;
 use crate::event::{Event, Events};
 use crate::interpreter::{self, Ended, Finals, LaneEnd, Outcome, Recorder, Recovered, RunSpec};
@@ -134,7 +135,8 @@ pub async fn run_on(
             testbed,
             connection: &connection,
             afterwards,
-            logs: LogCollector::new(&deployment),
+            follower: Follower::new(&deployment, &test.redactor),
+            last_checked: None,
             deployment,
             environment: None,
             earlier_plans: Vec::new(),
@@ -185,7 +187,9 @@ struct Runner<'a, 'nodes> {
     connection: &'a Connection,
     afterwards: Afterwards,
     deployment: Deployment,
-    logs: LogCollector,
+    follower: Follower,
+    /// The run that the follower writes to, if it has been checked.
+    last_checked: Option<CheckedRun>,
     /// The software of the deployment, once the system is running.
     environment: Option<Environment>,
     /// The plans of the earlier runs on the deployment.
@@ -218,7 +222,10 @@ impl Runner<'_, '_> {
         let interrupt = self.interrupt;
         self.claim_nodes().await?;
         let mut prepared = until(interrupt, InterruptLevel::Stop, self.preflight()).await??;
-        until(interrupt, InterruptLevel::Stop, self.set_up(&mut prepared)).await??;
+        let ready = until(interrupt, InterruptLevel::Stop, self.set_up(&mut prepared)).await?;
+        if let Err(failure) = ready {
+            return self.check_failed_setup(failure).await;
+        }
         self.run_workload(prepared).await?;
         self.verify_locks().await?;
         self.heal().await;
@@ -239,6 +246,9 @@ impl Runner<'_, '_> {
         if self.afterwards == Afterwards::Reuse && self.is_reusable(result) {
             return self.hand_over();
         }
+        if result.verdict == Some(Verdict::Invalid) {
+            self.keep_evidence().await;
+        }
         let Deployment { cluster, system } = &self.deployment;
         if self.afterwards == Afterwards::End(Keep::Always)
             || self.afterwards == Afterwards::End(Keep::OnViolation)
@@ -247,6 +257,15 @@ impl Runner<'_, '_> {
             return self
                 .events
                 .warn(format!("{} was left running because of --keep", system.name()));
+        }
+        if let Some(last) = self.last_checked.take() {
+            let stop =
+                shutdown::shut_down(&self.deployment, &mut self.follower, &last, self.events);
+            let rechecked = self.interrupt.unless(InterruptLevel::HealOnly, stop).await.flatten();
+            match rechecked {
+                Some(rechecked) if last.dir == *self.dir => *result = rechecked,
+                rechecked => self.testbed.rechecked.extend(rechecked.map(|new| (last.dir, new))),
+            }
         }
         let done = self.events.step("teardown");
         match all(on_each(cluster, |remote| system.teardown(remote)).await.into_values()) {
@@ -269,7 +288,8 @@ impl Runner<'_, '_> {
         let fits =
             self.testbed.first_free_key(self.test) == Some(self.test.plan.workload.first_key);
         if let Some(running) = self.testbed.running.take_if(|_| fits) {
-            (self.logs, self.earlier_plans) = (running.logs, running.plans);
+            (self.follower, self.last_checked) = (running.follower, running.last_checked);
+            self.earlier_plans = running.plans;
             (self.environment, self.pending.teardown) = (Some(running.environment), true);
         }
         Ok(self.testbed.tear_down().await?)
@@ -288,9 +308,11 @@ impl Runner<'_, '_> {
     fn hand_over(&mut self) {
         let mut plans = std::mem::take(&mut self.earlier_plans);
         plans.push(self.test.plan.clone());
+        let idle = Follower::new(&self.deployment, &self.test.redactor);
         self.testbed.running = self.environment.take().map(|environment| Running {
             deployment: self.deployment.clone(),
-            logs: self.logs.clone(),
+            follower: std::mem::replace(&mut self.follower, idle),
+            last_checked: self.last_checked.take(),
             environment,
             plans,
         });
@@ -334,6 +356,8 @@ impl Runner<'_, '_> {
     async fn set_up(&mut self, prepared: &mut Prepared) -> Result<(), Ending> {
         let done = self.events.step("setup");
         (self.pending.collect, self.pending.teardown) = (true, true);
+        self.follower.switch_to(self.dir).await;
+        self.last_checked = None;
         if self.environment.is_none() {
             self.deployment.setup(self.events).await?;
             let mut environment = self.deployment.environment().await;
@@ -341,6 +365,7 @@ impl Runner<'_, '_> {
                 environment.system_version.map(|version| self.test.redactor.text(&version));
             self.environment = Some(environment);
         }
+        self.follower.start();
         let plan = Plan { environment: self.environment.clone(), ..self.test.plan.clone() };
         self.dir.write_json("plan.json", &plan)?;
         let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
@@ -364,6 +389,19 @@ impl Runner<'_, '_> {
             plan.cluster.nodes.len()
         ));
         Ok(())
+    }
+
+    /// Turns a failed setup into a finding if the store crashed. An exit at the first start does not
+    /// count by itself, since a wrong flag looks the same.
+    async fn check_failed_setup(&mut self, failure: Ending) -> Result<RunResult, Ending> {
+        self.collect().await;
+        self.record.deaths.retain(shutdown::is_program_error);
+        if !shutdown::adds_crash(self.test, self.dir, &RunRecord::default(), &self.record) {
+            return Err(failure);
+        }
+        self.recorder()?;
+        self.record.ending = Ending::CrashedInSetup;
+        until(self.interrupt, InterruptLevel::HealOnly, self.analyze()).await?
     }
 
     /// Runs clients and faults, waits for recovery and performs the final reads.
@@ -410,12 +448,13 @@ impl Runner<'_, '_> {
             seed: plan.seed,
         };
         let load = lanes.iter().find_map(|lane| lane.load_control());
-        let lanes = lanes.into_iter().map(|lane| self.logs.watch(lane)).collect();
+        let lanes = lanes.into_iter().map(|lane| self.follower.watch(lane)).collect();
         let events = self.events.clone();
         let sink = Box::new(move |run| events.emit(Event::Run { run }));
         self.pending.heal = true;
-        let outcome =
-            interpreter::run(spec, lanes, self.recorder()?, sink, self.interrupt.clone()).await;
+        let recorder = self.recorder()?;
+        self.follower.set_clock(recorder.clock());
+        let outcome = interpreter::run(spec, lanes, recorder, sink, self.interrupt.clone()).await;
 
         self.record.ending = redacted(self.test, ending(&outcome, self.interrupt));
         self.record.events = outcome.events;
@@ -510,8 +549,8 @@ impl Runner<'_, '_> {
         let uninterrupted =
             self.interrupt.level() == InterruptLevel::None && !self.test.plan.fail_fast;
         let level = if uninterrupted { InterruptLevel::Stop } else { InterruptLevel::HealOnly };
-        let Some((logs, missing)) =
-            self.interrupt.unless(level, self.logs.collect(self.dir, &self.test.redactor)).await
+        let Some(Observed { logs, deaths, missing }) =
+            self.interrupt.unless(level, self.follower.collect()).await
         else {
             if self.record.ending == Ending::Normal {
                 self.record.ending = interrupted(self.interrupt);
@@ -529,28 +568,32 @@ impl Runner<'_, '_> {
         }
         let bytes: u64 = logs.iter().map(|log| log.bytes).sum();
         done(&format!("{} log files, {} KiB", logs.len(), bytes.div_ceil(1024)));
-        self.record.logs = logs;
+        (self.record.logs, self.record.deaths) = (logs, deaths);
+    }
+
+    /// Copies the store's data into the run directory, until the next interrupt.
+    async fn keep_evidence(&self) {
+        let done = self.events.step("evidence");
+        let keeping = evidence::keep(&self.deployment, self.dir);
+        let (kept, problems) =
+            self.interrupt.unless(InterruptLevel::HealOnly, keeping).await.unwrap_or_default();
+        problems.into_iter().for_each(|problem| self.events.warn(problem));
+        done(&format!("{kept} data directories kept in evidence/"));
     }
 
     /// Completes the run directory, then checks it exactly as `deposed check` would.
-    async fn analyze(&self) -> Result<RunResult, Ending> {
-        let (dir, record) = (self.dir.clone(), self.record.clone());
-        let (registry, events) = (self.test.registry.clone(), self.events.clone());
+    async fn analyze(&mut self) -> Result<RunResult, Ending> {
+        let run = CheckedRun { test: self.test.clone(), dir: self.dir.clone() };
+        let (checked, record, events) = (run.clone(), self.record.clone(), self.events.clone());
         let analysis = spawn_blocking(move || {
-            dir.write_json("run.json", &record)?;
-            dir.compress_history().unwrap_or_else(|error| events.warn(error.to_string()));
-            dir.set_status(Status::Recorded)?;
-            let analyzed = analyze(&dir, dir.plan()?, &registry, &[], &events)?;
-            Ok(RunResult {
-                ending: record.ending,
-                verdict: Some(analyzed.report().verdict()),
-                summary: analyzed.write()?,
-                unsupported: false,
-            })
+            checked.dir.write_json("run.json", &record)?;
+            checked.dir.compress_history().unwrap_or_else(|error| events.warn(error.to_string()));
+            checked.check(record.ending, &events)
         });
         let result = analysis
             .await
             .map_err(|panic| Ending::Bug { reason: format!("the analysis failed: {panic}") })?;
+        self.last_checked = result.is_ok().then_some(run);
         result.map_err(|error: Failure| match &self.record.ending {
             Ending::Infrastructure { reason } => {
                 infrastructure(format!("{reason}\nafter that: {error}"))

@@ -4,14 +4,16 @@ mod audit_logs;
 mod clients;
 mod conformance;
 mod deployment;
+mod evidence;
+mod follower;
 mod heal;
 mod lab;
 mod leaders;
 mod lifecycle;
-mod logs;
 mod monitor;
 mod node_lock;
 mod replicas;
+mod shutdown;
 mod testbed;
 
 pub use conformance::{ConformanceCheck, check_conformance};

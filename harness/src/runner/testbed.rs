@@ -9,12 +9,15 @@ use deposed_core::Cluster;
 use deposed_core::plan::{Environment, Plan};
 
 use super::deployment::{Deployment, all, connect, on_each};
-use super::logs::LogCollector;
+use super::follower::Follower;
+use super::lifecycle::RunResult;
 use super::node_lock;
+use super::shutdown::{CheckedRun, shut_down};
 use crate::Failure;
 use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::event::Events;
 use crate::plan::Test;
+use crate::run_dir::RunDir;
 
 /// The distance between the first key numbers of consecutive runs on a deployment.
 const KEYS_PER_RUN: u64 = 1_000_000;
@@ -26,6 +29,7 @@ pub struct Testbed<'a> {
     nodes: &'a [NodeSpec],
     connection: Option<Connection>,
     pub(super) running: Option<Running>,
+    pub(super) rechecked: Vec<(RunDir, RunResult)>,
 }
 
 /// The connections to all nodes.
@@ -39,7 +43,8 @@ pub(super) struct Connection {
 /// A healthy deployment that a run has left to the next one.
 pub(super) struct Running {
     pub(super) deployment: Deployment,
-    pub(super) logs: LogCollector,
+    pub(super) follower: Follower,
+    pub(super) last_checked: Option<CheckedRun>,
     pub(super) environment: Environment,
     /// The plans of the runs so far.
     pub(super) plans: Vec<Plan>,
@@ -48,7 +53,7 @@ pub(super) struct Running {
 impl<'a> Testbed<'a> {
     /// Creates a testbed. The first run connects to the nodes and locks them.
     pub fn new(nodes: &'a [NodeSpec]) -> Self {
-        Self { nodes, connection: None, running: None }
+        Self { nodes, connection: None, running: None, rechecked: Vec::new() }
     }
 
     /// Returns the [first key](deposed_core::plan::WorkloadPlan::first_key) with which a test can
@@ -73,9 +78,20 @@ impl<'a> Testbed<'a> {
     /// # Errors
     /// If a node could not be cleaned up.
     pub async fn tear_down(&mut self) -> Result<(), Failure> {
-        let Some(running) = self.running.take() else { return Ok(()) };
+        let Some(mut running) = self.running.take() else { return Ok(()) };
+        if let Some(last) = running.last_checked {
+            let quiet = Events::new(drop);
+            let result = shut_down(&running.deployment, &mut running.follower, &last, &quiet).await;
+            self.rechecked.extend(result.map(|result| (last.dir, result)));
+        }
         let Deployment { cluster, system } = &running.deployment;
         all(on_each(cluster, |remote| system.teardown(remote)).await.into_values()).map(drop)
+    }
+
+    /// Returns the runs whose result has changed since they ended, because the store crashed when
+    /// their deployment was stopped. Call it after each run, and after a last [`Self::tear_down`].
+    pub fn take_rechecked(&mut self) -> Vec<(RunDir, RunResult)> {
+        std::mem::take(&mut self.rechecked)
     }
 
     /// Removes the last deployment and unlocks the nodes.

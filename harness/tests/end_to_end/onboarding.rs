@@ -1,5 +1,7 @@
 //! The first steps with a store of one's own: `deposed new`, `doctor` and `run`.
 
+use serde_json::json;
+
 use crate::sandbox::Sandbox;
 
 #[test]
@@ -17,4 +19,19 @@ fn the_template_runs_as_it_is_and_doctor_explains_a_broken_client() {
         "FAIL  cas",
         "precondition",
     ]);
+}
+
+#[test]
+fn a_plan_from_elsewhere_runs_no_command_without_consent() {
+    let sandbox = Sandbox::new();
+    sandbox.run("new toy").exits(0);
+    let toml = std::fs::read_to_string(sandbox.dir.path().join("toy/system.toml")).unwrap();
+    let source = json!({ "label": "theirs", "text": toml, "dir": sandbox.dir.path().join("toy") });
+    let plan = json!({ "schema": 2, "system": { "locator": "/gone", "source": source } });
+    sandbox.write("plan.json", &plan.to_string());
+    sandbox.run("run --plan plan.json").exits(64).prints(&["system.toml", "--trust-plan"]);
+    sandbox.run("run --plan plan.json --dry-run").exits(0).prints(&["this machine", "client.py"]);
+    let run = "run --plan plan.json --faults none --time 1s --lab-nodes 1 --concurrency 2";
+    sandbox.run(&format!("{run} --trust-plan")).prints(&["ready"]);
+    sandbox.run(run).prints(&["ready"]);
 }

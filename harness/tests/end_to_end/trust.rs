@@ -96,15 +96,32 @@ fn a_store_that_dies_or_fails_to_restart_is_not_valid() {
         .start_recording(lab.deposed(&format!("{RUN} --faults none --time 5s --min-failovers 1")));
     lab.on("n1", "touch /run/die").exits(0);
     Finished::of(run.wait_with_output().unwrap())
-        .exits(2)
-        .prints(&["died on n1", "no leader was ever observed"]);
-    assert_in_every_report(&sandbox, "died on n1");
+        .exits(1)
+        .prints(&["on n1 ended with exit code 0", "no leader was ever observed"]);
+    assert_in_every_report(&sandbox, "on n1 ended with exit code 0");
     assert_in_every_report(&sandbox, "no leader was ever observed");
 
     let once = "[ ! -e started ] || { echo cannot replay my log; exit 1; }; touch started";
     run_store(&sandbox, once, "", "--faults kill --fault-duration 1s --time 5s")
-        .exits(2)
-        .prints(&["failed to restart on n1", "cannot replay my log"]);
+        .exits(1)
+        .prints(&["restarted after kill", "cannot replay my log"]);
+    sandbox.run("logs latest").exits(0).prints(&["kill n1 begins", "cannot replay my log"]);
+    let archive = sandbox.latest().join("evidence/n1/toy.tar.gz");
+    Finished::of(Command::new("tar").arg("-tf").arg(archive).output().unwrap())
+        .prints(&["started"]);
+}
+
+#[test]
+fn a_crash_is_a_violation_at_the_first_start_and_at_the_last_stop() {
+    let sandbox = Sandbox::new();
+    run_store(&sandbox, "echo no such flag; exit 2", "", "--faults none").exits(3);
+    run_store(&sandbox, "echo panic: at once; exit 2", "", "--faults none")
+        .exits(1)
+        .prints(&["panic: at once", "during setup"]);
+
+    let stop = "[service]\nstop = 'echo panic: leaked'";
+    sandbox.write("toy/system.toml", &SYSTEM.replace("DEFECT", ":").replace("[service]", stop));
+    sandbox.run(&format!("{RUN} --faults none --time 1s")).exits(1).prints(&["panic: leaked"]);
 }
 
 #[test]
@@ -118,7 +135,6 @@ fn a_crash_before_a_disk_fault_is_a_violation_in_any_copy_of_the_run() {
     )
     .exits(1)
     .prints(&["panic: early"]);
-    assert_eq!(sandbox.json("run.json")["logs"][0]["lines_before"]["1"], 1);
     let copy = sandbox.dir.path().join("copy");
     fs::rename(sandbox.latest(), &copy).unwrap();
     fs::remove_dir_all(sandbox.dir.path().join("toy")).unwrap();

@@ -5,6 +5,8 @@ mod full;
 mod io;
 mod power_loss;
 
+use deposed_history::FaultImpact;
+
 use crate::kind::NemesisKind as Kind;
 use crate::node_fault::adapt;
 use crate::target::Target;
@@ -12,22 +14,40 @@ use crate::target::Target;
 pub(crate) fn kinds() -> Vec<Kind> {
     let wipe = Kind::new("wipe", "delete the data of a minority of nodes", damage::wipe);
     let kinds = [
-        Kind::new("disk-power-loss", "kill the store and discard its unsynced writes", |args| {
-            adapt(power_loss::PowerLoss, args, args.argument)
-        }),
-        Kind::new("disk-full", "fill the store's file system", |args| {
-            adapt(full::DiskFull, args, args.argument)
-        })
-        .excusing_crashes(),
-        Kind::new("disk-error", "fail the store's reads, writes or fsyncs with EIO", io::errors)
-            .with_options(&io::OPERATIONS)
-            .excusing_crashes(),
-        Kind::new("slow-disk", "delay the store's fsyncs", io::latency)
-            .with_options(&[("500ms", "the duration of each fsync")]),
-        Kind::new("corrupt", "flip a bit in a data file, or truncate one", damage::corrupt)
-            .with_options(&damage::OPTIONS)
-            .excusing_crashes(),
-        Kind { arguments: Target::KEYWORDS[..2].to_vec(), ..wipe.excusing_crashes() },
+        (
+            FaultImpact::Stops,
+            Kind::new(
+                "disk-power-loss",
+                "kill the store and discard its unsynced writes",
+                |args| adapt(power_loss::PowerLoss, args, args.argument),
+            ),
+        ),
+        (
+            FaultImpact::FailsDisk,
+            Kind::new("disk-full", "fill the store's file system", |args| {
+                adapt(full::DiskFull, args, args.argument)
+            }),
+        ),
+        (
+            FaultImpact::FailsDisk,
+            Kind::new(
+                "disk-error",
+                "fail the store's reads, writes or fsyncs with EIO",
+                io::errors,
+            )
+            .with_options(&io::OPERATIONS),
+        ),
+        (
+            FaultImpact::Restarts,
+            Kind::new("slow-disk", "delay the store's fsyncs", io::latency)
+                .with_options(&[("500ms", "the duration of each fsync")]),
+        ),
+        (
+            FaultImpact::CorruptsData,
+            Kind::new("corrupt", "flip a bit in a data file, or truncate one", damage::corrupt)
+                .with_options(&damage::OPTIONS),
+        ),
+        (FaultImpact::FailsDisk, Kind { arguments: Target::KEYWORDS[..2].to_vec(), ..wipe }),
     ];
-    kinds.map(Kind::destructive).into()
+    kinds.map(|(impact, kind)| kind.destructive().with_impact(impact)).into()
 }

@@ -8,6 +8,8 @@ mod status;
 mod supervisor;
 pub(crate) mod trace;
 
+use deposed_history::FaultImpact;
+
 use crate::kind::{Exclusion, NemesisKind as Kind};
 use crate::node_fault::adapt;
 
@@ -55,6 +57,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
             .restarting(),
         Kind::new("cpu", "limit the store's CPU time", limit::cpu)
             .with_options(&[("5%", "the limit, as a share of one CPU")])
-            .restarting(),
+            .restarting()
+            .with_impact(FaultImpact::None),
     ]
 }

@@ -426,9 +426,6 @@ impl<'a> Driver<'a> {
             self.fault.kind.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
         );
         let mut parameters = choice.parameters.clone();
-        if self.fault.kind.excuses_crash {
-            set_field(&mut parameters, "excuses_crash", true);
-        }
         if let Some(deviation) = &planned.deviation {
             set_field(&mut parameters, "deviation", deviation.as_str());
         }
@@ -674,6 +671,7 @@ impl<'a> Driver<'a> {
             action: FaultAction::Plan,
             choice: parameters.into(),
             nodes: nodes.to_vec(),
+            impact: self.fault.kind.impact,
             evidence: None,
         }
     }

@@ -183,7 +183,7 @@ async fn a_blocked_replay_waits_quietly_and_reports_its_deviations() {
         panic!("{:?}", run.episodes())
     };
     assert_eq!(flag.evidence.as_ref().unwrap().summary, "n1: raised");
-    assert!(flag.is_healed() && !flag.excuses_crash() && late.excuses_crash());
+    assert!(flag.is_healed() && !flag.impact.excuses_crashes() && late.impact.excuses_crashes());
     assert!(late.deviation().unwrap().ends_with("late"));
     assert!(skipped.deviation().unwrap().ends_with("the run ended first"));
     assert_eq!(skipped.effect(), Effect::Skipped);

@@ -1,6 +1,6 @@
 //! The [`System`] implementation for a rendered `system.toml`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use super::schema::SystemOption;
 use super::state::StateCommands;
 use super::store_build;
-use crate::client::{ClientSpec, OnNodes};
+use crate::client::{ClientSource, ClientSpec, OnNodes};
 
 /// The time limit of each `install.run` and `init.run` command.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
@@ -186,7 +186,47 @@ impl System for DescribedSystem {
                 config.init.iter().map(|script| format!("run once as root: {}", script.trim())),
             );
         }
+        let probe = config.primaries.iter().filter_map(|query| match query {
+            PrimaryQuery::Command(script) => Some(script),
+            PrimaryQuery::Client => None,
+        });
+        steps.extend(
+            config
+                .version
+                .iter()
+                .chain(probe)
+                .map(|script| format!("ask as root: {}", script.trim())),
+        );
+        if let ClientSource::Program { on_node: argv, .. } = &config.client.source
+            && !argv.is_empty()
+        {
+            steps.push(format!("with --clients on-nodes, run the client: {}", argv.join(" ")));
+        }
+        steps.extend(config.fault_commands.iter().map(|(_, script)| {
+            format!("run as root for the system's own faults:\n{}", script.trim())
+        }));
         steps
+    }
+
+    fn controller_steps(&self) -> Vec<String> {
+        let mut steps = BTreeSet::new();
+        for config in &self.nodes {
+            steps.insert(match &config.client.source {
+                ClientSource::BuiltIn { kind, .. } => {
+                    format!("run the built-in {} client", kind.name)
+                }
+                ClientSource::Program { argv, dir, .. } => {
+                    let dir = dir.as_deref().unwrap_or(".".as_ref()).display();
+                    let words: Vec<_> = argv.iter().map(|word| quote(word)).collect();
+                    format!("run the client in {dir}: {}", words.join(" "))
+                }
+            });
+            steps.extend(config.files.iter().filter_map(|file| match &file.contents {
+                Contents::Upload(from) => Some(format!("upload {}", from.display())),
+                Contents::Text(_) => None,
+            }));
+        }
+        steps.into_iter().collect()
     }
 
     async fn preflight(

@@ -166,6 +166,7 @@ pub(super) struct LogsSection {
     pub(super) files: Vec<Template>,
     pub(super) audit: Vec<Template>,
     pub(super) crash: Vec<Spanned<String>>,
+    pub(super) shutdown: Vec<Spanned<String>>,
 }
 
 #[derive(Default, Deserialize)]

@@ -4,7 +4,7 @@
 //! does not discard unsynced data. It has no authentication, since test networks are private.
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -71,6 +71,7 @@ pub(crate) async fn handle(config: &Config, request: Request) -> io::Result<Repl
     }
     let Some(pid) = running(&pid_file(config))? else { return Ok(off(config)) };
     let raw = i32::try_from(pid).map_err(io::Error::other)?;
+    writeln!(io::stderr(), "powering off {}", config.name)?;
     kill(Pid::from_raw(raw), Signal::SIGKILL)?;
     let deadline = Instant::now() + KILL_LIMIT;
     while running(&pid_file(config))? == Some(pid) {

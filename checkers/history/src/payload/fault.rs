@@ -82,6 +82,37 @@ impl FaultAction {
     }
 }
 
+/// What a fault may do to the processes of the store on its nodes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum FaultImpact {
+    /// They keep running.
+    #[default]
+    None,
+    /// They are killed and restarted in order to apply or remove the fault.
+    Restarts,
+    /// They may end in any way, and are restarted when the fault is healed.
+    Stops,
+    /// They may also crash, as is right on a full disk, until the node is ready again.
+    FailsDisk,
+    /// They may also crash later, whenever they come upon the damage.
+    CorruptsData,
+}
+
+impl FaultImpact {
+    /// The names used in histories. [`FaultImpact::None`] is left out.
+    const NAMES: [(Self, &str); 4] = [
+        (Self::Restarts, "restarts"),
+        (Self::Stops, "stops"),
+        (Self::FailsDisk, "fails-disk"),
+        (Self::CorruptsData, "corrupts-data"),
+    ];
+
+    /// Returns whether a crash is a correct response to the fault.
+    pub const fn excuses_crashes(self) -> bool {
+        matches!(self, Self::FailsDisk | Self::CorruptsData)
+    }
+}
+
 /// Recorded observations of a fault or of its healing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Evidence {
@@ -108,6 +139,8 @@ pub struct FaultEvent {
     pub choice: Value,
     /// The affected nodes, sorted by name.
     pub nodes: Vec<String>,
+    /// What the fault may do to the store's processes on those nodes.
+    pub impact: FaultImpact,
     /// The observations, present in every event except invocations and plans.
     pub evidence: Option<Evidence>,
 }
@@ -127,6 +160,8 @@ impl FaultEvent {
             pairs.push(("choice".into(), self.choice.clone()));
             pairs.push(("nodes".into(), Value::List(nodes)));
         }
+        let impact = FaultImpact::NAMES.iter().find(|(impact, _)| *impact == self.impact);
+        pairs.extend(impact.map(|&(_, name)| ("impact".into(), name.into())));
         if let Some(evidence) = &self.evidence {
             pairs.push(("effect".into(), evidence.effect.as_str().into()));
             pairs.push(("summary".into(), evidence.summary.as_str().into()));
@@ -151,7 +186,10 @@ impl FaultEvent {
                 figures: owned("figures"),
             });
         let nodes = map.get("nodes").and_then(ValueRef::as_list);
+        let impact = map.get("impact").and_then(ValueRef::as_str);
+        let impact = FaultImpact::NAMES.iter().find(|(_, name)| Some(*name) == impact);
         Some(Self {
+            impact: impact.map_or(FaultImpact::None, |(impact, _)| *impact),
             fault: op.f().to_owned(),
             id: u64::try_from(map.get("id")?.as_int()?).ok()?,
             lane: text("lane")?,
@@ -187,6 +225,8 @@ pub struct Episode {
     pub choice: Value,
     /// The affected nodes, sorted by name.
     pub nodes: Vec<String>,
+    /// What the fault may do to the store's processes on those nodes.
+    pub impact: FaultImpact,
     /// The start of injection. Before this, the fault was active nowhere.
     pub begin: Moment,
     /// The end of injection.
@@ -202,13 +242,6 @@ pub struct Episode {
 }
 
 impl Episode {
-    /// Returns whether the store may legitimately crash on [`Episode::nodes`] because of this
-    /// fault, as with a full disk. Only crashes after [`Episode::begin`] are excused.
-    pub fn excuses_crash(&self) -> bool {
-        self.effect() != Effect::Skipped
-            && self.choice.get("excuses_crash") == Some(&Value::Bool(true))
-    }
-
     /// Returns `(node, reason)` for each node on which the store did not come back after the fault
     /// was removed. This is a finding about the store; the fault itself counts as healed.
     pub fn failed_restarts(&self) -> Vec<(&str, &str)> {
@@ -250,6 +283,7 @@ pub fn episodes(history: &History) -> Vec<Episode> {
                 lane: event.lane,
                 choice: event.choice,
                 nodes: event.nodes,
+                impact: event.impact,
                 begin: moment,
                 applied: None,
                 heal: None,
@@ -340,6 +374,7 @@ mod tests {
             action,
             choice: Value::Map(vec![("shape".into(), "one".into())]),
             nodes: vec!["n1".into(), "n2".into()],
+            impact: FaultImpact::FailsDisk,
             evidence: effect.map(|effect| Evidence {
                 effect,
                 summary: "12 packets dropped".into(),

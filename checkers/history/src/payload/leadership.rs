@@ -260,7 +260,17 @@ mod tests {
                     let (fault, lane) = ("pause".into(), "pause".into());
                     let action = if begins { FaultAction::Inject } else { FaultAction::Heal };
                     let (choice, nodes) = (Value::Nil, vec![node.into()]);
-                    FaultEvent { fault, id: 1, lane, action, choice, nodes, evidence }.to_op()
+                    FaultEvent {
+                        impact: Default::default(),
+                        fault,
+                        id: 1,
+                        lane,
+                        action,
+                        choice,
+                        nodes,
+                        evidence,
+                    }
+                    .to_op()
                 }));
                 continue;
             }

@@ -1,11 +1,13 @@
 //! The checkers that every run gets, whatever its workload.
 
 mod convergence;
+mod crashes;
 mod one_leader;
 mod positions;
 
 use deposed_checkers::{Analysis, Checker, Guarantee, Guarantees, Stats};
 
+use crate::crashes::Crashes;
 use crate::record::RunRecord;
 use deposed_core::plan::Plan;
 use deposed_history::{History, state_samples};
@@ -15,10 +17,12 @@ pub fn checkers<'a>(
     plan: &'a Plan,
     record: &'a RunRecord,
     history: &History,
+    crashes: &'a Crashes,
 ) -> Vec<Box<dyn Checker + 'a>> {
     let (limit, guarantees) = (plan.limits.convergence_time(), &plan.system.guarantees);
     let mut checkers: Vec<Box<dyn Checker>> = vec![
         Box::new(Stats { required: plan.required.faults.clone() }),
+        Box::new(crashes),
         Box::new(convergence::Convergence { limit, guarantees }),
     ];
     if state_samples(history).is_some() {

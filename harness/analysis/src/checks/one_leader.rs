@@ -183,7 +183,7 @@ mod tests {
             ("w:a1 w:b1", Verdict::Invalid),
         ] {
             let check =
-                |is_waived| OneLeader { is_waived }.check(&history(script), &Budget::default());
+                |is_waived| OneLeader { is_waived }.check(&history(script), &Budget::unlimited());
             assert_eq!(check(false).verdict, expected, "{script}");
             assert_eq!(check(true).verdict, Verdict::Valid);
             assert_eq!(check(true).figures.waived().is_empty(), expected == Verdict::Valid);
@@ -212,7 +212,7 @@ mod tests {
             let history = History::from_ops(Header { keyed: true, ..Header::default() }, &ops);
             let invokes = || history.calls().iter().map(|call| call.invoke);
             let expected = invokes().filter(|&b| invokes().any(|a| is_witness(&history, &[a, b])));
-            let found = OneLeader { is_waived: false }.check(&history, &Budget::default());
+            let found = OneLeader { is_waived: false }.check(&history, &Budget::unlimited());
             assert_eq!(found.anomaly_count, expected.count() as u64, "{order:?} {servers}");
         }
     }

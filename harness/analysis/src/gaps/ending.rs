@@ -12,6 +12,9 @@ fn early_end(ending: &Ending) -> Option<String> {
     Some(match ending {
         Ending::Normal => return None,
         Ending::Interrupted { by } => format!("the run was stopped early by {by}"),
+        Ending::CrashedInSetup => {
+            "the store crashed during setup, so nothing else was tested".into()
+        }
         Ending::Client { reason } => format!("the client failed, not the store: {reason}"),
         Ending::Infrastructure { reason } => format!("the run failed, not the store: {reason}"),
         Ending::Bug { reason } => format!("a bug in deposed ended the run: {reason}"),
@@ -36,10 +39,6 @@ mod tests {
                 "SIGINT",
             ),
             (RunRecord { missing: vec!["no logs".into()], ..complete() }, "no logs"),
-            (
-                RunRecord { not_recovered: [("n1".into(), "down".into())].into(), ..complete() },
-                "did not recover on n1",
-            ),
         ] {
             assert_gap_in(&plan(), &record, "ok:n1 ok:n2", expected);
         }

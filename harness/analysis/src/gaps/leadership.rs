@@ -123,6 +123,7 @@ fn two_writers(claims: &[DoubleClaim]) -> Option<Gap> {
 
 #[cfg(test)]
 mod tests {
+    use crate::script::NO_CRASHES;
     use deposed_core::plan::Plan;
 
     use super::*;
@@ -141,7 +142,8 @@ mod tests {
     fn assert_gaps(plan: &Plan, cases: &[(&str, &str)]) {
         for (script, expected) in cases {
             let (history, record) = (history(script), RunRecord::default());
-            let run = Run { plan, record: &record, history: &history, checks: &[] };
+            let run =
+                Run { plan, record: &record, history: &history, crashes: &NO_CRASHES, checks: &[] };
             let gaps = gaps(&Assessment::new(run));
             assert_eq!(gaps.len(), usize::from(!expected.is_empty()), "{script}: {gaps:?}");
             assert!(

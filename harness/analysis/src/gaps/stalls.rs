@@ -52,7 +52,8 @@ mod tests {
             ops.insert(5, Stall { cause: StallCause::Controller, from, to }.to_op());
             let history = &History::from_ops(Header::default(), &ops);
             let (plan, record) = (&plan(), &RunRecord::default());
-            let assessment = Assessment::new(Run { plan, record, history, checks: &[] });
+            let crashes = &Default::default();
+            let assessment = Assessment::new(Run { plan, record, history, crashes, checks: &[] });
             assert_eq!((assessment.metrics.availability, assessment.gaps.len()), (Some(1.0), gaps));
             assert_eq!(assessment.metrics.latency_p99_ns, Some(SECOND / 2));
             assert_eq!(assessment.metrics.stalled_ns, seconds * SECOND);

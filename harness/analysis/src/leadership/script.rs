@@ -40,7 +40,17 @@ pub(crate) fn history(script: &str) -> History {
                 Evidence { effect: Effect::Proven, summary: String::new(), figures: Value::Nil };
             ops.extend([None, Some(proven)].map(|evidence| {
                 let (fault, lane, nodes) = ("pause".into(), "pause".into(), vec![node.clone()]);
-                FaultEvent { fault, id, lane, action, choice: Value::Nil, nodes, evidence }.to_op()
+                FaultEvent {
+                    impact: Default::default(),
+                    fault,
+                    id,
+                    lane,
+                    action,
+                    choice: Value::Nil,
+                    nodes,
+                    evidence,
+                }
+                .to_op()
             }));
             continue;
         }

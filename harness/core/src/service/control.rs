@@ -135,6 +135,11 @@ impl Service {
         self.control("list")
     }
 
+    /// The script that prints a [`crate::ServiceStatus`] and brings [`Service::log_file`] up to date.
+    pub fn status_script(&self) -> String {
+        self.control("status")
+    }
+
     /// The script that keeps systemd from restarting a unit, until [`Service::start_script`] runs.
     pub fn suppress_restart_script(&self) -> Option<String> {
         self.unit.is_some().then(|| self.control("suppress_restart"))
@@ -193,10 +198,44 @@ impl Service {
                 self.bootstrap.as_ref().unwrap_or(&self.start).trim()
             ),
         });
+        let check = match &self.ready {
+            Readiness::Command(script) => Some(script),
+            Readiness::Port(_) | Readiness::Client => None,
+        };
+        let restart = self.bootstrap.as_ref().map(|_| &self.start);
+        let commands = [
+            ("check that it is ready", check),
+            ("restart it", restart),
+            ("restart it without data", self.rejoin.as_ref()),
+            ("stop it", self.stop.as_ref()),
+        ];
+        steps.extend(
+            commands
+                .iter()
+                .filter_map(|(what, command)| Some(format!("{what}: {}", (*command)?.trim()))),
+        );
         steps
     }
 
-    /// The file that receives the service's output.
+    /// Lists the files of [`Service::logs`] that existed before setup, each with its length then.
+    pub async fn preexisting_logs(
+        &self,
+        remote: &dyn Remote,
+    ) -> Result<Vec<(String, u64)>, SystemError> {
+        if self.logs.is_empty() {
+            return Ok(Vec::new());
+        }
+        let output = self.run(remote, "preexisting_logs").await?;
+        let fields = output.lines().filter_map(|line| line.split_once(' '));
+        Ok(fields.filter_map(|(length, path)| Some((path.into(), length.parse().ok()?))).collect())
+    }
+
+    /// Runs [`Service::stop`] and kills the remaining processes. A unit is left running.
+    pub async fn shut_down(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        self.run(remote, "shut_down").await.map(drop)
+    }
+
+    /// The file on the node that receives the service's output.
     pub fn log_file(&self) -> String {
         format!("{}/{}.log", self.log_dir, self.name)
     }
@@ -213,6 +252,7 @@ impl Service {
             ("allow_data_loss", self.allow_data_loss.to_string()),
             ("log_file", self.log_file()),
             ("log_patterns", self.logs.join("\n")),
+            ("ports", self.ports.iter().map(|port| format!("{port} ")).collect()),
             ("start_command", self.start.clone()),
             ("bootstrap_command", or_start(&self.bootstrap)),
             ("rejoin_command", or_start(&self.rejoin)),

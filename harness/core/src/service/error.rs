@@ -45,13 +45,5 @@ pub async fn run_step(
     step: &str,
     command: Command,
 ) -> Result<String, SystemError> {
-    remote.run(command).await.map_err(|mut error| {
-        if let RemoteError::Deadline { command, .. }
-        | RemoteError::Lost { command, .. }
-        | RemoteError::Exit { command, .. } = &mut error
-        {
-            step.clone_into(command);
-        }
-        error.into()
-    })
+    remote.run(command).await.map_err(|error| error.in_step(step).into())
 }

@@ -10,15 +10,6 @@ use super::error::SystemError;
 use super::node_state::NodeState;
 use crate::{Cluster, Remote, quote};
 
-/// A log file to collect from a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LogFile {
-    /// The path on the node.
-    pub path: String,
-    /// The file name under `nodes/<node>/` in the run directory.
-    pub name: String,
-}
-
 /// Checks, without changing the node, that the services' directories can be claimed, their ports
 /// are free and their units are active. Returns warnings, or all problems in one error.
 pub async fn preflight_services(
@@ -90,26 +81,6 @@ pub(crate) fn all<F: Future<Output = Result<(), SystemError>>, I: Iterator<Item 
 ) -> impl Future<Output = Result<(), SystemError>> + use<F, I> {
     let results = join_all(steps);
     async { results.await.into_iter().collect() }
-}
-
-/// Lists the logs of the services. A file is named by its whole path if its name is taken.
-pub(crate) async fn log_files(
-    remote: &dyn Remote,
-    services: &[Service],
-) -> Result<Vec<LogFile>, SystemError> {
-    let mut logs: Vec<LogFile> = Vec::new();
-    for service in services {
-        for path in service.run(remote, "logs").await?.lines() {
-            let mut name = path.rsplit('/').next().unwrap_or(path).to_owned();
-            if logs.iter().any(|log| log.name == name) {
-                name = path.trim_start_matches('/').replace('/', "_");
-            }
-            if logs.iter().all(|log| log.path != path) {
-                logs.push(LogFile { path: path.to_owned(), name });
-            }
-        }
-    }
-    Ok(logs)
 }
 
 /// The arguments `KIND PATH HANDED_OVER` for each directory that setup claims, parents first.

@@ -8,9 +8,11 @@ mod error;
 pub(crate) mod lifecycle;
 mod node_state;
 mod packages;
+mod status;
 
 pub use control::{Process, ProcessSet, Readiness, Service};
 pub use error::{SystemError, run_step};
-pub use lifecycle::{LogFile, preflight_services};
+pub use lifecycle::preflight_services;
 pub use node_state::NodeState;
 pub use packages::Package;
+pub use status::{Exit, ExitStatus, ServiceStatus};

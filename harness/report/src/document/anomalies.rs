@@ -1,7 +1,8 @@
 //! The anomalies by kind, each with one witness.
 
-use deposed_analysis::{Finding, Status};
+use deposed_analysis::{Crash, Finding, Interval, Status};
 use deposed_checkers::Verdict;
+use deposed_history::Episode;
 
 use super::model::{Block, Style, Text};
 use crate::plot;
@@ -13,6 +14,10 @@ use crate::text::{self, sentence};
 /// The number of kinds whose witness is printed. The others are collapsed.
 const PRINTED_MAX: usize = 3;
 const PROOF_LINES_MAX: usize = 12;
+/// The number of lines of a crash report that are printed. The others are collapsed.
+const CRASH_LINES_MAX: usize = 60;
+/// A JSON log has a whole stack trace in one line.
+const LINE_CHARS_MAX: usize = 4000;
 
 pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
     let overview =
@@ -50,10 +55,12 @@ fn witness(report: &Report<'_>, index: usize) -> Vec<Block> {
     };
     let summary = Text::from(sentence(&text::cut(&first.summary, 400)));
     let mut blocks = match Witness::new(report.run.history, first) {
-        None => vec![
-            Block::Paragraph(summary),
-            Block::List(abridge(first.sentences.clone(), PROOF_LINES_MAX)),
-        ],
+        None => {
+            let proof = Block::List(abridge(first.sentences.clone(), PROOF_LINES_MAX));
+            let crash = report.run.crashes.found.iter().find(|crash| crash.kind == first.kind);
+            let details = crash.into_iter().flat_map(|crash| crash_details(report, crash));
+            [Block::Paragraph(summary), proof].into_iter().chain(details).collect()
+        }
         Some(witness) => {
             let mut caption = witness.caption().to_owned();
             if witness.arrows.iter().any(|arrow| arrow.contradictory) {
@@ -79,4 +86,41 @@ fn witness(report: &Report<'_>, index: usize) -> Vec<Block> {
         vec![summaries],
     ));
     blocks
+}
+
+/// States when and under which fault a crash happened, and quotes the log.
+fn crash_details(report: &Report<'_>, crash: &Crash) -> Vec<Block> {
+    let when = crash.time_ns.map(|time| {
+        let Ok(time) = u64::try_from(time) else { return "It happened during setup.".into() };
+        let begun = || report.faults.iter().filter(|fault| fault.begin.time <= time);
+        let named = |fault: &Episode| format!("#{} {}", fault.id, text::fault::name(fault));
+        let restart = begun().find(|fault| Some(fault.id) == crash.restart_after);
+        let active = begun().filter(|fault| Interval::of_fault(fault).to >= time);
+        let active: Vec<_> = active.map(named).collect();
+        let circumstance = match (restart, begun().max_by_key(|fault| Interval::of_fault(fault).to))
+        {
+            (Some(fault), _) => format!("in the restart after {}", named(fault)),
+            (_, None) => "before any fault".into(),
+            _ if !active.is_empty() => format!("under {}", text::list(&active)),
+            (_, Some(last)) => {
+                let since = text::duration(Interval::of_fault(last).distance(time));
+                format!("{since} after the end of {}", named(last))
+            }
+        };
+        format!("It happened at {}, {circumstance}.", text::duration(time))
+    });
+    let mut lines: Vec<_> = crash
+        .lines
+        .iter()
+        .map(|line| text::cut(&line.text.replace('\t', "    "), LINE_CHARS_MAX))
+        .collect();
+    let rest = lines.split_off(lines.len().min(CRASH_LINES_MAX));
+    let more = Block::Collapsed(
+        text::counted(rest.len() as u64, "further line"),
+        vec![Block::Listing(rest)],
+    );
+    when.map(|when| Block::Paragraph(when.into()))
+        .into_iter()
+        .chain([Block::Listing(lines), more])
+        .collect()
 }

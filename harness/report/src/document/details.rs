@@ -1,16 +1,14 @@
 //! The supporting sections of a report: performance, checks, limits and collapsed appendices.
 
-use chrono::DateTime;
-use deposed_analysis::{Aspect, Check, ExcerptReason, Measure};
+use deposed_analysis::{Aspect, Check, Measure};
 use deposed_checkers::Verdict;
 use deposed_history::Episode;
 
 use super::model::{Block, Style, Text};
 use crate::plot::{clock, performance::Performance};
+use crate::summary::journal::journal_lines;
 use crate::summary::{Report, glossary, settings};
 use crate::text::{self, count, fault, sentence};
-
-const LOG_LINES_MAX: usize = 60;
 
 const LIMITS: [&str; 4] = [
     "A run can show that a defect exists, but not that none does. The seed fixes the operations \
@@ -44,7 +42,7 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
         collapsed("Faults and their evidence", vec![faults(report)]),
         collapsed("Measured durations", vec![durations(report)]),
         collapsed("Operation counts", vec![operations(report)]),
-        collapsed("Node logs", logs(report)),
+        collapsed("Node logs around the first finding", logs(report)),
         collapsed("Plan and machines", plan(report)),
     ]
 }
@@ -125,27 +123,15 @@ fn operations(report: &Report<'_>) -> Block {
 }
 
 fn logs(report: &Report<'_>) -> Vec<Block> {
-    let mut lines: Vec<_> = (report.logs.iter())
-        .flat_map(|log| log.lines.iter().enumerate().map(move |(i, line)| (i, log, line)))
-        .collect();
-    // Crashes take precedence, and the files share the remaining room.
-    lines.sort_by_key(|(i, log, _)| (log.interest == ExcerptReason::Near, *i));
-    lines.truncate(LOG_LINES_MAX);
-    lines.sort_by_key(|(_, log, line)| (line.wall_ns, &log.file, line.number));
-    let lines = lines.into_iter().map(|(_, log, line)| {
-        let time =
-            line.wall_ns.map(|ns| DateTime::from_timestamp_nanos(ns).format("%T%.3f ").to_string());
-        format!(
-            "{}{}:{}  {}",
-            time.unwrap_or_default(),
-            log.file,
-            line.number,
-            text::cut(&line.text, 240)
-        )
-    });
-    let note = "Crash reports and some lines near the first witness, in UTC by each node's own \
-                clock. The run directory has the complete logs.";
-    vec![Block::Note(note.into()), Block::Listing(lines.collect())]
+    if report.logs.is_empty() {
+        return Vec::new();
+    }
+    let note = format!(
+        "Seconds since the start of the run; ~ marks the time at which something without a timestamp \
+         was seen. `deposed logs {}` prints more, with filters.",
+        report.run.plan.id
+    );
+    vec![Block::Note(note), Block::Listing(journal_lines(&report.excerpted_journal()))]
 }
 
 fn plan(report: &Report<'_>) -> Vec<Block> {

@@ -95,6 +95,9 @@ impl Explorer {
             "windows": Vec::from_iter(windows.into_iter().map(|window| bar(window, "", ""))),
             "bars": Vec::from_iter(faults.chain(terms)),
             "witnesses": witnesses,
+            "journal": Vec::from_iter(report.excerpted_journal().iter().map(|entry| {
+                json!([entry.time_ns.map(|time| time / 1000), entry.time(), entry.source.to_string(), entry.text])
+            })),
         });
         Self { scope, json: format!("[{},[{}]]", encode(&context), ops.join(",")) }
     }

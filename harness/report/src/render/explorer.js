@@ -59,6 +59,16 @@ function update() {
     "red: lost.";
   draw();
   list();
+  journal();
+}
+
+// Lists the log lines and events around the first finding that fall into the visible range.
+function journal() {
+  const lines = run.journal
+    .filter(([time]) => time === null || (Math.max(time, 0) >= from && time <= from + span))
+    .map(([, time, source, text]) => `${time.padStart(9)}  ${source.padEnd(12)}  ${text}`);
+  $("journal").textContent = lines.join("\n");
+  $("journal").hidden = !lines.length;
 }
 
 function draw() {

@@ -121,6 +121,7 @@ fn explorer(explorer: &Explorer) -> Markup {
             div #tooltip hidden {}
             p.note #status aria-live="polite" {}
             div.scroll #operations { table {} }
+            pre #journal hidden {}
             script #history type="application/json" { (PreEscaped(&explorer.json)) }
             script type="module" { (PreEscaped(SCRIPT)) }
         }

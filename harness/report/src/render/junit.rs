@@ -95,7 +95,7 @@ fn coverage_case(report: &Report<'_>) -> TestCase {
 fn ending_case(report: &Report<'_>) -> Option<TestCase> {
     let error = TestCaseStatus::non_success(NonSuccessKind::Error);
     let (mut status, kind) = match report.run.record.ending {
-        Ending::Normal | Ending::Unknown => return None,
+        Ending::Normal | Ending::CrashedInSetup | Ending::Unknown => return None,
         Ending::Interrupted { .. } => (TestCaseStatus::skipped(), "interrupted"),
         Ending::Infrastructure { .. } => (error, "infrastructure"),
         Ending::Client { .. } => (error, "client"),

@@ -320,7 +320,9 @@ pub(crate) fn noun(kind: &Kind, count: u64) -> String {
 pub(crate) fn property(checker: &str) -> &'static str {
     match checker {
         "stats" => "Every kind of operation succeeded, and every fault took effect.",
-        "log-patterns" => "No collected log reports a crash.",
+        "crashes" => {
+            "No log reports a crash, no service ends by itself, and every node can restart."
+        }
         "linearizable" => {
             "Each key behaves like a single copy. Relations between keys are not checked."
         }

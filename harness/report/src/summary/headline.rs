@@ -1,6 +1,6 @@
 //! The one-line statements of a run's result.
 
-use deposed_analysis::{Ending, Finding, Grade, Interval, Status};
+use deposed_analysis::{Ending, Finding, Grade, Status};
 use deposed_checkers::Verdict;
 
 use super::Report;
@@ -58,10 +58,7 @@ impl Report<'_> {
         } else if finding.precedes(&self.faults) {
             impact += ", starting before the first fault";
         } else if !nearby.is_empty() {
-            let active = finding.is_loss()
-                || nearby.iter().any(|fault| {
-                    finding.times.iter().any(|&time| Interval::of_fault(fault).distance(time) == 0)
-                });
+            let active = finding.is_loss() || nearby.iter().any(|fault| finding.overlaps(fault));
             impact += &format!(" {}", text::fault::circumstance(&nearby, active));
         }
         if let Status::Waived(guarantee) = finding.status {
@@ -102,6 +99,7 @@ impl Report<'_> {
         Some(match &self.run.record.ending {
             Ending::Normal => return None,
             Ending::Interrupted { by } => format!("the run was interrupted by {by}"),
+            Ending::CrashedInSetup => "the store crashed during setup".into(),
             Ending::Client { reason } | Ending::Infrastructure { reason } => {
                 format!("the run failed, not the store: {reason}")
             }

@@ -6,6 +6,7 @@ pub(crate) mod comparison;
 pub(crate) mod glossary;
 pub(crate) mod guarantees;
 pub(crate) mod headline;
+pub(crate) mod journal;
 pub(crate) mod settings;
 pub(crate) mod witness;
 

@@ -8,5 +8,6 @@ mod content;
 mod dashboard;
 mod diagnosis;
 mod figures;
+mod journal;
 mod samples;
 mod scorecard;

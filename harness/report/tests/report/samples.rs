@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use deposed_analysis::{
-    Assessment, Check, Ending, ExcerptReason, LogExcerpt, LogLine, Run, RunRecord,
-};
+use deposed_analysis::{Assessment, Check, Crashes, Ending, LogExcerpt, LogLine, Run, RunRecord};
 use deposed_checkers::{
     Budget, Checker, Fencing, Guarantee, Guarantees, Linearizable, ModelKind, Registers,
 };
@@ -23,6 +21,7 @@ pub(crate) struct Sample {
     pub(crate) plan: Plan,
     pub(crate) record: RunRecord,
     pub(crate) history: History,
+    pub(crate) crashes: Crashes,
     pub(crate) checks: Vec<Check>,
     pub(crate) logs: Vec<LogExcerpt>,
     pub(crate) shrink: Option<ShrinkSummary>,
@@ -30,8 +29,8 @@ pub(crate) struct Sample {
 
 impl Sample {
     pub(crate) fn report(&self) -> Report<'_> {
-        let Self { plan, record, history, checks, logs, shrink } = self;
-        let assessment = Assessment::new(Run { plan, record, history, checks });
+        let Self { plan, record, history, crashes, checks, logs, shrink } = self;
+        let assessment = Assessment::new(Run { plan, record, history, crashes, checks });
         Report { assessment, logs, shrink: shrink.as_ref() }
     }
 
@@ -116,7 +115,15 @@ impl Script {
             (1..=3).map(|i| Node::new(format!("n{i}"), [10, 0, 0, i].into())).collect();
         plan.load.concurrency = 3;
         plan.limits.time = Duration::from_secs(seconds);
-        Sample { plan, record: RunRecord::default(), history, checks, logs: vec![], shrink: None }
+        Sample {
+            plan,
+            record: RunRecord::default(),
+            history,
+            checks,
+            crashes: Crashes::default(),
+            logs: vec![],
+            shrink: None,
+        }
     }
 }
 
@@ -232,6 +239,13 @@ fn registers() -> Linearizable {
     Linearizable::new(ModelKind::CasRegister).keyed(true)
 }
 
+/// The stale read, whose witness lasts from 1 s to 3 s, with a pause between two times in ms.
+pub(crate) fn stale_read_under_pause(from: u64, to: u64) -> Sample {
+    let mut script = stale_read_script("n3", 0);
+    script.fault("pause", from, to, "n1", &Value::Null);
+    script.check("register", 5, &registers())
+}
+
 pub(crate) fn stale_read(filler: u64) -> Sample {
     stale_read_script("n3", filler).check("register", 5 + filler / 50, &registers())
 }
@@ -257,14 +271,8 @@ pub(crate) fn hostile() -> Sample {
     sample.plan.system.claims =
         vec![Claim { subject: text(), quote: text(), source: "javascript:alert(1)".into() }];
     sample.checks[0].analysis.anomalies[0].kind = text().into();
-    let lines = vec![LogLine { number: 1, wall_ns: None, text: text() }];
-    sample.logs = vec![LogExcerpt {
-        node: text(),
-        file: text(),
-        interest: ExcerptReason::Near,
-        lines,
-        omitted: 0,
-    }];
+    let lines = vec![LogLine { number: 1, text: text(), ..LogLine::default() }];
+    sample.logs = vec![LogExcerpt { node: text(), file: text(), lines, omitted: 0 }];
     sample.record.ending = Ending::Bug { reason: text() };
     sample
 }

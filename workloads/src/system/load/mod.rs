@@ -126,6 +126,12 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         packages: file.install.packages.clone(),
         uploads: BTreeSet::new(),
         crash_patterns: file.logs.crash.iter().map(|pattern| pattern.get_ref().clone()).collect(),
+        shutdown_patterns: file
+            .logs
+            .shutdown
+            .iter()
+            .map(|pattern| pattern.get_ref().clone())
+            .collect(),
         defaults: file.defaults.clone(),
         min_nodes: file.min_nodes,
         stress: options::stress(file),
@@ -144,9 +150,13 @@ fn render_shared(
     guarantees: &mut Guarantees,
     r: &mut Renderer<'_>,
 ) {
-    for pattern in &file.logs.crash {
-        if let Err(error) = regex::Regex::new(pattern.get_ref()) {
-            r.error("logs.crash", pattern, error.to_string().lines().last().unwrap_or_default());
+    for (key, patterns) in
+        [("logs.crash", &file.logs.crash), ("logs.shutdown", &file.logs.shutdown)]
+    {
+        for pattern in patterns {
+            if let Err(error) = regex::Regex::new(pattern.get_ref()) {
+                r.error(key, pattern, error.to_string().lines().last().unwrap_or_default());
+            }
         }
     }
     for path in file

@@ -90,18 +90,14 @@ async fn files_are_restored_even_after_an_interrupted_run() {
 }
 
 #[tokio::test]
-async fn existing_logs_are_kept_and_only_their_new_lines_are_collected() {
+async fn existing_logs_are_kept_and_their_old_lines_are_told_apart() {
     let f = Fixture::new(1);
     f.sh("mkdir 'a b' c; echo keep >a; echo old | tee 'a b/grown.log' >'a b/rotated.log'").await;
-    let (system, _) = f.start(&(with_data("@/data") + "logs = ['@/a b/*.log', '@/c/*']")).await;
+    let (_, service) = f.start(&(with_data("@/data") + "logs = ['@/a b/*.log', '@/c/*']")).await;
     f.sh("echo new >>'a b/grown.log'; echo replaced >'a b/rotated.log'; echo other >c/grown.log")
         .await;
-    let logs = system.log_files(f.remote()).await.unwrap();
-    let texts: Vec<_> =
-        logs.iter().map(|log| std::fs::read_to_string(&log.path).unwrap()).collect();
-    assert_eq!(texts, ["", "new\n", "replaced\n", "other\n"]);
-    assert_eq!(logs[1].name, "grown.log");
-    assert!(logs[3].name.ends_with("_c_grown.log"));
+    let logs = service.preexisting_logs(f.remote()).await.unwrap();
+    assert!(matches!(&logs[..], [(path, 4)] if path.ends_with("a b/grown.log")), "{logs:?}");
     f.teardown().await;
     assert_eq!(f.sh("cat a 'a b/grown.log'").await, "keep\nold\nnew");
 }

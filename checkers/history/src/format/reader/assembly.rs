@@ -6,6 +6,7 @@ use crate::format::detect::{Format, Layout};
 use crate::format::event::{ParsedBlock, Presence};
 use crate::format::stream::{EVENT_BYTES_MAX, trailing_data};
 use crate::storage::columns::{EVENTS_MAX, Event};
+use crate::time_order::sort_by_time;
 use crate::validate::{Rules, validate_with_gaps};
 use crate::{Diagnostic, Diagnostics, Header, HistoryBuilder, OpType, ReadError};
 
@@ -258,6 +259,23 @@ impl Assembly {
             return Err(ReadError::Malformed(self.errors));
         }
         self.warnings.extend(warnings);
+        // Validation has shown that a recording of deposed is in order.
+        if self.rules == Rules::Foreign {
+            match sort_by_time(&history) {
+                Ok(None) => {}
+                Ok(Some(sorted)) => {
+                    history = sorted;
+                    let message =
+                        "the times contradict the order of the lines, and the times are used";
+                    let hint = "if the clients did not share one clock, remove the times";
+                    self.warnings.push(Diagnostic::at_line(0, message, hint));
+                }
+                Err(error) => {
+                    self.errors.push(error);
+                    return Err(ReadError::Malformed(self.errors));
+                }
+            }
+        }
         Ok(Loaded { history, format: self.layout.format, warnings: self.warnings })
     }
 }

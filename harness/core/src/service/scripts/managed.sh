@@ -58,10 +58,28 @@ become() {
     exec "$@"
 }
 
+# Runs the service and records how it ends, which only its parent can learn. This process is not a
+# member of the service, so faults do not reach it.
+wait_for_exit() {
+    cd / || exit 1
+    # In a subshell, so that the shell's own message about a fatal signal stays out of the log.
+    (exec setsid sh "$0" become "$1" >>"$log_file" 2>&1)
+    status=$?
+    read -r now _ </proc/uptime
+    # A command that starts a daemon has merely finished.
+    [ $status = 0 ] && running || echo "exit $status $now" >>"$run/exits"
+}
+
+exits() {
+    [ -e "$run/exits" ] || return 0
+    while IFS= read -r line; do printf '%s\n' "$line"; done <"$run/exits"
+}
+
 launch() {
     remove_cgroup
     rm -f "$run/main"
-    setsid -f sh "$0" become "$1" </dev/null >>"$log_file" 2>&1 3>&- 4>&- 5>&- 6>&- 7>&- 8>&- 9>&- || exit 1
+    [ -e "$run/exits" ] || echo "boot $(cat /proc/sys/kernel/random/uuid)" >"$run/exits"
+    setsid -f sh "$0" wait_for_exit "$1" </dev/null >/dev/null 2>&1 3>&- 4>&- 5>&- 6>&- 7>&- 8>&- 9>&- || exit 1
     rounds=0
     until [ -s "$run/main" ]; do
         [ $((rounds += 1)) -le 400 ] || die "$name did not start: $(log_tail)"
@@ -87,9 +105,13 @@ start() {
 
 stop() { lock && kill_all; }
 
-release() {
+shut_down() {
     if [ -n "$stop_command" ] && running; then timeout -s KILL 10 sh -c "$stop_command" >>"$log_file" 2>&1; fi
     stop
+}
+
+release() {
+    shut_down
     remove_cgroup || { sleep 1 && remove_cgroup; } || die "cannot remove the cgroup $cgroup"
 }
 

@@ -2,7 +2,8 @@
 # Usage on a node: sh /var/lib/deposed-state/SYSTEM/NODE/services/NAME.sh start|stop|list|wipe
 #
 # The other part defines `locate`, which sets $cgroup, $main and $main_ticks (each may be empty),
-# and `marked`, which prints the pids of members that are known by other means.
+# `marked`, which prints the pids of members that are known by other means, and `exits`, which
+# prints "exit STATUS UPTIME" for each time that the main process has ended.
 
 records=$state/services/$name
 
@@ -40,6 +41,33 @@ list() {
 }
 
 inspect() { list && printf '%s\n' "$cgroup"; }
+
+# Prints "listens SOCKET /proc/PID/fd" for those of the pids $@ that listen on a port of the service.
+servers() {
+    sockets=$(for port in $ports; do listeners "$port"; done)
+    [ -n "$sockets" ] || return 0
+    directories=
+    for pid; do directories="$directories /proc/$pid/fd"; done
+    set -- $sockets
+    tests=-false
+    while [ $# -ge 2 ]; do tests="$tests -o -lname socket:?$2?" && shift 2; done
+    (set -f && find $directories \( $tests \) -printf 'listens %l %h\n' 2>/dev/null)
+    return 0
+}
+
+# The input of `ServiceStatus::parse`.
+status() {
+    read -r now _ </proc/uptime
+    members=$(list) || exit 1
+    printf 'uptime %s\n%s\n' "$now" "$members"
+    set -- $members
+    pids=
+    if [ $# -gt 2 ]; then
+        while [ $# -ge 2 ]; do pids="$pids $1" && shift 2; done
+        servers $pids
+    fi
+    export_log && exits
+}
 
 running() { [ -n "$(list)" ]; }
 
@@ -82,16 +110,13 @@ prepare() {
     prepare_backend
 }
 
-logs() {
-    export_log || exit 1
-    printf '%s\n' "$log_file"
+# Prints "LENGTH PATH" for each log that still begins with what it held before this run.
+preexisting_logs() {
     matching_logs | while IFS= read -r file; do
         record=$records/log-$(key "$file")
         if [ -e "$record" ] && read -r size sum <"$record" && [ "$(fingerprint "$file" "$size")" = "$sum" ]; then
-            mkdir -p "$record.new" && tail -c "+$((size + 1))" "$file" >"$record.new/${file##*/}" || exit 1
-            file=$record.new/${file##*/}
+            printf '%s %s\n' "$size" "$file"
         fi
-        printf '%s\n' "$file"
     done
 }
 

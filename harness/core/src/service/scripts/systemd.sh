@@ -46,6 +46,8 @@ start() {
 
 bootstrap() { :; }
 
+shut_down() { :; }
+
 release() {
     start
     running || die "$unit was active before the run and does not start: see journalctl -u $unit"
@@ -65,7 +67,18 @@ prepare_backend() {
     : >>"$log_file" && chmod 600 "$log_file" && sync "$log_file"
 }
 
-export_log() {
+# Appends the new part of the unit's journal to the log file.
+export_log() (
+    exec 9>"$records/journal.lock" && flock -w 20 9 || die "cannot lock $records/journal.lock"
     cursor=$(cat "$records/cursor")
-    journalctl -q -a -u "$unit" -o cat ${cursor:+"--after-cursor=$cursor"} >"$log_file"
-}
+    journalctl -q -a -u "$unit" -o cat --show-cursor ${cursor:+"--after-cursor=$cursor"} >"$records/journal" || exit 1
+    cursor=$(sed -n '$s/^-- cursor: //p' "$records/journal")
+    [ -n "$cursor" ] || exit 0
+    sed '$d' "$records/journal" >>"$log_file" && printf '%s\n' "$cursor" >"$records/cursor" || exit 1
+    # systemd logs every exit of the main process but a successful one.
+    awk -v prefix="${unit%.service}.service: Main process exited, code=" 'index($0, prefix) == 1 {
+        status = $NF; sub(/^status=/, "", status)
+        print "exit", status + ($0 ~ /code=exited/ ? 0 : 128), "-" }' "$records/journal" >>"$records/exits"
+)
+
+exits() { [ ! -e "$records/exits" ] || cat "$records/exits"; }

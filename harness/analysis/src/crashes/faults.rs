@@ -1,0 +1,99 @@
+//! Decides which crashes and deaths the injected faults account for.
+
+use deposed_core::{Death, ExitStatus, Span};
+use deposed_history::{Effect, Episode, FaultImpact, History, Moment, episodes};
+
+/// The time that a store may take to notice a disk error after the node was found ready again.
+const NOTICE_NS: i64 = 2_000_000_000;
+/// The time after a restart in which a process that served nothing counts as still starting.
+const STARTING_NS: i64 = 10_000_000_000;
+
+/// What a disk fault means for a crash.
+pub(super) enum Excuse<'a> {
+    /// No fault bears on the crash.
+    None,
+    /// The crash is a correct response to a fault.
+    Full,
+    /// The crash may be a late response to this fault, whose damage was never seen to be repaired.
+    Possible(&'a Episode),
+}
+
+/// The injections of a run that were not skipped.
+pub(super) struct Faults(Vec<Episode>);
+
+impl Faults {
+    pub(super) fn new(history: &History) -> Self {
+        Self(episodes(history).into_iter().filter(|e| e.effect() != Effect::Skipped).collect())
+    }
+
+    /// The faults that may stop the services of a node, in order.
+    pub(super) fn stopping(&self, node: &str) -> impl DoubleEndedIterator<Item = &Episode> {
+        let on_node = move |episode: &&Episode| episode.nodes.iter().any(|name| name == node);
+        self.0.iter().filter(on_node).filter(|episode| episode.impact != FaultImpact::None)
+    }
+
+    /// Judges a crash on `node` at some time in `at`.
+    pub(super) fn excuse(&self, node: &str, at: Span) -> Excuse<'_> {
+        let mut excuse = Excuse::None;
+        for episode in self.stopping(node).filter(|episode| episode.impact.excuses_crashes()) {
+            let active = active(episode);
+            if at.overlaps(Span { to_ns: active.to_ns.saturating_add(NOTICE_NS), ..active }) {
+                return Excuse::Full;
+            }
+            let lasting = episode.impact == FaultImpact::CorruptsData || failed_on(episode, node);
+            if lasting && active.from_ns <= at.to_ns {
+                excuse = Excuse::Possible(episode);
+            }
+        }
+        excuse
+    }
+
+    /// Whether a fault ended the process, or kept it from starting.
+    pub(super) fn account_for(&self, death: &Death) -> bool {
+        let mut overlapping = self.stopping(&death.node).filter(|e| active(e).overlaps(death.at));
+        overlapping.any(|episode| match death.status {
+            None => true,
+            Some(status @ ExitStatus::Signal(_)) => status.is_kill(),
+            Some(ExitStatus::Code(_)) => {
+                let stopped =
+                    episode.impact == FaultImpact::Stops && death.at.from_ns <= time(episode.heal);
+                // A node may well be unable to start while it is cut off or its peers are down.
+                let disturbed = self.0.iter().any(|other| {
+                    let held = Span { to_ns: time(other.heal), ..active(other) };
+                    other.id != episode.id && held.overlaps(death.at)
+                });
+                // An undo starts all services at once. The lane then starts them in order.
+                let too_early = death.dependent && !failed_on(episode, &death.node);
+                stopped || too_early || disturbed && death.at.to_ns >= time(episode.heal)
+            }
+        })
+    }
+
+    /// The fault after which the process was starting when it died. `served` tells whether its node
+    /// served a client in an interval.
+    pub(super) fn restart_of(
+        &self,
+        death: &Death,
+        served: impl Fn(Span) -> bool,
+    ) -> Option<&Episode> {
+        let episode = self.stopping(&death.node).rfind(|e| time(e.heal) <= death.at.to_ns)?;
+        let since_ready = death.at.from_ns.saturating_sub(time(episode.healed));
+        let since_start = Span { from_ns: time(episode.heal), to_ns: death.at.from_ns };
+        (since_ready <= 0 || since_ready <= STARTING_NS && !served(since_start)).then_some(episode)
+    }
+}
+
+/// The interval from the start of an injection until its nodes were ready again.
+pub(super) fn active(episode: &Episode) -> Span {
+    Span { from_ns: episode.begin.time as i64, to_ns: time(episode.healed) }
+}
+
+/// Whether the store did not become ready on `node` after the fault, with no other fault active.
+pub(super) fn failed_on(episode: &Episode, node: &str) -> bool {
+    episode.failed_restarts().iter().any(|(name, _)| *name == node)
+}
+
+/// The time of a step. One that the run never reached lies at infinity.
+fn time(moment: Option<Moment>) -> i64 {
+    moment.map_or(i64::MAX, |moment| moment.time as i64)
+}

@@ -1,0 +1,97 @@
+//! Picks the one line of a crash report that says what went wrong.
+
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use crate::LogLine;
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("the pattern is valid")
+}
+
+/// The line that names an exception in a trace of Python or the JVM.
+static EXCEPTION: LazyLock<Regex> = LazyLock::new(|| {
+    regex(r#"^(?:Caused by: |Exception in thread ".*?" )?([\w.$]*(?:Exception|Error)(?::.*)?)$"#)
+});
+static ERROR: LazyLock<Regex> = LazyLock::new(|| {
+    regex(
+        r"(?i)error|fatal|fail|panic|exception|assert|abort|corrupt|cannot|can't|could not|unable|refus|invalid",
+    )
+});
+/// The fields of a JSON log line that are the same in every occurrence.
+static JSON_FIELD: LazyLock<Regex> =
+    LazyLock::new(|| regex(r#""(?:msg|message|error)":\s*"((?:[^"\\]|\\.)*)""#));
+
+/// Whether a line only announces the report that follows.
+pub(super) fn is_banner(text: &str) -> bool {
+    text.trim_start().starts_with(['=', '*', '#', '-'])
+        && text.trim_end().ends_with(['=', '*', '#', '-'])
+}
+
+/// Returns the message of a report whose first line matched a crash pattern.
+pub(super) fn of_report(lines: &[LogLine]) -> String {
+    let mut texts = lines.iter().map(|line| line.text.trim_end()).filter(|text| !text.is_empty());
+    let first = texts.next().unwrap_or_default();
+    if let Some(exception) = root_exception(lines) {
+        return exception;
+    }
+    match texts.clone().find(|text| !text.starts_with(char::is_whitespace) && !is_banner(text)) {
+        Some(next) if is_banner(first) || first.starts_with("Traceback") => plain(next),
+        Some(next) if first.ends_with(':') => format!("{} {}", plain(first), plain(next)),
+        _ => plain(first),
+    }
+}
+
+/// Returns the error among the last lines of a process, if there is one.
+pub(super) fn of_last_lines(lines: &[LogLine]) -> Option<String> {
+    let is_error =
+        |line: &&LogLine| !line.text.starts_with(char::is_whitespace) && ERROR.is_match(&line.text);
+    root_exception(lines).or_else(|| Some(plain(&lines.iter().rfind(is_error)?.text)))
+}
+
+/// The JVM prints the root cause last, and Python the exception that ended the program.
+fn root_exception(lines: &[LogLine]) -> Option<String> {
+    lines.iter().rev().find_map(|line| Some(EXCEPTION.captures(line.text.trim_end())?[1].into()))
+}
+
+fn plain(text: &str) -> String {
+    let fields: Vec<_> = JSON_FIELD.captures_iter(text).map(|field| field[1].to_owned()).collect();
+    if fields.is_empty() { text.trim().into() } else { fields.join(": ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lines(text: &str) -> Vec<LogLine> {
+        text.lines().map(|text| LogLine { text: text.into(), ..LogLine::default() }).collect()
+    }
+
+    #[test]
+    fn the_message_names_the_cause_in_each_runtime() {
+        for (report, message) in [
+            ("panic: nil map\n\ngoroutine 1 [running]:\nmain.f()\n\t/a.go:3", "panic: nil map"),
+            ("Traceback (most recent call last):\n  File \"a\"\nKeyError: 42", "KeyError: 42"),
+            ("Traceback (most recent call last):\n  File \"a\"\ndb.Broken: 1", "db.Broken: 1"),
+            (
+                "ERROR exiting\njava.lang.RuntimeException: no\n\tat a\nCaused by: java.io.EOFException\n\tat b",
+                "java.io.EOFException",
+            ),
+            (
+                "thread 'a' panicked at a.rs:1:2:\nboom\nnote: x",
+                "thread 'a' panicked at a.rs:1:2: boom",
+            ),
+            (
+                "=== BUG REPORT ===\n=== ASSERTION ===\n==> a.c:7 is not true",
+                "==> a.c:7 is not true",
+            ),
+            (r#"{"level":"fatal","ts":1,"msg":"no WAL","id":"3f","error":"EOF"}"#, "no WAL: EOF"),
+        ] {
+            assert_eq!(of_report(&lines(report)), message);
+        }
+        let last = |text| of_last_lines(&lines(text));
+        assert_eq!(last("starting\ncannot replay my log\nbye").unwrap(), "cannot replay my log");
+        assert_eq!(last("starting\nbye"), None);
+    }
+}

@@ -1,0 +1,366 @@
+//! Finds the crashes of a run in the nodes' logs and in the deaths of their services.
+//!
+//! | observation | result |
+//! |---|---|
+//! | a log line matches a crash pattern | `crash` |
+//! | a service exits, or raises a signal such as SIGSEGV | `unexpected-exit` |
+//! | it does so, or never becomes ready, when it is restarted after a fault | `cannot-restart` |
+//! | it is killed from outside, or ends in a way that cannot be seen | a gap |
+
+mod faults;
+mod message;
+mod scan;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::io::{self, BufRead};
+
+use deposed_checkers::AnomalyKind;
+use deposed_core::plan::Plan;
+use deposed_core::{CollectedLog, Death, ExitStatus, Span};
+use deposed_history::{Episode, History, Outcome};
+use regex::RegexSet;
+use serde::{Deserialize, Serialize};
+
+use crate::{Gap, LogLine, LogReader, RunRecord};
+use faults::{Excuse, Faults, active, failed_on};
+use scan::{CrashReport, Patterns, Scan};
+
+/// The time before a death in which the lines of a log may explain it.
+const LAST_WORDS_NS: i64 = 5_000_000_000;
+/// The time that an announced shutdown may take.
+const SHUTDOWN_NS: i64 = 60_000_000_000;
+/// The most crashes that are listed. All are counted.
+const LISTED_MAX: usize = 16;
+
+/// A crash that no fault accounts for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Crash {
+    /// `Crash`, `UnexpectedExit` or `CannotRestart`.
+    pub kind: AnomalyKind,
+    /// The node's name.
+    pub node: String,
+    /// Nanoseconds since the start of the run, negative during setup.
+    pub time_ns: Option<i64>,
+    /// The id of the injection after which the store could not restart.
+    pub restart_after: Option<u64>,
+    /// What happened, as a clause: `db on n1 ended with SIGSEGV`.
+    pub event: String,
+    /// The one line of the log that names the cause, if there is one.
+    pub message: Option<String>,
+    /// The exit status, if the process ended and its status could be seen.
+    pub status: Option<ExitStatus>,
+    /// The log that `lines` come from, relative to the run directory.
+    pub file: Option<String>,
+    /// The crash pattern that the first of `lines` matches.
+    pub pattern: Option<String>,
+    /// The whole crash report, or else the last lines of the process.
+    pub lines: Vec<LogLine>,
+}
+
+/// The result of the search for crashes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Crashes {
+    /// The first crashes, in order of time.
+    pub found: Vec<Crash>,
+    /// The number of further crashes.
+    pub unlisted: u64,
+    /// The number of crash reports that are a correct response to a fault.
+    pub excused: u64,
+    /// The deaths that cannot be judged, and the logs that could not be searched completely.
+    pub gaps: Vec<Gap>,
+}
+
+impl Crashes {
+    /// Searches a run. `open` returns the contents of a log; an error becomes a gap.
+    pub fn search<R: BufRead>(
+        plan: &Plan,
+        record: &RunRecord,
+        history: &History,
+        open: impl Fn(&CollectedLog) -> io::Result<R>,
+    ) -> Self {
+        let (faults, reader) = (Faults::new(history), LogReader::new(history));
+        let mut result = Self::default();
+        let mut compile = |patterns: &[String]| {
+            RegexSet::new(patterns).unwrap_or_else(|error| {
+                result.gaps.push(Gap::new(format!("invalid pattern under [logs]: {error}")));
+                RegexSet::empty()
+            })
+        };
+        let patterns = Patterns {
+            crash: compile(&plan.system.crash_patterns),
+            shutdown: compile(&plan.system.shutdown_patterns),
+        };
+        let mut deaths = Vec::new();
+        for death in &record.deaths {
+            let excused = matches!(faults.excuse(&death.node, death.at), Excuse::Full);
+            deaths.extend((!excused && !faults.account_for(death)).then_some(death));
+        }
+        let mut scans = Vec::new();
+        for log in &record.logs {
+            let on_node = deaths.iter().filter(|death| death.node == log.node);
+            let mut scan = Scan::new(log, on_node.map(|death| death.seen_ns));
+            let each = |line| scan.push(line, &patterns, &faults);
+            if let Err(error) = open(log).and_then(|input| reader.read(log, input, each)) {
+                let reason = format!("{} could not be searched for crashes: {error}", log.file);
+                result.gaps.push(Gap::new(reason));
+            }
+            result.gaps.extend(truncation(log, &faults));
+            result.excused += scan.excused;
+            result.unlisted += scan.unlisted;
+            scans.push(scan);
+        }
+        let mut judge =
+            Judge { plan, history, faults: &faults, scans, result, doubted: BTreeSet::new() };
+        deaths.into_iter().for_each(|death| judge.death(death));
+        judge.unready_nodes(record);
+        judge.remaining_reports();
+        let mut result = judge.result;
+        result.found.sort_by_key(|crash| crash.time_ns);
+        result.unlisted += result.found.len().saturating_sub(LISTED_MAX) as u64;
+        result.found.truncate(LISTED_MAX);
+        result
+    }
+}
+
+/// Reports a log that may have lost lines. Before a restart, deposed reads a log to its end.
+fn truncation(log: &CollectedLog, faults: &Faults) -> Option<Gap> {
+    let by_fault = |at: &&Span| faults.stopping(&log.node).any(|e| active(e).overlaps(**at));
+    let at = log.truncations.iter().find(|at| !by_fault(at))?;
+    let reason = format!(
+        "{} was truncated or deleted {}, so its last lines may not have been searched for crashes",
+        log.file,
+        when(at.to_ns)
+    );
+    Some(Gap::new(reason).advice("let the store keep a rotated copy, or log to standard output"))
+}
+
+/// Turns what was observed into crashes and gaps. A crash report is used up by the death that it
+/// explains, so that one event is one finding.
+struct Judge<'a> {
+    plan: &'a Plan,
+    history: &'a History,
+    faults: &'a Faults,
+    scans: Vec<Scan<'a>>,
+    result: Crashes,
+    /// The nodes that have a gap. One for each is enough.
+    doubted: BTreeSet<String>,
+}
+
+impl Judge<'_> {
+    fn death(&mut self, death: &Death) {
+        let Death { node, service, status, at, seen_ns, .. } = death;
+        let restart = self.faults.restart_of(death, |during| self.served(node, during));
+        let started_ns = restart.and_then(|e| e.heal).map_or(i64::MIN, |heal| heal.time as i64);
+        let from_ns = at.from_ns.saturating_sub(LAST_WORDS_NS).max(started_ns);
+        let mut crash = self.explain(node, service, Span { from_ns, to_ns: *seen_ns });
+        let logged = crash.pattern.is_some();
+        if !logged && !status.is_some_and(ExitStatus::is_program_error) && self.was_announced(death)
+        {
+            return;
+        }
+        if !logged && status.is_none_or(ExitStatus::is_kill) {
+            return self.doubt(node, unexplained(death));
+        }
+        let ended = status.map_or("ended".into(), |status| format!("ended with {status}"));
+        (crash.status, crash.time_ns) = (*status, crash.time_ns.or(Some(at.to_ns)));
+        if let Some(episode) = restart {
+            let event = format!(
+                "{service} on {node} {ended} when it was restarted after {}",
+                episode.fault
+            );
+            return self.add_failed_restart(episode, Crash { event, ..crash }, *at);
+        }
+        let kind = if logged { AnomalyKind::Crash } else { AnomalyKind::UnexpectedExit };
+        self.add(Crash { kind, event: format!("{service} on {node} {ended}"), ..crash }, *at);
+    }
+
+    /// Judges the nodes that were not ready after a restart or at the end, unless a death explains it.
+    fn unready_nodes(&mut self, record: &RunRecord) {
+        let faults = self.faults;
+        let size = self.plan.cluster.nodes.len();
+        // A node may be waiting for a quorum, as its vendor intends.
+        let has_quorum = size <= 1 || record.not_recovered.len() * 2 < size;
+        let names = self.plan.cluster.nodes.iter().map(|node| &*node.name);
+        let names: BTreeSet<_> =
+            names.chain(record.not_recovered.keys().map(String::as_str)).collect();
+        for node in names {
+            if self.result.found.iter().any(|crash| crash.node == node) {
+                continue;
+            }
+            let failed = faults.stopping(node).rfind(|episode| failed_on(episode, node));
+            match (failed, record.not_recovered.get(node)) {
+                (Some(episode), Some(_)) if has_quorum && !episode.impact.excuses_crashes() => {
+                    let at = active(episode);
+                    let started_ns = episode.heal.map_or(at.from_ns, |heal| heal.time as i64);
+                    let crash =
+                        self.explain(node, "", Span { from_ns: started_ns, to_ns: i64::MAX });
+                    let event = format!(
+                        "the store never became ready on {node} when it was restarted after {}",
+                        episode.fault
+                    );
+                    let time_ns = crash.time_ns.or(Some(started_ns));
+                    self.add_failed_restart(episode, Crash { event, time_ns, ..crash }, at);
+                }
+                (_, Some(reason)) => {
+                    let what = "after all faults were healed";
+                    self.doubt(
+                        node,
+                        Gap::new(format!("the store did not recover on {node} {what}: {reason}")),
+                    );
+                }
+                (Some(episode), None) if !episode.impact.excuses_crashes() => {
+                    let reason = format!("{node} was not ready in time after {}", episode.fault);
+                    self.doubt(
+                        node,
+                        Gap::new(reason).advice("if it only needs longer, raise `ready.within`"),
+                    );
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Adds the crash reports that no death has used up.
+    fn remaining_reports(&mut self) {
+        for mut scan in std::mem::take(&mut self.scans) {
+            for report in scan.reports.drain(..) {
+                let written = report.written;
+                self.add(logged(scan.log, report), written);
+            }
+        }
+    }
+
+    /// Describes a crash by the reports that were logged on a node in an interval, or else by the
+    /// last lines.
+    fn explain(&mut self, node: &str, service: &str, during: Span) -> Crash {
+        let mut scans: Vec<_> =
+            self.scans.iter_mut().filter(|scan| scan.log.node == node).collect();
+        scans.sort_by_key(|scan| scan.log.file != format!("nodes/{node}/{service}.log"));
+        for scan in &mut scans {
+            let within = |report: &mut CrashReport| {
+                (during.from_ns..=during.to_ns).contains(&report.written.to_ns)
+            };
+            let reports: Vec<_> = scan.reports.extract_if(.., within).collect();
+            if let Some(first) = reports.into_iter().next() {
+                return logged(scan.log, first);
+            }
+        }
+        let tails = scans.iter().map(|scan| (scan.log, scan.last_lines(during)));
+        let tails = tails.filter(|(_, lines)| !lines.is_empty());
+        let explained = tails.map(|(log, lines)| (message::of_last_lines(&lines), log, lines));
+        let (message, file, lines) = match explained.min_by_key(|(message, ..)| message.is_none()) {
+            Some((message, log, lines)) => (message, Some(log.file.clone()), lines),
+            None => Default::default(),
+        };
+        Crash { message, file, lines, ..Crash::on(node) }
+    }
+
+    /// Whether a line announced this stop. Each line announces one.
+    fn was_announced(&mut self, death: &Death) -> bool {
+        let mut announced = false;
+        for scan in self.scans.iter_mut().filter(|scan| scan.log.node == death.node) {
+            let before = scan.shutdowns.partition_point(|at| at.to_ns <= death.seen_ns);
+            let recent = |at: &Span| death.at.from_ns.saturating_sub(at.to_ns) <= SHUTDOWN_NS;
+            announced |= scan.shutdowns[..before].iter().any(recent);
+            // A line that arrived together with this death may already announce the next.
+            let earlier = scan.shutdowns.partition_point(|at| at.to_ns < death.seen_ns);
+            scan.shutdowns.drain(..earlier.max(before.min(1)));
+        }
+        announced
+    }
+
+    fn served(&self, node: &str, during: Span) -> bool {
+        let succeeded = self.history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
+        succeeded.map(|call| self.history.op(call.invoke)).any(|op| {
+            op.node() == Some(node) && (during.from_ns..=during.to_ns).contains(&(op.time() as i64))
+        })
+    }
+
+    /// Adds a failure to restart. Further attempts after the same fault are the same failure.
+    fn add_failed_restart(&mut self, episode: &Episode, crash: Crash, at: Span) {
+        let restart_after = Some(episode.id);
+        let same = |other: &Crash| other.node == crash.node && other.restart_after == restart_after;
+        if !self.result.found.iter().any(same) {
+            self.add(Crash { kind: AnomalyKind::CannotRestart, restart_after, ..crash }, at);
+        }
+    }
+
+    fn add(&mut self, crash: Crash, at: Span) {
+        match self.faults.excuse(&crash.node, at) {
+            Excuse::None => self.result.found.push(crash),
+            Excuse::Full => self.result.excused += 1,
+            Excuse::Possible(Episode { fault, .. }) => {
+                let reason = format!(
+                    "{} {}, which may be a late response to the earlier {fault}",
+                    crash.event,
+                    when(at.to_ns)
+                );
+                self.doubt(
+                    &crash.node,
+                    Gap::new(reason).advice(format!("repeat the run without {fault}")),
+                );
+            }
+        }
+    }
+
+    fn doubt(&mut self, node: &str, gap: Gap) {
+        if self.doubted.insert(node.into()) {
+            self.result.gaps.push(gap);
+        }
+    }
+}
+
+impl Crash {
+    /// A crash about which nothing but the node is known.
+    fn on(node: &str) -> Self {
+        Self {
+            kind: AnomalyKind::Crash,
+            node: node.into(),
+            time_ns: None,
+            restart_after: None,
+            event: format!("{node} logged a crash"),
+            message: None,
+            status: None,
+            file: None,
+            pattern: None,
+            lines: Vec::new(),
+        }
+    }
+}
+
+fn logged(log: &CollectedLog, CrashReport { pattern, lines, .. }: CrashReport) -> Crash {
+    Crash {
+        time_ns: lines[0].time_ns,
+        message: Some(message::of_report(&lines)),
+        file: Some(log.file.clone()),
+        pattern: Some(pattern),
+        lines,
+        ..Crash::on(&log.node)
+    }
+}
+
+/// The gap for a death that may be neither the store's doing nor a fault's.
+fn unexplained(Death { node, service, status, at, .. }: &Death) -> Gap {
+    let when = when(at.to_ns);
+    match status {
+        Some(signal) => {
+            Gap::new(format!("{service} on {node} was killed by {signal} {when}, but not by a fault"))
+                .advice("look for the OOM killer in the node's kernel log")
+        }
+        None => Gap::new(format!(
+            "the server of {service} died on {node} {when}, but not by a fault, and only its parent process knows how"
+        ))
+        .advice(format!(
+            "see nodes/{node}/, and add the line that it logs to `crash` or, if it stops on purpose, to `shutdown` under [logs]"
+        )),
+    }
+}
+
+fn when(time_ns: i64) -> String {
+    match time_ns {
+        ..0 => "during setup".into(),
+        _ => format!("{:.1} s into the run", time_ns as f64 / 1e9),
+    }
+}

@@ -1,0 +1,129 @@
+//! Takes from one log what is needed to judge the crashes on its node.
+
+use std::collections::VecDeque;
+
+use deposed_core::{CollectedLog, Span};
+use regex::RegexSet;
+
+use super::faults::{Excuse, Faults};
+use super::message::is_banner;
+use crate::LogLine;
+
+/// The most lines of one crash report that are kept.
+const REPORT_LINES_MAX: usize = 200;
+/// The most crash reports of one log that are kept. All are counted.
+const REPORTS_MAX: usize = 40;
+/// The number of lines that are kept from before a death.
+const LAST_LINES: usize = 60;
+/// Stands for the time of a line if the run directory has none. No fault excuses such a line.
+const UNDATED: Span = Span { from_ns: i64::MIN / 2, to_ns: i64::MIN / 2 };
+
+/// A line that matches a crash pattern, and the lines that continue it.
+pub(super) struct CrashReport {
+    pub(super) pattern: String,
+    pub(super) written: Span,
+    pub(super) lines: Vec<LogLine>,
+}
+
+/// The state of the search of one log.
+pub(super) struct Scan<'a> {
+    pub(super) log: &'a CollectedLog,
+    /// The reports that no fault excuses for certain.
+    pub(super) reports: Vec<CrashReport>,
+    /// The number of further such reports.
+    pub(super) unlisted: u64,
+    pub(super) excused: u64,
+    /// The times of the lines that announce a stop on purpose.
+    pub(super) shutdowns: Vec<Span>,
+    /// The times of the polls that found a process dead, ascending, and the last lines until then.
+    before_deaths: Vec<(i64, Option<Vec<LogLine>>)>,
+    last: VecDeque<LogLine>,
+    in_report: bool,
+}
+
+/// The regular expressions of a system's `[logs]`.
+pub(super) struct Patterns {
+    pub(super) crash: RegexSet,
+    pub(super) shutdown: RegexSet,
+}
+
+impl<'a> Scan<'a> {
+    pub(super) fn new(log: &'a CollectedLog, deaths_seen_ns: impl Iterator<Item = i64>) -> Self {
+        let mut before_deaths: Vec<_> = deaths_seen_ns.map(|time| (time, None)).collect();
+        before_deaths.sort_by_key(|(time, _)| *time);
+        let (reports, shutdowns, last) = Default::default();
+        Self {
+            log,
+            reports,
+            unlisted: 0,
+            excused: 0,
+            shutdowns,
+            before_deaths,
+            last,
+            in_report: false,
+        }
+    }
+
+    pub(super) fn push(&mut self, line: LogLine, patterns: &Patterns, faults: &Faults) {
+        let written = self.log.written(line.number).unwrap_or(UNDATED);
+        let due = self.before_deaths.iter_mut().take_while(|(time, _)| *time < written.to_ns);
+        for (_, lines) in due {
+            lines.get_or_insert_with(|| self.last.clone().into());
+        }
+        if !patterns.shutdown.is_empty() && patterns.shutdown.is_match(&line.text) {
+            self.shutdowns.push(written);
+        }
+        let pattern = (patterns.crash.is_match(&line.text))
+            .then(|| patterns.crash.matches(&line.text).into_iter().next())
+            .flatten()
+            .map(|index| &patterns.crash.patterns()[index]);
+        let open = self.reports.last_mut().filter(|_| self.in_report);
+        if let Some(report) = open.filter(|report| report.continues_with(&line, written, pattern)) {
+            report.lines.push(line.clone());
+        } else {
+            self.in_report = false;
+            match pattern {
+                None => {}
+                Some(_) if matches!(faults.excuse(&self.log.node, written), Excuse::Full) => {
+                    self.excused += 1
+                }
+                Some(_) if self.reports.len() == REPORTS_MAX => self.unlisted += 1,
+                Some(pattern) => {
+                    let (pattern, lines) = (pattern.clone(), vec![line.clone()]);
+                    self.reports.push(CrashReport { pattern, written, lines });
+                    self.in_report = true;
+                }
+            }
+        }
+        if self.last.len() == LAST_LINES {
+            self.last.pop_front();
+        }
+        self.last.push_back(line);
+    }
+
+    /// The last lines that were written in an interval that ends with a death or with the run.
+    pub(super) fn last_lines(&self, during: Span) -> Vec<LogLine> {
+        let kept = self.before_deaths.iter().find(|(time, _)| *time == during.to_ns);
+        let mut lines =
+            kept.and_then(|(_, lines)| lines.clone()).unwrap_or_else(|| self.last.clone().into());
+        lines.retain(|line| line.time_ns.is_none_or(|time| time >= during.from_ns));
+        lines
+    }
+}
+
+impl CrashReport {
+    /// Whether a line, which may match a crash `pattern` itself, belongs to this report.
+    fn continues_with(&self, line: &LogLine, written: Span, pattern: Option<&String>) -> bool {
+        // The intervals of consecutive polls overlap.
+        written.overlaps(self.written)
+            && self.lines.len() < REPORT_LINES_MAX
+            && (pattern != Some(&self.pattern) || self.is_chained())
+            && (!line.begins_entry() || is_banner(&self.lines[0].text))
+    }
+
+    /// Whether Python has announced the traceback of a further exception.
+    fn is_chained(&self) -> bool {
+        let previous = self.lines.iter().rfind(|line| !line.text.is_empty());
+        previous.is_some_and(|line| line.text.contains("the above exception"))
+    }
+}

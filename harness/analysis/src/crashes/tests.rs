@@ -1,0 +1,165 @@
+use deposed_core::{Batch, Node};
+
+use super::*;
+use crate::script::{history, plan};
+
+const SECOND: i64 = 1_000_000_000;
+
+/// What happened on `n1` of three nodes, each at a time in seconds. In a script every event takes
+/// a second: `kill:n1 heal:n1` is injected from 0 s and healed from 2 to 3 s.
+#[derive(Default)]
+struct Case<'a> {
+    script: &'a str,
+    lines: &'a [(f64, &'a str)],
+    /// Exit statuses as a shell shows them, or -1 for none.
+    deaths: &'a [(f64, i16)],
+    unready: &'a [&'a str],
+    truncated: Option<f64>,
+}
+
+impl Case<'_> {
+    fn search(&self) -> Crashes {
+        let at = |seconds: f64| {
+            let to_ns = (seconds * 1e9) as i64;
+            Span { from_ns: to_ns - SECOND / 10, to_ns }
+        };
+        let mut plan = plan();
+        plan.cluster.nodes = ["n1", "n2", "n3"].map(|n| Node::new(n, [10, 0, 0, 1].into())).into();
+        plan.system.crash_patterns = vec!["^panic".into(), "^Traceback".into()];
+        plan.system.shutdown_patterns = vec!["^demoting".into()];
+        let batches = (1..).zip(self.lines);
+        let log = CollectedLog {
+            node: "n1".into(),
+            file: "nodes/n1/db.log".into(),
+            batches: batches
+                .map(|(last_line, line)| Batch { last_line, written: at(line.0) })
+                .collect(),
+            truncations: self.truncated.map(at).into_iter().collect(),
+            ..CollectedLog::default()
+        };
+        let death = |&(time, status): &(f64, i16)| Death {
+            node: "n1".into(),
+            service: "db".into(),
+            status: status.try_into().ok().map(ExitStatus::from_shell),
+            at: at(time),
+            seen_ns: at(time).to_ns,
+            dependent: false,
+        };
+        let record = RunRecord {
+            logs: vec![log],
+            deaths: self.deaths.iter().map(death).collect(),
+            not_recovered: self.unready.iter().map(|&node| (node.into(), "down".into())).collect(),
+            ..RunRecord::default()
+        };
+        let text: String = self.lines.iter().map(|(_, text)| format!("{text}\n")).collect();
+        Crashes::search(&plan, &record, &history(self.script), |_| Ok(text.as_bytes()))
+    }
+
+    /// Asserts the kinds of the crashes, followed by `gap` for each gap.
+    #[track_caller]
+    fn gives(&self, expected: &str) {
+        let crashes = self.search();
+        let kinds = crashes.found.iter().map(|crash| crash.kind.to_string());
+        let found: Vec<_> = kinds.chain(crashes.gaps.iter().map(|_| "gap".into())).collect();
+        assert_eq!(found.join(" "), expected, "{} {:?}: {crashes:#?}", self.script, self.deaths);
+    }
+}
+
+#[test]
+fn only_a_fault_that_stops_a_service_accounts_for_its_death() {
+    for (script, death, expected) in [
+        ("", (1.0, 1), "unexpected-exit"),
+        ("", (1.0, 0), "unexpected-exit"),
+        ("", (1.0, 139), "unexpected-exit"),
+        ("", (1.0, 137), "gap"),
+        ("", (1.0, -1), "gap"),
+        ("kill:n1 heal:n1", (1.5, 137), ""),
+        ("kill:n1 heal:n1", (2.5, 137), ""),
+        ("kill:n1 heal:n1", (1.5, -1), ""),
+        ("kill:n1 heal:n1", (1.5, 139), "unexpected-exit"),
+        ("kill:n1 heal:n1", (3.5, 137), "gap"),
+        ("kill:n2 heal:n2", (1.5, 137), "gap"),
+        ("partition:n1 heal:n1", (1.5, 1), "unexpected-exit"),
+        ("partition:n1 heal:n1", (1.5, -1), "gap"),
+        ("slow-disk:n1 heal:n1", (0.5, 137), ""),
+        ("slow-disk:n1 heal:n1", (1.5, 1), "unexpected-exit"),
+        ("kill:n1 heal:n1", (2.5, 1), "cannot-restart"),
+        ("kill:n1 heal:n1", (6.5, 1), "cannot-restart"),
+        ("kill:n1 heal:n1 ok:n1", (6.5, 1), "unexpected-exit"),
+        ("partition:n2 kill:n1 heal:n1", (4.5, 1), ""),
+    ] {
+        Case { script, deaths: &[death], ..Case::default() }.gives(expected);
+    }
+}
+
+#[test]
+fn a_disk_fault_excuses_a_crash_only_on_its_nodes_and_until_they_have_recovered() {
+    for (script, time, expected) in [
+        ("ok:n1 disk-full:n1 heal:n1", 1.0, "crash"),
+        ("disk-full:n1 heal:n1", 1.0, ""),
+        ("disk-full:n1 heal:n1", 4.0, ""),
+        ("disk-full:n1 heal:n1", 13.0, "crash"),
+        ("disk-full:n2 heal:n2", 1.0, "crash"),
+        ("kill:n1 heal:n1", 1.0, "crash"),
+        ("corrupt:n1 heal:n1", 1.0, ""),
+        ("corrupt:n1 heal:n1", 13.0, "gap"),
+    ] {
+        Case { script, lines: &[(time, "panic: x")], ..Case::default() }.gives(expected);
+    }
+}
+
+#[test]
+fn a_crash_report_and_the_deaths_that_it_explains_are_one_finding() {
+    let report = ["Traceback (most recent call last):", "  File x", "KeyError: 4", "0:00:02 next"];
+    let lines: Vec<_> =
+        [2.3, 2.8].into_iter().flat_map(|at| report.map(|text| (at, text))).collect();
+    let script = "kill:n1 no-restart:n1";
+    let case = Case {
+        script,
+        lines: &lines,
+        deaths: &[(2.3, 1), (2.8, 1)],
+        unready: &["n1"],
+        truncated: None,
+    };
+    case.gives("cannot-restart");
+    let crash = &case.search().found[0];
+    assert_eq!((crash.message.as_deref(), crash.lines.len()), (Some("KeyError: 4"), 3));
+    assert_eq!(crash.event, "db on n1 ended with exit code 1 when it was restarted after kill");
+    Case { lines: &lines[..4], deaths: &[(2.3, -1)], ..Case::default() }.gives("crash");
+}
+
+#[test]
+fn an_exit_carries_its_own_last_error() {
+    let lines = &[(1.0, "old error"), (20.0, "cannot write"), (20.0, "bye"), (21.0, "later error")];
+    let crashes = Case { lines, deaths: &[(20.0, 3)], ..Case::default() }.search();
+    let Crash { message, lines, .. } = &crashes.found[0];
+    assert_eq!((message.as_deref(), lines.len()), (Some("cannot write"), 2));
+}
+
+#[test]
+fn a_line_that_announces_a_shutdown_accounts_for_one_death() {
+    let lines = &[(1.0, "demoting")];
+    Case { lines, deaths: &[(4.0, -1)], ..Case::default() }.gives("");
+    Case { lines, deaths: &[(4.0, -1), (8.0, -1)], ..Case::default() }.gives("gap");
+    Case { lines, deaths: &[(0.5, -1)], ..Case::default() }.gives("gap");
+    Case { lines, deaths: &[(4.0, 139)], ..Case::default() }.gives("unexpected-exit");
+}
+
+#[test]
+fn a_node_that_never_becomes_ready_cannot_restart_unless_it_may_be_waiting() {
+    for (script, unready, expected) in [
+        ("kill:n1 no-restart:n1", &["n1"][..], "cannot-restart"),
+        ("kill:n1 no-restart:n1", &[], "gap"),
+        ("kill:n1 no-restart:n1", &["n1", "n2"], "gap gap"),
+        ("disk-full:n1 no-restart:n1", &["n1"], "gap"),
+        ("kill:n1 heal:n1", &["n1"], "gap"),
+    ] {
+        Case { script, unready, ..Case::default() }.gives(expected);
+    }
+}
+
+#[test]
+fn a_log_that_was_truncated_while_in_use_is_a_gap() {
+    Case { truncated: Some(2.5), ..Case::default() }.gives("gap");
+    Case { script: "kill:n1 heal:n1", truncated: Some(2.5), ..Case::default() }.gives("");
+}

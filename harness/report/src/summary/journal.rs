@@ -1,0 +1,189 @@
+//! Log lines, faults, changes of leader and the operations of a witness as one list in run time.
+
+use std::fmt;
+
+use deposed_analysis::{Interval, LogExcerpt};
+use deposed_core::Span;
+use deposed_history::{Episode, leadership};
+
+use super::Report;
+use super::witness::Witness;
+use crate::text::{self, clean, counted, fault, operation};
+
+/// One line of a journal.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JournalEntry {
+    /// Nanoseconds since the start of the run, negative during setup.
+    pub time_ns: Option<i64>,
+    /// Whether the time is that of the poll which noticed the event, and so a little late.
+    pub polled: bool,
+    /// The origin.
+    pub source: JournalSource,
+    /// The content, without control characters.
+    pub text: String,
+}
+
+/// The origin of a [`JournalEntry`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum JournalSource {
+    /// A node's log, such as `n1/etcd`.
+    Log(String),
+    /// A step of a fault.
+    Fault,
+    /// A change in the nodes that claim to lead.
+    Leader,
+    /// The death of a service.
+    Death,
+    /// An operation of the first witness.
+    Witness,
+}
+
+impl fmt::Display for JournalSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Log(name) => name,
+            Self::Fault => "FAULT",
+            Self::Leader => "LEADER",
+            Self::Death => "DEATH",
+            Self::Witness => "WITNESS",
+        })
+    }
+}
+
+impl JournalEntry {
+    /// Returns the time in seconds, with `~` in front if it is that of a poll.
+    pub fn time(&self) -> String {
+        let mark = if self.polled { "~" } else { "" };
+        self.time_ns.map_or("?".into(), |time| format!("{mark}{:.3}", time as f64 / 1e9))
+    }
+}
+
+/// Formats entries as lines with aligned columns.
+pub fn journal_lines(entries: &[JournalEntry]) -> Vec<String> {
+    let width = entries.iter().map(|entry| entry.source.to_string().len()).max().unwrap_or(0);
+    let line = |entry: &JournalEntry| {
+        format!("{:>9}  {:<width$}  {}", entry.time(), entry.source, entry.text)
+    };
+    entries.iter().map(line).collect()
+}
+
+impl Report<'_> {
+    /// Merges excerpts from the nodes' logs with the events of the run that fall into `window`.
+    pub fn journal(&self, logs: &[LogExcerpt], window: Span) -> Vec<JournalEntry> {
+        let mut entries = Vec::new();
+        let mut add = |time_ns: i64, polled, source, text: String| {
+            if (window.from_ns..=window.to_ns).contains(&time_ns) {
+                entries.push(JournalEntry {
+                    time_ns: Some(time_ns),
+                    polled,
+                    source,
+                    text: clean(&text),
+                });
+            }
+        };
+        for (time, text) in self.faults.iter().flat_map(|episode| steps(episode, window)) {
+            add(time, false, JournalSource::Fault, text);
+        }
+        let mut polls = leadership(self.run.history);
+        polls.dedup_by(|later, earlier| later.leaders == earlier.leaders);
+        for poll in polls {
+            let names = poll.leaders.iter().map(|leader| {
+                let group = leader.group.as_ref().map(|group| format!(" in {group}"));
+                let epoch = leader.epoch.map(|epoch| format!(" (epoch {epoch})"));
+                [leader.node.clone()].into_iter().chain(group).chain(epoch).collect::<String>()
+            });
+            let text = match &Vec::from_iter(names)[..] {
+                [] => "no node that answers claims to lead".into(),
+                [only] => format!("{only} claims to lead"),
+                several => format!("{} claim to lead", text::list(several)),
+            };
+            add(poll.time as i64, true, JournalSource::Leader, text);
+        }
+        for death in &self.run.record.deaths {
+            let status = death.status.map_or(String::new(), |status| format!(" with {status}"));
+            let text = format!("{} on {} ended{status}", death.service, death.node);
+            add(death.at.to_ns, true, JournalSource::Death, text);
+        }
+        for (time, text) in self.witness_events() {
+            add(time as i64, false, JournalSource::Witness, text);
+        }
+        entries.extend(logs.iter().flat_map(log_entries));
+        entries.sort_by_key(|entry| entry.time_ns);
+        entries
+    }
+
+    /// The journal that reports show: the one around the first finding, with long lines cut.
+    pub(crate) fn excerpted_journal(&self) -> Vec<JournalEntry> {
+        let mut entries =
+            self.focus().map(|focus| self.journal(self.logs, focus)).unwrap_or_default();
+        entries.iter_mut().for_each(|entry| entry.text = text::cut(&entry.text, 300));
+        entries
+    }
+
+    fn witness_events(&self) -> Vec<(u64, String)> {
+        let history = self.run.history;
+        let example = self.main_finding().and_then(|finding| finding.examples.first());
+        let witness = example.and_then(|example| Witness::new(history, example));
+        let mut events = Vec::new();
+        for member in witness.iter().flat_map(|witness| &witness.members) {
+            let (invoke, time) =
+                (history.op(member.op.invoke), Interval::of_event(history, member.op.invoke));
+            let Some(time) = time else { continue };
+            let node = invoke.node().map_or(String::new(), |node| format!(" on {node}"));
+            let (name, who) = (&member.name, operation::process_name(invoke.process()));
+            let what = format!("{}, {who}{node}", member.description);
+            if time.from == time.to {
+                events.push((time.from, format!("{name}: {what}")));
+                continue;
+            }
+            events.push((time.from, format!("{name} begins: {what}")));
+            let outcome = operation::outcome_name(member.op.outcome());
+            events
+                .extend(member.op.complete().map(|_| (time.to, format!("{name} ends: {outcome}"))));
+        }
+        events
+    }
+}
+
+/// The steps of an injection. One that began before `window` and lasts into it is noted at its start.
+fn steps(episode: &Episode, window: Span) -> Vec<(i64, String)> {
+    let name = format!("#{} {}", episode.id, fault::name(episode));
+    let with = |step: &str, evidence| format!("{name} {step}; {}", fault::evidence(evidence));
+    let steps = [
+        (Some(episode.begin), format!("{name} begins")),
+        (episode.applied, with("is applied", episode.evidence.as_ref())),
+        (episode.heal, format!("{name} is being healed")),
+        (episode.healed, with("ends", episode.healing.as_ref())),
+    ];
+    let earlier = (episode.begin.time as i64) < window.from_ns
+        && episode.healed.is_none_or(|end| end.time as i64 >= window.from_ns);
+    let since = format!("{name} has been active since {}", text::timestamp(episode.begin.time));
+    let steps = steps.into_iter().filter_map(|(at, text)| Some((at?.time as i64, text)));
+    earlier.then_some((window.from_ns, since)).into_iter().chain(steps).collect()
+}
+
+fn log_entries(log: &LogExcerpt) -> Vec<JournalEntry> {
+    let name = log.file.trim_start_matches("nodes/").trim_end_matches(".log");
+    let source = JournalSource::Log(clean(name));
+    let mut entries: Vec<_> = (log.lines.iter())
+        .map(|line| {
+            let repeats = match line.repeats {
+                0 => String::new(),
+                count => format!("[and {} like it] ", text::count(count)),
+            };
+            let text = repeats + &clean(&line.text.replace('\t', "    "));
+            JournalEntry {
+                time_ns: line.time_ns,
+                polled: !line.stamped,
+                source: source.clone(),
+                text,
+            }
+        })
+        .collect();
+    let middle = entries.len().div_ceil(2);
+    if let Some(before) = entries[..middle].last().filter(|_| log.omitted > 0) {
+        let text = format!("[{} left out after this one]", counted(log.omitted, "line"));
+        entries.insert(middle, JournalEntry { text, ..before.clone() });
+    }
+    entries
+}

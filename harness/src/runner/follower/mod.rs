@@ -1,0 +1,209 @@
+//! Follows the logs and the services of a deployment, and hands each run on it its own part.
+
+mod files;
+mod node;
+mod sections;
+mod services;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use deposed_core::{CollectedLog, Death, EventSender, FaultError, Lane, Span, Stop};
+use deposed_history::{FaultAction, FaultEvent, FaultImpact, Header, History, Op, OpType, Process};
+use futures_util::future::join_all;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::deployment::Deployment;
+use crate::interpreter::Clock;
+use crate::redact::Redactor;
+use crate::run_dir::RunDir;
+use node::NodeFollower;
+
+/// The bounds of the pause between two polls of a node.
+const INTERVAL: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(2));
+/// The pause as a multiple of the duration of a poll, so that polling leaves the CPU to the store.
+const PAUSE_FACTOR: u32 = 25;
+/// The time limit for reading the rest of one node's logs.
+const COLLECT_LIMIT: Duration = Duration::from_secs(120);
+/// The time by which reading the logs may delay an injection.
+const INJECT_DELAY_MAX: Duration = Duration::from_secs(10);
+/// The time by which it may delay a restart. The node may be powered off.
+const HEAL_DELAY_MAX: Duration = Duration::from_secs(1);
+
+type Nodes = Arc<BTreeMap<String, Arc<FollowedNode>>>;
+
+struct FollowedNode {
+    follower: Mutex<NodeFollower>,
+    /// Whether the store opens log files itself, and so may truncate them when it starts.
+    opens_logs: bool,
+}
+
+/// The follower of one deployment. Each line and each death goes to exactly one run.
+pub(super) struct Follower {
+    nodes: Nodes,
+    epoch: Instant,
+    /// The start of the current run, in nanoseconds since `epoch`.
+    start_ns: Option<i64>,
+    polling: JoinSet<()>,
+}
+
+/// What happened on the nodes during one run, in the time of that run.
+#[derive(Default)]
+pub(super) struct Observed {
+    pub(super) logs: Vec<CollectedLog>,
+    pub(super) deaths: Vec<Death>,
+    /// One message for each log that is incomplete.
+    pub(super) missing: Vec<String>,
+}
+
+impl Follower {
+    /// Creates the follower of a deployment that is about to be set up.
+    pub(super) fn new(Deployment { cluster, system }: &Deployment, redactor: &Redactor) -> Self {
+        let epoch = Instant::now();
+        let nodes = cluster.remotes().iter().map(|remote| {
+            let services = system.services(remote.node());
+            let opens_logs = services.iter().any(|service| !service.logs.is_empty());
+            let follower = NodeFollower::new(remote.clone(), services, redactor.clone(), epoch);
+            (
+                remote.node().name.to_string(),
+                Arc::new(FollowedNode { follower: follower.into(), opens_logs }),
+            )
+        });
+        Self { nodes: Arc::new(nodes.collect()), epoch, start_ns: None, polling: JoinSet::new() }
+    }
+
+    /// Gives everything that no earlier run has got to the run in `dir`, whose `nodes/` gets the logs.
+    pub(super) async fn switch_to(&mut self, dir: &RunDir) {
+        self.polling.shutdown().await;
+        self.start_ns = None;
+        for node in self.nodes.values() {
+            node.follower.lock().await.switch_to(dir.path().to_owned());
+        }
+    }
+
+    /// Polls the nodes until [`Self::collect`]. Setup must have ended, or the logs could be those of
+    /// an earlier deployment.
+    pub(super) fn start(&mut self) {
+        for node in self.nodes.values().cloned() {
+            self.polling.spawn(async move {
+                loop {
+                    let start = Instant::now();
+                    // Faults make nodes unreachable. `collect` reports one that stays so.
+                    let _ = node.follower.lock().await.poll().await;
+                    sleep((start.elapsed() * PAUSE_FACTOR).clamp(INTERVAL.0, INTERVAL.1)).await;
+                }
+            });
+        }
+    }
+
+    /// Takes the clock of the run, in whose time everything is reported.
+    pub(super) fn set_clock(&mut self, clock: Clock) {
+        self.start_ns = Some(self.epoch.elapsed().as_nanos() as i64 - clock.now() as i64);
+    }
+
+    /// Stops polling, reads what is left, and returns everything since [`Self::switch_to`]. It may be
+    /// called again for what has happened since. A run without a clock starts now.
+    pub(super) async fn collect(&mut self) -> Observed {
+        self.polling.shutdown().await;
+        let collecting = self.nodes.iter().map(|(name, node)| async move {
+            let mut node = node.follower.lock().await;
+            let read = timeout(COLLECT_LIMIT, node.catch_up()).await;
+            let read = read.with_context(|| format!("not finished within {COLLECT_LIMIT:?}"));
+            let errors = read.flatten().err().map(|error| error.to_string());
+            let missing = (errors.into_iter().chain(node.finish()))
+                .map(|error| format!("logs of {name} could not be collected: {error}"));
+            let missing = missing.collect();
+            Observed {
+                logs: node.logs.values().cloned().collect(),
+                deaths: node.deaths.clone(),
+                missing,
+            }
+        });
+        let mut all = Observed::default();
+        for Observed { logs, deaths, missing } in join_all(collecting).await {
+            all.logs.extend(logs);
+            all.deaths.extend(deaths);
+            all.missing.extend(missing);
+        }
+        all.shift(-*self.start_ns.get_or_insert(self.epoch.elapsed().as_nanos() as i64));
+        all
+    }
+
+    /// Wraps a lane so that logs are read before those of its steps that need it.
+    pub(super) fn watch(&self, lane: Box<dyn Lane>) -> Box<dyn Lane> {
+        Box::new(Watched { lane, nodes: Arc::clone(&self.nodes) })
+    }
+}
+
+impl Observed {
+    fn shift(&mut self, by_ns: i64) {
+        let shift = |span: &mut Span| {
+            *span = Span { from_ns: span.from_ns + by_ns, to_ns: span.to_ns + by_ns };
+        };
+        for log in &mut self.logs {
+            let batches = log.batches.iter_mut().map(|batch| &mut batch.written);
+            batches.chain(&mut log.truncations).for_each(shift);
+        }
+        for death in &mut self.deaths {
+            shift(&mut death.at);
+            death.seen_ns += by_ns;
+        }
+    }
+}
+
+/// A lane whose events pass through the follower. A lane takes a step only after its invocation has
+/// been acknowledged, so delaying the acknowledgement orders the reading first.
+struct Watched {
+    lane: Box<dyn Lane>,
+    nodes: Nodes,
+}
+
+#[async_trait::async_trait]
+impl Lane for Watched {
+    fn name(&self) -> String {
+        self.lane.name()
+    }
+
+    fn load_control(&self) -> Option<deposed_core::LoadControl> {
+        self.lane.load_control()
+    }
+
+    async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<(), FaultError> {
+        let Self { lane, nodes } = *self;
+        let activity = events.activity().clone();
+        let intercept = EventSender::new(move |event| {
+            let op = Op::new(event.kind, Process::Nemesis, &event.f, event.value.clone());
+            let step = FaultEvent::parse(History::from_ops(Header::default(), [&op]).op(0));
+            let (events, nodes) = (events.clone(), Arc::clone(&nodes));
+            tokio::spawn(async move {
+                if let Some(step) = step.filter(|_| op.kind == OpType::Invoke) {
+                    read_before(&step, &nodes).await;
+                }
+                event.answer(events.record_nemesis(&op.f, op.kind, op.value).await);
+            });
+        });
+        lane.drive(intercept.with_activity(activity), stop).await
+    }
+}
+
+/// Reads the logs before a fault that excuses crashes, so that it excuses no earlier line, and
+/// before a restart, which may truncate them.
+async fn read_before(step: &FaultEvent, nodes: &Nodes) {
+    let mut reading = Vec::new();
+    for name in &step.nodes {
+        let Some(node) = nodes.get(name) else { continue };
+        let limit = match step.action {
+            FaultAction::Inject if step.impact.excuses_crashes() => INJECT_DELAY_MAX,
+            FaultAction::Heal if step.impact != FaultImpact::None && node.opens_logs => {
+                HEAL_DELAY_MAX
+            }
+            _ => continue,
+        };
+        reading.push(timeout(limit, async move { node.follower.lock().await.catch_up().await }));
+    }
+    join_all(reading).await;
+}

@@ -1,0 +1,200 @@
+//! Polls one node, and appends its new log lines to the copies in a run directory.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use deposed_core::{
+    Batch, ClockReading, CollectedLog, Command, Death, Remote, Service, ServiceStatus, Span,
+};
+use tokio::time::sleep;
+
+use super::files::{Change, LogFiles};
+use super::sections::Sections;
+use super::services::{Poll, ServiceWatch};
+use crate::redact::Redactor;
+
+/// The time limit of one round trip.
+const ROUND_LIMIT: Duration = Duration::from_secs(30);
+/// The number of rounds that one poll may spend on files that are being rotated.
+const ROUNDS_MAX: usize = 16;
+/// The time that the node gets to record the exit status of a process that was just found dead.
+const STATUS_DELAY: Duration = Duration::from_millis(100);
+/// The size beyond which a copy does not grow, so that a store cannot fill the controller's disk.
+const COPY_BYTES_MAX: u64 = 4 << 30;
+
+/// The follower of one node. Its times are in nanoseconds since `epoch`.
+pub(super) struct NodeFollower {
+    remote: Arc<dyn Remote>,
+    redactor: Redactor,
+    epoch: Instant,
+    sections: Sections,
+    files: LogFiles,
+    services: Vec<ServiceWatch>,
+    /// The time at which the last successful round was sent.
+    polled_ns: Option<i64>,
+    clock_offset_ns: i64,
+    /// The last time before which every line has been read.
+    read_ns: i64,
+    /// The current run directory, and what has been recorded for it.
+    dir: PathBuf,
+    pub(super) logs: BTreeMap<String, CollectedLog>,
+    pub(super) deaths: Vec<Death>,
+    /// The first failure to write to the run directory.
+    write_error: Option<String>,
+}
+
+impl NodeFollower {
+    pub(super) fn new(
+        remote: Arc<dyn Remote>,
+        services: Vec<Service>,
+        redactor: Redactor,
+        epoch: Instant,
+    ) -> Self {
+        let first_stage = services.iter().map(|service| service.stage).min();
+        let watch = |service: &Service| {
+            let dependent = Some(service.stage) != first_stage;
+            ServiceWatch::new(&remote.node().name, service.clone(), dependent)
+        };
+        Self {
+            services: services.iter().map(watch).collect(),
+            files: LogFiles::new(&services),
+            sections: Sections::new(),
+            remote,
+            redactor,
+            epoch,
+            polled_ns: None,
+            clock_offset_ns: 0,
+            read_ns: 0,
+            dir: PathBuf::new(),
+            logs: BTreeMap::new(),
+            deaths: Vec::new(),
+            write_error: None,
+        }
+    }
+
+    /// Records whatever is new from now on for the run in `dir`.
+    pub(super) fn switch_to(&mut self, dir: PathBuf) {
+        (self.dir, self.write_error) = (dir, None);
+        self.logs.clear();
+        self.deaths.clear();
+    }
+
+    /// Looks at the services and reads from the logs, normally in one round trip. If it is
+    /// cancelled or fails, the next poll makes up for it.
+    pub(super) async fn poll(&mut self) -> anyhow::Result<()> {
+        if self.polled_ns.is_none() {
+            if let Ok(clock) = ClockReading::take(&*self.remote).await
+                && u128::from(clock.offset_ns.unsigned_abs()) > clock.error.as_nanos()
+            {
+                self.clock_offset_ns = clock.offset_ns;
+            }
+            for watch in &self.services {
+                for (path, length) in watch.service.preexisting_logs(&*self.remote).await? {
+                    self.files.add(&path, length);
+                }
+            }
+        }
+        for _ in 0..ROUNDS_MAX {
+            self.round().await?;
+            if !self.files.is_unsettled() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads everything that has happened until now, but does not chase a log that keeps growing.
+    pub(super) async fn catch_up(&mut self) -> anyhow::Result<()> {
+        self.poll().await?;
+        let goal = self.files.bytes_read() + self.files.backlog();
+        while self.files.backlog() > 0 && self.files.bytes_read() < goal {
+            self.poll().await?;
+        }
+        if self.services.iter().any(ServiceWatch::has_pending) || self.files.is_in_mid_line() {
+            sleep(STATUS_DELAY).await;
+            self.poll().await?;
+        }
+        Ok(())
+    }
+
+    /// Completes the copies, and returns a message for each that is incomplete.
+    pub(super) fn finish(&mut self) -> Vec<String> {
+        let now = Span { from_ns: self.read_ns, to_ns: self.now() };
+        let names = self.files.names().map(|name| (name.clone(), Change::Lines(Vec::new())));
+        let empty: Vec<_> = names.collect();
+        for (name, change) in self.files.flush().into_iter().chain(empty) {
+            self.record(name, change, now);
+        }
+        self.files.problems().into_iter().chain(self.write_error.clone()).collect()
+    }
+
+    async fn round(&mut self) -> anyhow::Result<()> {
+        // Services come first, so that the last words of a process arrive with its death.
+        let status = |watch: &ServiceWatch| {
+            format!("{{ {}; }} || exit; section\n", watch.service.status_script())
+        };
+        let body = self.services.iter().map(status).collect::<String>() + &self.files.script();
+        let command = Command::new(self.sections.script(&body)).idempotent().deadline(ROUND_LIMIT);
+        let sent_ns = self.now();
+        let output = self.remote.exec(command).await.map_err(|e| e.in_step("read the logs"))?;
+        ensure!(output.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+        let previous_ns = self.polled_ns.replace(sent_ns).unwrap_or(0);
+        let poll = Poll { previous_ns, sent_ns, received_ns: self.now() };
+
+        let sections = self.sections.split(&output.stdout);
+        let (statuses, files) =
+            sections.split_at_checked(self.services.len()).context("the reply is incomplete")?;
+        for (watch, text) in self.services.iter_mut().zip(statuses) {
+            let status = ServiceStatus::parse(&String::from_utf8_lossy(text));
+            self.deaths.extend(watch.update(status, poll));
+        }
+        let written = Span { from_ns: self.read_ns, to_ns: poll.received_ns };
+        for (name, change) in self.files.update(files) {
+            self.record(name, change, written);
+        }
+        if self.files.backlog() == 0 && !self.files.is_unsettled() {
+            self.read_ns = sent_ns;
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, name: String, change: Change, written: Span) {
+        let node = self.remote.node().name.to_string();
+        let file = format!("nodes/{node}/{name}");
+        let path = self.dir.join(&file);
+        let new = CollectedLog {
+            node,
+            file,
+            clock_offset_ns: self.clock_offset_ns,
+            ..Default::default()
+        };
+        let log = self.logs.entry(name).or_insert(new);
+        let Change::Lines(bytes) = change else { return log.truncations.push(written) };
+        let lines = || bytes.split_inclusive(|&byte| byte == b'\n');
+        // Unredacted text never enters the run directory.
+        let redacted = (!self.redactor.is_empty())
+            .then(|| lines().map(|line| self.redactor.bytes(line)).collect::<Vec<_>>().concat());
+        let text = redacted.as_ref().unwrap_or(&bytes);
+        let append = || -> anyhow::Result<()> {
+            ensure!(log.bytes < COPY_BYTES_MAX, "it exceeds {} GiB", COPY_BYTES_MAX >> 30);
+            path.parent().map_or(Ok(()), fs::create_dir_all)?;
+            Ok(File::options().create(true).append(true).open(&path)?.write_all(text)?)
+        };
+        if let Err(error) = append() {
+            self.write_error.get_or_insert(format!("write {}: {error}", log.file));
+        } else if !bytes.is_empty() {
+            let before = log.batches.last().map_or(0, |batch| batch.last_line);
+            log.batches.push(Batch { last_line: before + lines().count() as u64, written });
+            log.bytes += text.len() as u64;
+        }
+    }
+
+    fn now(&self) -> i64 {
+        self.epoch.elapsed().as_nanos() as i64
+    }
+}

@@ -1,0 +1,115 @@
+//! Notices the deaths of a service's processes by comparing each status with the previous one.
+
+use deposed_core::{Death, Process, Service, ServiceStatus, Span};
+
+/// The resolution of `/proc/uptime`, by which exits are dated.
+const TICK_NS: i64 = 10_000_000;
+
+/// The times of a poll, on the follower's clock.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Poll {
+    /// The time at which the previous successful poll was sent.
+    pub(super) previous_ns: i64,
+    pub(super) sent_ns: i64,
+    pub(super) received_ns: i64,
+}
+
+impl Poll {
+    /// The interval in which whatever is new in this poll happened.
+    pub(super) const fn since_previous(self) -> Span {
+        Span { from_ns: self.previous_ns, to_ns: self.received_ns }
+    }
+}
+
+/// What is known about one service on one node.
+pub(super) struct ServiceWatch {
+    pub(super) service: Service,
+    /// The fields that all of its deaths share.
+    template: Death,
+    running: bool,
+    /// The live processes that have listened on a port of the service.
+    servers: Vec<Process>,
+    boot: String,
+    exits: usize,
+    /// A death whose exit status may come with the next poll: it is written after the process ends.
+    pending: Option<Death>,
+}
+
+impl ServiceWatch {
+    pub(super) fn new(node: &str, service: Service, dependent: bool) -> Self {
+        let template = Death {
+            node: node.into(),
+            service: service.name.clone(),
+            dependent,
+            ..Death::default()
+        };
+        let (servers, boot) = Default::default();
+        Self { service, template, running: false, servers, boot, exits: 0, pending: None }
+    }
+
+    /// Whether a death will be reported after the next poll.
+    pub(super) const fn has_pending(&self) -> bool {
+        self.pending.is_some()
+    }
+
+    /// Returns the deaths that `status` reveals.
+    pub(super) fn update(&mut self, status: ServiceStatus, poll: Poll) -> Vec<Death> {
+        let ServiceStatus { processes, servers, boot, exits } = status;
+        let death =
+            |status, at| Death { status, at, seen_ns: poll.received_ns, ..self.template.clone() };
+        let pending = self.pending.take();
+        let known = if boot == self.boot { self.exits } else { 0 };
+        let date = |age: std::time::Duration| Span {
+            from_ns: poll.sent_ns - age.as_nanos() as i64 - TICK_NS,
+            to_ns: poll.received_ns - age.as_nanos() as i64 + TICK_NS,
+        };
+        let undated = pending.as_ref().map_or(poll.since_previous(), |pending| pending.at);
+        let mut deaths: Vec<Death> = (exits.iter().skip(known))
+            .map(|exit| death(Some(exit.status), exit.age.map_or(undated, date)))
+            .collect();
+        let lost_server = self.servers.iter().any(|server| !processes.contains(server));
+        if deaths.is_empty() {
+            deaths.extend(pending);
+            if lost_server || self.running && processes.is_empty() {
+                self.pending = Some(death(None, poll.since_previous()));
+            }
+        }
+        self.servers.retain(|server| processes.contains(server) && !servers.contains(server));
+        self.servers.extend(servers);
+        (self.running, self.boot, self.exits) = (!processes.is_empty(), boot, exits.len());
+        deaths
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_core::{ExitStatus, Node};
+
+    use super::*;
+
+    /// The exit statuses of the deaths in a series of outputs of the status script.
+    fn deaths(polls: &[&str]) -> Vec<Option<ExitStatus>> {
+        let service = Service::new("s", &Node::new("n1", [127, 0, 0, 1].into()), "db", "");
+        let mut watch = ServiceWatch::new("n1", service, false);
+        let poll = Poll { previous_ns: 0, sent_ns: 1, received_ns: 2 };
+        let statuses = polls.iter().map(|text| ServiceStatus::parse(&text.replace(", ", "\n")));
+        statuses.flat_map(|status| watch.update(status, poll)).map(|death| death.status).collect()
+    }
+
+    #[test]
+    fn each_death_is_reported_once_with_its_status_if_there_is_one() {
+        let one = Some(ExitStatus::Code(1));
+        assert_eq!(deaths(&["5 1", "exit 1 -", "exit 1 -"]), [one]);
+        assert_eq!(deaths(&["5 1", "", "exit 1 -", "exit 1 -"]), [one], "the status came late");
+        assert_eq!(deaths(&["5 1", "6 2, exit 1 -, exit 1 -"]), [one, one], "between two polls");
+        assert_eq!(deaths(&["boot a, exit 1 -", "boot b, exit 1 -"]), [one, one]);
+        assert_eq!(deaths(&["5 1", "", ""]), [None]);
+    }
+
+    #[test]
+    fn under_a_supervisor_only_the_process_with_the_port_counts() {
+        let before = "5 1, 6 2, 7 3, listens s /proc/6/fd";
+        assert_eq!(deaths(&[before, "5 1, 6 2", "5 1, 6 2"]), []);
+        assert_eq!(deaths(&[before, "5 1, 8 4, listens t /proc/8/fd", "5 1, 8 4"]), [None]);
+    }
+}

@@ -1,0 +1,103 @@
+//! The graceful stop at the end of a deployment, in which a store can still crash.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, Seek, SeekFrom};
+
+use deposed_analysis::{Ending, RunRecord};
+use deposed_core::{Death, ExitStatus};
+use regex::bytes::RegexSet;
+use tokio::task::spawn_blocking;
+
+use super::deployment::{Deployment, on_each};
+use super::follower::Follower;
+use super::lifecycle::RunResult;
+use crate::Failure;
+use crate::analysis::analyze;
+use crate::event::Events;
+use crate::plan::Test;
+use crate::run_dir::{RunDir, Status};
+
+/// The last run on a deployment, to which the stop belongs.
+#[derive(Clone)]
+pub(super) struct CheckedRun {
+    pub(super) test: Test,
+    pub(super) dir: RunDir,
+}
+
+impl CheckedRun {
+    /// Checks the complete run directory exactly as `deposed check` would, and writes the reports.
+    pub(super) fn check(&self, ending: Ending, events: &Events) -> Result<RunResult, Failure> {
+        let Self { test, dir } = self;
+        dir.set_status(Status::Recorded)?;
+        let analyzed = analyze(dir, dir.plan()?, &test.registry, &[], events)?;
+        let verdict = Some(analyzed.report().verdict());
+        Ok(RunResult { ending, verdict, summary: analyzed.write()?, ..RunResult::default() })
+    }
+}
+
+/// Stops the services with their `stop` commands, and adds what they logged to the `last` run. If
+/// they crashed, checks that run again and returns its new result.
+pub(super) async fn shut_down(
+    deployment: &Deployment,
+    follower: &mut Follower,
+    last: &CheckedRun,
+    events: &Events,
+) -> Option<RunResult> {
+    let attempt = async {
+        let Some(ending) = stop_and_record(deployment, follower, last).await? else {
+            return Ok(None);
+        };
+        events.warn("the store crashed when it was stopped, so the run is checked again");
+        let (last, events) = (last.clone(), events.clone());
+        let checked = spawn_blocking(move || last.check(ending, &events)).await;
+        checked.map_err(Failure::bug)?.map(Some)
+    };
+    attempt.await.unwrap_or_else(|error: Failure| {
+        events.warn(format!("the stop of the store could not be checked: {error}"));
+        None
+    })
+}
+
+/// Returns the run's ending if the stop has added a crash to it.
+async fn stop_and_record(
+    Deployment { cluster, system }: &Deployment,
+    follower: &mut Follower,
+    CheckedRun { test, dir }: &CheckedRun,
+) -> Result<Option<Ending>, Failure> {
+    if cluster.nodes().flat_map(|node| system.services(node)).all(|service| service.stop.is_none())
+    {
+        return Ok(None);
+    }
+    let before = dir.record()?;
+    on_each(cluster, |remote| async move {
+        for service in system.services(remote.node()).iter().rev() {
+            // Teardown tries again, and reports a failure.
+            let _ = service.shut_down(remote).await;
+        }
+    })
+    .await;
+    let observed = follower.collect().await;
+    let mut after = RunRecord { logs: observed.logs, ..before.clone() };
+    let new = observed.deaths.into_iter().filter(|death| !before.deaths.contains(death));
+    after.deaths.extend(new.filter(is_program_error));
+    dir.write_json("run.json", &after)?;
+    Ok(adds_crash(test, dir, &before, &after).then_some(after.ending))
+}
+
+/// Whether a death is a crash even at the first start or on request, when any exit code may be right.
+pub(super) fn is_program_error(death: &Death) -> bool {
+    death.status.is_some_and(ExitStatus::is_program_error)
+}
+
+/// Whether `after` has a death, or a line that matches a crash pattern, that `before` lacks.
+pub(super) fn adds_crash(test: &Test, dir: &RunDir, before: &RunRecord, after: &RunRecord) -> bool {
+    let patterns = RegexSet::new(&test.plan.system.crash_patterns).unwrap_or_default();
+    after.deaths.len() > before.deaths.len()
+        || after.logs.iter().any(|log| {
+            let known = before.logs.iter().find(|old| old.file == log.file);
+            let Ok(mut file) = File::open(dir.file(&log.file)) else { return false };
+            file.seek(SeekFrom::Start(known.map_or(0, |old| old.bytes))).is_ok()
+                && (BufReader::new(file).split(b'\n').map_while(Result::ok))
+                    .any(|line| patterns.is_match(&line))
+        })
+}
