@@ -77,9 +77,9 @@ pub(super) struct PlanArgs {
     /// Replay the faults of an earlier run: its directory, id, `latest`, or a schedule.jsonl
     #[arg(long, value_name = "RUN|FILE", conflicts_with_all = ["faults", "fault_interval", "fault_duration"], help_heading = "Faults")]
     schedule: Option<String>,
-    /// Take the steps in this file instead of a schedule; the run ends with the last one
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["faults", "at", "fault_interval", "fault_duration", "schedule"], help_heading = "Faults")]
-    scenario: Option<PathBuf>,
+    /// Take the steps of a scenario instead of a schedule; the run ends with the last one
+    #[arg(long, value_name = "FILE|JSON", conflicts_with_all = ["faults", "at", "fault_interval", "fault_duration", "schedule"], help_heading = "Faults")]
+    scenario: Option<String>,
 
     #[command(flatten, next_help_heading = "Checking")]
     guarantees: GuaranteeArgs,
@@ -158,8 +158,8 @@ impl PlanArgs {
                 RunDir::find(results, name)?.faults_for_replay()?
             };
         }
-        if let Some(path) = &self.scenario {
-            *faults = FaultPlan { scenario: Some(read_scenario(path)?), ..FaultPlan::default() };
+        if let Some(source) = &self.scenario {
+            *faults = FaultPlan { scenario: Some(read_scenario(source)?), ..FaultPlan::default() };
             required.faults.clear();
         }
 

@@ -46,13 +46,19 @@ pub fn read_schedule(path: &Path) -> Result<Vec<Injection>, Failure> {
     })
 }
 
-/// Reads a scenario from a TOML file. One without a name is named after the file.
-pub fn read_scenario(path: &Path) -> Result<Scenario, Failure> {
-    let read = || anyhow::Ok(toml::from_str::<Scenario>(&std::fs::read_to_string(path)?)?);
-    let context = || format!("read the scenario {}", path.display());
-    let mut scenario = read().with_context(context).map_err(Failure::usage)?;
+/// Reads a scenario from the path of a TOML file, or from a JSON object as in `plan.json`. One
+/// without a name is named after its file.
+pub fn read_scenario(source: &str) -> Result<Scenario, Failure> {
+    let (scenario, name) = if source.starts_with('{') {
+        (serde_json::from_str(source).context("read the scenario"), "scenario".into())
+    } else {
+        let read = || anyhow::Ok(toml::from_str(&std::fs::read_to_string(source)?)?);
+        let name = Path::new(source).file_stem().unwrap_or_default().to_string_lossy();
+        (read().with_context(|| format!("read the scenario {source}")), name)
+    };
+    let mut scenario: Scenario = scenario.map_err(Failure::usage)?;
     if scenario.name.is_empty() {
-        scenario.name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        scenario.name = name.into_owned();
     }
     Ok(scenario)
 }

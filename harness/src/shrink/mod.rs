@@ -95,9 +95,8 @@ pub fn shrink(
 ) -> Result<Shrunk, Failure> {
     let (results, plan) = (dir.results()?, dir.plan()?);
     let finding = select_finding(&results, options.finding.as_deref())?;
-    let scenario = plan.faults.scenario.clone();
-    let has_schedule = scenario.is_none() && !plan.faults.is_empty();
-    let schedule = if has_schedule { dir.schedule()? } else { Vec::new() };
+    let deposed_core::FaultPlan { schedule, scenario, .. } = dir.faults_for_replay()?;
+    let schedule = schedule.unwrap_or_default();
     let original = Candidate { schedule, scenario, time_ms: plan.limits.time.as_millis() as u64 };
     let original_faults = original.faults();
     let mut trials = Trials {

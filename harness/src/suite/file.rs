@@ -216,9 +216,7 @@ impl SuiteFile {
                 ("store-version", Value::Float(_)) => {
                     return Err("put `store-version` in quotes".into());
                 }
-                ("scenario", Value::Table(_)) => {
-                    return Err("`scenario` is the path of a file".into());
-                }
+                ("scenario", Value::Table(_)) => vec![serde_json::json!(value).to_string()],
                 ("store-path" | "schedule" | "scenario", _) => vec![path(&text(value))],
                 (_, Value::Boolean(enabled)) => {
                     args.extend(enabled.then(|| format!("--{flag}")));

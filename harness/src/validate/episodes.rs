@@ -119,8 +119,11 @@ impl Episode {
         steps.extend(self.during_hold.iter().map(Step::inject));
         steps.extend([Step::wait(Condition::Time(HOLD_TIME)), Step::heal(name)]);
         steps.extend(self.during_hold.iter().map(|operation| Step::wait(done(operation))));
-        steps.push(self.expect(Condition::Ready(Role::Victim)));
-        steps.push(self.expect(Condition::Writes(FEW_WRITES)));
+        // A victim that hangs is restarted all the same, which shows what is left of its data.
+        for condition in [Condition::Ready(Role::Victim), Condition::Writes(FEW_WRITES)] {
+            let any = vec![condition, Condition::Time(HOLD_TIME * 3)];
+            steps.push(Step::Wait { any, within: None });
+        }
         steps.push(inject_as("kill:victim", "restart"));
         steps.extend(self.restart("restart", &self.follow_ups[0]));
         Some(self.scenario(steps))

@@ -20,6 +20,7 @@ mod onboarding;
 mod processes;
 mod recording;
 mod sandbox;
+mod scenarios;
 mod shrinking;
 mod stores;
 mod suites;

@@ -1,0 +1,66 @@
+//! Scenarios on a real store. Their syntax, roles and simplification have unit tests.
+
+use serde_json::{Value, json};
+
+use crate::sandbox::Sandbox;
+
+/// Returns the nodes of each recorded injection of the latest run, by fault specification.
+fn targets(sandbox: &Sandbox) -> Value {
+    let schedule = std::fs::read_to_string(sandbox.latest().join("schedule.jsonl")).unwrap();
+    let injections = deposed::core::Injection::parse_lines(&schedule).unwrap();
+    injections.into_iter().map(|injection| (injection.fault, injection.choice.nodes)).collect()
+}
+
+#[test]
+fn a_former_leader_is_killed_while_it_starts_and_the_run_ends_with_the_scenario() {
+    let sandbox = Sandbox::new();
+    let scenario = r#"
+        victim = "leader"
+        steps = [
+          { wait = "writes:10" },
+          { inject = "kill:victim", name = "away" },
+          { wait = "failover" },
+          { wait = "writes:10" },
+          { clients = "pause" },
+          { inject = "load:leader" },
+          { wait = "done:load:leader" },
+          { inject = "kill:victim after sync *", name = "crash" },
+          { heal = "away" },
+          { wait = "fired:crash" },
+          { heal = "crash" },
+          { wait = "ready:victim" },
+          { clients = "resume" },
+          { wait = "writes:10" },
+        ]"#;
+    sandbox.write("crash.toml", scenario);
+    let run = sandbox.run("run etcd --lab-nodes 3 --scenario crash.toml --time 5m --op-timeout 1s");
+    run.exits(0).prints(&["killed after syncing", "is left to the next fault"]);
+    sandbox.assert_proven_and_healed(&["kill", "load"]);
+    let targets = targets(&sandbox);
+    assert_eq!(targets["kill:victim"], targets["kill:victim after sync *"]);
+    assert_ne!(targets["kill:victim"], targets["load:leader"]);
+    assert_eq!(sandbox.json("plan.json")["faults"]["scenario"]["name"], "crash");
+}
+
+#[test]
+fn a_scenario_that_ends_early_is_healed_and_not_valid() {
+    let sandbox = Sandbox::new();
+    let steps = json!([
+        { "wait": "writes:20" },
+        { "inject": "pause:victim" },
+        { "wait": "ready:victim", "within": "200ms" },
+        { "inject": "pause:others" },
+    ]);
+    let run = sandbox.run(&format!("run standby --scenario {}", json!({ "steps": steps })));
+    run.exits(2).prints(&["scenario ended at step 3 of 4", "200ms"]);
+    sandbox.assert_proven_and_healed(&["pause"]);
+}
+
+#[test]
+fn errors_in_a_scenario_are_reported_before_anything_runs() {
+    let sandbox = Sandbox::new();
+    sandbox.write("bad.toml", r#"steps = [{ inject = "kill:spares" }, { heal = "pause" }]"#);
+    let refused = sandbox.run("run etcd --lab-nodes 2 --scenario bad.toml").exits(64);
+    refused.prints(&["step 2 (heal pause)", "`spares` needs at least 3 nodes"]);
+    sandbox.run("run etcd --faults kill:victim").exits(64).prints(&["only a --scenario"]);
+}
