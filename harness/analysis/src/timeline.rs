@@ -143,11 +143,14 @@ impl Timeline {
             fenced: fenced_writes(history).map(write).collect(),
         };
         let mut by_group = BTreeMap::new();
-        for change in failovers(history) {
+        let changes = failovers(history);
+        for (index, change) in changes.iter().cloned().enumerate() {
+            let next = changes[index + 1..].iter().find(|next| next.to.group == change.to.group);
             let through_successor = writes_through_successor(&change, faults, &writes);
             if groups.len() == 1 {
                 timeline.add_failover(
                     change,
+                    next,
                     faults,
                     &service.write_gaps,
                     |_| true,
@@ -167,16 +170,18 @@ impl Timeline {
             });
             let gaps = group.as_ref().map_or(&[][..], |group| &group.gaps);
             let is_outage = |gap| group.as_ref().is_some_and(|group| group.is_outage(gap));
-            timeline.add_failover(change, faults, gaps, is_outage, through_successor);
+            timeline.add_failover(change, next, faults, gaps, is_outage, through_successor);
         }
         timeline.attribute_losses();
         timeline
     }
 
-    /// Adds a failover. `write_gaps` are the intervals between the writes that its group served.
+    /// Adds a failover. `write_gaps` are the intervals between the writes that its group served,
+    /// and `next` is the group's next failover.
     fn add_failover(
         &mut self,
         change: Failover,
+        next: Option<&Failover>,
         faults: &[Episode],
         write_gaps: &[Interval],
         is_outage: impl Fn(Interval) -> bool,
@@ -187,6 +192,10 @@ impl Timeline {
         let stepped_down = (self.terms.iter().filter(|term| term.group == change.to.group))
             .rfind(|term| term.node == change.from.node && term.time.from < change.time)
             .map_or(change.time, |term| term.time.to);
+        // An old leader that keeps its claim until it leads again does not answer for what follows.
+        let reinstated = next.filter(|next| next.to.node == change.from.node);
+        let stepped_down = reinstated
+            .map_or(stepped_down, |next| stepped_down.min(next.earliest.saturating_sub(SECOND)));
         let in_office = Interval { from: promoted, to: change.time };
         let fault = (0..faults.len())
             .filter(|&i| Interval::of_fault(&faults[i]).overlaps(in_office))
@@ -337,6 +346,12 @@ mod tests {
         };
         assert_eq!(downtime("fail:a@1 w:c@2 "), [15 * SECOND / 4]);
         assert!(downtime("fail:c@2 w:c@2 ").is_empty(), "nobody tried to write to the group");
+    }
+
+    #[test]
+    fn an_outage_when_a_standby_steps_back_is_not_the_cost_of_its_takeover() {
+        let script = "lead:a w:a lead:a+b w:b w:b w:b w:b lead:a fail:a fail:a fail:a w:a w:a";
+        assert_eq!(metrics(script).failover_ns, [3 * SECOND / 4, 9 * SECOND / 4]);
     }
 
     #[test]
