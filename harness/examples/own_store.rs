@@ -10,7 +10,7 @@
 //!
 //! Faults and checkers are added in the same way, with `with_nemesis` and `with_checker`.
 
-use deposed::checkers::{Checker, Guarantees, ModelOptions, checker};
+use deposed::checkers::{Checker, Guarantee, Guarantees, ModelOptions, checker};
 use deposed::core::generator::{from_iter, once, reserve};
 use deposed::core::*;
 use deposed::history::Value;
@@ -98,6 +98,10 @@ impl Workload for ReadWrite {
         let reads = reserve((1..options.concurrency).map(|_| (1, read())).collect(), read());
         let final_phase = once(Invocation::new("write", Value::Int(0))).then(reads).boxed();
         Generators { main: from_iter((1..).flat_map(pair)).boxed(), final_phase }
+    }
+
+    fn guarantees(&self, _: &Guarantees) -> Vec<Guarantee> {
+        vec![Guarantee::Linearizability]
     }
 
     fn checkers(&self, _: &Guarantees) -> Vec<Box<dyn Checker>> {

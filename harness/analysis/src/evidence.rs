@@ -20,10 +20,9 @@ pub(crate) fn weigh(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standi
     let history = assessment.run.history;
     let (calls, missing) = testing(assessment, guarantee);
     let Some(end) = calls.iter().map(|call| Interval::of_operation(history, call).to).max() else {
-        return Standing::not_tested(
-            missing,
-            assessment.run.plan.workload.guarantees.contains(&guarantee),
-        );
+        let is_required = guarantee == Guarantee::Recovery
+            || assessment.run.plan.workload.guarantees.contains(&guarantee);
+        return Standing::not_tested(missing, is_required);
     };
     // These are judged after the last fault, whenever their operations ran.
     let is_cumulative =

@@ -108,6 +108,13 @@ impl Finding<'_> {
         if self.guarantees.is_empty() {
             self.guarantees.push(self.kind.guarantees()[0]);
         }
+        // A workload that does not name its guarantees may be testing anything that its checkers find.
+        if plan.workload.guarantees.contains(&Guarantee::Other)
+            && self.analysis.guarantee.is_none()
+            && !self.guarantees.contains(&Guarantee::Other)
+        {
+            self.guarantees.push(Guarantee::Other);
+        }
     }
 
     fn locate(&mut self, &Run { history, crashes, .. }: &Run<'_>) {
@@ -132,14 +139,14 @@ impl Finding<'_> {
             self.times = of_examples.collect();
         }
         let span = |anomaly: &&Anomaly| {
-            let bounds = anomaly.witness.iter().filter_map(|&at| {
-                let time = Interval::of_event(history, at)?;
-                // An operation without a reply would extend the witness to the end of the run.
-                let is_open = history.call_at(at).is_some_and(|call| call.complete().is_none());
-                Some([time.from, if is_open { time.from } else { time.to }])
-            });
-            let times = Vec::from_iter(bounds.flatten());
-            Some(Interval { from: *times.iter().min()?, to: *times.iter().max()? })
+            let times = anomaly.witness.iter().filter_map(time);
+            let (starts, ends) = (times.clone().map(|time| time.from), times.map(|time| time.to));
+            // Of two terms, only the time between the later start and the earlier end matters.
+            let (a, b) = match self.kind {
+                AnomalyKind::DualLeader => (starts.max()?, ends.min()?),
+                _ => (starts.min()?, ends.max()?),
+            };
+            Some(Interval { from: a.min(b), to: a.max(b) })
         };
         self.spans = self.examples.iter().filter_map(span).collect();
         for crash in crashes.found.iter().filter(|crash| crash.kind == *self.kind) {

@@ -214,6 +214,18 @@ mod tests {
     }
 
     #[test]
+    fn recovery_from_a_fault_must_be_shown() {
+        let verdict = |end| {
+            let script = format!("ok-write:n1 kill:n1 heal:n1 ok-write:n1 ok:n1 {end}");
+            results(&plan(&[Guarantee::Durability], &[]), &script, vec![silent()]).0
+        };
+        assert_eq!(
+            ["", "final: ok-write:n1 ok:n1"].map(verdict),
+            [Verdict::Unknown, Verdict::Valid]
+        );
+    }
+
+    #[test]
     fn a_run_that_needs_no_failover_is_valid_without_testing_leadership() {
         let plan = plan(&[Guarantee::OneLeader], &[]);
         let result = results(&plan, "ok-write:n1 ok:n1", vec![silent()]);

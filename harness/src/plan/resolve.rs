@@ -1,10 +1,11 @@
 //! Fills in a plan's defaults, looks up its components, and reports all its errors at once.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::anyhow;
 use chrono::Utc;
-use deposed_checkers::Guarantees;
+use deposed_checkers::{AnomalyKind, Guarantee, Guarantees};
 use deposed_core::plan::{ClusterPlan, PLAN_SCHEMA, Plan};
 use deposed_core::{Node, RunDefaults, System, Workload, WorkloadOptions};
 use deposed_lab::{LabSpec, MAX_NODES};
@@ -113,6 +114,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     }
     errors.extend(resolve_workload(&mut plan, &*system, &*workload));
     errors.extend(fault_errors(&plan, &*system, registry));
+    errors.extend(claim_errors(&plan, registry));
     plan.required.only_handovers = only_handovers(&plan, &*system, registry);
 
     let redactor = Redactor::new(&system.info().secrets);
@@ -157,6 +159,37 @@ fn apply_defaults(plan: &mut Plan, defaults: &RunDefaults) {
         let nodes = defaults.nodes.map(|nodes| nodes.clamp(1, MAX_NODES.into()) as u8);
         plan.cluster = embedded_lab(nodes.unwrap_or(LabSpec::default().nodes));
     }
+}
+
+/// Reports the keys under `[claims]` and `[prevents]` that no finding could match.
+fn claim_errors(plan: &Plan, registry: &Registry) -> Vec<String> {
+    let system = &plan.system;
+    let mut checkers: BTreeSet<String> =
+        registry.checkers.keys().map(|&name| name.into()).collect();
+    for workload in registry.workloads.values() {
+        checkers.extend(
+            workload.checkers(&system.guarantees).iter().map(|checker| checker.name().to_owned()),
+        );
+    }
+    let guarantees = Guarantee::ALL.map(Guarantee::name);
+    let claims = system.claims.iter().map(|claim| ("claims", &claim.subject));
+    let protections = system.protections.iter().map(|protection| ("prevents", &protection.subject));
+    let is_known = |key: &String| {
+        guarantees.contains(key)
+            || checkers.contains(key)
+            || AnomalyKind::from(key.as_str()).is_known()
+    };
+    let unknown = claims.chain(protections).filter(|(_, key)| !is_known(key));
+    unknown
+        .map(|(section, key)| {
+            format!(
+                "{}: [{section}] has the unknown key `{key}`; expected an anomaly such as \
+                 stale-read, or a guarantee: {}",
+                system.locator,
+                guarantees.join(", ")
+            )
+        })
+        .collect()
 }
 
 /// Instantiates the system, and stores its description, options and guarantees in the plan.
@@ -288,6 +321,21 @@ mod tests {
             let second = validate(stored, &registry, Consent::default()).unwrap().plan;
             assert_eq!(Plan { id: first.id.clone(), created: first.created, ..second }, first);
         }
+    }
+
+    #[test]
+    fn what_a_run_would_ignore_is_refused() {
+        let builtin = Registry::builtin();
+        let Ok(RegisteredSystem::Described(etcd)) = builtin.system("etcd") else { panic!() };
+        let text = etcd.text.replace("\nlinearizability =", "\nlinearisability =");
+        let mut plan = Plan::new("mine", 7);
+        plan.system.guarantee_overrides = vec!["writes_once=true".into(), "fencing=false".into()];
+        let registry = builtin.with_system_toml("mine", &text);
+        let error =
+            validate(plan, &registry, Consent::default()).map(drop).unwrap_err().to_string();
+        assert!(error.contains("[claims] has the unknown key `linearisability`"), "{error}");
+        assert!(error.contains("the register workload cannot check writes_once"), "{error}");
+        assert!(!error.contains("fencing=false"), "{error}");
     }
 
     #[test]

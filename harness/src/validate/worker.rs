@@ -110,7 +110,10 @@ impl Worker<'_> {
             Ending::Infrastructure { reason }
             | Ending::Client { reason }
             | Ending::Bug { reason } => End::Failed { reason },
-            Ending::Normal | Ending::Interrupted { .. } | Ending::Unknown => End::CutOff,
+            Ending::Normal
+            | Ending::CrashedInSetup
+            | Ending::Interrupted { .. }
+            | Ending::Unknown => End::CutOff,
         })
     }
 }

@@ -197,22 +197,25 @@ async fn the_final_phase_shows_every_operation_and_every_node_without_waiting() 
 
 #[test]
 fn a_register_that_ends_with_an_overwritten_value_has_lost_a_write() {
-    // For this many seconds, final reads return the first value that a key had.
+    // For this many seconds, final reads return the first value that was committed to a key.
     for (lag_s, verdict) in [(5.0, Verdict::Valid), (f64::MAX, Verdict::Invalid)] {
-        let mut versions = BTreeMap::<Value, Vec<Value>>::new();
+        let [mut first, mut latest] = [(); 2].map(|()| BTreeMap::<Value, Value>::new());
         let ops = run_on_nodes("rw-register", 100, |op, request| {
             let steps = op.value.as_list().unwrap().iter().map(|step| {
                 let mut step = step.as_list().unwrap().to_vec();
-                let versions = versions.entry(step[1].clone()).or_default();
                 let lags = request.final_s.is_some_and(|s| s < lag_s);
-                let current = if lags { versions.first() } else { versions.last() };
+                let current = if lags { &first } else { &latest };
                 match step[2] {
-                    Value::Nil => step[2] = current.cloned().unwrap_or_default(),
-                    _ => versions.push(step[2].clone()),
+                    Value::Nil => step[2] = current.get(&step[1]).cloned().unwrap_or_default(),
+                    _ => drop(latest.insert(step[1].clone(), step[2].clone())),
                 }
                 Value::List(step)
             });
-            Ok(Value::List(steps.collect()))
+            let result = Value::List(steps.collect());
+            for (key, value) in &latest {
+                first.entry(key.clone()).or_insert_with(|| value.clone());
+            }
+            Ok(result)
         });
         let analysis = check("rw-register", &ops, &["consistency=snapshot-isolation"]);
         assert_eq!((analysis.verdict, analysis.undecided.len()), (verdict, 0), "{analysis:?}");
