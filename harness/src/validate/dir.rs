@@ -78,6 +78,8 @@ pub(crate) struct ValidationDir {
     pub(crate) manifest: Manifest,
     /// The trials as of the last [`Self::refresh`], by number.
     pub(crate) records: Vec<Record>,
+    /// The length of each record's file when it was read. Every change alters it.
+    lengths: Vec<u64>,
 }
 
 /// A trial that this process is running.
@@ -121,7 +123,7 @@ impl ValidationDir {
     pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
         let manifest = read_json(&path.join(MANIFEST))?;
         let path = path.canonicalize().map_err(io_failure("open", path))?;
-        Ok(Self { path, manifest, records: Vec::new() })
+        Ok(Self { path, manifest, records: Vec::new(), lengths: Vec::new() })
     }
 
     /// Finds the newest validation below `results` of the store that a resolved plan tests.
@@ -149,15 +151,16 @@ impl ValidationDir {
         write_json(&self.path.join(MANIFEST), &self.manifest)
     }
 
-    /// Reads the records that are new or were unfinished.
+    /// Reads the records that are new or have changed.
     pub(crate) fn refresh(&mut self) -> Result<(), Failure> {
         for index in 0.. {
             let path = self.run_path(index + 1).with_extension("json");
-            match self.records.get_mut(index) {
-                Some(record) if record.outcome.is_some() => {}
-                Some(record) => *record = read_json(&path)?,
-                None if path.exists() => self.records.push(read_json(&path)?),
-                None => break,
+            let Ok(length) = path.metadata().map(|file| file.len()) else { break };
+            if index == self.records.len() {
+                self.records.push(read_json(&path)?);
+                self.lengths.push(length);
+            } else if length != self.lengths[index] {
+                (self.records[index], self.lengths[index]) = (read_json(&path)?, length);
             }
         }
         Ok(())
@@ -189,14 +192,26 @@ impl ValidationDir {
 
     /// Records the end of a trial. `end` applies unless the run directory has a violation.
     pub(super) fn finish(&self, claim: Claim, end: End, took: Duration) -> Result<Record, Failure> {
-        let path = self.run_path(claim.record.number);
+        let record = self.write_outcome(claim.record, end, took)?;
+        let _ = fs::remove_file(self.run_path(record.number).with_extension("lock"));
+        Ok(record)
+    }
+
+    /// Updates the record of a trial whose run has been checked again.
+    pub(super) fn amend(&mut self, run: &RunDir) -> Result<(), Failure> {
+        self.refresh()?;
+        let record = self.records.iter().find(|record| self.run_path(record.number) == run.path());
+        let Some(record) = record else { return Ok(()) };
+        self.write_outcome(record.clone(), End::CutOff, record.cost()).map(drop)
+    }
+
+    fn write_outcome(&self, record: Record, end: End, took: Duration) -> Result<Record, Failure> {
+        let path = self.run_path(record.number);
         let checked = RunDir::open(&path).and_then(|run| read_outcome(&run, &end));
         let outcome = checked.unwrap_or(Outcome { end, ..Outcome::default() });
         let outcome = Some(Outcome { took, ended_after: self.manifest.elapsed(), ..outcome });
-        let record = Record { outcome, ..claim.record };
-        write_json(&path.with_extension("json"), &record)?;
-        let _ = fs::remove_file(path.with_extension("lock"));
-        Ok(record)
+        let record = Record { outcome, ..record };
+        write_json(&path.with_extension("json"), &record).map(|()| record)
     }
 
     /// Waits until no other process is choosing a trial, and brings the records up to date. Trials

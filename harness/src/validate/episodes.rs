@@ -23,11 +23,11 @@ const DEFAULT_FAILOVER_TIME: Duration = Duration::from_secs(10);
 
 /// A period in the life of one node, the victim, in which it does something rare.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Episode {
+pub(super) struct Episode {
     /// A name that is unique among the episodes of a cluster, such as `catch-up-long`.
-    pub name: String,
+    pub(super) name: String,
     /// A one-line description.
-    pub about: String,
+    about: String,
     victim: Victim,
     /// The steps that lead up to the window.
     setup: Vec<Step>,
@@ -51,7 +51,7 @@ struct FollowUp {
 }
 
 /// Returns the episodes of `system` on a cluster of `nodes` nodes.
-pub fn episodes(system: &dyn System, nodes: usize) -> Vec<Episode> {
+pub(super) fn episodes(system: &dyn System, nodes: usize) -> Vec<Episode> {
     // An operation that only some nodes can run might not be available on the victim.
     let mut faults = Vec::from_iter(system.custom_faults());
     faults.retain(|fault| fault.scripts.len() >= nodes);
@@ -72,7 +72,7 @@ pub fn episodes(system: &dyn System, nodes: usize) -> Vec<Episode> {
 impl Episode {
     /// Returns the scenario that goes through the episode undisturbed and then restarts the victim.
     /// Its one `trace` injection lists the crash points of the window.
-    pub fn watch(&self) -> Scenario {
+    pub(super) fn watch(&self) -> Scenario {
         let mut steps = self.setup.clone();
         steps.push(Step::inject("trace:victim"));
         steps.extend(self.window.clone());
@@ -84,7 +84,7 @@ impl Episode {
     /// Returns the scenarios that interrupt the episode at `trigger`, the most searching first.
     /// Each ends early if the window closes before the trigger fires, and otherwise ends by
     /// restarting the victim.
-    pub fn trials(&self, trigger: &Trigger) -> Vec<Scenario> {
+    pub(super) fn trials(&self, trigger: &Trigger) -> Vec<Scenario> {
         let crash = |follow_up| {
             let (steps, name) = self.until("kill", trigger);
             self.scenario([steps, self.restart(&name, follow_up)].concat())
@@ -93,7 +93,7 @@ impl Episode {
     }
 
     /// Returns the episode in which the victim recovers from a kill at `trigger`.
-    pub fn recovery(&self, trigger: &Trigger) -> Self {
+    pub(super) fn recovery(&self, trigger: &Trigger) -> Self {
         let (steps, name) = self.until("kill", trigger);
         let FollowUp { before_restart, after_restart } = self.follow_ups[0].clone();
         Self {

@@ -13,6 +13,8 @@ use crate::plan::Test;
 
 /// The failover time of a system that declares none.
 const DEFAULT_FAILOVER_TIME: Duration = Duration::from_secs(4);
+/// A scenario waits for writes, so its clients must not wait long for a node that is gone.
+const SCENARIO_OP_TIMEOUT: Duration = Duration::from_secs(2);
 const CLIENTS_PER_NODE: usize = 3;
 /// Operations per second in trials that do not need a full load.
 const RATE: f64 = 200.0;
@@ -121,6 +123,9 @@ impl Store {
         plan.cluster.nodes.truncate(recipe.nodes);
         (plan.load.concurrency, plan.load.rate) = (recipe.concurrency, recipe.rate);
         plan.limits.time = recipe.time;
+        if recipe.faults.scenario.is_some() {
+            plan.limits.op_timeout = SCENARIO_OP_TIMEOUT;
+        }
         // Many trials have faults that cause no failover. The scorecard shows which ones did.
         plan.required.failovers = Some(0);
         plan

@@ -6,7 +6,7 @@
 //! 1. the first call of every point before any second call;
 //! 2. after a call, and only later before it, which mostly equals the moment after the previous one;
 //! 3. rare points before those that the store passes all the time, which timed faults hit anyway;
-//! 4. calls that change which files exist, then writes and syncs, then log lines.
+//! 4. calls that change which files exist, then log lines, then writes and syncs.
 //!
 //! Last come the points that appear only while the store recovers from one of those trials. Trying
 //! each distinct place once follows Sieve (Chen et al., USENIX ATC 2025).
@@ -27,6 +27,8 @@ use super::trial::{Family, Purpose, Recipe, Record, Trial, Window};
 const LIMIT: (u32, Duration) = (8, Duration::from_secs(60));
 /// A point that an episode passes more often than this is part of the store's steady work.
 const RARE_MAX: u64 = 8;
+/// The longest life of a file that holds no data, in milliseconds.
+const PROBE_MS: u64 = 30;
 /// The number of times that a window is listed before it counts as having no crash points.
 const LIST_ATTEMPTS: u32 = 2;
 
@@ -62,9 +64,11 @@ pub(super) fn queues(store: &Store, records: &[Record]) -> Vec<Queue> {
         points.iter().for_each(|seen| *windows_of.entry(&seen.point).or_default() += 1);
     }
     let queue = |window: Window, episode: Episode, mut points: Vec<SeenPoint>| {
+        let probes = probe_files(&points);
         points.sort_by_key(|seen| {
             let shared = windows_of.get(&seen.point).copied().unwrap_or(0);
-            (seen.count > RARE_MAX, call_rank(seen.point.call), shared, seen.first_ms)
+            let is_probe = probes.contains(&seen.point.subject);
+            (is_probe, seen.count > RARE_MAX, call_rank(seen.point.call), shared, seen.first_ms)
         });
         let trials = purposes(&window, &episode, &points, listed.contains_key(&window));
         Queue { window, points, trials, episode }
@@ -142,9 +146,24 @@ fn call_rank(call: PointCall) -> u8 {
     match call {
         PointCall::Rename => 0,
         PointCall::Create | PointCall::Unlink | PointCall::Truncate | PointCall::Mkdir => 1,
-        PointCall::Write | PointCall::Sync => 2,
-        PointCall::Log => 3,
+        // It stands for the progress that a store makes inside one file.
+        PointCall::Log => 2,
+        PointCall::Write => 3,
+        // A kill after a sync leaves the same files as one after the write.
+        PointCall::Sync => 4,
     }
+}
+
+/// Returns the files that are removed as soon as they are created, as in a test of permissions.
+fn probe_files(points: &[SeenPoint]) -> BTreeSet<String> {
+    let of = |call| points.iter().filter(move |seen| seen.point.call == call);
+    let is_probe = |created: &&SeenPoint| {
+        of(PointCall::Unlink).any(|removed| {
+            removed.point.subject == created.point.subject
+                && (created.first_ms..created.first_ms + PROBE_MS).contains(&removed.first_ms)
+        })
+    };
+    of(PointCall::Create).filter(is_probe).map(|seen| seen.point.subject.clone()).collect()
 }
 
 /// Runs a scenario under the workload that best shows a lost write and leaves the deployment usable.

@@ -66,6 +66,7 @@ impl Worker<'_> {
             let start = Instant::now();
             let end = self.run(dir, &claim.record, testbed).await?;
             let record = dir.finish(claim, end, start.elapsed())?;
+            record_late_crashes(dir, testbed)?;
             match record.end() {
                 Some(End::Failed { reason }) if failures + 1 == FAILURES_MAX => {
                     return Err(Failure::infrastructure(anyhow!("{reason}")));
@@ -76,7 +77,8 @@ impl Worker<'_> {
             }
             last = Some(record.trial.recipe);
         }
-        Ok(())
+        let removed = testbed.tear_down().await;
+        record_late_crashes(dir, testbed).and(removed)
     }
 
     /// Runs one trial, and returns the way in which it ended unless its run directory has a verdict.
@@ -92,14 +94,13 @@ impl Worker<'_> {
             Ok(test) => test,
             Err(refusal) => return Ok(End::Unsupported { reason: refusal.to_string() }),
         };
-        // A follow-up measures what the user will see, who repeats it on a new deployment. It also
-        // stops the store gracefully, as one trial of the survey does, which may reveal a crash.
+        // A follow-up measures what the user will see, who repeats it on a new deployment.
         let is_follow_up = matches!(trial.purpose, Purpose::FollowUp { .. });
         if !is_follow_up {
             test.plan.workload.first_key = testbed.first_free_key(&test).unwrap_or(0);
         }
-        let ends = is_follow_up || *number == 1;
-        let afterwards = if ends { Afterwards::End(Keep::Never) } else { Afterwards::Reuse };
+        let afterwards =
+            if is_follow_up { Afterwards::End(Keep::Never) } else { Afterwards::Reuse };
 
         let run_dir = RunDir::create_at(&dir.run_path(*number))?;
         (self.on_start)(&run_dir);
@@ -116,4 +117,9 @@ impl Worker<'_> {
             | Ending::Unknown => End::CutOff,
         })
     }
+}
+
+/// Updates the trials whose store crashed when its deployment was stopped.
+fn record_late_crashes(dir: &mut ValidationDir, testbed: &mut Testbed<'_>) -> Result<(), Failure> {
+    testbed.take_rechecked().iter().try_for_each(|(run, _)| dir.amend(run))
 }
