@@ -82,9 +82,8 @@ impl fmt::Display for Signature {
 
 /// Reduces a log line to the text that every occurrence of the same crash has.
 fn normalize(line: &str, nodes: &[&str]) -> String {
-    let line = structured_message(line).unwrap_or_else(|| line.to_owned());
     let is_in_name = |c: char| c.is_alphanumeric() || c == '-' || c == '_';
-    let line = nodes.iter().filter(|node| !node.is_empty()).fold(line, |line, node| {
+    let line = nodes.iter().filter(|node| !node.is_empty()).fold(line.to_owned(), |line, node| {
         let mut parts = line.split(node);
         let first = parts.next().unwrap_or_default().to_owned();
         parts.fold(first, |before, after| {
@@ -115,14 +114,6 @@ fn normalize(line: &str, nodes: &[&str]) -> String {
     }
     let words: Vec<_> = text.split_whitespace().collect();
     (words.join(" ") + rest.trim_end()).chars().take(MESSAGE_MAX).collect()
-}
-
-/// Extracts the message and error of a JSON log line. Its other fields describe the occurrence.
-fn structured_message(line: &str) -> Option<String> {
-    let fields: serde_json::Value = serde_json::from_str(line).ok()?;
-    let first = |names: [&str; 2]| names.into_iter().find_map(|name| fields[name].as_str());
-    let message = first(["msg", "message"])?;
-    Some(first(["error", "err"]).map_or(message.into(), |error| format!("{message}: {error}")))
 }
 
 /// Returns whether a word is a number with or without a unit, a hexadecimal id, or part of a date.
@@ -159,11 +150,6 @@ mod tests {
                 "panic: tocommit(12) is out of range [lastIndex(0)] at 0xc000123abc",
                 "panic: tocommit(90210) is out of range [lastIndex(7)] at 0x7f",
                 "panic: tocommit(N) is out of range [lastIndex(N)] at N",
-            ),
-            (
-                r#"{"level":"panic","ts":"10:00","msg":"cannot recover","error":"no file 00a1.db"}"#,
-                r#"{"level":"fatal","member":"x","msg":"cannot recover","error":"no file 3f.db"}"#,
-                "cannot recover: no file N.db",
             ),
             (
                 "Mon Jan  5 10:00:01 fatal: db-east lost worker3 at 10.0.0.1:7000 after 1.5s",

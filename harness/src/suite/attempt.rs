@@ -1,11 +1,12 @@
 //! The record of one attempt at a cell, and the summary of a run directory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use deposed_analysis::{Ending, FindingRecord, RunName};
+use deposed_analysis::{Ending, FindingRecord, RunName, Severity};
 use deposed_checkers::{Undecided, Verdict};
 use deposed_report::dashboard::RunSummary;
+use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
 
 use crate::child::Exit;
@@ -79,8 +80,34 @@ struct Durations {
     max_ns: i64,
 }
 
-/// Reads the verdict and summary of a run directory, or `None` if it has no readable results.
+/// Summarizes a validation as if it were one run.
+fn summarize_scorecard(card: &Scorecard) -> RunSummary {
+    let record = |finding: &scorecard::Finding| {
+        let names = finding.faults.iter().filter_map(|spec| spec.split([':', '@', ' ']).next());
+        FindingRecord {
+            signature: finding.signature.clone(),
+            severity: Severity::Violation,
+            count: 1,
+            faults: BTreeSet::from_iter(names).into_iter().map(String::from).collect(),
+        }
+    };
+    RunSummary {
+        version: card.version.clone(),
+        reason: card.title(),
+        complete: card.interrupted.is_none(),
+        is_validation: true,
+        gap: (card.verdict() == Verdict::Unknown).then(|| card.title()),
+        findings: card.findings.iter().map(record).collect(),
+        ..RunSummary::default()
+    }
+}
+
+/// Reads the verdict and summary of a run or a validation, or `None` if it has no readable results.
 pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
+    if let Ok(json) = std::fs::read(run_dir.join(SCORECARD_FILE)) {
+        let card: Scorecard = serde_json::from_slice(&json).ok()?;
+        return Some((card.verdict(), summarize_scorecard(&card)));
+    }
     let Results { run, verdict, reason, ending, gaps, checks, findings, metrics } =
         serde_json::from_slice(&std::fs::read(run_dir.join("results.json")).ok()?).ok()?;
     let mut summary = RunSummary {

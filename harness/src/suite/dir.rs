@@ -141,6 +141,11 @@ impl SuiteDir {
         Err(Failure::infrastructure(anyhow!("{} is still running", self.path.display())))
     }
 
+    /// The results directory that the execution was created in.
+    pub(super) fn results(&self) -> &Path {
+        self.path.ancestors().nth(3).unwrap_or(&self.path)
+    }
+
     /// Records why the execution could not start or finish, or clears the record.
     pub(crate) fn set_problem(&self, problem: Option<&str>) -> Result<(), Failure> {
         let path = self.path.join(PROBLEM);
@@ -237,9 +242,10 @@ impl SuiteDir {
             let Evaluation { status, detail, unexpected, retries, .. } =
                 self.evaluate_attempts(cell, &attempts);
             let last = self.cell_dir(cell).join(attempts.len().to_string());
-            let file = [last.join("report.html"), last.with_extension("log")]
-                .into_iter()
-                .find(|file| file.exists());
+            let file =
+                [last.join("report.html"), last.join("scorecard.html"), last.with_extension("log")]
+                    .into_iter()
+                    .find(|file| file.exists());
             let link = file.and_then(|file| {
                 Some(format!("{path}/{}", file.strip_prefix(&self.path).ok()?.display()))
             });

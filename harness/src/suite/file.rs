@@ -13,13 +13,17 @@ use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
 use super::expectation::Expectation;
-use super::manifest::{Cell, Manifest, expand_variables, slug};
+use super::manifest::{Cell, Manifest, Task, expand_variables, slug};
 use crate::Failure;
 use crate::plan::{Plan, random_seed};
 use crate::redact::REDACTED;
 
 /// Turns the arguments of `deposed run` into a validated plan.
 pub(crate) type Planner<'a> = &'a dyn Fn(&[String]) -> Result<Plan, String>;
+
+/// The keys that say what is tested, and so apply to a validation too.
+const STORE_KEYS: [&str; 7] =
+    ["system", "lab-nodes", "set", "store-version", "store-path", "guarantee", "consistency"];
 
 /// A suite file as written.
 #[derive(Debug, Deserialize)]
@@ -54,6 +58,9 @@ struct Entry {
     labels: Table,
     system: String,
     seeds: Option<Seeds>,
+    /// The budget of a validation, which then takes the place of a run.
+    #[serde(default, with = "humantime_serde")]
+    validate: Option<Duration>,
     #[serde(default, with = "humantime_serde")]
     timeout: Option<Duration>,
     #[serde(default)]
@@ -111,7 +118,11 @@ impl SuiteFile {
                 table.get("name").map(|name| format!(" ({})", text(name))).unwrap_or_default();
             let mut report =
                 |error: String| errors.push(format!("[[cells]] entry {number}{name}: {error}"));
-            let expanded = combinations(merged(self.defaults.clone(), table)).map_err(&mut report);
+            let mut defaults = self.defaults.clone();
+            if table.contains_key("validate") {
+                defaults.retain(|key, _| STORE_KEYS.contains(&key));
+            }
+            let expanded = combinations(merged(defaults, table)).map_err(&mut report);
             for (suffix, keys) in expanded.unwrap_or_default() {
                 cells.extend(
                     self.cells_for(&suffix, keys, planner).map_err(&mut report).unwrap_or_default(),
@@ -151,6 +162,12 @@ impl SuiteFile {
     ) -> Result<Vec<Cell>, String> {
         let entry: Entry =
             keys.try_into().map_err(|error| error.to_string().trim().replace('\n', " "))?;
+        let foreign = entry.flags.keys().find(|key| !STORE_KEYS.contains(&key.as_str()));
+        if let Some(key) = foreign.filter(|_| entry.validate.is_some()) {
+            return Err(format!(
+                "a validation chooses `{key}` by itself: remove it, or `validate`"
+            ));
+        }
         let args = self.arguments(&entry)?;
         let (plan, mut errors) =
             (planner(&expand_variables(&args)?), Vec::from_iter(entry.expect.error()));
@@ -180,22 +197,28 @@ impl SuiteFile {
             Seeds::Fixed(seeds) if seeds.is_empty() => return Err("`seeds` is empty".into()),
             Seeds::Fixed(seeds) => seeds,
         };
-        let name = entry.name.unwrap_or_else(|| system.name.clone()) + suffix;
-        let subject = Subject { system: system.name, workload: workload.name, set: system.set };
+        let (task, time, workload, name) = match entry.validate {
+            None => (Task::Run, limits.time, workload.name, system.name.clone()),
+            Some(budget) => {
+                (Task::Validate, budget, "validate".to_owned(), format!("{}-validate", system.name))
+            }
+        };
+        let name = entry.name.unwrap_or(name) + suffix;
+        let subject = Subject { system: system.name, workload, set: system.set };
         let cell = |(ordinal, seed): (usize, &u64)| Cell {
             number: 0,
             name: if seeds.len() == 1 { name.clone() } else { format!("{name}#{ordinal}") },
             about: entry.about.clone(),
             labels: pairs(&entry.labels),
             subject: subject.clone(),
-            task: super::manifest::Task::Run,
+            task,
             args: args.clone(),
             seed: *seed,
             expect: entry.expect.clone(),
-            time: limits.time,
+            time,
             timeout: entry
                 .timeout
-                .unwrap_or(limits.time + 4 * limits.check_time + Duration::from_secs(600)),
+                .unwrap_or(time + 4 * limits.check_time + Duration::from_secs(600)),
         };
         Ok((1..).zip(&seeds).map(cell).collect())
     }

@@ -81,6 +81,8 @@ pub(crate) enum Task {
     /// `deposed run`, whose result is compared with the cell's expectation.
     #[default]
     Run,
+    /// `deposed validate` with the cell's time as its budget. Its findings are treated as a run's.
+    Validate,
     /// A worker of a validation. Its results go to the validation, so it only has to end well.
     Trials,
 }
@@ -99,11 +101,29 @@ impl Cell {
     }
 
     /// The command line of an attempt, without the cluster and the user's consent.
-    pub(super) fn command(&self, seed: u64, run_dir: &Path) -> Result<Vec<String>, String> {
+    pub(super) fn command(
+        &self,
+        seed: u64,
+        run_dir: &Path,
+        results: &Path,
+    ) -> Result<Vec<String>, String> {
+        let own = [format!("--seed={seed}"), format!("--run-dir={}", run_dir.display())];
         Ok(match self.task {
-            Task::Run => {
-                let own = [format!("--seed={seed}"), format!("--run-dir={}", run_dir.display())];
-                [vec!["run".into()], expand_variables(&self.args)?, own.into()].concat()
+            Task::Run => [vec!["run".into()], expand_variables(&self.args)?, own.into()].concat(),
+            Task::Validate => {
+                let mut words = vec!["validate".to_owned()];
+                for arg in &self.args {
+                    // A validation stores its options, so it expands their secrets itself.
+                    match arg.starts_with("--set=") {
+                        true => words.push(arg.clone()),
+                        false => words.extend(expand_variables(std::slice::from_ref(arg))?),
+                    }
+                }
+                words.push(format!("--budget={}", humantime::format_duration(self.time)));
+                words.push(format!("--results={}", results.display()));
+                // The suite watches the disk, with the user's limit.
+                words.push("--min-free=1M".into());
+                [words, own.into()].concat()
             }
             Task::Trials => [&["trials".into()], &self.args[..]].concat(),
         })

@@ -89,8 +89,9 @@ impl Worker<'_> {
             let run_dir = cell_dir.join((self.dir.run_dirs(cell).len() + 1).to_string());
             // The stride keeps the trials of cells with consecutive seeds apart.
             let seed = cell.seed.wrapping_add(1000 * u64::from(state.trials));
-            let mut args =
-                cell.command(seed, &run_dir).map_err(|error| Failure::usage(anyhow!(error)))?;
+            let mut args = cell
+                .command(seed, &run_dir, self.dir.results())
+                .map_err(|error| Failure::usage(anyhow!(error)))?;
             args.extend(cluster.iter().map(|(file, _)| format!("--cluster={}", file.display())));
             args.extend(self.settings.run_flags.iter().cloned());
             let exit = self.spawn(cell, &args, &run_dir)?;

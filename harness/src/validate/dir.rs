@@ -116,6 +116,12 @@ impl ValidationDir {
         write_json(&path.join(MANIFEST), &manifest)?;
         if exact_path.is_none() {
             link_latest(&parent, name.as_ref())?;
+        } else if let Ok(within) = path.strip_prefix(results) {
+            // The next validation, as on a suite's next night, continues where this one ends.
+            let (link, target) = (parent.join(&name), Path::new("../..").join(within));
+            fs::create_dir_all(&parent)
+                .and_then(|()| std::os::unix::fs::symlink(target, &link))
+                .map_err(io_failure("link", &link))?;
         }
         Self::open(&path)
     }

@@ -27,7 +27,7 @@ impl Triage<'_> {
             let mut case = TestCase::new(cell.name.as_str(), status);
             case.set_classname(format!("{}.{}", self.latest.suite, cell.subject.system));
             case.add_properties(self.latest.local_link(cell).map(|link| ("report", link)));
-            if let Some(run) = cell.runs.last() {
+            if let Some(run) = cell.runs.last().filter(|run| !run.is_validation) {
                 case.add_property(("seed", &*run.seed.to_string()))
                     .set_system_out(run.reason.as_str());
             }

@@ -144,6 +144,8 @@ pub struct RunSummary {
     pub reason: String,
     /// Whether the run reached its planned end.
     pub complete: bool,
+    /// Whether it was a validation, which tries other crash points every time.
+    pub is_validation: bool,
     /// The first reason why a check was inconclusive, if any was.
     pub gap: Option<String>,
     /// The anomalies by signature, whether or not they are permitted.

@@ -223,7 +223,10 @@ fn clean_runs<'a>(
     experiments: &BTreeSet<&str>,
 ) -> impl Iterator<Item = &'a RunSummary> {
     let cells = night.cells.iter().filter(|cell| experiments.contains(cell.experiment()));
-    cells.flat_map(|cell| &cell.runs).filter(move |run| {
+    // A validation that has moved on to other crash points says nothing about such a finding.
+    let may_need_point = signature.crash_point.is_some() || signature.message.is_some();
+    let runs = cells.flat_map(|cell| &cell.runs);
+    runs.filter(move |run| !(run.is_validation && may_need_point)).filter(move |run| {
         run.complete && run.gap.is_none() && run.findings.iter().all(|f| f.signature != *signature)
     })
 }

@@ -15,7 +15,7 @@ use crate::cluster::inventory::{ClusterArgs, Environment};
 use crate::plan::{self, Consent, Plan};
 use crate::run_dir::RESULTS;
 use crate::suite::file::SuiteFile;
-use crate::suite::manifest::Manifest;
+use crate::suite::manifest::{Cell, Manifest, Task};
 use crate::{Failure, Registry, exit};
 
 /// The flags that decide which cells are planned, and whether they are valid.
@@ -137,11 +137,11 @@ impl SelectArgs {
         if format == Format::Json {
             return print_json(&cells);
         }
-        let mut rows = vec![["cell", "expected", "deposed run"].map(String::from).to_vec()];
+        let mut rows = vec![["cell", "expected", "deposed"].map(String::from).to_vec()];
         rows.extend(
             cells
                 .iter()
-                .map(|cell| vec![cell.name.clone(), cell.expect.describe(), cell.args.join(" ")]),
+                .map(|cell| vec![cell.name.clone(), cell.expect.describe(), arguments(cell)]),
         );
         let minutes = cells.iter().map(|cell| cell.estimate().as_secs()).sum::<u64>().div_ceil(60);
         out(&format!(
@@ -151,6 +151,11 @@ impl SelectArgs {
         ))?;
         Ok(exit::VALID)
     }
+}
+
+fn arguments(cell: &Cell) -> String {
+    let command = if cell.task == Task::Validate { "validate" } else { "run" };
+    format!("{command} {}", cell.args.join(" "))
 }
 
 fn shard(text: &str) -> Result<(usize, usize), &'static str> {

@@ -45,7 +45,7 @@ fn all_errors_are_reported_before_anything_starts() {
             { name = 'twice' }, { name = 'twice' }, { worklaod = 'lock' }, { faults = 'meteor' },
             { matrix.set.reads = ['any', 'psychic'] }, { exclude = [{ faults = 'kill' }] },
             { expect.within = 2 }, { allow-data-loss = true }, { set.port = '${NOT_SET}' },
-            { expect.absent = ['stale-raed'] },
+            { expect.absent = ['stale-raed'] }, { validate = '1m', faults = 'kill' },
         ]",
     );
     sandbox.run("suite run s.toml").exits(64).prints(&[
@@ -58,6 +58,7 @@ fn all_errors_are_reported_before_anything_starts() {
         "need `finds`",
         "unexpected key 'allow-data-loss'",
         "NOT_SET",
+        "a validation chooses `faults` by itself",
         "unknown anomaly `stale-raed`",
     ]);
     assert!(!sandbox.night("cells").exists());

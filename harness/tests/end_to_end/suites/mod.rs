@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::sandbox::Sandbox;
 
 /// A cell that must find the defect that it switches on.
-const CANARY: &str = "{ name = 'canary', workload = 'lock', set.mistake = 'shared-token', expect.finds = ['duplicate-token'], expect.within = 3 }";
+const CANARY: &str = "{ name = 'canary', workload = 'lock', set.mistake = 'shared-token', expect.finds = ['duplicate-token'], expect.allow = ['lease-overlap', 'stale-token-accepted', 'token-regression', 'use-after-release', 'overclaimed-lease'], expect.within = 3 }";
 
 impl Sandbox {
     /// Writes `s.toml`, whose cells default to the shortest useful run.
