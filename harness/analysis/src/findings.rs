@@ -105,6 +105,15 @@ impl Finding<'_> {
             plan.workload.guarantees.contains(&guarantee)
                 && !(is_violation && plan.system.guarantees.waives(guarantee))
         });
+        // With leases waived, a deposed leader's service is a violation of what it puts at risk.
+        if is_violation && *self.kind == AnomalyKind::DualLeaderEffect && self.guarantees.is_empty()
+        {
+            let at_risk = [Guarantee::Durability, Guarantee::LinearizableReads].into_iter();
+            let checked: Vec<_> = at_risk.filter(|&g| !plan.system.guarantees.waives(g)).collect();
+            if plan.system.guarantees.waives(Guarantee::OneLeader) && checked.len() == 1 {
+                self.guarantees = checked;
+            }
+        }
         if self.guarantees.is_empty() {
             self.guarantees.push(self.kind.guarantees()[0]);
         }

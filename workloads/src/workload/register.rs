@@ -3,6 +3,9 @@
 //! Each group of writers works on one key and then moves to a fresh one, which keeps every key's
 //! history small enough to check. Each node also has a client that only reads. Without those, stale
 //! reads go unseen: all clients of a partitioned node are soon blocked in a write.
+//!
+//! A key is also left as soon as a read returns a value that had been replaced. The final reads then
+//! show whether that read was stale or a write was lost, which a further write would hide.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,7 +13,8 @@ use std::sync::{Arc, Mutex};
 use deposed_checkers::{Guarantee, Registers, Staleness};
 use deposed_core::generator::{from_fn, independent, reserve};
 use deposed_core::{
-    Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
+    Context, Function, Generator, Generators, Invocation, Next, Thread, WorkloadOption,
+    WorkloadOptions,
 };
 use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
@@ -46,6 +50,44 @@ pub(super) const REGISTER: Definition = Definition {
 /// The key that each group of writers is using, by the group's first thread.
 type ActiveKeys = Arc<Mutex<BTreeMap<Thread, Value>>>;
 
+/// What has happened to each key that is being written.
+type Traces = Arc<Mutex<BTreeMap<Value, Trace>>>;
+
+/// Notices a read of a value that an acknowledged write had replaced. Times count the key's events.
+#[derive(Default)]
+struct Trace {
+    now: u64,
+    /// For each value, when it was acknowledged. `None` until then.
+    written: BTreeMap<i64, Option<u64>>,
+    /// The latest invocation of a write that has been acknowledged.
+    latest: u64,
+    /// For each client's pending operation, its invocation and `latest` at that time.
+    pending: BTreeMap<Option<u32>, (u64, u64)>,
+    went_back: bool,
+}
+
+impl Trace {
+    fn observe(&mut self, event: &Op) {
+        self.now += 1;
+        let payload = key_and_payload(event).1;
+        let value = payload.as_list().and_then(<[Value]>::last).unwrap_or(payload).as_int();
+        if event.kind == OpType::Invoke {
+            self.pending.insert(event.process.client(), (self.now, self.latest));
+            self.written.extend(value.map(|value| (value, None)));
+            return;
+        }
+        let pending = self.pending.remove(&event.process.client());
+        let Some((invoked, latest)) = pending.filter(|_| event.kind == OpType::Ok) else { return };
+        if Function::named(&event.f) == Some(Function::Read) {
+            let written = value.map_or(Some(0), |value| *self.written.get(&value)?);
+            self.went_back |= written.is_some_and(|written| written < latest);
+        } else {
+            self.written.extend(value.map(|value| (value, Some(self.now))));
+            self.latest = self.latest.max(invoked);
+        }
+    }
+}
+
 fn generators(options: &WorkloadOptions) -> Generators {
     // Threads are assigned to nodes in turn, so consecutive threads cover all nodes.
     let readers = (options.get(READERS) * options.nodes).min(options.concurrency / 2);
@@ -53,11 +95,13 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let group_size = writers.div_ceil(writers.div_ceil(options.get(WRITERS)));
     let (values, ops_per_key) = (options.get(VALUES) as i64, options.get(OPS_PER_KEY));
     let active = ActiveKeys::default();
+    let traces = Traces::default();
     let writes = independent(group_size, numbered_keys("k", options.first_key), {
-        let active = active.clone();
+        let (active, traces) = (active.clone(), traces.clone());
         move |key| {
-            let (key, active) = (key.clone(), active.clone());
-            Writers { key, active, values, written: 0, seen: None }
+            let (key, active, traces) = (key.clone(), active.clone(), traces.clone());
+            traces.lock().expect("not poisoned").insert(key.clone(), Trace::default());
+            Writers { key, active, traces, values, written: 0, seen: None }
                 .limit_unrefused(ops_per_key)
                 .boxed()
         }
@@ -76,7 +120,12 @@ fn generators(options: &WorkloadOptions) -> Generators {
             _ => None,
         }
     };
-    let main = reserve(vec![(writers, writes.boxed())], reads.boxed());
+    let main = reserve(vec![(writers, writes.boxed())], reads.boxed()).inspect(move |event| {
+        if let Some(trace) = traces.lock().expect("not poisoned").get_mut(key_and_payload(event).0)
+        {
+            trace.observe(event);
+        }
+    });
     with_final_phase(options, main, script, Some(ReadBack::new(track_key, read)))
 }
 
@@ -84,6 +133,7 @@ fn generators(options: &WorkloadOptions) -> Generators {
 struct Writers {
     key: Value,
     active: ActiveKeys,
+    traces: Traces,
     values: i64,
     written: i64,
     /// The register's last known value, which gives a compare-and-set a chance to succeed.
@@ -97,8 +147,19 @@ impl Writers {
     }
 }
 
+impl Drop for Writers {
+    fn drop(&mut self) {
+        if let Ok(mut traces) = self.traces.lock() {
+            traces.remove(&self.key);
+        }
+    }
+}
+
 impl Generator for Writers {
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        if self.traces.lock().expect("not poisoned")[&self.key].went_back {
+            return Next::Done;
+        }
         self.active.lock().expect("not poisoned").insert(cx.threads[0], self.key.clone());
         let op = match (rng.random_range(0..5), self.seen) {
             (0, _) => Invocation::new("read", Value::Nil),

@@ -196,6 +196,32 @@ async fn the_final_phase_shows_every_operation_and_every_node_without_waiting() 
 }
 
 #[test]
+fn a_loss_on_the_key_in_use_is_not_hidden_by_further_writes() {
+    let (mut registers, mut reads) = (BTreeMap::<Value, Value>::new(), 0);
+    let ops = run_on_nodes("register", 1500, |op, request| {
+        let [key, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
+        let value = registers.entry(key.clone()).or_default();
+        match (&*op.name, argument.as_list()) {
+            ("read", _) => {
+                reads += 1;
+                // No replica lags, but now and then the key is forgotten.
+                if reads % 30 == 0 && request.final_s.is_none() {
+                    *value = Value::Nil;
+                }
+                return Ok(Value::pair(key.clone(), value.clone()));
+            }
+            (_, Some([old, _])) if old != value => return Err(ClientError::Precondition),
+            (_, Some([_, new])) => *value = new.clone(),
+            _ => *value = argument.clone(),
+        }
+        Ok(op.value.clone())
+    });
+    let analysis = check("register", &ops, &[]);
+    let lost = analysis.figures.violations["lost-acked-write"].count;
+    assert!(3 * lost > analysis.anomaly_count, "{}", analysis.summary);
+}
+
+#[test]
 fn a_register_that_ends_with_an_overwritten_value_has_lost_a_write() {
     // For this many seconds, final reads return the first value that was committed to a key.
     for (lag_s, verdict) in [(5.0, Verdict::Valid), (f64::MAX, Verdict::Invalid)] {

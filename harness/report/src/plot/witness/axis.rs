@@ -106,7 +106,12 @@ impl Axis {
         for stop in &self.stops {
             canvas.line("axis", (stop.x, y - 4.0), (stop.x, y + 4.0));
         }
-        for (a, b) in self.stops.iter().zip(&self.stops[1..]).filter(|(a, b)| b.x - a.x > 44.0) {
+        for (a, b) in self
+            .stops
+            .iter()
+            .zip(&self.stops[1..])
+            .filter(|(a, b)| b.x - a.x > 44.0 && b.time > a.time)
+        {
             canvas.label(
                 "soft",
                 (a.x.midpoint(b.x), y + 13.0),
