@@ -291,7 +291,8 @@ impl<'a> Driver<'a> {
                 duration = Duration::ZERO;
             } else if view.bias == TargetBias::Majority && hits_majority && !timing.exact_duration {
                 duration = QUICK_RESTART;
-            } else if !until_failover {
+            } else if !(until_failover && self.fault.kind.restarts_services) {
+                // A leader that lives on needs time to notice the fault, even after its successor has.
                 let id = run.next_id.load(Ordering::Relaxed);
                 duration = duration.max(timing.detection_wait(at, id));
             }

@@ -128,7 +128,7 @@ impl Timing {
         }
     }
 
-    /// Returns how long a fault must last if no failover shows that the store has noticed it. Like
+    /// Returns how long a fault must last for every node to notice it. Like
     /// [`Self::failover_wait`], this leaves a turn for the lanes that have had none.
     pub(crate) fn detection_wait(&self, now: Duration, injections_so_far: u64) -> Duration {
         self.detection.min(self.failover_wait(now, injections_so_far))
