@@ -5,9 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use deposed_analysis::FindingRecord;
+use deposed_checkers::Guarantee;
 use deposed_core::quote;
 use deposed_report::scorecard::{
-    self, EpisodeSweep, GuaranteeTable, Omission, SCORECARD_SCHEMA, Scorecard,
+    self, Cell, EpisodeSweep, GuaranteeTable, Omission, SCORECARD_SCHEMA, Scorecard,
 };
 
 use super::dir::{Manifest, ValidationDir};
@@ -114,6 +115,22 @@ impl Validation<'_> {
                 table.add(record.trial.family.title(), &outcome.guarantees, &found);
             }
         }
+        // A validation that had no time for a family of faults is not valid.
+        let is_settled = |record: &&Record| {
+            matches!(record.end(), Some(End::Checked { .. } | End::Unsupported { .. }))
+        };
+        let settled: BTreeSet<_> =
+            self.records.iter().filter(is_settled).map(|r| r.trial.family).collect();
+        for family in Family::ALL.into_iter().filter(has_column) {
+            if family != Family::Combinations && !settled.contains(&family) {
+                let why = "no trial with these faults ran to its end; raise --budget".into();
+                table.record(
+                    Guarantee::Recovery,
+                    family.title(),
+                    Cell::NotTested { why, inconclusive: true },
+                );
+            }
+        }
         table
     }
 
@@ -175,7 +192,7 @@ impl Validation<'_> {
 
         let started: BTreeSet<_> =
             self.records.iter().map(|record| &record.trial.purpose).collect();
-        let planned = survey::trials(self.store);
+        let planned = survey::trials(self.store, self.manifest.budget);
         let open = planned.iter().filter(|trial| !started.contains(&trial.purpose)).count();
         if open > 0 {
             let what =

@@ -16,6 +16,8 @@ use super::{random, survey, sweep};
 
 /// The part of the budget after which the survey gives way to the sweep.
 const SURVEY_UNTIL: f64 = 0.3;
+/// The same for a family of faults that has had no trial yet.
+const NEW_FAMILIES_UNTIL: f64 = 0.5;
 /// The part of the budget after which follow-ups come before everything else.
 const SEARCH_UNTIL: f64 = 0.85;
 /// The part of the time that follow-ups may take until then.
@@ -56,7 +58,7 @@ impl Search<'_> {
         let may_follow_up =
             progress > SEARCH_UNTIL || following < self.spent(|_| true).mul_f64(FOLLOW_UP_SHARE);
         let urgent = (may_follow_up.then(|| self.follow_up(&findings)).flatten())
-            .or_else(|| (progress < SURVEY_UNTIL).then(|| self.survey(&findings)).flatten())
+            .or_else(|| self.survey(&findings).filter(|trial| progress < self.survey_until(trial)))
             .or_else(|| self.sweep(&findings, true));
         urgent.or_else(|| {
             let rest = [
@@ -69,6 +71,12 @@ impl Search<'_> {
         })
     }
 
+    /// The part of the budget up to which a trial of the survey comes before the sweep.
+    fn survey_until(&self, trial: &Trial) -> f64 {
+        let is_new = self.records.iter().all(|record| record.trial.family != trial.family);
+        if is_new { NEW_FAMILIES_UNTIL } else { SURVEY_UNTIL }
+    }
+
     /// The next follow-up of the finding that has had the fewest.
     fn follow_up(&self, findings: &[Finding<'_>]) -> Option<Trial> {
         let open = findings.iter().map(|finding| investigate(finding, self.records));
@@ -78,7 +86,7 @@ impl Search<'_> {
 
     fn survey(&self, findings: &[Finding<'_>]) -> Option<Trial> {
         let taken = self.taken();
-        let mut trials = survey::trials(self.store);
+        let mut trials = survey::trials(self.store, self.budget);
         trials.retain(|trial| !taken.contains(&trial.purpose) && self.can_run(trial));
         trials.into_iter().min_by_key(|trial| self.would_repeat(trial, findings))
     }

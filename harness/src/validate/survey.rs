@@ -16,11 +16,14 @@ const SECOND: Duration = Duration::from_secs(1);
 const LEASE: Duration = Duration::from_secs(3);
 /// A jump must outlast a lease and the delay that `lease-expiry` tolerates, with room to spare.
 const JUMP_DURATION: Duration = Duration::from_secs(12);
+const FOCUSED_TIME_MAX: Duration = Duration::from_secs(60);
+const FOCUSED_TRIALS_PER_BUDGET: u32 = 20;
 /// Enough clients that the store batches their writes.
 const MANY_CLIENTS: usize = 48;
 
-/// Returns all trials of the survey, the most promising first.
-pub(super) fn trials(store: &Store) -> Vec<Trial> {
+/// Returns all trials of the survey, the most promising first. The budget limits their length.
+pub(super) fn trials(store: &Store, budget: Duration) -> Vec<Trial> {
+    let longest = (budget / FOCUSED_TRIALS_PER_BUDGET).min(FOCUSED_TIME_MAX);
     let families = Family::ALL.into_iter().filter(|family| applies(*family, store));
     let families: Vec<Family> = families.collect();
     let mut focused = Vec::new();
@@ -33,8 +36,9 @@ pub(super) fn trials(store: &Store) -> Vec<Trial> {
         workloads.extend(store.workloads.first().filter(|_| workloads.is_empty()));
         for (rank, workload) in workloads.into_iter().enumerate() {
             let variants = if family == Family::ClockJumps { 2 } else { 1 };
-            focused
-                .extend((0..variants).map(|v| (rank + v, trial(store, family, workload, v, true))));
+            focused.extend(
+                (0..variants).map(|v| (rank + v, trial(store, family, workload, v, longest))),
+            );
         }
     }
     focused.sort_by_key(|(rank, _)| *rank);
@@ -46,7 +50,7 @@ pub(super) fn trials(store: &Store) -> Vec<Trial> {
             let workload = &store.workloads[(round + index) % store.workloads.len()];
             let is_pair = |t: &Trial| t.family == family && t.recipe.workload == workload.name;
             if !all.iter().any(is_pair) {
-                all.push(trial(store, family, workload, round, false));
+                all.push(trial(store, family, workload, round, Duration::ZERO));
             }
         }
     }
@@ -86,24 +90,21 @@ fn threatened(family: Family) -> &'static [&'static [&'static str]] {
     }
 }
 
-/// Builds one trial. `variant` selects among the faults of a family that has several.
+/// Builds one trial. `variant` selects among the faults of a family that has several. It has one
+/// turn of its fault, and more if that is worthwhile and fits into `longest`.
 fn trial(
     store: &Store,
     family: Family,
     workload: &StoreWorkload,
     variant: usize,
-    focused: bool,
+    longest: Duration,
 ) -> Trial {
     let leader = if store.has_leader { "primaries" } else { "one" };
     let one_of = |faults: &[&str]| vec![faults[variant % faults.len()].to_owned()];
     let plan = |faults, duration| FaultPlan { faults, duration, ..FaultPlan::default() };
     // One turn of the default schedule: the fault, a failover, and some time to recover.
     let turn = store.failover_time * 2 + SECOND * 4;
-    let turns = |turn: Duration, focused_turns: u32| match focused && !threatened(family).is_empty()
-    {
-        true => (turn * focused_turns).min(SECOND * 60).max(turn),
-        false => turn,
-    };
+    let turns = |turn: Duration, wanted: u32| (turn * wanted).min(longest).max(turn);
     let power_cuts = |interval| FaultPlan {
         interval: Some(interval),
         ..plan(one_of(&["disk-power-loss:all"]), Some(SECOND / 10))

@@ -93,7 +93,7 @@ fn every_trial_of_every_bundled_store_has_a_valid_plan() {
         let (store, base) =
             (Store::new(&test), Plan { cluster: test.plan.cluster, ..Plan::new(name, 1) });
         let draws = (0..10).filter_map(|draw| random::trial(&store, 1, draw));
-        for trial in survey::trials(&store).into_iter().chain(draws) {
+        for trial in survey::trials(&store, 20 * MINUTE).into_iter().chain(draws) {
             let plan = store.plan(&trial.recipe, &base, 1);
             if let Err(error) = plan::validate(plan, &registry, Consent::default()) {
                 panic!("{name}, {:?}: {error}", trial.purpose);
@@ -105,7 +105,7 @@ fn every_trial_of_every_bundled_store_has_a_valid_plan() {
 #[test]
 fn the_survey_pairs_every_workload_with_every_family_and_tries_each_family_early() {
     let store = Store::new(&test_of("etcd"));
-    let trials = survey::trials(&store);
+    let trials = survey::trials(&store, 20 * MINUTE);
     let pairs: BTreeSet<_> = trials.iter().map(|t| (t.family, &t.recipe.workload)).collect();
     assert_eq!(pairs.len(), 10 * store.workloads.len());
     assert_eq!(BTreeSet::from_iter(trials[..10].iter().map(|trial| trial.family)).len(), 10);
