@@ -47,6 +47,12 @@ pub trait System: Send + Sync {
         true
     }
 
+    /// Whether a node runs the store itself, and not only something that it depends on. The roles
+    /// of a scenario go to such nodes. By default, any service that is not auxiliary counts.
+    fn is_replica(&self, node: &Node) -> bool {
+        self.services(node).iter().any(|service| !service.auxiliary)
+    }
+
     /// Describes what a run installs, writes, starts and deletes on `node`, one step per entry.
     fn dry_run(&self, node: &Node) -> Vec<String> {
         self.services(node).iter().flat_map(Service::dry_run).collect()

@@ -50,7 +50,7 @@ struct FollowUp {
     after_restart: Vec<Step>,
 }
 
-/// Returns the episodes of `system` on a cluster of `nodes` nodes.
+/// Returns the episodes of `system` on a cluster of `nodes` replicas.
 pub(super) fn episodes(system: &dyn System, nodes: usize) -> Vec<Episode> {
     // An operation that only some nodes can run might not be available on the victim.
     let mut faults = Vec::from_iter(system.custom_faults());
@@ -411,7 +411,7 @@ mod tests {
                 continue;
             };
             let (system, nodes) = (&*test.system, &test.plan.cluster.nodes);
-            let members = nodes.iter().filter(|node| !system.services(node).is_empty()).count();
+            let members = nodes.iter().filter(|node| system.is_replica(node)).count();
             let episodes = episodes(system, members);
             let names = BTreeSet::from_iter(episodes.iter().map(|episode| &episode.name));
             assert_eq!(names.len(), episodes.len());

@@ -86,8 +86,10 @@ impl Store {
         let smallest = info.min_nodes.filter(|&smallest| smallest < nodes && !info.attached);
         let mut stress = info.stress.clone();
         stress.retain(|name, _| !plan.system.set.contains_key(name) && !info.attached);
-        let of_size =
-            |size| episodes(&**system, size).into_iter().map(move |episode| (size, episode));
+        let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
+        let of_size = |size: usize| {
+            episodes(&**system, size.min(replicas)).into_iter().map(move |episode| (size, episode))
+        };
         let omission = |(why, names): (&str, Vec<&str>)| Omission {
             what: format!("the workloads {}", names.join(", ")),
             why: why.to_owned(),

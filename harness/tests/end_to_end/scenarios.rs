@@ -61,6 +61,6 @@ fn errors_in_a_scenario_are_reported_before_anything_runs() {
     let sandbox = Sandbox::new();
     sandbox.write("bad.toml", r#"steps = [{ inject = "kill:spares" }, { heal = "pause" }]"#);
     let refused = sandbox.run("run etcd --lab-nodes 2 --scenario bad.toml").exits(64);
-    refused.prints(&["step 2 (heal pause)", "`spares` needs at least 3 nodes"]);
+    refused.prints(&["step 2 (heal pause)", "`spares` needs at least 3 replicas"]);
     sandbox.run("run etcd --faults kill:victim").exits(64).prints(&["only a --scenario"]);
 }

@@ -64,6 +64,7 @@ pub(super) struct NodeConfig {
     /// The path and contents of the script behind the custom faults.
     pub(super) fault_commands: Option<(String, String)>,
     pub(super) serves_clients: bool,
+    pub(super) is_replica: bool,
     pub(super) client: ClientSpec,
     pub(super) endpoint: Arc<dyn Endpoint>,
     /// The replacement for the endpoint's probe once clients run on the node.
@@ -159,6 +160,10 @@ impl System for DescribedSystem {
 
     fn serves_clients(&self, node: &Node) -> bool {
         self.config(node).is_ok_and(|config| config.serves_clients)
+    }
+
+    fn is_replica(&self, node: &Node) -> bool {
+        self.config(node).is_ok_and(|config| config.is_replica)
     }
 
     fn dry_run(&self, node: &Node) -> Vec<String> {

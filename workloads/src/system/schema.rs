@@ -27,6 +27,7 @@ pub(super) struct SystemFile {
     pub(super) version: Option<Template>,
     pub(super) failover_time: Option<Template>,
     pub(super) min_nodes: Option<usize>,
+    pub(super) replicas: Option<Spanned<String>>,
     #[serde(default)]
     pub(super) defaults: RunDefaults,
     #[serde(default)]

@@ -76,8 +76,11 @@ impl Lane for ScenarioLane {
 
 /// Returns the nodes that can have a role: those that run the store itself.
 fn members<'a>(nodes: impl IntoIterator<Item = &'a Node>, system: &dyn System) -> Vec<String> {
-    let runs_store = |node: &&Node| system.services(node).iter().any(|it| !it.auxiliary);
-    nodes.into_iter().filter(runs_store).map(|node| node.name.to_string()).collect()
+    nodes
+        .into_iter()
+        .filter(|node| system.is_replica(node))
+        .map(|node| node.name.to_string())
+        .collect()
 }
 
 /// Returns one message for each part of a scenario that this cluster and system cannot provide.
@@ -106,7 +109,7 @@ pub(crate) fn errors(
         needs_leader |= role == Role::Leader;
         if size < role.min_nodes() {
             let needed = role.min_nodes();
-            errors.push(format!("the role `{role}` needs at least {needed} nodes, not {size}"));
+            errors.push(format!("the role `{role}` needs at least {needed} replicas, not {size}"));
         }
     }
     if needs_leader && system.primaries().is_none() {

@@ -227,6 +227,8 @@ fn render_node(
         linearizable: state.linearizable,
     });
     let fault_commands = faults::render(file, custom_faults, r);
+    let is_replica =
+        r.has_role(file.replicas.as_ref()) && services.iter().any(|service| !service.auxiliary);
     let serves_clients = r.has_role(file.client.get_ref().role.as_ref());
     let client_log = services.first_mut().map_or("/dev/null".to_owned(), |service| {
         let log = format!("{}/clients.log", service.log_dir);
@@ -245,6 +247,7 @@ fn render_node(
         state,
         fault_commands,
         serves_clients,
+        is_replica,
         client,
         endpoint,
     })
