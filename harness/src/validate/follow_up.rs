@@ -13,8 +13,8 @@ use super::trial::{End, Purpose, Recipe, Record, Trial};
 
 /// The repetitions that precede a reduction, and that confirm its result.
 const REPEATS: usize = 3;
-/// The attempts at each simpler recipe, for a finding that does not recur every time.
-const ATTEMPTS_IF_RARE: usize = 3;
+/// The attempts at a simpler recipe, unless the finding is known to recur every time.
+const ATTEMPTS: usize = 2;
 /// The duration of a trial whose scenario is taken away.
 const FAULTLESS_TIME: Duration = Duration::from_secs(10);
 
@@ -46,12 +46,16 @@ pub(super) fn investigate<'a>(finding: &Finding<'a>, records: &'a [Record]) -> I
     // A single hit can be luck. The result is the last step that recurred after it was taken.
     let confirmed = procedure.steps.iter().rfind(|step| procedure.repeats(step).hits > 0);
     let simplest = confirmed.copied().unwrap_or(finding.first);
-    let defaults = Recipe { settings: Default::default(), ..finding.first.trial.recipe.clone() };
+    let has_defaults = |record: &&Record| {
+        let recipe = &record.trial.recipe;
+        recipe.settings.is_empty()
+            && procedure.steps.iter().any(|step| step.trial.recipe.faults == recipe.faults)
+    };
     let idle = own.iter().all(|record| record.outcome.is_some());
     Investigation {
         simplest,
         repeats: procedure.repeats(simplest),
-        with_defaults: procedure.rate(procedure.results(&defaults)),
+        with_defaults: procedure.rate(own.iter().copied().filter(has_defaults).collect()),
         reduced: procedure.reduced && procedure.last().number == simplest.number,
         trials: own.len(),
         next: missing.filter(|_| idle).map(|recipe| Trial {
@@ -76,20 +80,21 @@ struct Procedure<'a, 'b> {
 
 impl<'a> Procedure<'a, '_> {
     fn run(&mut self) -> Step<()> {
-        let rate = self.repeat()?;
-        let attempts = if rate.hits == rate.runs { 1 } else { ATTEMPTS_IF_RARE };
-        self.simplify(attempts.max(2), |recipe| recipe.settings.clear())?;
-        if rate.hits == 0 {
-            // A miss says nothing about a simplification of so rare a finding.
-            return Ok(());
-        }
+        // The two answers that matter most come first, because the budget may end at any step.
         self.confirm()?;
-        self.simplify(1, |recipe| {
+        self.simplify(ATTEMPTS, |recipe| {
             if recipe.faults.scenario.is_some() {
                 recipe.time = FAULTLESS_TIME;
             }
             recipe.faults = FaultPlan::default();
         })?;
+        self.simplify(ATTEMPTS, |recipe| recipe.settings.clear())?;
+        let rate = self.repeat()?;
+        if rate.hits == 0 {
+            // A miss says nothing about a simplification of so rare a finding.
+            return Ok(());
+        }
+        let attempts = if rate.hits == rate.runs { 1 } else { ATTEMPTS };
         for name in self.recipe().settings.clone().keys() {
             self.simplify(attempts, |recipe| drop(recipe.settings.remove(name)))?;
         }

@@ -72,7 +72,7 @@ impl Validation<'_> {
             } else {
                 signature.without_crash_point()
             },
-            title: first.map(|outcome| outcome.title.clone()).unwrap_or_default(),
+            title: known.simplest.outcome.iter().map(|outcome| outcome.title.clone()).collect(),
             found_after_seconds: first.map_or(0, |outcome| outcome.ended_after.as_secs()),
             workload: recipe.workload.clone(),
             crash_point,
