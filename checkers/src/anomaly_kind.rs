@@ -24,6 +24,9 @@ macro_rules! anomaly_kinds {
         }
 
         impl AnomalyKind {
+            /// The names of all kinds other than the phenomena of transactions.
+            pub const NAMES: &[&str] = &[$($name),*];
+
             /// Returns the name.
             pub fn as_str(&self) -> &str {
                 match self {

@@ -25,6 +25,9 @@ pub struct Figures {
     pub acknowledged_writes: u64,
     /// The positions of the invocations of all lost writes, ascending, even if durability is waived.
     pub lost_writes: Vec<u32>,
+    /// Whether more writes may have been lost, because the loss of an overwritten one leaves no trace.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_miss_losses: bool,
     /// The periods in which two nodes both acted as leader, ordered by start.
     pub dual_leader_windows: Vec<DualLeaderWindow>,
 }

@@ -7,7 +7,7 @@ use deposed_core::{Nemesis, Node, System, Trigger};
 use deposed_history::FaultImpact;
 
 use crate::agents::Agents;
-use crate::syntax::{Keyword, closest};
+use crate::syntax::Keyword;
 use crate::target::Target;
 
 /// A nemesis, or the error in its specification.
@@ -145,7 +145,7 @@ impl FaultArgs<'_> {
         let is_option = Target::parse(first, &self.node_names()).is_err()
             && (first.contains('=')
                 || first.starts_with(|c: char| c.is_ascii_digit())
-                || closest(first, options.iter().map(|option| option.0)).is_some());
+                || deposed_core::closest(first, options.iter().map(|option| option.0)).is_some());
         if is_option { (Some(text), None) } else { (None, Some(text)) }
     }
 }

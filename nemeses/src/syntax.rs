@@ -12,15 +12,6 @@ pub(crate) type Keyword = (&'static str, &'static str);
 pub(crate) const TIME_UNITS: &[(&str, f64)] =
     &[("ms", 1.0), ("us", 1e-3), ("s", 1e3), ("m", 6e4), ("h", 3.6e6)];
 
-/// Returns the candidate that `word` is probably a misspelling of.
-pub(crate) fn closest<'a>(
-    word: &str,
-    candidates: impl IntoIterator<Item = &'a str>,
-) -> Option<&'a str> {
-    let scored = candidates.into_iter().map(|name| (strsim::jaro_winkler(word, name), name));
-    scored.filter(|(score, _)| *score > 0.75).max_by(|a, b| a.0.total_cmp(&b.0)).map(|best| best.1)
-}
-
 /// Builds the error for an unknown word, with the closest candidate or else all of them.
 pub(crate) fn unknown<'a>(
     what: &str,
@@ -28,7 +19,7 @@ pub(crate) fn unknown<'a>(
     candidates: impl IntoIterator<Item = &'a str>,
 ) -> String {
     let candidates: Vec<&str> = candidates.into_iter().collect();
-    let hint = match closest(word, candidates.iter().copied()) {
+    let hint = match deposed_core::closest(word, candidates.iter().copied()) {
         Some(name) => format!("did you mean `{name}`?"),
         None => format!("expected one of {}", candidates.join(", ")),
     };

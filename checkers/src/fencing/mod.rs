@@ -215,13 +215,16 @@ impl Fencing {
         }
         figures.dual_leader_windows = findings.windows;
         figures.dual_leader_windows.sort_unstable();
-        let mut summary = format!(
-            "{} holds, {} accepted and {} acknowledged writes, {} reads",
-            get("holds"),
-            get("accepted_with_token") + get("accepted_without_token"),
-            get("acknowledged_writes"),
-            get("reads")
-        );
+        let counts = [
+            (get("holds"), "lock grant"),
+            (get("accepted_with_token") + get("accepted_without_token"), "accepted write"),
+            (get("acknowledged_writes"), "acknowledged write"),
+            (get("reads"), "read"),
+        ];
+        let present = counts.into_iter().filter(|(count, _)| *count > 0);
+        let present = present.map(|(count, noun)| crate::analysis::counted(count as usize, noun));
+        let mut summary =
+            present.reduce(|all, next| format!("{all}, {next}")).unwrap_or("no operations".into());
         let permitted = figures.permitted.iter().map(|(name, all)| format!("{} {name}", all.count));
         let permitted: Vec<String> = permitted.collect();
         for (what, names) in [("", names), ("permitted: ", permitted)] {

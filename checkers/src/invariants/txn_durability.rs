@@ -101,6 +101,7 @@ impl TxnDurability {
         // If one replica has a value that may be the latest, the others merely lag or diverge.
         let has_current: FxHashSet<_> = current.into_iter().map(|(key, _)| key).collect();
         let (mut figures, mut anomalies) = (Figures::default(), Vec::new());
+        let mut has_registers = false;
         for call in budget.pace(main) {
             let call = call?;
             let mut writes = committed_steps(history, call);
@@ -114,6 +115,7 @@ impl TxnDurability {
                 *f != "r" && last_read.contains_key(key) && call.complete() < Some(start)
             });
             figures.acknowledged_writes += u64::from(!writes.is_empty());
+            has_registers |= writes.iter().any(|(f, ..)| *f == "w");
             let lost = writes
                 .into_iter()
                 .find(|&(f, key, value)| !seen.contains(&(key, (f == "append").then_some(value))));
@@ -134,6 +136,7 @@ impl TxnDurability {
             }
         }
         let (checked, lost) = (figures.acknowledged_writes, figures.lost_writes.len() as u64);
+        figures.may_miss_losses = has_registers && lost > 0;
         // Registers can show a loss but cannot rule it out, so reports must not quote "0 lost".
         let has_lists = seen.iter().any(|(_, element)| element.is_some());
         let outcome = if has_lists || lost > 0 {

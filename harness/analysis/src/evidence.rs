@@ -1,6 +1,6 @@
 //! The operations and faults that put each guarantee to the test.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::Guarantee;
 use deposed_core::Function;
@@ -24,6 +24,11 @@ pub(crate) fn weigh(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standi
             || assessment.run.plan.workload.guarantees.contains(&guarantee);
         return Standing::not_tested(missing, is_required);
     };
+    if guarantee == Guarantee::Convergence
+        && let Some(gap) = uncompared_nodes(assessment, &calls)
+    {
+        return Standing::not_tested(gap, false);
+    }
     // These are judged after the last fault, whenever their operations ran.
     let is_cumulative =
         matches!(guarantee, Guarantee::Durability | Guarantee::WritesOnce | Guarantee::NoCrash);
@@ -40,6 +45,21 @@ pub(crate) fn weigh(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standi
         under_fault: under_fault.count() as u64,
         faults,
     }
+}
+
+/// Names the nodes that served clients, but answered none of the `final_reads` because they did not
+/// recover. A standby that refuses reads by design is not among them.
+fn uncompared_nodes(assessment: &Assessment<'_>, final_reads: &[&Call]) -> Option<Gap> {
+    assessment.gaps.iter().find(|gap| gap.guarantee == Some(Guarantee::Recovery))?;
+    let history = assessment.run.history;
+    let node = |call: &Call| history.op(call.invoke).node();
+    let served = history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
+    let mut silent: BTreeSet<_> = served.filter_map(node).collect();
+    for read in final_reads.iter().filter_map(|call| node(call)) {
+        silent.remove(read);
+    }
+    let nodes = Vec::from_iter(silent).join(" and ");
+    (!nodes.is_empty()).then(|| Gap::new(format!("{nodes} answered no final read")))
 }
 
 /// Explains why a guarantee needs something that the run did not have, and did not have to have.

@@ -26,7 +26,7 @@ pub struct Finding<'a> {
     pub status: Status<'a>,
     /// The number of occurrences.
     pub count: u64,
-    /// Whether the checker found further anomalies without naming their kind.
+    /// Whether there may be more: the checker cannot see all, or did not name the kind of each.
     pub is_lower_bound: bool,
     /// The occurrences that have a witness, clearest first.
     pub examples: Vec<&'a Anomaly>,
@@ -216,5 +216,8 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         let status = found.waived.as_deref().map_or(Status::Permitted, Status::Waived);
         finding(name, status, found.count, found.examples.iter().collect())
     }));
+    for loss in findings.iter_mut().filter(|finding| finding.is_loss()) {
+        loss.is_lower_bound |= analysis.figures.may_miss_losses;
+    }
     findings
 }

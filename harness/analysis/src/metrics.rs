@@ -76,7 +76,8 @@ impl Metrics {
             lost_writes: (verified || lost > 0).then_some(lost),
             lost_writes_max: (missing > lost).then_some(missing),
             outages_ns: service.outages.iter().map(|outage| outage.length()).collect(),
-            counts_lost_writes: missing == 0 && losses().next().is_some(),
+            counts_lost_writes: losses()
+                .any(|loss| missing == 0 || loss.analysis.figures.may_miss_losses),
             latency_p50_ns: percentile(&service.latencies, 50),
             latency_p99_ns: percentile(&service.latencies, 99),
             throughput: (tested > 0)

@@ -24,6 +24,7 @@ pub mod scenario;
 mod schedule;
 mod service;
 mod shell;
+mod spelling;
 mod state;
 mod system;
 mod workload;
@@ -54,6 +55,7 @@ pub use service::{
     SystemError, preflight_services, run_step,
 };
 pub use shell::quote;
+pub use spelling::{check_anomaly_name, closest};
 pub use state::{StateDetail, StateProbe, sample_positions, sample_states};
 pub use system::{
     CustomFault, FaultScripts, OpSet, Operation, RunDefaults, StoreBuild, System, SystemInfo,

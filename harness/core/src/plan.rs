@@ -277,7 +277,14 @@ impl Plan {
     }
 
     /// The version of the store that was found running, or else the one requested.
+    ///
+    /// A banner such as `Valkey server v=9.1.0 sha=30d80890` is reduced to its version number.
     pub fn system_version(&self) -> Option<&str> {
+        self.system_banner().map(version_in)
+    }
+
+    /// Returns the store's version in full, as the nodes reported it or else as it was requested.
+    pub fn system_banner(&self) -> Option<&str> {
         let found = self.environment.as_ref().and_then(|e| e.system_version.as_deref());
         found.or(self.system.version.as_deref())
     }
@@ -327,6 +334,36 @@ impl Plan {
         match cell.contains(' ') {
             true => cell.replace(' ', "-").replace(['*', '?', '$'], "_"),
             false => cell,
+        }
+    }
+}
+
+/// Returns the first dotted number of a banner, with a suffix such as `-rc1`. A line that begins
+/// with a digit, or has no such number, is taken to be a version already.
+fn version_in(banner: &str) -> &str {
+    let first_line = banner.lines().next().unwrap_or_default();
+    let is_numeric = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
+    if is_numeric(first_line) {
+        return first_line;
+    }
+    let words = banner.split(|c: char| c.is_whitespace() || "=,:()".contains(c));
+    let mut words = words.map(|word| word.trim_start_matches('v'));
+    words.find(|word| is_numeric(word) && word.contains('.')).unwrap_or(first_line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_banner_is_reduced_to_its_version() {
+        for (banner, version) in [
+            ("Valkey server v=9.1.0 sha=30d80890:0 malloc=jemalloc-5.3.0", "9.1.0"),
+            ("Keepalived v2.2.7-rc1 (01/16,2022)\nCopyright", "2.2.7-rc1"),
+            ("3.0.2 (PostgreSQL 15.8)", "3.0.2 (PostgreSQL 15.8)"),
+            ("main", "main"),
+        ] {
+            assert_eq!(version_in(banner), version);
         }
     }
 }

@@ -121,7 +121,10 @@ impl WorkloadOptions {
                 let names: Vec<_> = declared.iter().map(|option| option.name).collect();
                 let names = if names.is_empty() { "none".into() } else { names.join(", ") };
                 let workload = workload.name();
-                return Err(format!("workload {workload} has no option `{name}`; it has {names}"));
+                return Err(format!(
+                    "workload {workload} has no option `{name}`; it has {names} (for an option of \
+                     the system, use --set)"
+                ));
             };
             let (min, max) = option.range;
             if !(min..=max).contains(&value) {

@@ -27,6 +27,6 @@ pub use render::OutputFile;
 pub use render::picture::Picture;
 pub use render::terminal::{Line, check_line};
 pub use summary::comparison::{ComparedRun, Comparison};
-pub use summary::glossary::is_known_anomaly;
 pub use summary::journal::{JournalEntry, JournalSource, journal_lines};
 pub use summary::{Report, ShrinkSummary};
+pub use text::{counted, wrap};

@@ -11,7 +11,7 @@ use deposed_checkers::{
 };
 use deposed_core::plan::{Limits, Plan};
 use deposed_history::{Format, History, OpRef, ReadOptions, ValueRef};
-use deposed_report::{Picture, check_line};
+use deposed_report::{Picture, check_line, wrap};
 
 use super::output::{lines, stderr_events};
 use super::values::GuaranteeArgs;
@@ -37,7 +37,7 @@ const SHOWN_MAX: usize = 3;
 #[command(verbatim_doc_comment)]
 pub(super) struct Args {
     /// A run (directory, id or `latest`), or a history from deposed, Jepsen, elle-cli or Porcupine,
-    /// optionally compressed with gzip or zstd
+    /// optionally compressed with gzip or zstd, or the directory of a Jepsen test
     #[arg(value_name = "RUN|FILE")]
     input: PathBuf,
     /// Check only against this model: see `deposed list models`
@@ -83,13 +83,28 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     if args.input.exists() && !args.input.is_dir() {
         return args.check_file(&args.input, Plan::default(), registry);
     }
+    if let Some(file) = jepsen_history(&args.input) {
+        note(&format!("checking {}", file.display()));
+        return args.check_file(&file, Plan::default(), registry);
+    }
     match RunDir::find(&args.results.results, &args.input.to_string_lossy()) {
         found if args.model.is_none() => args.check_run(&found?, registry),
         Ok(dir) => args.check_file(&dir.history(), dir.plan()?, registry),
+        Err(error) if args.input.is_dir() => {
+            Err(Failure::usage(anyhow!("{error}, or a directory with Jepsen's history.edn")))
+        }
         Err(error) => {
             Err(Failure::usage(anyhow!("{}: no such file, and {error}", args.input.display())))
         }
     }
+}
+
+/// Finds the history in the directory of a Jepsen test. For the formats that cannot be read, the
+/// reader explains how to export them.
+fn jepsen_history(dir: &Path) -> Option<PathBuf> {
+    let names = ["history.edn", "history.edn.gz", "history.edn.zst", "test.jepsen", "history.txt"];
+    let file = names.iter().map(|name| dir.join(name)).find(|file| file.is_file())?;
+    RunDir::open(dir).is_none().then_some(file)
 }
 
 impl Args {
@@ -288,19 +303,18 @@ fn looks_keyed(history: &History) -> bool {
 fn explain(check: &Check) -> Vec<String> {
     let (analysis, mut lines) = (&check.analysis, vec![check_line(check).to_string()]);
     for anomaly in analysis.anomalies.iter().take(SHOWN_MAX) {
-        lines.push(format!("\n{}: {}", anomaly.kind, anomaly.summary));
-        lines.extend(anomaly.argument().map(|sentence| format!("  {sentence}")));
+        lines.push(format!("\n{}", wrap("", &format!("{}: {}", anomaly.kind, anomaly.summary))));
+        lines.extend(anomaly.argument().map(|sentence| wrap("  ", &sentence)));
     }
     let more =
         analysis.anomaly_count.saturating_sub(analysis.anomalies.len().min(SHOWN_MAX) as u64);
     lines.extend((more > 0).then(|| format!("\nand {more} more")));
     for part in analysis.undecided.iter().take(SHOWN_MAX) {
         let key = part.key.as_ref().map_or_else(String::new, |key| format!(" on key {key}"));
-        lines.push(format!(
-            "\nnot decided{key}, events {} to {}: {}",
-            part.window.0, part.window.1, part.reason
-        ));
-        lines.extend(part.known.iter().map(|known| format!("  {known}")));
+        let ((from, to), reason) = (part.window, &part.reason);
+        let text = format!("not decided{key}, events {from} to {to}: {reason}");
+        lines.push(format!("\n{}", wrap("", &text)));
+        lines.extend(part.known.iter().map(|known| wrap("  ", known)));
     }
     lines
 }

@@ -1,7 +1,7 @@
 //! Writes to standard output and standard error.
 
 use std::fmt::Display;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
@@ -22,7 +22,12 @@ pub(crate) fn out(text: &str) -> Result<(), Failure> {
 
 /// Prints a line to standard error. Errors are ignored, so a lost terminal cannot stop healing.
 pub(crate) fn note(line: &str) {
-    let _ = writeln!(io::stderr(), "deposed: {line}");
+    // A file or a pipe gets each message on one line, where it can be searched for.
+    let text = match io::stderr().is_terminal() {
+        true => deposed_report::wrap("deposed: ", line),
+        false => format!("deposed: {line}"),
+    };
+    let _ = writeln!(io::stderr(), "{text}");
 }
 
 /// Joins items into newline-terminated lines.

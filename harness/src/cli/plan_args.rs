@@ -31,7 +31,7 @@ pub(super) struct PlanArgs {
     #[arg(long, help_heading = "Workload")]
     workload: Option<String>,
     /// Set an option of the workload
-    #[arg(long, short = 'o', value_name = "NAME=N", value_parser = pair::<'=', u64>, help_heading = "Workload")]
+    #[arg(long, short = 'o', value_name = "NAME=N", value_parser = workload_option, help_heading = "Workload")]
     workload_option: Vec<(String, u64)>,
     #[arg(long, hide = true)]
     values: Option<u64>,
@@ -172,6 +172,14 @@ impl PlanArgs {
         plan.seed = self.seed.unwrap_or(plan.seed);
         Ok(())
     }
+}
+
+fn workload_option(text: &str) -> Result<(String, u64), String> {
+    let (name, value) = pair::<'=', String>(text)?;
+    let value = value.parse().map_err(|_| {
+        format!("a workload's options are integers; for an option of the system, use --set {text}")
+    })?;
+    Ok((name, value))
 }
 
 fn rate(text: &str) -> Result<f64, &'static str> {

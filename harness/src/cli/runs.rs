@@ -81,6 +81,12 @@ pub(super) fn list(args: &ListArgs) -> Result<u8, Failure> {
             && args.since.is_none_or(|age| run.created >= ago(age))
     });
     let runs: Vec<_> = matching.take(args.limit.unwrap_or(usize::MAX)).collect();
+    // A name that some run has is right, even if it comes from a checker that the user added.
+    let is_id = |name: &str| name.chars().all(|c| c.is_ascii_hexdigit());
+    if let Some(name) = args.anomaly.as_deref().filter(|name| runs.is_empty() && !is_id(name)) {
+        deposed_core::check_anomaly_name(name)
+            .map_err(|error| Failure::nothing_selected(anyhow!("--anomaly: {error}")))?;
+    }
     if args.output == Format::Json {
         return print_json(&runs);
     }

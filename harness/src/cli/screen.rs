@@ -8,7 +8,7 @@ use deposed_analysis::Ending;
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::{Effect, FaultAction, FaultEvent, Header, History, Leader, Leadership, Op};
-use deposed_report::check_line;
+use deposed_report::{Line, check_line, counted, wrap};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::output::{out, spinner};
@@ -19,6 +19,9 @@ use crate::runner::RunResult;
 
 /// Interval between progress lines when there is no bar.
 const LINE_INTERVAL_NS: u64 = 10_000_000_000;
+
+/// The columns to the right of a label.
+const TEXT_COLUMNS: usize = 69;
 
 /// The format of the progress output.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -69,7 +72,8 @@ impl Screen {
         state.replace_bar(|| None);
         let RunResult { ending, verdict, summary, .. } = result;
         if state.output == Output::Json {
-            let lines: Vec<_> = summary.iter().map(ToString::to_string).collect();
+            let line = |line: &Line| format!(" {:<9} {}", line.label, line.text);
+            let lines: Vec<_> = summary.iter().map(line).collect();
             let closed = serde_json::json!({
                 "event": "closed", "ending": ending, "verdict": verdict, "exit": result.exit_code(), "lines": lines,
             });
@@ -86,15 +90,23 @@ impl Screen {
             }
             Ending::Bug { reason } => state.print("BUG", reason, Some(Verdict::Invalid)),
         }
-        summary.iter().for_each(|line| state.print(&line.label, &line.text, line.verdict));
+        summary.iter().for_each(|line| state.print_line(line));
         Ok(())
     }
 }
 
 impl State {
-    /// Prints a row above the bar, in the colour of a verdict. Errors must not stop the run.
+    /// Prints text beside a label, wrapped to 80 columns.
     fn print(&self, label: &str, text: &str, colour: Option<Verdict>) {
-        let row = format!(" {label:<9} {}", text.trim_end().replace('\n', "\n           "));
+        self.print_row(&wrap(&format!(" {label:<9} "), text), colour);
+    }
+
+    fn print_line(&self, line: &Line) {
+        self.print_row(&line.to_string(), line.verdict);
+    }
+
+    /// Prints a row above the bar, in the colour of a verdict. Errors must not stop the run.
+    fn print_row(&self, row: &str, colour: Option<Verdict>) {
         let row = match colour
             .filter(|_| self.output == Output::Auto && std::env::var_os("NO_COLOR").is_none())
         {
@@ -130,10 +142,7 @@ impl State {
                 );
             }
             Event::Run { run } => self.show_run(run),
-            Event::Checked { check } => {
-                let line = check_line(check);
-                self.print(&line.label, &line.text, line.verdict);
-            }
+            Event::Checked { check } => self.print_line(&check_line(check)),
             Event::Warned { warning } => self.print("warning", warning, Some(Verdict::Unknown)),
         }
     }
@@ -168,7 +177,7 @@ impl State {
                 let (counts, latency) = (outcome.totals.counts(), outcome.totals.latency);
                 let (p50, p99) = (latency.p50_us as f64 / 1e3, latency.p99_us as f64 / 1e3);
                 let (total, seconds) = (counts.total(), outcome.time as f64 / 1e9);
-                self.print("run", &format!("{total} operations in {seconds:.1} s  {}  p50 {p50:.1} ms  p99 {p99:.0} ms", shares(counts)), None);
+                self.print("run", &format!("{total} operations in {seconds:.1} s\n{}  p50 {p50:.1} ms  p99 {p99:.0} ms", shares(counts)), None);
             }
         }
     }
@@ -185,8 +194,8 @@ impl State {
             clock(limit),
             shares(total.values().sum())
         );
-        text.extend(self.faults.values().map(|fault| format!("  [{fault}]")));
         if let Some(bar) = &self.bar {
+            text.extend(self.faults.values().map(|fault| format!("  [{fault}]")));
             bar.set_position(time);
             bar.set_message(text);
         } else if (self.last_line_ns + LINE_INTERVAL_NS..limit).contains(&time) {
@@ -211,7 +220,7 @@ impl State {
                 self.leaders = names;
             }
         }
-        let Some(FaultEvent { fault, id, action, nodes, evidence: Some(evidence), .. }) =
+        let Some(FaultEvent { fault, id, action, choice, nodes, evidence: Some(evidence), .. }) =
             FaultEvent::parse(history.op(0))
         else {
             return;
@@ -230,15 +239,17 @@ impl State {
         };
         // The evidence taken just before healing is shown only if it changes the conclusion.
         if action != FaultAction::Hold || previous != Some(active) {
-            self.print(
-                &clock(op.time),
-                &format!(
-                    "{word:<6} {fault:<10} {:<22} {mark} {}",
-                    nodes.join(" "),
-                    evidence.summary
-                ),
-                colour,
-            );
+            let sides = choice.get("cut").and_then(|cut| cut.as_str());
+            let target = sides.map_or_else(|| nodes.join(" "), str::to_owned);
+            let summary = &evidence.summary;
+            let summary = summary.strip_prefix(&format!("{target}: ")).unwrap_or(summary);
+            let head = format!("{word:<6} {fault:<10} {target:<10}");
+            let fits = head.chars().count() + summary.chars().count() + 3 <= TEXT_COLUMNS;
+            let text = match fits {
+                true => format!("{head} {mark} {summary}"),
+                false => format!("{}\n{mark} {summary}", head.trim_end()),
+            };
+            self.print(&clock(op.time), &text, colour);
         }
     }
 }
@@ -246,10 +257,11 @@ impl State {
 fn describe(plan: &Plan) -> String {
     let rate = plan.load.rate.map_or("unthrottled".into(), |rate| format!("~{rate:.0} op/s"));
     let faults = if plan.faults.is_empty() { "none".into() } else { plan.fault_specs().join(",") };
-    let (nodes, clients, seconds) =
-        (plan.cluster.nodes.len(), plan.load.concurrency, plan.limits.time.as_secs());
+    let nodes = counted(plan.cluster.nodes.len() as u64, "node");
+    let (clients, seconds) =
+        (counted(plan.load.concurrency as u64, "client"), plan.limits.time.as_secs());
     format!(
-        "{}  seed {:#x}  {} {}  {nodes} nodes  {clients} clients  {rate}  {seconds} s  faults: {faults}",
+        "{}  seed {:#x}  {} {}\n{nodes}  {clients}  {rate}  {seconds} s  faults: {faults}",
         plan.id, plan.seed, plan.system.name, plan.workload.name
     )
 }
@@ -263,5 +275,5 @@ fn clock(time_ns: u64) -> String {
 fn shares(counts: Counts) -> String {
     let [ok, fail, info] = [counts.ok, counts.fail, counts.info]
         .map(|n| n as f64 * 100.0 / counts.total().max(1) as f64);
-    format!("ok {ok:.1} %  fail {fail:.1} %  info {info:.1} %")
+    format!("ok {ok:.1}%  fail {fail:.1}%  info {info:.1}%")
 }

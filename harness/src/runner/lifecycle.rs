@@ -10,7 +10,7 @@ use deposed_core::plan::{Environment, Plan};
 use deposed_core::{ClientFactory, FaultContext, FaultError, Lane, SystemError, WorkloadOptions};
 use deposed_history::Header;
 use deposed_nemeses::heal_all;
-use deposed_report::Line;
+use deposed_report::{Line, counted};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
@@ -384,9 +384,9 @@ impl Runner<'_, '_> {
         let version =
             plan.system_version().map_or_else(String::new, |version| format!(" {version}"));
         done(&format!(
-            "{}{version} on {} nodes, ready",
+            "{}{version} on {}, ready",
             plan.system.name,
-            plan.cluster.nodes.len()
+            counted(plan.cluster.nodes.len() as u64, "node")
         ));
         Ok(())
     }
@@ -567,7 +567,7 @@ impl Runner<'_, '_> {
             }
         }
         let bytes: u64 = logs.iter().map(|log| log.bytes).sum();
-        done(&format!("{} log files, {} KiB", logs.len(), bytes.div_ceil(1024)));
+        done(&format!("{}, {} KiB", counted(logs.len() as u64, "log file"), bytes.div_ceil(1024)));
         (self.record.logs, self.record.deaths) = (logs, deaths);
     }
 
@@ -578,7 +578,7 @@ impl Runner<'_, '_> {
         let (kept, problems) =
             self.interrupt.unless(InterruptLevel::HealOnly, keeping).await.unwrap_or_default();
         problems.into_iter().for_each(|problem| self.events.warn(problem));
-        done(&format!("{kept} data directories kept in evidence/"));
+        done(&format!("data directories kept in evidence/: {kept}"));
     }
 
     /// Completes the run directory, then checks it exactly as `deposed check` would.

@@ -93,9 +93,14 @@ impl Expectation {
         }
     }
 
-    /// Returns a name under `absent` that is probably misspelled, and so could never fail the cell.
-    pub(super) fn unknown_absent(&self) -> Option<&String> {
-        self.absent.iter().find(|name| !deposed_report::is_known_anomaly(name))
+    /// Rejects a misspelled anomaly, which could never be found or fail the cell.
+    pub(super) fn check_names(&self) -> Result<(), String> {
+        let fields = [("finds", &self.finds), ("allow", &self.allow), ("absent", &self.absent)];
+        for (field, names) in fields {
+            (names.iter().try_for_each(|name| deposed_core::check_anomaly_name(name)))
+                .map_err(|error| format!("expect.{field}: {error}"))?;
+        }
+        Ok(())
     }
 
     pub(crate) fn trials_max(&self) -> u32 {

@@ -180,10 +180,8 @@ impl SuiteFile {
         // Checkers that a user has added can report anomalies of any name.
         let is_bundled = extra_checkers.is_empty()
             && deposed_workloads::workloads().iter().any(|known| known.name() == workload.name);
-        if let Some(name) = entry.expect.unknown_absent().filter(|_| is_bundled) {
-            return Err(format!(
-                "expect.absent: unknown anomaly `{name}`; the names are in harness/docs/anomalies.md"
-            ));
+        if is_bundled {
+            entry.expect.check_names()?;
         }
         for (name, _) in system.set.iter().filter(|(_, value)| value.contains(REDACTED)) {
             if !set.iter().any(|(key, value)| key == name && value.contains("${")) {

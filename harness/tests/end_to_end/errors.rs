@@ -45,6 +45,26 @@ fn bad_input_is_reported_with_advice() {
 }
 
 #[test]
+fn common_slips_are_answered_with_the_right_flag_or_name() {
+    let sandbox = Sandbox::new();
+    for (words, code, advice) in [
+        ("run etcd --nodes 3", 64, "--lab-nodes 3"),
+        ("run etcd -o read=serializable", 64, "--set read=serializable"),
+        ("run etcd -o election_ms=100 --dry-run", 64, "use --set"),
+        ("run etcd --set ops-per-key=5 --dry-run", 64, "use -o"),
+        ("run etcd --faults kill:leader --dry-run", 64, "`primaries`"),
+        ("runs --anomaly stale-raed", 4, "did you mean `stale-read`?"),
+    ] {
+        sandbox.run(words).exits(code).prints(&[advice]);
+    }
+    let history = "{:process 0, :type :invoke, :f :read, :value nil}\n\
+                   {:process 0, :type :ok, :f :read, :value 5}\n";
+    let file = sandbox.write("history.edn", history);
+    let store = file.parent().unwrap().display();
+    sandbox.run(&format!("check {store} --model register")).exits(1).prints(&["history.edn"]);
+}
+
+#[test]
 fn a_missing_package_is_named_and_not_installed_with_no_install() {
     let sandbox = Sandbox::new();
     let bundled = Path::new(env!("CARGO_MANIFEST_DIR")).join("../workloads/systems/etcd.toml");
@@ -102,8 +122,7 @@ fn a_full_disk_ends_the_run_and_keeps_what_was_recorded() {
     );
     let output = Command::new("unshare").args(["--mount", "sh", "-c", &script]).output().unwrap();
     let finished = Finished::of(output);
-    assert!(finished.text.contains("No space left"), "{}", finished.text);
-    assert!(finished.text.contains("recording stopped after"), "{}", finished.text);
+    let finished = finished.prints(&["No space left", "recording stopped after"]);
     assert!(!finished.text.contains("tracing"), "{}", finished.text);
     assert!(
         finished.text.contains("check 0"),

@@ -112,8 +112,11 @@ impl Finished {
 
     #[track_caller]
     pub(crate) fn prints(self, words: &[&str]) -> Self {
+        // A phrase may be wrapped.
+        let unwrapped = Vec::from_iter(self.text.split_whitespace()).join(" ");
         for word in words {
-            assert!(self.text.contains(word), "{word:?} is missing from:\n{}", self.text);
+            let is_printed = self.text.contains(word) || unwrapped.contains(word);
+            assert!(is_printed, "{word:?} is missing from:\n{}", self.text);
         }
         self
     }

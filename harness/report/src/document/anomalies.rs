@@ -1,5 +1,7 @@
 //! The anomalies by kind, each with one witness.
 
+use std::collections::BTreeSet;
+
 use deposed_analysis::{Crash, Finding, Interval, Status};
 use deposed_checkers::Verdict;
 use deposed_history::Episode;
@@ -79,6 +81,8 @@ fn witness(report: &Report<'_>, index: usize) -> Vec<Block> {
             ]
         }
     };
+    let mut seen = BTreeSet::from([&first.summary]);
+    let others: Vec<_> = others.iter().filter(|other| seen.insert(&other.summary)).collect();
     let summaries =
         Block::list(others.iter().map(|other| sentence(&text::cut(&other.summary, 300))));
     blocks.push(Block::Collapsed(

@@ -14,7 +14,12 @@ use crate::text::{self, count, counted, duration, fault, percent, sentence};
 const FAILOVERS_MAX: usize = 4;
 
 pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
-    let gaps = Block::List(report.gap_sentences());
+    let mut gaps = report.gap_sentences();
+    if report.verdict() == Verdict::Unknown {
+        let result = report.headline();
+        gaps.retain(|gap| !result.contains(&sentence(gap)));
+    }
+    let gaps = Block::List(gaps);
     vec![
         Block::Tiles(tiles(report)),
         Block::Facts(facts(report)),
@@ -56,7 +61,9 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
                 .join(" to ")
         };
         let share = range(&|lost| percent(lost as f64 / all as f64));
-        add("Writes lost", range(&count), format!("{share} of {}", count(all)), lost > 0);
+        let is_bound = report.findings.iter().any(|f| f.is_loss() && f.is_lower_bound);
+        let value = format!("{}{}", if is_bound { "≥ " } else { "" }, range(&count));
+        add("Writes lost", value, format!("{share} of {}", count(all)), lost > 0);
     }
     if let Some(time) = metrics.dual_leader_ns.filter(|&time| time > 0) {
         let windows = counted(report.timeline.dual_leaders.len() as u64, "window");
@@ -149,7 +156,15 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
 fn guarantees(report: &Report<'_>) -> Block {
     let mut previous = String::new();
     let rows = report.guarantees.iter().map(|result| {
-        let basis = text::cut(&report.basis(result), 400);
+        let basis = match &result.standing {
+            // The page states each gap in full elsewhere.
+            Standing::NotTested { reason, .. }
+                if report.gaps.iter().any(|gap| gap.reason == *reason) =>
+            {
+                text::cut(text::first_clause(reason), 400)
+            }
+            _ => text::cut(&report.basis(result), 400),
+        };
         // One gap often leaves every guarantee untested.
         let repeats = std::mem::replace(&mut previous, basis.clone()) == basis
             && matches!(result.standing, Standing::NotTested { .. });
@@ -300,14 +315,20 @@ fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> 
         };
         let lost = match failover.lost.first().zip(failover.lost.last()) {
             Some((first, last)) => {
-                let bound = if report.metrics.lost_writes_max.is_some() { "up to " } else { "" };
+                let bound = match report.metrics.lost_writes_max {
+                    Some(_) => "up to ",
+                    None if report.metrics.counts_lost_writes => "at least ",
+                    None => "",
+                };
                 Text::new(
                     Style::Colored(Verdict::Invalid),
                     format!("{bound}{}", count(failover.lost.len() as u64)),
                 )
                 .plain(format!(" over {}", duration(last - first)))
             }
-            None if report.metrics.lost_writes.is_some() => "0".into(),
+            None if report.metrics.lost_writes.is_some() && !report.metrics.counts_lost_writes => {
+                "0".into()
+            }
             None => Text::new(Style::Soft, "not measured"),
         };
         let group = failover.change.to.group.as_ref().map(|group| format!(" ({group})"));

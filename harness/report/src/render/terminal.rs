@@ -21,25 +21,39 @@ pub struct Line {
     pub text: String,
     /// The verdict whose color the line should have.
     pub verdict: Option<Verdict>,
+    /// Whether the text is a command, which stays on one line so that it can be copied.
+    is_command: bool,
 }
 
 impl Line {
     /// Creates a line, replacing any control characters in its text.
     pub fn new(label: &str, text: impl Into<String>, verdict: Option<Verdict>) -> Self {
-        Self { label: label.into(), text: clean(&text.into()), verdict }
+        Self { label: label.into(), text: clean(&text.into()), verdict, is_command: false }
+    }
+
+    fn command(label: &str, command: String) -> Self {
+        Self { is_command: true, ..Self::new(label, command, None) }
     }
 }
 
+/// Wraps the text to 80 columns.
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, " {:<9} {}", self.label, self.text)
+        let label = format!(" {:<9} ", self.label);
+        match self.is_command {
+            true => write!(f, "{label}{}", self.text),
+            false => f.write_str(&text::wrap(&label, &self.text)),
+        }
     }
 }
 
-/// Formats a checker's name, verdict, summary and running time.
+/// Formats a checker's name, verdict, summary and, if it took a second or more, its running time.
 pub fn check_line(Check { analysis, elapsed_ms }: &Check) -> Line {
-    let (verdict, time) = (label(analysis.verdict), text::duration_ms(*elapsed_ms));
-    let text = format!("{:<14} {verdict:<8} {:<38} {time:>7}", analysis.checker, analysis.summary);
+    let verdict = label(analysis.verdict);
+    let mut text = format!("{:<12} {verdict:<7} {}", analysis.checker, analysis.summary);
+    if *elapsed_ms >= 1000 {
+        text += &format!(" ({})", text::duration_ms(*elapsed_ms));
+    }
     Line::new("check", text, Some(analysis.verdict))
 }
 
@@ -47,13 +61,16 @@ impl Report<'_> {
     /// Returns the last lines of a run. `report` is the path of the HTML report, and `run` the
     /// argument that names the run in commands.
     pub fn closing(&self, report: &str, run: &str) -> Vec<Line> {
-        let again = format!("deposed check {run}      reproduce: deposed run --plan {run}");
         let mut lines = self.verdict_lines();
         if let Some(untried) = self.untried_sentence() {
-            let wider = format!("For a wider search: {}", self.validate_command());
-            lines.extend([Line::new("not tried", untried, None), Line::new("", wider, None)]);
+            lines.push(Line::new("not tried", untried, None));
+            lines.push(Line::command("go wider", self.validate_command()));
         }
-        lines.extend([Line::new("report", report, None), Line::new("again", again, None)]);
+        lines.extend([
+            Line::new("report", report, None),
+            Line::command("recheck", format!("deposed check {run}")),
+            Line::command("repeat", format!("deposed run --plan {run}")),
+        ]);
         lines
     }
 
@@ -68,8 +85,9 @@ impl Report<'_> {
             let impact = [sentence(&self.impact(finding))].into_iter().chain(failovers);
             lines.push(line(Vec::from_iter(impact).join(" ")));
             if let Some(example) = finding.examples.first() {
-                let summary = format!("{}: {}", finding.analysis.checker, example.summary);
+                let summary = sentence(&text::cut(&example.summary, 400));
                 let lateness = Witness::new(self.run.history, example).and_then(|w| w.lateness());
+                let lateness = lateness.as_deref().map(sentence);
                 lines.extend(
                     [summary].into_iter().chain(lateness).map(|text| Line::new("", text, None)),
                 );

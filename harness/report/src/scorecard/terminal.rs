@@ -2,9 +2,8 @@
 
 use super::wording::clock_time;
 use super::{Cell, Scorecard, ScorecardComparison};
-use crate::text::{clean, counted, cut, with_full_stop};
+use crate::text::{COLUMNS, clean, counted, cut, with_full_stop, wrap};
 
-const COLUMNS: usize = 80;
 /// The width of the column of labels.
 const LABEL: usize = 10;
 /// The width of the column of guarantees.
@@ -94,16 +93,6 @@ impl ScorecardComparison<'_> {
 
 /// Wraps text to the right of a label. A word that is longer than a line is cut.
 fn paragraph(label: &str, text: &str) -> String {
-    let width = COLUMNS - LABEL - 1;
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace().map(|word| cut(word, width)) {
-        match lines.last_mut() {
-            Some(line) if line.chars().count() + word.chars().count() < width => {
-                *line += &format!(" {word}");
-            }
-            _ => lines.push(word),
-        }
-    }
-    let labels = [label].into_iter().chain(std::iter::repeat(""));
-    labels.zip(lines).map(|(label, line)| format!(" {label:LABEL$}{line}\n")).collect()
+    let words = text.split_whitespace().map(|word| cut(word, COLUMNS - LABEL - 1));
+    wrap(&format!(" {label:LABEL$}"), &Vec::from_iter(words).join(" ")) + "\n"
 }

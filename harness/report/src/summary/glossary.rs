@@ -4,7 +4,7 @@ use deposed_checkers::{AnomalyKind as Kind, Guarantee};
 
 /// The explanation of one kind of anomaly.
 pub(crate) struct Entry {
-    /// A noun phrase, with `{s}` in place of the plural ending. Empty if the name is the best noun.
+    /// A noun phrase, with the plural ending in braces. Empty if the name is the best noun.
     noun: &'static str,
     pub(crate) meaning: &'static str,
     pub(crate) protection: Protection,
@@ -230,11 +230,9 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "A service did not start again on the data that it had written.",
             DEFECT,
         ),
-        Kind::Crash => (
-            "crash report{s} in the logs",
-            "A node crashed, and no injected fault excuses the crash.",
-            DEFECT,
-        ),
+        Kind::Crash => {
+            ("crash{es}", "A node crashed, and no injected fault excuses the crash.", DEFECT)
+        }
         Kind::IncompatibleOrder => {
             ("", "Two reads of one list disagree about its earlier elements.", QUORUM)
         }
@@ -303,15 +301,11 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
     Some(Entry { noun, meaning, protection })
 }
 
-/// Returns whether deposed knows an anomaly of this name.
-pub fn is_known_anomaly(name: &str) -> bool {
-    Kind::from(name).is_known()
-}
-
 /// Returns the noun phrase for `count` occurrences of an anomaly.
 pub(crate) fn noun(kind: &Kind, count: u64) -> String {
     match anomaly(kind).filter(|entry| !entry.noun.is_empty()) {
-        Some(entry) => entry.noun.replace("{s}", if count == 1 { "" } else { "s" }),
+        Some(entry) if count == 1 => entry.noun.replace("{s}", "").replace("{es}", ""),
+        Some(entry) => entry.noun.replace(['{', '}'], ""),
         None => format!("{kind} {}", if count == 1 { "anomaly" } else { "anomalies" }),
     }
 }

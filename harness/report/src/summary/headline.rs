@@ -1,7 +1,7 @@
 //! The one-line statements of a run's result.
 
 use deposed_analysis::{Ending, Finding, Grade, Status};
-use deposed_checkers::Verdict;
+use deposed_checkers::{AnomalyKind, Verdict};
 
 use super::Report;
 use super::{glossary, settings};
@@ -16,7 +16,7 @@ impl Report<'_> {
             None if self.verdict() == Verdict::Valid => {
                 format!("no violation found {}", self.scope())
             }
-            None => self.unknown_reason(),
+            None => format!("inconclusive, because {}", self.unknown_cause()),
         };
         format!("{}: {}", settings::system_label(self.run.plan), text::cut(&result, 200))
     }
@@ -58,7 +58,9 @@ impl Report<'_> {
         } else if finding.precedes(&self.faults) {
             impact += ", starting before the first fault";
         } else if !nearby.is_empty() {
-            let active = finding.is_loss() || nearby.iter().any(|fault| finding.overlaps(fault));
+            let active = finding.is_loss()
+                || *finding.kind != AnomalyKind::CannotRestart
+                    && nearby.iter().any(|fault| finding.overlaps(fault));
             impact += &format!(" {}", text::fault::circumstance(&nearby, active));
         }
         if let Status::Waived(guarantee) = finding.status {
@@ -69,7 +71,18 @@ impl Report<'_> {
 
     /// Returns a sentence for each kind of anomaly that occurred but is waived.
     pub(crate) fn waived(&self) -> Vec<String> {
-        self.analyses().flat_map(|a| a.figures.waived()).map(|phrase| sentence(&phrase)).collect()
+        let waived = |finding: &Finding<'_>| {
+            let Status::Waived(guarantee) = finding.status else { return None };
+            let what = match finding.is_loss() && !finding.counts_keys() {
+                true => {
+                    let bound = if finding.is_lower_bound { "at least " } else { "" };
+                    format!("{bound}{} lost", counted(finding.count, "acknowledged write"))
+                }
+                false => phrase(finding),
+            };
+            Some(sentence(&format!("{what}; {guarantee} is waived")))
+        };
+        self.findings.iter().filter_map(waived).collect()
     }
 
     /// States the number of failovers, the longest double claim and every epoch that went back, if
@@ -131,6 +144,15 @@ impl Report<'_> {
             .unwrap_or_else(|| "no checker decided this history".into())
     }
 
+    /// Returns the first clause of the reason for `unknown`, without details and advice.
+    fn unknown_cause(&self) -> String {
+        let has_gap = !self.gaps.is_empty() || self.run.record.ending.is_failure();
+        match self.analyses().find(|analysis| !analysis.undecided.is_empty()) {
+            Some(analysis) if !has_gap => format!("the {} check was undecided", analysis.checker),
+            _ => text::first_clause(&self.unknown_reason()).into(),
+        }
+    }
+
     fn scope(&self) -> String {
         let faults = match self.coverage.values().map(|fault| fault.proven).sum() {
             0 if self.run.plan.fault_specs().is_empty() => " without faults".into(),
@@ -152,7 +174,7 @@ pub(crate) fn phrase(finding: &Finding<'_>) -> String {
     if finding.is_loss() && acknowledged > 0 {
         let missing = finding.analysis.figures.lost_writes.len() as u64;
         let n = if missing > finding.count { format!("{n} to {}", count(missing)) } else { n };
-        format!("{n} of {} lost", counted(acknowledged, "acknowledged write"))
+        format!("{bound}{n} of {} lost", counted(acknowledged, "acknowledged write"))
     } else if finding.counts_keys() {
         format!("{} on {bound}{}", glossary::noun(finding.kind, 2), counted(finding.count, "key"))
     } else {

@@ -7,11 +7,19 @@ use deposed_core::plan::Plan;
 
 use crate::text;
 
-/// Names the system, its version and the options that the user set.
+const LABEL_CHARS_MAX: usize = 80;
+
+/// Names the system, its version and the options that the user set, or their number if they are many.
 pub(crate) fn system_label(plan: &Plan) -> String {
     let version = plan.system_version().map_or(String::new(), |version| format!(" {version}"));
     let name = format!("{}{version}", plan.system.name);
-    text::cut(&[vec![name], behavioral_options(&plan.system.set)].concat().join(", "), 90)
+    let options = behavioral_options(&plan.system.set);
+    let label = [std::slice::from_ref(&name), &options[..]].concat().join(", ");
+    if label.chars().count() <= LABEL_CHARS_MAX || options.is_empty() {
+        return text::cut(&label, LABEL_CHARS_MAX);
+    }
+    let options = text::counted(options.len() as u64, "option");
+    format!("{} with {options} set", text::cut(&name, LABEL_CHARS_MAX))
 }
 
 /// Formats options as `NAME=VALUE`, leaving out ports, paths and empty values.
@@ -29,7 +37,7 @@ pub(crate) fn all(plan: &Plan) -> BTreeMap<String, String> {
     let (system, load) = (&plan.system, plan.load);
     let fixed = [
         ("system", Some(system.name.clone())),
-        ("version", plan.system_version().map(Into::into)),
+        ("version", plan.system_banner().map(Into::into)),
         ("workload", Some(plan.workload.name.clone())),
         ("faults", Some(faults(plan))),
         ("fault interval", plan.faults.interval.map(time)),

@@ -42,5 +42,10 @@ pub(crate) fn circumstance(episodes: &[&Episode], active: bool) -> String {
         _ => return format!("{} {kinds} faults", if active { "under" } else { "after" }),
     };
     let when = if active { "when" } else { "after" };
-    format!("{when} {} {verb}", if on_leader { "the leader was" } else { "nodes were" })
+    let nodes: BTreeSet<_> = episodes.iter().flat_map(|episode| &episode.nodes).collect();
+    match Vec::from_iter(nodes)[..] {
+        _ if on_leader => format!("{when} the leader was {verb}"),
+        [node] => format!("{when} {node} was {verb}"),
+        _ => format!("{when} nodes were {verb}"),
+    }
 }

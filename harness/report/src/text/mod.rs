@@ -12,7 +12,7 @@ pub(crate) fn count(n: u64) -> String {
 }
 
 /// Formats a count with a regular noun: `1 run`, `3 runs`.
-pub(crate) fn counted(n: u64, noun: &str) -> String {
+pub fn counted(n: u64, noun: &str) -> String {
     format!("{} {noun}{}", count(n), if n == 1 { "" } else { "s" })
 }
 
@@ -83,6 +83,34 @@ pub(crate) fn cut(text: &str, chars: usize) -> String {
     }
 }
 
+/// Returns a message up to its first detail or explanation.
+pub(crate) fn first_clause(text: &str) -> &str {
+    let separators = [": ", "; ", ", so ", ", because ", ", although ", ", which ", ", and ", " ("];
+    let end = separators.iter().filter_map(|separator| text.find(separator)).min();
+    &text[..end.unwrap_or(text.len())]
+}
+
+/// The width of output for a terminal.
+pub(crate) const COLUMNS: usize = 80;
+
+/// Breaks text at spaces so that it fits a terminal of 80 columns. The first line starts with
+/// `prefix`, and the others are indented as far. A longer word, such as a path, stays whole.
+pub fn wrap(prefix: &str, text: &str) -> String {
+    let indent = prefix.chars().count();
+    let (width, mut lines) = (COLUMNS.saturating_sub(indent), Vec::new());
+    for mut rest in text.trim_end().lines() {
+        while let Some((limit, _)) = rest.char_indices().nth(width) {
+            let spaces = || rest.match_indices(' ').map(|(at, _)| at).filter(|&at| at > 0);
+            let fitting = spaces().take_while(|&at| at <= limit).last();
+            let Some(at) = fitting.or_else(|| spaces().next()) else { break };
+            lines.push(rest[..at].trim_end());
+            rest = rest[at..].trim_start();
+        }
+        lines.push(rest);
+    }
+    format!("{prefix}{}", lines.join(&format!("\n{:indent$}", "")))
+}
+
 /// Joins items as `a`, `a and b` or `a, b and c`.
 pub(crate) fn list(items: &[String]) -> String {
     match items {
@@ -118,6 +146,14 @@ mod tests {
             ["870 µs", "84.3 ms", "1 s", "1.84 s", "2 min 5 s"]
         );
         assert_eq!([999, 1_000, 1_234_067].map(count), ["999", "1,000", "1,234,067"]);
+    }
+
+    #[test]
+    fn wrapping_fills_80_columns_and_keeps_long_words_whole() {
+        let (words, path) = ("äbcd ".repeat(15) + "xyz", "/".repeat(90));
+        assert_eq!(wrap("> ", &words), format!("> {words}"));
+        let wrapped = wrap("> ", &format!("{words} a  b {path} c\nd"));
+        assert_eq!(wrapped, format!("> {words}\n  a  b\n  {path}\n  c\n  d"));
     }
 
     #[test]

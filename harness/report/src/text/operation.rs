@@ -102,6 +102,8 @@ fn brief(value: ValueRef<'_>) -> String {
             0..=ELEMENTS_MAX => format!("[{}]", Vec::from_iter(list.iter().map(brief)).join(" ")),
             length => format!("[{length} elements]"),
         }
+    } else if let Some(text) = with_server(value) {
+        text
     } else if let Some(map) = value.as_map() {
         let mut fields: Vec<_> = map
             .iter()
@@ -114,6 +116,20 @@ fn brief(value: ValueRef<'_>) -> String {
         value.as_str().map_or_else(|| value.to_string(), str::to_owned)
     };
     cut(&text, CHARS_MAX)
+}
+
+/// Words the record of a log's request or reply: `a55 by n1 in epoch 0`. Returns `None` if it has
+/// any other field.
+fn with_server(value: ValueRef<'_>) -> Option<String> {
+    const FIELDS: [(&str, &str); 5] =
+        [("id", ""), ("value", ""), ("values", ""), ("node", "by "), ("epoch", "in epoch ")];
+    let map = value.as_map()?;
+    let word = |&(name, lead): &(&str, &str)| {
+        let (_, value) = map.iter().find(|(key, _)| key.as_str() == Some(name))?;
+        Some(format!("{lead}{}", brief(value)))
+    };
+    let words: Vec<_> = FIELDS.iter().filter_map(word).collect();
+    (words.len() == map.iter().count()).then(|| words.join(" "))
 }
 
 #[cfg(test)]

@@ -9,7 +9,11 @@ use crate::samples::{self, MS, Sample, failover};
 /// Returns the text of every format, the terminal's first.
 fn formats(sample: &Sample) -> Vec<String> {
     let report = sample.report();
-    let terminal = report.verdict_lines().iter().map(|line| format!("{line}\n")).collect();
+    let terminal = report
+        .verdict_lines()
+        .iter()
+        .map(|line| format!("{} {}\n", line.label, line.text))
+        .collect();
     let files = report.files().into_iter().filter(|file| !file.name.ends_with(".svg"));
     [terminal].into_iter().chain(files.map(|file| file.text)).collect()
 }
@@ -92,6 +96,26 @@ fn a_short_run_looks_weak_and_a_failed_run_is_not_valid() {
     sample.record.ending = Ending::Infrastructure { reason: "n3 went away".into() };
     assert_eq!(sample.report().verdict(), Verdict::Unknown);
     assert!(formats(&sample).iter().all(|text| text.contains("n3 went away")));
+}
+
+#[test]
+fn an_unknown_title_is_short_and_its_advice_is_given_once() {
+    let gap = "no failover happened, because the leader never changed; raise --time".to_owned();
+    let sample = failover(true, &[]).with_gaps(&[gap]);
+    let title = sample.report().title();
+    assert!(title.ends_with(": inconclusive, because no failover happened"), "{title}");
+    assert_eq!(sample.file("report.md").matches("the leader never changed").count(), 1);
+}
+
+#[test]
+fn the_terminal_fits_80_columns_and_a_log_has_no_lock_vocabulary() {
+    for sample in [failover(false, &[]), failover(true, &[])] {
+        let checks = sample.checks.iter().map(deposed_report::check_line);
+        let lines = checks.chain(sample.report().closing("report.html", "a2fe8d"));
+        let text: String = lines.map(|line| format!("{line}\n")).collect();
+        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+        assert!(!text.contains(" lock") && !text.contains("accepted"), "{text}");
+    }
 }
 
 #[test]

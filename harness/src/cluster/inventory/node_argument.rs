@@ -5,6 +5,12 @@ use super::settings::{NodeEntry, Settings};
 /// Parses one entry. `at` is its location, for error messages.
 pub(super) fn parse(word: &str, at: &str) -> Result<NodeEntry, String> {
     let wrong = |why: &str| format!("{at}: `{word}` {why}; write [NAME=][USER@]HOST[:PORT]");
+    if word.parse::<u8>().is_ok() {
+        return Err(format!(
+            "{at}: `{word}` is a number, not a host; for a temporary lab of that size, pass \
+             --lab-nodes {word}"
+        ));
+    }
     let (name, rest) = match word.split_once('=') {
         Some((name, rest)) => (Some(name), rest),
         None => (None, word),

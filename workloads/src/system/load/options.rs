@@ -69,7 +69,7 @@ pub(super) fn resolve(
     for name in set.keys().filter(|name| !file.options.contains_key(*name)) {
         let known = file.options.keys().cloned().reduce(|list, name| list + ", " + &name);
         errors.push(format!(
-            "{system} has no option `{name}`; it has {}",
+            "{system} has no option `{name}`; it has {} (for an option of the workload, use -o)",
             known.as_deref().unwrap_or("none")
         ));
     }

@@ -32,7 +32,7 @@ fn all_errors_are_reported_together_with_their_positions() {
     let error = load_source(&source(text), &ipv6_nodes(2), &options).err().unwrap().to_string();
     let expected = [
         "s: option `mode` must be x or y, not `z`",
-        "s has no option `speed`; it has mode",
+        "s has no option `speed`; it has mode (for an option of the workload, use -o)",
         "s.toml:7:9: service.start: unknown variable `nodee`; use data, log, node, nodes, options, others, peers, ports, program, run_id, services, store",
         "s.toml:8:8: service.data: `lib` is not a plain absolute path",
         "s.toml:9:9: service.ready: `client` is not listed in `ports`",
