@@ -19,6 +19,7 @@ mod zookeeper;
 use deposed_core::ClientKind;
 
 pub use exercise::exercise;
+pub(crate) use operation::{LOG_PREFIX, VOLUME};
 pub use operation::{MicroOp, Operation};
 pub use stdio::{ClientSource, ClientSpec, OnNodes, serve_client};
 

@@ -3,6 +3,12 @@
 use deposed_core::{ClientError, Invocation};
 use deposed_history::Value;
 
+/// The start of every key that names a log. The client protocol has one `read` for registers, logs
+/// and the volume, and tells them apart by the key.
+pub(crate) const LOG_PREFIX: &str = "log-";
+/// The key of the shared volume.
+pub(crate) const VOLUME: &str = "volume";
+
 /// A decoded [`Invocation`].
 ///
 /// Each variant names the result to pass to [`Operation::complete`]; where it names none, pass
@@ -108,8 +114,8 @@ impl<'a> Operation<'a> {
         let int = |field| argument.get(field)?.as_int();
         let id = || argument.get("id")?.as_str();
         Some(match (name, argument.as_list()) {
-            ("read", _) if key.starts_with("log-") => Self::ReadLog { key },
-            ("read", _) if key == "volume" => Self::ReadVolume,
+            ("read", _) if key.starts_with(LOG_PREFIX) => Self::ReadLog { key },
+            ("read", _) if key == VOLUME => Self::ReadVolume,
             ("read", _) => Self::Read { key },
             ("write", _) => Self::Write { key, value: argument.as_int()? },
             ("cas", Some([old, new])) => Self::Cas { key, old: old.as_int()?, new: new.as_int()? },

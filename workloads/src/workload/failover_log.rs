@@ -16,6 +16,7 @@ use super::definition::{
     Definition, Sequence, key_and_payload, numbered_keys, ops_per_key, read, read_percent,
 };
 use super::final_phase::{Expected, ReadBack, with_final_phase};
+use crate::client::LOG_PREFIX;
 
 const LONG: WorkloadOption = ops_per_key(500);
 const SHORT: WorkloadOption = ops_per_key(60);
@@ -66,7 +67,7 @@ fn generators(
     // All threads share one log, so that the clients of all nodes meet on it.
     let main = independent(
         options.concurrency.max(1),
-        numbered_keys("log-", options.first_key),
+        numbered_keys(LOG_PREFIX, options.first_key),
         move |_| {
             let entry = entry.clone();
             let appends = from_fn(move |_, rng| {

@@ -12,6 +12,7 @@ use serde_json::json;
 use super::definition::Property::{Keyed, NeedsAuditLog, TestsFailover};
 use super::definition::{Definition, Sequence, read, read_percent};
 use super::final_phase::{ReadBack, single, track_key, with_final_phase};
+use crate::client::VOLUME;
 
 const READS: WorkloadOption = read_percent(20);
 
@@ -21,7 +22,7 @@ pub(super) const FENCED_REGISTER: Definition = Definition {
     options: &[READS],
     requires: &["fenced-write", "read"],
     properties: &[Keyed, NeedsAuditLog, TestsFailover],
-    generators: |o| generators(o, "volume", o.get(READS)),
+    generators: |o| generators(o, VOLUME, o.get(READS)),
     guarantees: |_| {
         vec![
             Guarantee::Durability,

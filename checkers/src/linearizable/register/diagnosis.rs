@@ -2,15 +2,15 @@
 //!
 //! All three look alike to a search for a legal order: an operation sees a value that had been
 //! replaced. They have different cures, so this module looks at who saw the old value. A read may
-//! come from a lagging replica. A successful compare-and-set, or the final reads of every node, show
-//! the state that the store really has.
+//! come from a lagging replica. A successful compare-and-set, or reads through every node after a
+//! fault, show the state that the store really has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, History, Outcome, ValueRef};
+use deposed_history::{Call, History, OpType, Outcome, Process, ValueRef};
 use indexmap::IndexMap;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::analysis::{counted, introduction};
 use crate::{
@@ -42,9 +42,10 @@ impl Checker for Registers {
         for (key, step) in history.calls().iter().filter_map(|call| Step::parse(history, call)) {
             keys.entry(key).or_default().push(step);
         }
+        let context = Context::new(history);
         let mut listed = [Vec::new(), Vec::new()];
         for (key, steps) in keys.iter().take_while(|_| budget.check().is_ok()) {
-            let Some(reversal) = Register::new(steps).diagnose(history) else { continue };
+            let Some(reversal) = Register::new(steps).diagnose(&context) else { continue };
             if !reversal.holds_in(steps) {
                 continue;
             }
@@ -62,6 +63,32 @@ impl Checker for Registers {
             analysis.summary += &format!("; {kind} on {}", counted(all.count as usize, "key"));
         }
         analysis
+    }
+}
+
+/// What the diagnosis of each key needs to know about the whole history.
+struct Context<'h> {
+    history: &'h History,
+    /// The position at which the final phase begins.
+    final_phase: u32,
+    /// The positions at which a fault begins or is healed, ascending.
+    faults: Vec<u32>,
+    /// The nodes through which an operation succeeded.
+    nodes: BTreeSet<Option<&'h str>>,
+}
+
+impl<'h> Context<'h> {
+    fn new(history: &'h History) -> Self {
+        let faults = history
+            .ops()
+            .filter(|op| op.process() == Process::Nemesis && op.kind() == OpType::Invoke);
+        let ok = history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
+        Self {
+            history,
+            final_phase: final_phase(history).unwrap_or(u32::MAX),
+            faults: faults.map(|op| op.position()).collect(),
+            nodes: ok.map(|call| history.op(call.invoke).node()).collect(),
+        }
     }
 }
 
@@ -167,8 +194,35 @@ impl<'s, 'h> Register<'s, 'h> {
         self.steps.iter().filter_map(reversal).collect()
     }
 
-    fn diagnose(&self, history: &History) -> Option<Reversal<'h>> {
-        let start = final_phase(history).unwrap_or(u32::MAX);
+    /// Returns a reversal after a fault that every node showed, if nothing that had been
+    /// acknowledged by then ever came back. A write that was under way may have hidden it since.
+    fn on_every_node(
+        &self,
+        missed: &[Reversal<'h>],
+        context: &Context<'_>,
+    ) -> Option<Reversal<'h>> {
+        let last = missed.last()?;
+        let same = || missed.iter().filter(|other| other.observer.saw == last.observer.saw);
+        let first = *same().next()?;
+        let since = first.observer.invoke;
+        let nodes: BTreeSet<_> =
+            same().map(|found| context.history.op(found.observer.invoke).node()).collect();
+        let before =
+            self.steps.iter().filter(|step| step.acknowledged.is_some_and(|at| at < since));
+        let gone: FxHashSet<_> = before
+            .filter_map(|step| step.wrote)
+            .filter(|&value| Some(value) != first.observer.saw)
+            .collect();
+        let mut later = self.steps.iter().filter(|step| step.invoke > since);
+        let follows_fault = context.faults.iter().any(|&at| first.write.invoke < at && at < since);
+        (follows_fault
+            && nodes == context.nodes
+            && !later.any(|step| step.saw.is_some_and(|value| gone.contains(&value))))
+        .then_some(first)
+    }
+
+    fn diagnose(&self, context: &Context<'_>) -> Option<Reversal<'h>> {
+        let (history, start) = (context.history, context.final_phase);
         let finals = self.steps.iter().filter(|step| step.invoke > start && step.wrote.is_none());
         let last_by_node: BTreeMap<_, _> =
             finals.map(|read| (history.op(read.invoke).node(), read.invoke)).collect();
@@ -186,7 +240,10 @@ impl<'s, 'h> Register<'s, 'h> {
             let mut later = self.steps.iter().filter(|step| step.invoke > reversal.observer.invoke);
             later.all(|step| step.saw != reversal.write.wrote).then_some(reversal)
         };
-        authoritative(&missed).or_else(|| authoritative(&undone)).or_else(never_seen_again)
+        authoritative(&missed)
+            .or_else(|| self.on_every_node(&missed, context))
+            .or_else(|| authoritative(&undone))
+            .or_else(never_seen_again)
     }
 }
 
@@ -226,6 +283,10 @@ impl<'h> Reversal<'h> {
             (None, true) => {
                 (format!("read {old} after recovery"), format!("a final read returned {old}"))
             }
+            (None, false) if write.acknowledged.is_some() => (
+                format!("read {old}"),
+                format!("after a fault, reads through every node returned {old}"),
+            ),
             (None, false) => (format!("read {old}"), format!("a later read returned {old}")),
         };
         let (kind, summary, mut did) = match write.acknowledged {
@@ -300,7 +361,8 @@ mod tests {
     use super::*;
 
     /// Builds consecutive operations: `w1` writes 1, `w1?` without a reply, `c12` changes 1 to 2,
-    /// `r1` reads 1, `R1` does so through a second node, 0 is nil, and `|` starts the final phase.
+    /// `r1` reads 1, `R1` does so through a second node, 0 is nil, `!` is a fault,
+    /// and `|` starts the final phase.
     fn history(script: &str) -> History {
         let mut ops = Vec::new();
         for (process, word) in (0..).zip(script.split_whitespace()) {
@@ -311,6 +373,10 @@ mod tests {
             let (f, request, reply) = match &word[..1] {
                 "|" => {
                     ops.push(LogEvent::FinalPhase.to_op());
+                    continue;
+                }
+                "!" => {
+                    ops.push(Op::new(OpType::Invoke, Process::Nemesis, "kill", Value::Nil));
                     continue;
                 }
                 "w" => ("write", value(1), value(1)),
@@ -334,6 +400,10 @@ mod tests {
             ("w1 | r0", "lost-acked-write"),
             ("w1 w2 r1 c13 | r3", "lost-acked-write"),
             ("w1 w2 r1 r2 w3 | r2", "lost-acked-write"),
+            ("w1 w2 ! r1 R1 w3 | r3", "lost-acked-write"),
+            ("w1 w2 r1 R1 w3 | r3", "stale-read"),
+            ("w1 w2 ! R1 w3 | r3", "stale-read"),
+            ("w1 w2 ! r1 R1 r2 w3 | r3", "stale-read"),
             ("w1 w2 r1 | r2", "stale-read"),
             ("w1 w2 | r1 r2", "stale-read"),
             ("w1 w2 | r1 R2", "stale-read"),

@@ -2,7 +2,7 @@
 
 use deposed_analysis::{Finding, Standing};
 use deposed_checkers::{AnomalyKind, Guarantee};
-use deposed_core::plan::{Claim, Protection};
+use deposed_core::plan::{Claim, Plan, Protection};
 
 use super::{Report, glossary};
 use crate::text::{self, counted};
@@ -20,7 +20,7 @@ pub(crate) struct Advice {
 impl Report<'_> {
     /// Returns the system's most specific claim about a finding.
     pub(crate) fn claim(&self, finding: &Finding<'_>) -> Option<&Claim> {
-        most_specific(finding, &self.run.plan.system.claims, |claim| &claim.subject)
+        most_specific(self.run.plan, finding, &self.run.plan.system.claims, |claim| &claim.subject)
     }
 
     /// Returns what prevents a finding, without recommending anything that the run already had.
@@ -38,7 +38,7 @@ impl Report<'_> {
         let mut general = general.filter(|_| held.is_none());
         let mut setting = None;
         if let Some(Protection { option, value, note, .. }) =
-            most_specific(finding, &system.protections, |own| &own.subject)
+            most_specific(self.run.plan, finding, &system.protections, |own| &own.subject)
         {
             if system.options.get(option) == Some(value) {
                 sentences.push(format!("The run had {option}={value}, which did not prevent it."));
@@ -90,13 +90,15 @@ impl Report<'_> {
 
 /// Selects the entry about the finding's anomaly, or else about its guarantee or its checker.
 fn most_specific<'e, T>(
+    plan: &Plan,
     finding: &Finding<'_>,
     entries: &'e [T],
     subject: impl Fn(&T) -> &String,
 ) -> Option<&'e T> {
-    // A lost write on a register whose durability is waived is still a matter of durability.
-    let own = finding.kind.guarantees().first().filter(|_| finding.is_loss());
-    let guarantees = own.into_iter().chain(&finding.guarantees).map(|guarantee| guarantee.name());
+    // On a register, a stale read is still a matter of read guarantees if those are waived.
+    let tested = &plan.workload.guarantees;
+    let own = finding.kind.guarantees().iter().filter(|guarantee| tested.contains(guarantee));
+    let guarantees = own.chain(&finding.guarantees).map(|guarantee| guarantee.name());
     // The checker `fencing` shares its name with one of the many guarantees that it decides.
     let checker =
         Some(finding.analysis.checker.clone()).filter(|name| *name != Guarantee::Fencing.name());
