@@ -5,13 +5,12 @@ use std::os::unix::fs::PermissionsExt;
 
 use crate::sandbox::Sandbox;
 
-/// Logs a crash if the first value that is written is even, which depends only on the seed.
+/// Logs a crash if the second operation is a write, which the seed decides.
 const DEFECT: &str = r#"
 def execute(operation, key, argument, seen=[]):
-    if operation == "write" and not seen:
-        seen.append(argument)
-        if argument % 2 == 0:
-            threading.Thread(target=exec, args=["raise OSError('even')"]).start()
+    seen.append(operation)
+    if len(seen) == 2 and operation == "write":
+        threading.Thread(target=exec, args=["raise OSError('defect')"]).start()
 "#;
 
 #[test]

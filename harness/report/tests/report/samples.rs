@@ -136,7 +136,7 @@ pub(crate) fn failover(synchronous: bool, guarantees: &[&str]) -> Sample {
     script.leaders(5_000, &[("n1", 1), ("n2", 2)]);
     script.leaders(7_000, &[("n2", 2)]);
     let mut kept = Vec::new();
-    for (epoch, node, times) in [(1, "n1", 0..7_000), (2, "n2", 5_000..10_000)] {
+    for (epoch, node, times) in [(1, "n1", 100..7_000), (2, "n2", 5_000..10_000)] {
         for at in times.step_by(100) {
             let id = format!("{node}-{at}");
             let reply = json!(["log", { "id": id, "node": node, "epoch": epoch }]);
@@ -156,8 +156,17 @@ pub(crate) fn failover(synchronous: bool, guarantees: &[&str]) -> Sample {
         }
     }
     script.0.push(Op { time: 11_000 * MS, ..LogEvent::FinalPhase.to_op() });
+    let reply = json!(["log", { "id": "final", "node": "n2", "epoch": 2 }]);
     script.operation(
         11_001,
+        0,
+        "n2",
+        "append",
+        [json!(["log", { "id": "final", "value": 1 }]), reply],
+    );
+    kept.push("final".into());
+    script.operation(
+        11_021,
         0,
         "n2",
         "read",
