@@ -12,12 +12,6 @@ use crate::{Failure, exit, runner};
 /// deposed's own changes and is safe to repeat. It refuses a cluster that a live run is using.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// Accepted for compatibility and ignored
-    #[arg(hide = true)]
-    run: Option<String>,
-    /// Accepted for compatibility and ignored
-    #[arg(long, hide = true)]
-    results: Option<String>,
     /// Heal even if a run is in progress; that run then ends without a verdict
     #[arg(long)]
     force: bool,

@@ -33,12 +33,6 @@ pub(super) struct PlanArgs {
     /// Set an option of the workload
     #[arg(long, short = 'o', value_name = "NAME=N", value_parser = workload_option, help_heading = "Workload")]
     workload_option: Vec<(String, u64)>,
-    #[arg(long, hide = true)]
-    values: Option<u64>,
-    #[arg(long, hide = true)]
-    ops_per_key: Option<u64>,
-    #[arg(long, hide = true)]
-    clients_per_key: Option<u64>,
     /// Duration of the workload and the faults [default: 60s]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
     time: Option<Duration>,
@@ -52,7 +46,7 @@ pub(super) struct PlanArgs {
     #[arg(long, value_parser = ["on-controller", "on-nodes"], help_heading = "Workload")]
     clients: Option<String>,
     /// Time after which an operation counts as indeterminate [default: 5s]
-    #[arg(long, alias = "op-deadline", value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
     op_timeout: Option<Duration>,
     /// Time that the healed store gets to serve again; its replicas get twice as long to agree
     /// [default: three failover times, and at least 15s]
@@ -69,10 +63,10 @@ pub(super) struct PlanArgs {
     #[arg(long, value_name = "TRIGGER", conflicts_with = "schedule", help_heading = "Faults")]
     at: Option<deposed_core::Trigger>,
     /// Mean time between injections of each fault; faults may then overlap [default: they take turns]
-    #[arg(long, alias = "fault-every", value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
     fault_interval: Option<Duration>,
     /// Duration of each injection [default: long enough for a failover]
-    #[arg(long, alias = "fault-hold", value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
     fault_duration: Option<Duration>,
     /// Replay the faults of an earlier run: its directory, id, `latest`, or a schedule.jsonl
     #[arg(long, value_name = "RUN|FILE", conflicts_with_all = ["faults", "fault_interval", "fault_duration"], help_heading = "Faults")]
@@ -116,14 +110,6 @@ impl PlanArgs {
         if let Some(name) = self.workload.filter(|name| *name != workload.name) {
             *workload = WorkloadPlan { name, ..WorkloadPlan::default() };
         }
-        let aliases = [
-            ("values", self.values),
-            ("ops-per-key", self.ops_per_key),
-            ("clients-per-key", self.clients_per_key),
-        ];
-        workload
-            .options
-            .extend(aliases.into_iter().filter_map(|(name, value)| Some((name.into(), value?))));
         workload.options.extend(self.workload_option);
         load.rate = self.rate.map_or(load.rate, |rate| (rate != f64::INFINITY).then_some(rate));
         load.concurrency = self.concurrency.map_or(load.concurrency, Into::into);

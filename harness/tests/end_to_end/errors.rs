@@ -22,7 +22,7 @@ fn bad_input_is_reported_with_advice() {
         "nosuch",
     ]);
     sandbox
-        .run("run etcd --faults kill --time 5s --fault-hold 22s --fault-every 40s --op-deadline 1s")
+        .run("run etcd --faults kill --time 5s --fault-duration 22s --fault-interval 40s")
         .exits(64)
         .prints(&["22s"]);
     sandbox

@@ -24,8 +24,6 @@ pub(in crate::cli) struct Args {
     /// Random seed of every cell [default: 1]
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     seed: Option<u32>,
-    #[arg(long, hide = true)]
-    tries: Option<u32>,
     #[command(flatten)]
     execute: ExecuteArgs,
 }
@@ -44,10 +42,5 @@ impl Args {
         let time = self.seconds.map(|seconds| ("time".into(), format!("{seconds}s").into()));
         file.defaults.extend(time);
         file.defaults.extend(self.seed.map(|seed| ("seeds".into(), vec![seed].into())));
-        if let Some(tries) = self.tries {
-            let limits =
-                file.cells.iter_mut().filter_map(|cell| cell.get_mut("expect")?.get_mut("within"));
-            limits.for_each(|within| *within = tries.into());
-        }
     }
 }

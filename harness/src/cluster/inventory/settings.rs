@@ -22,7 +22,6 @@ pub(super) struct Settings {
     pub(super) proxy_command: Option<String>,
     pub(super) power: Option<PowerCommands>,
     pub(super) clock: Option<ClockOwner>,
-    #[serde(alias = "warden")]
     pub(super) lab_socket: Option<PathBuf>,
 }
 
