@@ -39,3 +39,7 @@ pub use deposed_nemeses as nemeses;
 pub use deposed_report as report;
 pub use failure::Failure;
 pub use registry::{CheckerKind, RegisteredSystem, Registry};
+
+/// The version and commit of this build, such as `0.1.0 (d8a487712c3e)`, which every plan records.
+/// `build.rs` finds the commit.
+const VERSION: &str = env!("DEPOSED_VERSION");

@@ -12,6 +12,7 @@ mod heal;
 mod lab;
 mod list;
 mod logs;
+mod man;
 mod new;
 mod output;
 mod plan_args;
@@ -36,7 +37,7 @@ use clap::{Parser, Subcommand};
 pub(crate) use output::{note, out};
 use values::{ResultsArgs, duration};
 
-use crate::{Failure, Registry, exit};
+use crate::{Failure, Registry, VERSION, exit};
 
 /// Injects faults into a replicated store, records what its clients see, and checks that
 /// history against the store's guarantees.
@@ -52,7 +53,7 @@ use crate::{Failure, Registry, exit};
 /// Exit codes: 0 valid, 1 invalid, 2 unknown, 3 the lab or a node failed, 4 no such name or run,
 /// 64 usage or configuration, 70 a bug in deposed, 130 or 143 interrupted.
 #[derive(Debug, Parser)]
-#[command(name = "deposed", version, max_term_width = 100, verbatim_doc_comment)]
+#[command(name = "deposed", version = VERSION, max_term_width = 100, verbatim_doc_comment)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -81,6 +82,7 @@ enum Command {
     Heal(heal::Args),
     Convert(convert::Args),
     Completions(completions::Args),
+    Man(man::Args),
     #[command(hide = true)]
     Client(client::Args),
     #[command(hide = true)]
@@ -130,6 +132,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Heal(args) => heal::main(&args),
         Command::Convert(args) => convert::main(&args),
         Command::Completions(args) => completions::main(&args),
+        Command::Man(args) => man::main(&args),
         Command::Client(args) => client::main(&args, &registry),
     };
     done.unwrap_or_else(|failure| {
@@ -139,7 +142,7 @@ pub fn main(registry: Registry) -> ExitCode {
     .into()
 }
 
-/// The definition of the command line, for completions and for tests of the documentation.
+/// The definition of the command line, for completions, manual pages and tests of the documentation.
 pub fn command() -> clap::Command {
     use clap::CommandFactory;
     Cli::command()

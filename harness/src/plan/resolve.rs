@@ -136,7 +136,7 @@ fn apply_defaults(plan: &mut Plan, defaults: &RunDefaults) {
     plan.schema = PLAN_SCHEMA;
     plan.id = format!("{:06x}", rand::random::<u32>() >> 8);
     plan.created = Utc::now();
-    plan.deposed = env!("CARGO_PKG_VERSION").into();
+    plan.deposed = crate::VERSION.into();
     plan.environment = None;
     let required = std::mem::take(&mut plan.required.faults).into_iter();
     plan.required

@@ -1,9 +1,11 @@
-//! The commands in the documentation parse, and its links resolve.
+//! The commands in the documentation parse, its links resolve, and manual pages are complete.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use regex::Regex;
+
+use crate::sandbox::Sandbox;
 
 /// The path and text of each user-facing document.
 fn documents() -> Vec<(PathBuf, String)> {
@@ -41,4 +43,17 @@ fn relative_links_resolve() {
             assert!(path.with_file_name(target).exists(), "{}: {target}", path.display());
         }
     }
+}
+
+#[test]
+fn every_visible_command_has_a_manual_page() {
+    let sandbox = Sandbox::new();
+    let dir = sandbox.results().join("man1");
+    sandbox.run(&format!("man {}", dir.display())).exits(0);
+    for command in deposed::cli::command().get_subcommands() {
+        let page = dir.join(format!("deposed-{}.1", command.get_name()));
+        assert_eq!(page.is_file(), !command.is_hide_set(), "{}", page.display());
+    }
+    let page = fs::read_to_string(dir.join("deposed-run.1")).unwrap();
+    assert!(page.contains(r"\-\-fault\-duration"), "{page}");
 }
