@@ -29,7 +29,7 @@ const DEPLOYMENT_BONUS: Duration = Duration::from_secs(20);
 /// The time that a trial needs beyond its workload.
 const OVERHEAD: Duration = Duration::from_secs(3);
 /// The number of random draws that may be unsuitable in a row.
-const DRAWS_MAX: u64 = 200;
+const DRAWS_MAX: u64 = 30;
 
 /// The inputs of a choice.
 pub(crate) struct Search<'a> {
@@ -58,16 +58,19 @@ impl Search<'_> {
         let may_follow_up =
             progress > SEARCH_UNTIL || following < self.spent(|_| true).mul_f64(FOLLOW_UP_SHARE);
         let urgent = (may_follow_up.then(|| self.follow_up(&findings)).flatten())
-            .or_else(|| self.survey(&findings).filter(|trial| progress < self.survey_until(trial)))
+            .or_else(|| {
+                let trial = (progress < NEW_FAMILIES_UNTIL).then(|| self.survey(&findings))??;
+                (progress < self.survey_until(&trial)).then_some(trial)
+            })
             .or_else(|| self.sweep(&findings, true));
         urgent.or_else(|| {
-            let rest = [
-                (surveying, self.survey(&findings)),
-                (sweeping / 2, self.sweep(&findings, false)),
-                (drawing * 2, self.random(&findings)),
+            let mut rest: [(Duration, &dyn Fn() -> Option<Trial>); 3] = [
+                (surveying, &|| self.survey(&findings)),
+                (sweeping / 2, &|| self.sweep(&findings, false)),
+                (drawing * 2, &|| self.random(&findings)),
             ];
-            let offered = rest.into_iter().filter_map(|(spent, trial)| Some((spent, trial?)));
-            offered.min_by_key(|(spent, _)| *spent).map(|(_, trial)| trial)
+            rest.sort_by_key(|(spent, _)| *spent);
+            rest.iter().find_map(|(_, offer)| offer())
         })
     }
 
@@ -102,7 +105,8 @@ impl Search<'_> {
             let is_list = matches!(record.trial.purpose, Purpose::List { .. });
             listing.extend((is_list && record.outcome.is_none()).then_some(window));
         }
-        let offers = sweep::queues(self.store, self.records).into_iter().filter_map(|queue| {
+        let queues = sweep::queues(self.store, self.records);
+        let offers = queues.iter().filter_map(|queue| {
             let open = queue.trials.iter().filter(|(purpose, _)| !taken.contains(purpose));
             let (purpose, first_pass) = open.min_by_key(|(p, _)| self.tried_earlier.contains(p))?;
             let (again, window) = (self.tried_earlier.contains(purpose), &queue.window);
@@ -111,13 +115,16 @@ impl Search<'_> {
             if listing.contains(window) || first_pass_only && (!first_pass || again || repeats) {
                 return None;
             }
-            let trial = queue.trial(self.store, purpose).filter(|trial| self.can_run(trial))?;
-            let deployed = self.deployed.is_some_and(|last| last.deploys_like(&trial.recipe));
+            let deployed = self.deployed.is_some_and(|last| last.nodes == window.nodes);
             let time = spent.get(window).copied().unwrap_or_default()
                 + if deployed { Duration::ZERO } else { DEPLOYMENT_BONUS };
-            Some(((repeats, again, window.after.is_some(), time), trial))
+            Some(((repeats, again, window.after.is_some(), time), queue, purpose))
         });
-        offers.min_by_key(|(rank, _)| *rank).map(|(_, trial)| trial)
+        let mut offers = Vec::from_iter(offers);
+        offers.sort_by_key(|(rank, ..)| *rank);
+        let mut trials =
+            offers.into_iter().filter_map(|(_, queue, purpose)| queue.trial(self.store, purpose));
+        trials.find(|trial| self.can_run(trial))
     }
 
     fn random(&self, findings: &[Finding<'_>]) -> Option<Trial> {

@@ -18,6 +18,7 @@ const SCENARIO_OP_TIMEOUT: Duration = Duration::from_secs(2);
 const CLIENTS_PER_NODE: usize = 3;
 /// Operations per second in trials that do not need a full load.
 const RATE: f64 = 200.0;
+const LOCK_RATE: f64 = 25.0;
 
 /// A store on a given set of nodes, as its description presents it.
 #[derive(Debug, Clone, Default)]
@@ -119,7 +120,11 @@ impl Store {
             plan.faults.faults = vec!["none".into()];
         }
         plan.system.set.extend(recipe.settings.clone());
-        plan.workload = WorkloadPlan { name: recipe.workload.clone(), ..WorkloadPlan::default() };
+        plan.workload = WorkloadPlan {
+            name: recipe.workload.clone(),
+            options: recipe.workload_options.clone(),
+            ..WorkloadPlan::default()
+        };
         let workload = self.workload(&recipe.workload);
         plan.system.guarantee_overrides.retain(|one| workload.is_some_and(|w| w.can_check(one)));
         plan.cluster.nodes.truncate(recipe.nodes);
@@ -140,12 +145,18 @@ impl Store {
     /// Returns a recipe without faults or duration: a moderate load on all nodes, with the stress
     /// values of all options.
     pub(super) fn recipe(&self, workload: &StoreWorkload) -> Recipe {
+        // A fault can only break a lock that is held. Small groups at a slow pace hold many for long.
+        let has_locks = workload.name == "lock";
         Recipe {
             workload: workload.name.clone(),
+            workload_options: has_locks
+                .then(|| ("clients-per-key".into(), 2))
+                .into_iter()
+                .collect(),
             settings: self.stress.clone(),
             nodes: self.nodes,
             concurrency: CLIENTS_PER_NODE * self.nodes.max(2),
-            rate: Some(RATE),
+            rate: Some(if has_locks { LOCK_RATE } else { RATE }),
             ..Recipe::default()
         }
     }

@@ -123,7 +123,7 @@ fn purposes(
         let list = |attempt| Purpose::List { window: window.clone(), attempt };
         return (0..LIST_ATTEMPTS).map(|attempt| (list(attempt), window.after.is_none())).collect();
     }
-    let mut purposes = Vec::new();
+    let (mut purposes, mut variants) = (Vec::new(), BTreeMap::new());
     for (when, nth) in [(When::After, 1), (When::Before, 1), (When::After, 2), (When::After, 3)] {
         for seen in points.iter().filter(|seen| seen.count >= u64::from(nth)) {
             // Writing a log line changes nothing that a restart sees.
@@ -132,7 +132,9 @@ fn purposes(
             }
             let trigger = seen.point.trigger(when, nth);
             let first_pass = (when, nth) == (When::After, 1) && window.after.is_none();
-            purposes.extend((0..episode.trials(&trigger).len()).map(|variant| {
+            let count =
+                *variants.entry(trigger.call).or_insert_with(|| episode.trials(&trigger).len());
+            purposes.extend((0..count).map(|variant| {
                 let (window, trigger) = (window.clone(), trigger.clone());
                 (Purpose::Crash { window, trigger, variant }, first_pass)
             }));

@@ -19,14 +19,30 @@ use crate::plan::{self, Consent, Plan, Test};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
+/// A description that offers everything the search can use.
+const TOY: &str = r#"
+schema = 2
+name = "toy"
+supports = ["read", "write", "cas", "append", "acquire", "renew", "release", "fenced-write"]
+failover_time = "3s"
+min_nodes = 1
+options.batch = { about = "writes in a batch", default = "100", stress = "1" }
+options.segment = { about = "writes in a segment", default = "100", stress = "2" }
+service = { start = "exec toy", ports = { client = 7000 }, ready = { port = "client" } }
+primaries.run = "true"
+client.run = ["toy-client"]
+faults.vacuum = { about = "free space", operation = "maintenance", inject = "true", verify = "true" }
+"#;
+
 fn test_of(system: &str) -> Test {
     let plan = Plan { cluster: plan::embedded_lab(3), ..Plan::new(system, 1) };
-    plan::validate(plan, &Registry::builtin(), Consent::default()).unwrap()
+    plan::validate(plan, &Registry::builtin().with_system_toml("toy", TOY), Consent::default())
+        .unwrap()
 }
 
 fn violation(anomaly: &str) -> FindingRecord {
     FindingRecord {
-        signature: Signature::new("etcd", anomaly),
+        signature: Signature::new("toy", anomaly),
         severity: Severity::Violation,
         count: 1,
         faults: Vec::new(),
@@ -37,13 +53,13 @@ fn lost_write() -> FindingRecord {
     violation("lost-element")
 }
 
-/// Runs a validation of etcd's description on one worker. `react` fills in each trial's outcome.
+/// Runs a validation of [`TOY`] on one worker. `react` fills in each trial's outcome.
 fn simulate(
     budget: Duration,
     tried_earlier: &BTreeSet<Purpose>,
     react: impl Fn(&Trial, &mut Outcome),
 ) -> Vec<Record> {
-    let (store, mut records, mut now) = (&Store::new(&test_of("etcd")), Vec::new(), Duration::ZERO);
+    let (store, mut records, mut now) = (&Store::new(&test_of("toy")), Vec::new(), Duration::ZERO);
     loop {
         let deployed = records.last().map(|record: &Record| &record.trial.recipe);
         let remaining = budget.saturating_sub(now);
@@ -104,7 +120,7 @@ fn every_trial_of_every_bundled_store_has_a_valid_plan() {
 
 #[test]
 fn the_survey_pairs_every_workload_with_every_family_and_tries_each_family_early() {
-    let store = Store::new(&test_of("etcd"));
+    let store = Store::new(&test_of("toy"));
     let trials = survey::trials(&store, 20 * MINUTE);
     let pairs: BTreeSet<_> = trials.iter().map(|t| (t.family, &t.recipe.workload)).collect();
     assert_eq!(pairs.len(), 10 * store.workloads.len());
@@ -113,7 +129,7 @@ fn the_survey_pairs_every_workload_with_every_family_and_tries_each_family_early
 
 #[test]
 fn a_validation_surveys_then_sweeps_then_draws_and_never_repeats_itself() {
-    let records = simulate(40 * MINUTE, &BTreeSet::new(), |_, _| {});
+    let records = simulate(30 * MINUTE, &BTreeSet::new(), |_, _| {});
     assert_eq!(BTreeSet::from_iter(purposes(&records)).len(), records.len());
     let first = |family| records.iter().position(|record| record.trial.family == family).unwrap();
     assert!(first(Family::Operations) < first(Family::CrashPoints));
@@ -144,11 +160,11 @@ fn a_later_validation_continues_with_the_points_not_yet_tried() {
 
 #[test]
 fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
-    let records = simulate(30 * MINUTE, &BTreeSet::new(), |trial, outcome| {
+    let records = simulate(20 * MINUTE, &BTreeSet::new(), |trial, outcome| {
         let faults = trial.recipe.fault_names();
         outcome.findings.extend(faults.contains("kill").then(lost_write));
         let is_rare =
-            faults.contains("defrag") && outcome.fired.iter().any(|at| at.pattern == "state");
+            faults.contains("vacuum") && outcome.fired.iter().any(|at| at.pattern == "state");
         outcome.findings.extend(is_rare.then(|| violation("replica-divergence")));
     });
     let findings = group(&records);
@@ -172,8 +188,8 @@ fn one_symptom_under_unrelated_faults_is_two_findings() {
 
 #[test]
 fn a_finding_is_reduced_to_the_settings_that_it_needs() {
-    let needed = Store::new(&test_of("etcd")).stress.into_keys().next_back().unwrap();
-    let records = simulate(60 * MINUTE, &BTreeSet::new(), |trial, outcome| {
+    let needed = Store::new(&test_of("toy")).stress.into_keys().next_back().unwrap();
+    let records = simulate(20 * MINUTE, &BTreeSet::new(), |trial, outcome| {
         let hit = trial.recipe.fault_names().contains("partition")
             && trial.recipe.settings.contains_key(&needed);
         outcome.findings.extend(hit.then(lost_write));
@@ -189,7 +205,7 @@ fn a_finding_is_reduced_to_the_settings_that_it_needs() {
 #[test]
 fn a_simplification_that_recurred_only_once_is_not_offered() {
     let lucky = std::cell::Cell::new(true);
-    let records = simulate(30 * MINUTE, &BTreeSet::new(), |trial, outcome| {
+    let records = simulate(20 * MINUTE, &BTreeSet::new(), |trial, outcome| {
         let hit = trial.recipe.fault_names().contains("partition")
             && (!trial.recipe.settings.is_empty() || lucky.take());
         outcome.findings.extend(hit.then(lost_write));

@@ -105,6 +105,8 @@ impl Family {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Recipe {
     pub(crate) workload: String,
+    /// The workload's options that differ from its defaults.
+    pub(crate) workload_options: BTreeMap<String, u64>,
     /// The system options that differ from the user's.
     pub(crate) settings: BTreeMap<String, String>,
     /// The size of the cluster. A smaller cluster uses the first nodes.
@@ -138,11 +140,6 @@ impl Recipe {
             .into_iter()
             .filter_map(|spec| spec.split([':', '@', ' ']).next())
             .collect()
-    }
-
-    /// Whether both recipes run on the same kind of deployment.
-    pub(crate) fn deploys_like(&self, other: &Self) -> bool {
-        (self.nodes, &self.settings) == (other.nodes, &other.settings)
     }
 }
 

@@ -115,12 +115,6 @@ impl Pair<'_> {
         add("Failover time", true, &|runs| {
             bound(runs, "≥", median(runs, |m| floats(&m.failover_ns), time))
         });
-        add("Longest outage", false, &|runs| {
-            let longest = |m: &Metrics| {
-                m.availability.map(|_| m.outages_ns.iter().copied().max().unwrap_or(0))
-            };
-            bound(runs, "≥", median(runs, |m| floats(longest(m).as_slice()), time))
-        });
         if self.0.iter().flatten().any(|run| run.results.metrics.dual_leader_ns > Some(0)) {
             add("Time with two leaders", false, &|runs| {
                 total(runs, |r| r.metrics.dual_leader_ns, text::duration)
