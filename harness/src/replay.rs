@@ -99,6 +99,7 @@ impl Replays<'_> {
         args.extend(["--run-dir".into(), self.dir.file(name).into()]);
         args.extend(self.run_args.iter().map(Into::into));
         let log = self.dir.file(&format!("{name}.log"));
-        child::run(&args, &log, plan.limits.time + MAX_OVERHEAD, || self.interrupt.level())
+        let limit = plan.limits.time + plan.faults.overtime.unwrap_or_default() + MAX_OVERHEAD;
+        child::run(&args, &log, limit, || self.interrupt.level())
     }
 }

@@ -46,6 +46,9 @@ impl Service {
         let (load, finals) = ops.split_at(ops.partition_point(|op| op.invoke < start));
         let last = load.iter().map(|op| Interval::of_operation(history, op).to).max();
         let planned = run.plan.limits.time.as_nanos() as u64;
+        let overtime = run.plan.faults.overtime.unwrap_or_default().as_nanos() as u64;
+        let last_start = load.last().map_or(0, |op| Interval::of_operation(history, op).from);
+        let planned = last_start.clamp(planned, planned.saturating_add(overtime));
         let end = last.unwrap_or(0).min(planned);
 
         let stalls = stalls(history).into_iter().map(|s| Interval { from: s.from, to: s.to });

@@ -1,6 +1,6 @@
 //! The progress of the clients, for lanes that hold a fault until the store has taken writes.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Instant;
 
 use tokio::sync::broadcast::{self, error::RecvError};
@@ -41,13 +41,40 @@ pub struct Activity(Option<Arc<Shared>>);
 struct Shared {
     writes: broadcast::Sender<AcknowledgedWrite>,
     last_primary: Mutex<Option<Arc<str>>>,
+    prolongations: Mutex<Vec<Weak<Instant>>>,
+}
+
+/// A lane's request to keep the clients working beyond the time limit. Dropping it withdraws it.
+#[derive(Debug)]
+#[must_use]
+pub struct Prolongation {
+    _until: Arc<Instant>,
 }
 
 impl Activity {
     /// Creates the view of a run whose writes are reported with [`Activity::acknowledge`].
     pub fn of_clients() -> Self {
         let writes = broadcast::Sender::new(BACKLOG);
-        Self(Some(Arc::new(Shared { writes, last_primary: Mutex::default() })))
+        let (last_primary, prolongations) = (Mutex::default(), Mutex::default());
+        Self(Some(Arc::new(Shared { writes, last_primary, prolongations })))
+    }
+
+    /// Keeps the clients working for as long as the result lives, but at most `until` then.
+    pub fn prolong(&self, until: Instant) -> Prolongation {
+        let until = Arc::new(until);
+        if let Some(shared) = &self.0 {
+            let mut all = shared.prolongations.lock().unwrap_or_else(PoisonError::into_inner);
+            all.push(Arc::downgrade(&until));
+        }
+        Prolongation { _until: until }
+    }
+
+    /// Returns whether a [`Prolongation`] is in force at `now`.
+    pub fn is_prolonged(&self, now: Instant) -> bool {
+        self.0.as_ref().is_some_and(|shared| {
+            let all = shared.prolongations.lock().unwrap_or_else(PoisonError::into_inner);
+            all.iter().filter_map(Weak::upgrade).any(|until| now < *until)
+        })
     }
 
     /// Reports an acknowledged write. Never blocks.
@@ -90,6 +117,18 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    #[test]
+    fn a_prolongation_ends_at_its_deadline_or_when_it_is_dropped() {
+        let (activity, now, second) =
+            (Activity::of_clients(), Instant::now(), Duration::from_secs(1));
+        let _short = activity.prolong(now + second);
+        let long = activity.prolong(now + second * 3);
+        assert!(activity.is_prolonged(now + second * 2));
+        assert!(!activity.is_prolonged(now + second * 3));
+        drop(long);
+        assert!(activity.is_prolonged(now) && !activity.is_prolonged(now + second * 2));
+    }
 
     #[test]
     fn only_new_writes_through_the_successor_count() {

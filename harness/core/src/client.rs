@@ -20,13 +20,20 @@ pub struct Invocation {
     /// If this operation succeeds, the client must then act like a stopped process until its next
     /// operation: no heartbeats or other background activity.
     pub then_suspend: bool,
+    /// The operation only holds the value that it returns, until the same client gets an
+    /// [`Invocation::ACK`] of it. That is sent before the client's next operation, and so only if
+    /// the result was recorded. An operation with an unknown result is thus recorded as `fail`.
+    pub then_ack: bool,
 }
 
 impl Invocation {
+    /// The name of the operation that acknowledges a value. It is not recorded in the history.
+    pub const ACK: &'static str = "ack";
+
     /// Creates an invocation that is recorded under its own name.
     pub fn new(name: impl Into<Arc<str>>, value: Value) -> Self {
         let name = name.into();
-        Self { f: name.clone(), name, value, then_suspend: false }
+        Self { f: name.clone(), name, value, then_suspend: false, then_ack: false }
     }
 
     /// Sets the function recorded in the history.

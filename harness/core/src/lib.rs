@@ -29,7 +29,7 @@ mod state;
 mod system;
 mod workload;
 
-pub use activity::{AcknowledgedWrite, Activity};
+pub use activity::{AcknowledgedWrite, Activity, Prolongation};
 pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use clock_error::wrong_times;
 pub use cluster::{Cluster, Node};

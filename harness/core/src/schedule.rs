@@ -24,6 +24,10 @@ pub struct FaultPlan {
     /// the system's failover time.
     #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
     pub duration: Option<Duration>,
+    /// The longest time by which the workload is prolonged, so that every fault gets one full turn
+    /// however slowly the store fails over and restarts, or so that a `schedule` reaches its end.
+    #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    pub overtime: Option<Duration>,
     /// Injections to replay. When present, `faults`, `interval` and `duration` are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Vec<Injection>>,

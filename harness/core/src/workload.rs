@@ -100,6 +100,8 @@ pub struct WorkloadOptions {
     pub values: BTreeMap<String, u64>,
     /// The number of the first key, as in `k7`.
     pub first_key: u64,
+    /// The operations that the system's client supports, for workloads that have optional ones.
+    pub supports: OpSet,
 }
 
 impl WorkloadOptions {
@@ -134,7 +136,7 @@ impl WorkloadOptions {
             }
             values.insert(name.clone(), value);
         }
-        Ok(Self { concurrency, nodes, limits: Limits::default(), values, first_key: 0 })
+        Ok(Self { concurrency, nodes, values, ..Self::default() })
     }
 
     /// Returns the value of an option, or its default.

@@ -33,7 +33,7 @@ pub(super) struct PlanArgs {
     /// Set an option of the workload
     #[arg(long, short = 'o', value_name = "NAME=N", value_parser = workload_option, help_heading = "Workload")]
     workload_option: Vec<(String, u64)>,
-    /// Duration of the workload and the faults [default: 60s]
+    /// Duration of the workload and the faults [default: 60s, or until every fault has had a turn]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
     time: Option<Duration>,
     /// Total operations per second, or max for no limit [default: 300]
@@ -94,9 +94,15 @@ pub(super) struct PlanArgs {
     check_time: Option<Duration>,
 }
 
+/// The longest prolongation of a run whose duration the user did not choose.
+const OVERTIME: Duration = Duration::from_secs(300);
+
 impl PlanArgs {
     /// Applies the flags. `results` is searched for the run that `--schedule` names.
     pub(super) fn apply(self, plan: &mut Plan, results: &Path) -> Result<(), Failure> {
+        // A stored plan keeps its own duration.
+        let is_default = plan.id.is_empty() && plan.limits.time == Plan::default().limits.time;
+        let overtime = if is_default { Some(OVERTIME) } else { plan.faults.overtime };
         let Plan { system, workload, faults, required, load, limits, .. } = plan;
         system.set.extend(self.read.map(|read| ("read".into(), read)));
         system.set.extend(self.set);
@@ -148,6 +154,7 @@ impl PlanArgs {
             *faults = FaultPlan { scenario: Some(read_scenario(source)?), ..FaultPlan::default() };
             required.faults.clear();
         }
+        faults.overtime = overtime.filter(|_| self.time.is_none() && faults.scenario.is_none());
 
         for (fault, count) in self.require {
             required.faults.insert(deposed_nemeses::Nemeses::canonical_name(&fault).into(), count);

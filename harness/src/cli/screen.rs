@@ -44,6 +44,8 @@ struct State {
     output: Output,
     bar: Option<ProgressBar>,
     time_limit_ns: u64,
+    /// The time at which the load ended, or else the latest at which it can.
+    load_end_ns: u64,
     last_line_ns: u64,
     /// The active faults by injection id.
     faults: BTreeMap<u64, String>,
@@ -130,6 +132,8 @@ impl State {
             }
             Event::Planned { plan, dir } => {
                 self.time_limit_ns = plan.limits.time.as_nanos() as u64;
+                let overtime = plan.faults.overtime.unwrap_or_default();
+                self.load_end_ns = self.time_limit_ns + overtime.as_nanos() as u64;
                 self.print("plan", &format!("{}\n{dir}", describe(plan)), None);
             }
             Event::Begun { .. } | Event::Checking { .. } => self.replace_bar(|| spinner(event)),
@@ -148,6 +152,9 @@ impl State {
     }
 
     fn show_run(&mut self, event: &RunEvent) {
+        if let RunEvent::Phase { phase: Phase::Heal, time } = event {
+            self.load_end_ns = self.load_end_ns.min(*time);
+        }
         match event {
             RunEvent::Phase { phase: Phase::Main, .. } => {
                 let bar = ProgressBar::with_draw_target(
@@ -187,7 +194,8 @@ impl State {
             0 => "no successes".to_owned(),
             micros => format!("p99 {:.0} ms", micros as f64 / 1e3),
         };
-        let (time, limit) = (self.time_limit_ns.min(*time), self.time_limit_ns);
+        // The run goes on beyond its planned time while a fault still has to have its turn.
+        let (time, limit) = (self.load_end_ns.min(*time), self.time_limit_ns);
         let mut text = format!(
             "{}/{}  {rate:.0} op/s  {}  {latency}",
             clock(time),
@@ -198,7 +206,7 @@ impl State {
             text.extend(self.faults.values().map(|fault| format!("  [{fault}]")));
             bar.set_position(time);
             bar.set_message(text);
-        } else if (self.last_line_ns + LINE_INTERVAL_NS..limit).contains(&time) {
+        } else if (self.last_line_ns + LINE_INTERVAL_NS..self.load_end_ns).contains(&time) {
             self.last_line_ns = time;
             self.print("run", &text, None);
         }

@@ -190,8 +190,11 @@ impl Interpreter {
     /// Runs the generator for at most `limit` nanoseconds. Unless the result is `Exhausted`,
     /// operations may still be in flight.
     fn run_phase(&mut self, phase: Phase, limit: u64) -> Ended {
-        let end = self.clock.now().saturating_add(limit);
+        let planned_end = self.clock.now().saturating_add(limit);
         loop {
+            let is_prolonged =
+                phase == Phase::Main && self.lanes.activity.is_prolonged(Instant::now());
+            let end = if is_prolonged { u64::MAX } else { planned_end };
             self.take_messages();
             self.expire();
             self.free_clients_of_former_leaders();
@@ -513,6 +516,10 @@ impl Interpreter {
     ) {
         let slot = &mut self.slots[thread];
         let flight = slot.in_flight.take().expect("an operation that ends was in flight");
+        // The worker discards its client after an indeterminate result.
+        slot.has_client &= kind != OpType::Info;
+        // Only a recorded result is ever acknowledged, so this operation cannot take effect.
+        let kind = if kind == OpType::Info && flight.op.then_ack { OpType::Fail } else { kind };
         let mut op = Op {
             index: 0,
             time: at.time,
@@ -537,8 +544,6 @@ impl Interpreter {
             self.takeovers.acknowledge(&write);
             self.lanes.activity.acknowledge(write);
         }
-        // The worker discards its client after an indeterminate result.
-        slot.has_client &= kind != OpType::Info;
         self.threads.end(thread, kind);
         self.recorder.append(&mut op);
         self.stats.completed(&op, op.time.saturating_sub(flight.invoked_at));

@@ -29,6 +29,7 @@ impl Client for Scripted {
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 Ok(op.value.clone())
             }
+            "ack" => Err(ClientError::Indefinite(format!("ack {}", op.value))),
             "refuse" => Err(ClientError::Definite("refused".into())),
             "compare" => Err(ClientError::Precondition),
             "lose" => Err(ClientError::Indefinite("reset".into())),
@@ -490,6 +491,43 @@ async fn a_takeover_frees_the_waiting_clients_except_those_of_the_old_leader() {
         Vec::from_iter(ends.map(|line| format!("{}: {}", line.node, line.error))),
         ["n2: no answer when n2 had taken over", "n1: no answer within 3s"]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_recorded_result_is_acknowledged() {
+    let held = |f: &str| Invocation { then_ack: true, ..Invocation::new(f, Value::Int(7)) };
+    let script = vec![held("hang"), held("lose"), op("ok"), held("ok"), op("ok"), op("ok")];
+    let run = plain(spec(from_iter(script).boxed(), Factory::new(Connect::Works))).await;
+    let ends = completions(run.dir.path()).into_iter();
+    assert_eq!(
+        Vec::from_iter(ends.map(|(_, kind, error)| format!("{kind} {error}"))),
+        ["fail no answer within 300ms", "fail reset", "ok ", "ok ", "info ack 7", "ok "]
+    );
+}
+
+/// A lane that prolongs the run for two seconds.
+struct Prolongs;
+
+#[async_trait]
+impl Lane for Prolongs {
+    fn name(&self) -> String {
+        "prolongs".into()
+    }
+
+    async fn drive(self: Box<Self>, events: EventSender, _: Stop) -> Result<(), FaultError> {
+        let _held = events.activity().prolong(Instant::now() + Duration::from_secs(600));
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lane_keeps_the_clients_working_beyond_the_time_limit() {
+    let time_limit = Duration::from_secs(1);
+    let spec = RunSpec { time_limit, ..spec(endless("nap"), Factory::new(Connect::Works)) };
+    let run = perform(spec, vec![Box::new(Prolongs)], Interrupt::new()).await;
+    assert_eq!(run.outcome.ended, Ended::TimeLimit);
+    assert!(lines(run.dir.path()).iter().any(|l| l.kind == "invoke" && l.time > 1_200_000_000));
 }
 
 /// A lane that does not stop.

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use deposed_core::{Client, ClientError, ClientFactory, Invocation, Node, Thread};
-use deposed_history::Server;
+use deposed_history::{Server, Value};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc as requests;
 use tokio::task::JoinHandle;
@@ -80,6 +80,7 @@ impl Worker {
             inbox: context.inbox.clone(),
             client: None,
             failed_at: None,
+            unacknowledged: None,
         };
         let task = context.runtime.spawn(worker.work(receiver));
         Self { requests, gate, task }
@@ -118,6 +119,8 @@ struct WorkerTask {
     inbox: mpsc::Sender<Message>,
     client: Option<Box<dyn Client>>,
     failed_at: Option<Instant>,
+    /// The value that the client's last operation holds; see [`Invocation::then_ack`].
+    unacknowledged: Option<Value>,
 }
 
 impl WorkerTask {
@@ -160,7 +163,24 @@ impl WorkerTask {
         if !self.gate.try_move(Gate::PASSED) {
             return None;
         }
-        let result = catch_async_panic(client.invoke(&request.op)).await;
+        let held = self.unacknowledged.take();
+        let result = catch_async_panic(async {
+            if let Some(value) = held {
+                match client.invoke(&Invocation::new(Invocation::ACK, value)).await {
+                    // After a refusal the store delivers the value again, which is permitted.
+                    Ok(_) | Err(ClientError::Definite(_) | ClientError::Precondition) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            client.invoke(&request.op).await
+        })
+        .await;
+        if let Ok(Ok(value)) = &result
+            && request.op.then_ack
+            && !value.is_nil()
+        {
+            self.unacknowledged = Some(value.clone());
+        }
         Some(result.map_or_else(Reply::Panicked, Reply::Done))
     }
 

@@ -266,6 +266,16 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
     }
     plan.workload.tests_failover = workload.tests_failover();
     errors.extend(plan.select_guarantees(workload, &plan.system.guarantee_overrides.clone()));
+    if workload.requires().contains("dequeue")
+        && system.supports().contains(deposed_core::Invocation::ACK)
+        && plan.system.guarantees.writes_once == Some(true)
+    {
+        errors.push(
+            "writes_once=true cannot be checked with a client that supports `ack`: an element is \
+             rightly delivered again if its acknowledgement is lost; remove one of the two"
+                .into(),
+        );
+    }
     let lacking: Vec<_> = workload.requires().difference(system.supports()).cloned().collect();
     if !lacking.is_empty() {
         errors.push(format!(

@@ -236,7 +236,8 @@ impl RunDir {
             None if planned.is_empty() => Some(Vec::new()),
             None => Some(self.schedule()?),
         };
-        Ok(deposed_core::FaultPlan { schedule, scenario: planned.scenario, ..Default::default() })
+        let (scenario, overtime) = (planned.scenario, planned.overtime);
+        Ok(deposed_core::FaultPlan { schedule, scenario, overtime, ..Default::default() })
     }
 
     /// Writes a file atomically.

@@ -417,6 +417,7 @@ impl Runner<'_, '_> {
             limits: plan.limits,
             values: plan.workload.options.clone(),
             first_key: plan.workload.first_key,
+            supports: self.test.system.supports().clone(),
         });
         let (deployment, (sender, mut unready)) = (self.deployment.clone(), oneshot::channel());
         let recovery = async move {

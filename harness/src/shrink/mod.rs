@@ -97,7 +97,11 @@ pub fn shrink(
     let finding = select_finding(&results, options.finding.as_deref())?;
     let deposed_core::FaultPlan { schedule, scenario, .. } = dir.faults_for_replay()?;
     let schedule = schedule.unwrap_or_default();
-    let original = Candidate { schedule, scenario, time_ms: plan.limits.time.as_millis() as u64 };
+    // A prolonged run has faults beyond its planned time.
+    let prolonged = schedule.iter().filter(|_| plan.faults.overtime.is_some());
+    let ends = prolonged.map(|injection| injection.at_ms + injection.duration_ms);
+    let time_ms = ends.fold(plan.limits.time.as_millis() as u64, u64::max);
+    let original = Candidate { schedule, scenario, time_ms };
     let original_faults = original.faults();
     let mut trials = Trials {
         replays: Replays { dir, folder: "shrink", run_args: &options.run_args, interrupt },

@@ -12,7 +12,7 @@ use deposed_agent::{Spec, UndoScript};
 use deposed_core::scenario::Role;
 use deposed_core::{
     Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, Injection, Lane,
-    Nemesis, Primary, StateDetail, Stop, TargetBias, sample_states,
+    Nemesis, Primary, Prolongation, StateDetail, Stop, TargetBias, sample_states,
 };
 use deposed_history::{FaultAction, FaultEvent};
 use futures_util::future::join_all;
@@ -164,10 +164,12 @@ impl Lane for FaultLane {
         let Self { fault, run, index, seed } = *self;
         let mut driver = Driver::new(fault, &run, index, seed, events, stop);
         driver.record_plan().await;
+        driver.prolong();
         match &run.replay {
             Some(schedule) => driver.replay(schedule).await?,
             None => driver.generate().await?,
         }
+        driver.prolongation = None;
         if !driver.history_closed {
             driver.stop.wait().await;
         }
@@ -188,6 +190,8 @@ pub(super) struct Driver<'a> {
     /// The primaries of all groups at the time of the last view.
     primaries: Vec<Primary>,
     injections: usize,
+    /// Held while the run has to wait for this lane: until its first turn or its replay is over.
+    prolongation: Option<Prolongation>,
 }
 
 /// An injection whose targets are locked.
@@ -223,7 +227,21 @@ impl<'a> Driver<'a> {
             history_closed: false,
             primaries: Vec::new(),
             injections: 0,
+            prolongation: None,
         }
+    }
+
+    /// Keeps the run going until `prolongation` is dropped, within the overtime of the plan.
+    fn prolong(&mut self) {
+        let timing = &self.run.timing;
+        let until = self.start.into_std() + timing.latest_end();
+        self.prolongation = timing.has_overtime().then(|| self.events.activity().prolong(until));
+    }
+
+    /// Returns the timing of the current turn.
+    fn timing(&self) -> Timing {
+        let timing = &self.run.timing;
+        if self.prolongation.is_some() { timing.with_overtime() } else { timing.clone() }
     }
 
     /// Records that the run is meant to inject this fault.
@@ -233,12 +251,13 @@ impl<'a> Driver<'a> {
 
     /// Injects randomly chosen faults until there is no time for another.
     async fn generate(&mut self) -> Result<()> {
-        let (run, timing) = (self.run, &self.run.timing);
-        let mut next = timing.first_start(self.index);
+        let run = self.run;
+        let mut next = run.timing.first_start(self.index);
         let mut never_injected =
             Some("the run ended before this fault's turn; raise --time".to_owned());
         let mut rotation = Rotation::new(self.fault.kind.restarts_services);
         while self.sleep_until(next).await {
+            let timing = self.timing();
             let turn = if timing.takes_turns() { Some(run.turn.lock().await) } else { None };
             let mut view = self.view().await;
             // A former leader that rejoins can force an election seconds after it was healed. A
@@ -269,6 +288,8 @@ impl<'a> Driver<'a> {
                 Ok(choice) => choice,
                 Err(error) => {
                     never_injected = never_injected.map(|_| error.to_string());
+                    // A fault may never find a target.
+                    self.prolongation.take_if(|_| !run.timing.fits(at));
                     next = self.start.elapsed() + POLL_INTERVAL;
                     continue;
                 }
@@ -320,6 +341,7 @@ impl<'a> Driver<'a> {
                 let rest = if spared { timing.rest / 2 } else { timing.rest };
                 self.sleep_until(self.start.elapsed() + rest).await;
             }
+            self.prolongation = None;
         }
         if let Some(reason) = never_injected {
             self.record_skipped(Value::Null, reason).await;
@@ -456,7 +478,11 @@ impl<'a> Driver<'a> {
         while let Ok(false) = self.fault.nemesis.has_fired(&self.run.cx, choice, name).await
             && limit.is_none_or(|limit| self.start.elapsed() < limit)
             && self.sleep_until(self.start.elapsed() + TRIGGER_POLL_INTERVAL).await
-        {}
+        {
+            // A trigger may never fire.
+            let is_late = limit.is_none() && !self.run.timing.fits(self.start.elapsed());
+            self.prolongation.take_if(|_| is_late);
+        }
     }
 
     /// Keeps an applied fault active, and records evidence at the start and at the end. Returns the
@@ -492,7 +518,8 @@ impl<'a> Driver<'a> {
     /// Waits until one of `former` has a successor and clients have written through it: only then
     /// has the old leader anything to overwrite. Returns the run time at which the fault may end.
     async fn outlast_failover(&mut self, former: &[Primary], since: Duration, id: u64) -> Duration {
-        let Coordinator { cx, timing, .. } = self.run;
+        let (run, timing) = (self.run, self.timing());
+        let cx = &run.cx;
         let Some(source) = cx.system.primaries() else { return since };
         let mut successor = None;
         let election =

@@ -37,6 +37,7 @@ pub(crate) struct Timing {
     pub(crate) bias: Option<TargetBias>,
     lanes: u32,
     end: Duration,
+    overtime: Duration,
 }
 
 impl Timing {
@@ -76,7 +77,22 @@ impl Timing {
             bias,
             lanes,
             end,
+            overtime: plan.overtime.unwrap_or_default(),
         }
+    }
+
+    /// Returns the timing of a lane's first turn, for which the run is prolonged if the plan allows.
+    pub(crate) fn with_overtime(&self) -> Self {
+        Self { end: self.latest_end(), overtime: Duration::ZERO, ..self.clone() }
+    }
+
+    pub(crate) fn has_overtime(&self) -> bool {
+        !self.overtime.is_zero()
+    }
+
+    /// Returns the time at which a prolonged run ends at the latest.
+    pub(crate) fn latest_end(&self) -> Duration {
+        self.end.saturating_add(self.overtime)
     }
 
     /// Refuses explicit timing that cannot be honoured.
@@ -188,6 +204,18 @@ mod tests {
         assert!(wait(&default, "", 20) < SECOND * 12, "the other fault needs its turn");
         let explicit = FaultPlan { duration: Some(SECOND), ..FaultPlan::default() };
         assert_eq!([wait(&explicit, "", 60), wait(&default, "storm", 60)], [Duration::ZERO; 2]);
+    }
+
+    #[test]
+    fn a_first_turn_is_whole_even_after_a_slow_restart() {
+        let plan = FaultPlan { overtime: Some(SECOND * 300), ..FaultPlan::default() };
+        let timing = Timing::new(&plan, None, 2, SECOND * 60, Some(SECOND * 12));
+        for late in [SECOND * 55, SECOND * 90] {
+            assert!(timing.detection_wait(late, 2) < SECOND * 12);
+            assert!(timing.with_overtime().fits(late));
+            assert_eq!(timing.with_overtime().detection_wait(late, 2), SECOND * 15);
+        }
+        assert!(!timing.fits(SECOND * 90), "later turns get no overtime");
     }
 
     #[test]

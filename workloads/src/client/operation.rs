@@ -59,6 +59,9 @@ pub enum Operation<'a> {
     Enqueue(i64),
     /// `dequeue`. The result is the removed element, or nil if the queue is empty.
     Dequeue,
+    /// `ack` of the element that the last `dequeue` returned. A client that supports it must leave
+    /// the element in the store until then.
+    Ack(i64),
     /// `watch` for changes of a register after a revision. The result is
     /// `{after, events: [[revision, value], ...]}`.
     Watch { key: &'a str, after: i64 },
@@ -103,6 +106,7 @@ impl<'a> Operation<'a> {
             "counter-read" => Self::CounterRead,
             "enqueue" => Self::Enqueue(value.as_int()?),
             "dequeue" => Self::Dequeue,
+            Invocation::ACK => Self::Ack(value.as_int()?),
             _ => {
                 let (key, argument) = split_key(value)?;
                 Self::decode_keyed(name, key, argument)?

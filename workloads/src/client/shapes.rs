@@ -63,6 +63,7 @@ pub(super) static SHAPES: &[Shape] = &[
     shape("counter-read", "null", "2", |_, result| int(result)),
     shape("enqueue", "9", "", Value::eq),
     shape("dequeue", "null", "9", |_, result| int_or_nil(result)),
+    shape(Invocation::ACK, "9", "", Value::eq),
 ];
 
 impl Shape {

@@ -15,6 +15,7 @@ use deposed_core::{
     preflight_services, quote, run_step,
 };
 use deposed_history::Op;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::schema::SystemOption;
@@ -25,6 +26,8 @@ use crate::client::{ClientSource, ClientSpec, OnNodes};
 /// The time limit of each `install.run` and `init.run` command.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 const PRIMARIES_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The time for which a probe waits for a readiness check, which passes at once on a running node.
+const READINESS_PATIENCE: Duration = Duration::from_millis(300);
 
 /// The part of a description that is known without a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -69,6 +72,31 @@ pub(super) struct NodeConfig {
     pub(super) endpoint: Arc<dyn Endpoint>,
     /// The replacement for the endpoint's probe once clients run on the node.
     pub(super) node_probe: OnceLock<Box<dyn Probe>>,
+    pub(super) starting: Starting,
+}
+
+/// The services of a node whose readiness is being awaited: each holds a receiver of the channel.
+///
+/// The command of `[primaries]` stays away from such a node. It reaches into the store with administrative tools,
+/// which can keep a service that is still starting from ever coming up.
+pub(super) struct Starting(watch::Sender<()>);
+
+impl Default for Starting {
+    fn default() -> Self {
+        Self(watch::Sender::new(()))
+    }
+}
+
+impl Starting {
+    /// Counts a service as starting until the result is dropped.
+    fn begin(&self) -> watch::Receiver<()> {
+        self.0.subscribe()
+    }
+
+    /// Returns whether no service is starting, after a short wait if one is.
+    async fn is_over(&self) -> bool {
+        timeout(READINESS_PATIENCE, self.0.closed()).await.is_ok()
+    }
 }
 
 impl NodeConfig {
@@ -316,6 +344,15 @@ impl System for DescribedSystem {
         config.probe().ok_or("the client has no status probe")?.ready().await
     }
 
+    async fn service_ready(
+        &self,
+        remote: &dyn Remote,
+        service: &Service,
+    ) -> Result<(), SystemError> {
+        let _starting = self.config(remote.node())?.starting.begin();
+        service.wait_ready(remote, || self.probe(remote.node())).await
+    }
+
     async fn version(&self, remote: &dyn Remote) -> Result<Option<String>, SystemError> {
         let Some(script) = &self.config(remote.node())?.version else {
             return Ok(self.store.as_ref().and_then(|store| store.version.clone()));
@@ -364,6 +401,9 @@ impl Primaries for DescribedSystem {
         let query = async {
             match (&config.primaries, config.probe()) {
                 (Some(PrimaryQuery::Command(script)), _) => {
+                    if !config.starting.is_over().await {
+                        return Err(NoAnswer::Silent);
+                    }
                     let command = Command::new(script).deadline(PRIMARIES_TIMEOUT);
                     let output = remote.exec(command).await.map_err(|_| NoAnswer::Silent)?;
                     let text = output.text();
@@ -408,5 +448,21 @@ impl ClientFactory for DescribedSystem {
     async fn connect(&self, node: &Node, process: u32) -> Result<Box<dyn Client>, ClientError> {
         let config = self.config(node).map_err(|error| ClientError::Definite(error.to_string()))?;
         config.endpoint.connect(process).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_node_is_starting_until_each_of_its_services_is_ready() {
+        let starting = Starting::default();
+        assert!(starting.is_over().await);
+        let (first, second) = (starting.begin(), starting.begin());
+        drop(first);
+        assert!(!starting.is_over().await);
+        drop(second);
+        assert!(starting.is_over().await);
     }
 }

@@ -2,9 +2,12 @@
 
 use deposed_checkers::{CounterBounds, Guarantee, SetFull, TotalQueue};
 use deposed_core::generator::from_fn;
-use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
+use deposed_core::{
+    Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
+};
 use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
 
 use super::definition::{Definition, Sequence, read_percent};
 use super::final_phase::{Expected, ReadBack, single, with_final_phase};
@@ -13,6 +16,12 @@ const SET_READS: WorkloadOption = read_percent(10);
 const COUNTER_READS: WorkloadOption = read_percent(50);
 const DEQUEUES: WorkloadOption =
     WorkloadOption { name: "dequeue-percent", about: "Percentage of dequeues", ..read_percent(50) };
+const BACKLOG: WorkloadOption = WorkloadOption {
+    name: "backlog",
+    about: "Length of the queue below which dequeues are half as frequent",
+    default: 300,
+    range: (0, 1_000_000),
+};
 
 /// Beyond this size a set is read proportionally less often, so that the history grows linearly.
 const SMALL_SET: usize = 200;
@@ -31,7 +40,7 @@ pub(super) const SET: Definition = Definition {
 pub(super) const QUEUE: Definition = Definition {
     name: "queue",
     about: "every enqueued element must be dequeued, and nothing else",
-    options: &[DEQUEUES],
+    options: &[DEQUEUES, BACKLOG],
     requires: &["enqueue", "dequeue"],
     properties: &[],
     generators: queue,
@@ -70,14 +79,45 @@ fn set(options: &WorkloadOptions) -> Generators {
 }
 
 fn queue(options: &WorkloadOptions) -> Generators {
-    let (dequeues, elements) = (options.get(DEQUEUES), Sequence::default());
-    let dequeue = || Invocation::new("dequeue", Value::Nil);
+    let (elements, then_ack) = (Sequence::default(), options.supports.contains(Invocation::ACK));
+    let dequeue = move || Invocation { then_ack, ..Invocation::new("dequeue", Value::Nil) };
     let enqueue = move || Invocation::new("enqueue", (elements.next() + 1).into());
     let script = single(enqueue.clone());
-    let main = from_fn(move |_, rng| {
-        Some(if rng.random_range(0..100) < dequeues { dequeue() } else { enqueue() })
-    });
+    let mix = |dequeues_of_200: usize| {
+        let enqueue = enqueue.clone();
+        from_fn(move |_, rng| {
+            Some(if rng.random_range(0..200) < dequeues_of_200 { dequeue() } else { enqueue() })
+        })
+    };
+    let (dequeues, target) = (options.get(DEQUEUES), options.get(BACKLOG));
+    let main = Backlog { filling: mix(dequeues), full: mix(2 * dequeues), length: 0, target };
     with_final_phase(options, main, script, Some(ReadBack::new(track_elements, move |_| dequeue())))
+}
+
+/// Chooses between two generators by the length of the queue. With as many dequeues as enqueues, a
+/// queue is nearly empty most of the time, and has nothing to lose.
+struct Backlog<G> {
+    filling: G,
+    full: G,
+    /// An estimate, because elements may be lost or delivered twice.
+    length: usize,
+    target: usize,
+}
+
+impl<G: Generator> Generator for Backlog<G> {
+    fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        let mix = if self.length < self.target { &mut self.filling } else { &mut self.full };
+        mix.next(cx, rng)
+    }
+
+    fn update(&mut self, _cx: &Context<'_>, _thread: Thread, event: &Op) {
+        self.length = match (&*event.f, event.kind) {
+            ("enqueue", OpType::Ok) => self.length + 1,
+            ("dequeue", OpType::Ok) if event.value.is_nil() => 0,
+            ("dequeue", OpType::Ok) => self.length.saturating_sub(1),
+            _ => self.length,
+        };
+    }
 }
 
 fn counter(options: &WorkloadOptions) -> Generators {

@@ -181,7 +181,7 @@ impl EtcdClient {
             Operation::Enqueue(n) => kv.put(&format!("queue/{n:020}"), n.into(), 0).await,
             Operation::Dequeue => kv.pop("queue").await,
             Operation::Watch { key, after } => watcher.poll(kv, key, after).await,
-            Operation::FencedWrite { .. } | Operation::ReadVolume => {
+            Operation::FencedWrite { .. } | Operation::ReadVolume | Operation::Ack(_) => {
                 Err(Operation::unsupported(op))
             }
         }

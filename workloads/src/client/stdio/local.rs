@@ -51,7 +51,10 @@ struct ProgramEndpoint {
 #[async_trait]
 impl Endpoint for ProgramEndpoint {
     async fn connect(&self, process: u32) -> Result<Box<dyn Client>, ClientError> {
-        let command = self.argv.join(" ");
+        // An argument may be a whole script.
+        let words =
+            self.argv.iter().map(|word| if word.contains('\n') { "..." } else { word.as_str() });
+        let command = Vec::from_iter(words).join(" ");
         let program = self.spawn(process);
         let program =
             program.map_err(|e| ClientError::Definite(format!("cannot start `{command}`: {e}")))?;

@@ -238,6 +238,7 @@ fn render_node(
     let (client, endpoint) = client::render(file, source, nodes, options, client_log, r)?;
     Some(NodeConfig {
         node_probe: Default::default(),
+        starting: Default::default(),
         services,
         files,
         install,
