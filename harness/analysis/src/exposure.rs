@@ -52,7 +52,8 @@ impl FaultFamily {
         }
     }
 
-    fn contains(self, episode: &Episode) -> bool {
+    /// Returns whether an injection is of this family.
+    pub fn contains(self, episode: &Episode) -> bool {
         self.faults().contains(&&*episode.fault)
     }
 }
@@ -124,6 +125,8 @@ impl Assessment<'_> {
                     && call.complete().is_some_and(|end| end < to.position)
                     && is_write(history, call)
                     && is_progress(history, call)
+                    // A lost write is explained: its node did acknowledge it alone.
+                    && !self.timeline.lost.contains_key(&call.invoke)
                 {
                     *writes.entry(node).or_default() += 1;
                 }

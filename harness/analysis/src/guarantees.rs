@@ -226,6 +226,17 @@ mod tests {
     }
 
     #[test]
+    fn replicas_are_not_said_to_converge_if_one_stopped_answering() {
+        let mut plan = plan(&[Guarantee::Convergence], &[]);
+        plan.cluster.client_nodes = vec!["n1".into(), "n2".into()];
+        for (last, expected) in [("ok:n2", "held"), ("refuse:n2", "not tested")] {
+            let script = format!("ok:n1 ok:n2 ok-write:n1 final: ok-write:n1 ok:n1 {last}");
+            let analyses = vec![silent().about(Guarantee::Convergence)];
+            assert_eq!(results(&plan, &script, analyses).1, [expected]);
+        }
+    }
+
+    #[test]
     fn a_run_that_needs_no_failover_is_valid_without_testing_leadership() {
         let plan = plan(&[Guarantee::OneLeader], &[]);
         let result = results(&plan, "ok-write:n1 ok:n1", vec![silent()]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::{Crash, Finding, Interval, Status};
+use deposed_analysis::{Crash, FaultFamily, Finding, Interval, Status};
 use deposed_checkers::Verdict;
 use deposed_history::Episode;
 
@@ -92,27 +92,37 @@ fn witness(report: &Report<'_>, index: usize) -> Vec<Block> {
     blocks
 }
 
-/// States when and under which fault a crash happened, and quotes the log.
+/// States when and under which fault a crash happened, if its time is known.
+pub(super) fn crash_time(report: &Report<'_>, crash: &Crash) -> Option<String> {
+    let Ok(time) = u64::try_from(crash.time_ns?) else {
+        return Some("It happened during setup.".into());
+    };
+    let begun = || report.faults.iter().filter(|fault| fault.begin.time <= time);
+    let named = |fault: &Episode| format!("#{} {}", fault.id, text::fault::name(fault));
+    let active = || begun().filter(|fault| Interval::of_fault(fault).to >= time);
+    let is_restarting = |fault: &&Episode| {
+        FaultFamily::Crash.contains(fault)
+            && fault.nodes.contains(&crash.node)
+            && fault.heal.is_some_and(|heal| heal.time <= time)
+    };
+    let restart = (begun().find(|fault| Some(fault.id) == crash.restart_after))
+        .or_else(|| active().find(is_restarting));
+    let active: Vec<_> = active().map(named).collect();
+    let circumstance = match (restart, begun().max_by_key(|fault| Interval::of_fault(fault).to)) {
+        (Some(fault), _) => format!("in the restart after {}", named(fault)),
+        (_, None) => "before any fault".into(),
+        _ if !active.is_empty() => format!("under {}", text::list(&active)),
+        (_, Some(last)) => {
+            let since = text::duration(Interval::of_fault(last).distance(time));
+            format!("{since} after the end of {}", named(last))
+        }
+    };
+    Some(format!("It happened at {}, {circumstance}.", text::duration(time)))
+}
+
+/// Gives the time of a crash, and quotes the log.
 fn crash_details(report: &Report<'_>, crash: &Crash) -> Vec<Block> {
-    let when = crash.time_ns.map(|time| {
-        let Ok(time) = u64::try_from(time) else { return "It happened during setup.".into() };
-        let begun = || report.faults.iter().filter(|fault| fault.begin.time <= time);
-        let named = |fault: &Episode| format!("#{} {}", fault.id, text::fault::name(fault));
-        let restart = begun().find(|fault| Some(fault.id) == crash.restart_after);
-        let active = begun().filter(|fault| Interval::of_fault(fault).to >= time);
-        let active: Vec<_> = active.map(named).collect();
-        let circumstance = match (restart, begun().max_by_key(|fault| Interval::of_fault(fault).to))
-        {
-            (Some(fault), _) => format!("in the restart after {}", named(fault)),
-            (_, None) => "before any fault".into(),
-            _ if !active.is_empty() => format!("under {}", text::list(&active)),
-            (_, Some(last)) => {
-                let since = text::duration(Interval::of_fault(last).distance(time));
-                format!("{since} after the end of {}", named(last))
-            }
-        };
-        format!("It happened at {}, {circumstance}.", text::duration(time))
-    });
+    let when = crash_time(report, crash);
     let mut lines: Vec<_> = crash
         .lines
         .iter()

@@ -1,12 +1,12 @@
 //! The first page: what broke, how badly, under which fault, how reliably, and what prevents it.
 
 use deposed_analysis::{FailoverCost, Finding, NEARBY, Standing, Status};
-use deposed_checkers::Verdict;
+use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 
 use super::model::{Block, Style, Text, Tile};
 use crate::plot;
 use crate::summary::guarantees::color;
-use crate::summary::headline::phrase;
+use crate::summary::headline::{noun, phrase};
 use crate::summary::{Report, glossary, settings};
 use crate::text::{self, count, counted, duration, fault, percent, sentence};
 
@@ -42,7 +42,7 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
             true => {
                 (counted(finding.count, "key"), format!("with {}", glossary::noun(finding.kind, 2)))
             }
-            false => (count(finding.count), glossary::noun(finding.kind, finding.count)),
+            false => (count(finding.count), noun(finding)),
         };
         let bound = if finding.is_lower_bound { "≥ " } else { "" };
         add(finding.kind.as_str(), format!("{bound}{value}"), detail, true);
@@ -67,7 +67,7 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
     }
     if let Some(time) = metrics.dual_leader_ns.filter(|&time| time > 0) {
         let windows = counted(report.timeline.dual_leaders.len() as u64, "window");
-        add("Two leaders", duration(time), format!("in {windows}"), true);
+        add("Two leaders", duration(time), format!("both serving, in {windows}"), true);
     }
     if report.timeline.polled {
         let worst = metrics
@@ -118,13 +118,14 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
     if let Some(finding) = report.main_finding() {
         facts.push(("What broke", what_broke(report, finding).into()));
         facts.push(("Under which fault", circumstances(report, finding).into()));
+        facts.extend(crash_point(report, finding).map(|point| ("Crash point", point.into())));
         facts.push((
             "How reliably",
             shrink.map_or_else(
                 || {
                     Text::from("This is one run. ")
                         .and(Style::Code, format!("deposed shrink {}", plan.id))
-                        .plain(" finds a minimal schedule and measures its reproduction rate.")
+                        .plain(" finds which faults it needs, if any, and how often it recurs.")
                 },
                 |shrink| sentence(&shrink.summary).into(),
             ),
@@ -190,6 +191,16 @@ fn what_broke(report: &Report<'_>, main: &Finding<'_>) -> String {
     if !others.is_empty() {
         sentences.push(format!("Also: {}.", text::cut(&text::list(&others), 200)));
     }
+    let has_stale_reads = report
+        .findings
+        .iter()
+        .any(|other| *other.kind == AnomalyKind::StaleRead && other.status == Status::Violation);
+    if main.is_loss() && main.counts_keys() && has_stale_reads {
+        sentences.push(
+            "The stale reads may be losses too, of writes that were overwritten before the final reads."
+                .into(),
+        );
+    }
     if report.verdict() == Verdict::Invalid {
         sentences.extend(report.waived().into_iter().take(1));
     }
@@ -198,6 +209,12 @@ fn what_broke(report: &Report<'_>, main: &Finding<'_>) -> String {
 
 fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
     let (nearby, all) = (finding.nearby_faults(&report.faults), report.faults.len() as u64);
+    let crash = report.run.crashes.found.iter().find(|crash| crash.kind == *finding.kind);
+    if all > 0
+        && let Some(time) = crash.and_then(|crash| super::anomalies::crash_time(report, crash))
+    {
+        return time;
+    }
     match nearby.first() {
         _ if all == 0 => "None: no fault was injected.".into(),
         _ if finding.precedes(&report.faults) => {
@@ -209,7 +226,7 @@ fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
         None => format!("No fault was active within {} of a witness.", duration(NEARBY)),
         Some(only) if all == 1 => format!(
             "The only injection: {} on {} at {}.",
-            only.lane,
+            only.lane.strip_suffix(&format!(":{}", fault::nodes(only))).unwrap_or(&only.lane),
             fault::nodes(only),
             duration(only.begin.time)
         ),
@@ -226,6 +243,18 @@ fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
             duration(first.begin.time),
         ),
     }
+}
+
+/// Names the last crash point that was reached before a finding. A write is lost to a later fault.
+fn crash_point(report: &Report<'_>, finding: &Finding<'_>) -> Option<String> {
+    let observed = finding.times.first().filter(|_| !finding.is_loss());
+    let mut earlier =
+        report.faults.iter().rev().filter(|f| observed.is_none_or(|&time| f.begin.time <= time));
+    earlier.find_map(|episode| {
+        let (node, hit) = episode.hits().pop()?;
+        let point = text::cut(&hit.trigger().to_string(), 200);
+        Some(format!("#{} {} stopped {node} {point}.", episode.id, episode.fault))
+    })
 }
 
 /// Cites the system description's summary of the documentation. It is not a quotation.
@@ -300,6 +329,10 @@ fn timeline(report: &Report<'_>) -> Vec<Block> {
 }
 
 fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> Block {
+    let is_durable = report.guarantees.iter().any(|result| {
+        result.guarantee == Guarantee::Durability
+            && matches!(result.standing, Standing::Held { .. })
+    });
     let row = |&(number, failover): &(usize, &FailoverCost)| {
         let outage = match failover.outage {
             None if failover.change.time > report.timeline.load_end => {
@@ -329,8 +362,16 @@ fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> 
             None if report.metrics.lost_writes.is_some() && !report.metrics.counts_lost_writes => {
                 "0".into()
             }
+            // On registers, only the loss of a write that was not overwritten can be seen.
+            None if is_durable => Text::new(Style::Soft, "none seen"),
             None => Text::new(Style::Soft, "not measured"),
         };
+        let preceding = failover.fault.map_or("none".into(), |index| {
+            let episode = &report.faults[index];
+            let start = failover.outage.map_or(failover.change.time, |outage| outage.from);
+            let is_over = episode.healed.is_some_and(|healed| healed.time < start);
+            fault::name(episode) + if is_over { ", already healed" } else { "" }
+        });
         let group = failover.change.to.group.as_ref().map(|group| format!(" ({group})"));
         [
             number.to_string().into(),
@@ -342,7 +383,7 @@ fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> 
                 group.unwrap_or_default()
             )
             .into(),
-            failover.fault.map_or("none".into(), |i| fault::name(&report.faults[i])).into(),
+            preceding.into(),
             outage,
             lost,
         ]

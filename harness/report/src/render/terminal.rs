@@ -21,40 +21,46 @@ pub struct Line {
     pub text: String,
     /// The verdict whose color the line should have.
     pub verdict: Option<Verdict>,
-    /// Whether the text is a command, which stays on one line so that it can be copied.
-    is_command: bool,
+    /// The number of characters at the start of the text that are columns of a table. The rest is
+    /// wrapped to their right.
+    unwrapped: usize,
 }
 
 impl Line {
     /// Creates a line, replacing any control characters in its text.
     pub fn new(label: &str, text: impl Into<String>, verdict: Option<Verdict>) -> Self {
-        Self { label: label.into(), text: clean(&text.into()), verdict, is_command: false }
+        Self { label: label.into(), text: clean(&text.into()), verdict, unwrapped: 0 }
     }
 
-    fn command(label: &str, command: String) -> Self {
-        Self { is_command: true, ..Self::new(label, command, None) }
+    fn row(label: &str, columns: &str, last: &str, verdict: Option<Verdict>) -> Self {
+        let line = Self::new(label, format!("{columns}{last}"), verdict);
+        Self { unwrapped: columns.chars().count(), ..line }
+    }
+
+    /// A command stays on one line, so that it can be copied.
+    fn command(label: &str, command: &str) -> Self {
+        Self::row(label, command, "", None)
     }
 }
 
 /// Wraps the text to 80 columns.
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let label = format!(" {:<9} ", self.label);
-        match self.is_command {
-            true => write!(f, "{label}{}", self.text),
-            false => f.write_str(&text::wrap(&label, &self.text)),
-        }
+        let end = self.text.char_indices().nth(self.unwrapped);
+        let (columns, rest) = self.text.split_at(end.map_or(self.text.len(), |(at, _)| at));
+        f.write_str(&text::wrap(&format!(" {:<9} {columns}", self.label), rest))
     }
 }
 
 /// Formats a checker's name, verdict, summary and, if it took a second or more, its running time.
 pub fn check_line(Check { analysis, elapsed_ms }: &Check) -> Line {
     let verdict = label(analysis.verdict);
-    let mut text = format!("{:<12} {verdict:<7} {}", analysis.checker, analysis.summary);
+    let columns = format!("{:<12} {verdict:<7} ", analysis.checker);
+    let mut text = analysis.summary.clone();
     if *elapsed_ms >= 1000 {
         text += &format!(" ({})", text::duration_ms(*elapsed_ms));
     }
-    Line::new("check", text, Some(analysis.verdict))
+    Line::row("check", &columns, &text, Some(analysis.verdict))
 }
 
 impl Report<'_> {
@@ -64,12 +70,12 @@ impl Report<'_> {
         let mut lines = self.verdict_lines();
         if let Some(untried) = self.untried_sentence() {
             lines.push(Line::new("not tried", untried, None));
-            lines.push(Line::command("go wider", self.validate_command()));
+            lines.push(Line::command("go wider", &self.validate_command()));
         }
         lines.extend([
             Line::new("report", report, None),
-            Line::command("recheck", format!("deposed check {run}")),
-            Line::command("repeat", format!("deposed run --plan {run}")),
+            Line::command("recheck", &format!("deposed check {run}")),
+            Line::command("repeat", &format!("deposed run --plan {run}")),
         ]);
         lines
     }
@@ -116,7 +122,7 @@ impl Report<'_> {
             Standing::NotTested { .. } => ("untested", basis),
             other => (other.as_str(), basis),
         };
-        Line::new(label, format!("{title:<30} {basis}"), color(&result.standing))
+        Line::row(label, &format!("{title:<30} "), &basis, color(&result.standing))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The vendor's position on a finding, and what prevents it.
 
-use deposed_analysis::{Finding, Standing};
+use deposed_analysis::{FaultFamily, Finding, Standing};
 use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::plan::{Claim, Plan, Protection};
 
@@ -32,6 +32,17 @@ impl Report<'_> {
             && !finding.guarantees.contains(&Guarantee::Isolation)
         {
             general = Some(glossary::QUORUM);
+        }
+        // Without a failover, or once the power was cut, no deposed leader is to blame for a loss.
+        let nearby = finding.nearby_faults(&self.faults);
+        let all_of = |family: FaultFamily| {
+            !nearby.is_empty() && nearby.iter().all(|fault| family.contains(fault))
+        };
+        if finding.is_loss()
+            && (all_of(FaultFamily::PowerLoss)
+                || all_of(FaultFamily::Crash) && self.timeline.failovers.is_empty())
+        {
+            general = Some(glossary::SYNC);
         }
         let mut sentences = Vec::new();
         let held = general.as_ref().and_then(|general| self.held(general.shown_by?));

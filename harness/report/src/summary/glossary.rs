@@ -39,6 +39,14 @@ pub(super) const QUORUM: Protection = measured(
      only a node that has it. A deposed leader then cannot commit. A shorter failover timeout \
      narrows the window but does not close it.",
 );
+pub(super) const SYNC: Protection = advice(
+    "Acknowledge a write only once it is synced to disk, on a quorum if it is replicated, and \
+     recover every synced write at restart.",
+);
+const CRASH: Protection = advice(
+    "No failover mechanism addresses this. Look for the message among the store's known bugs, and \
+     otherwise report it to the vendor with the run directory.",
+);
 const SINGLE_LEADER: Protection = measured(
     "volume-power-off-pause",
     "Fence the old leader before promoting another: revoke its access, or power it off, for \
@@ -223,15 +231,15 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
         Kind::UnexpectedExit => (
             "unexpected exit{s}",
             "A service exited by itself, and no injected fault accounts for it.",
-            DEFECT,
+            CRASH,
         ),
         Kind::CannotRestart => (
             "failed restart{s}",
             "A service did not start again on the data that it had written.",
-            DEFECT,
+            CRASH,
         ),
         Kind::Crash => {
-            ("crash{es}", "A node crashed, and no injected fault excuses the crash.", DEFECT)
+            ("crash{es}", "A service logged a crash, and no injected fault excuses it.", CRASH)
         }
         Kind::IncompatibleOrder => {
             ("", "Two reads of one list disagree about its earlier elements.", QUORUM)

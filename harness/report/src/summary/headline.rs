@@ -1,7 +1,7 @@
 //! The one-line statements of a run's result.
 
-use deposed_analysis::{Ending, Finding, Grade, Status};
-use deposed_checkers::{AnomalyKind, Verdict};
+use deposed_analysis::{Ending, FaultFamily, Finding, Grade, Status};
+use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 
 use super::Report;
 use super::{glossary, settings};
@@ -58,9 +58,11 @@ impl Report<'_> {
         } else if finding.precedes(&self.faults) {
             impact += ", starting before the first fault";
         } else if !nearby.is_empty() {
-            let active = finding.is_loss()
-                || *finding.kind != AnomalyKind::CannotRestart
-                    && nearby.iter().any(|fault| finding.overlaps(fault));
+            // A node does not crash while it is down, but when it starts again.
+            let is_restart = finding.guarantees == [Guarantee::NoCrash]
+                && nearby.iter().all(|fault| FaultFamily::Crash.contains(fault));
+            let overlaps = nearby.iter().any(|fault| finding.overlaps(fault));
+            let active = finding.is_loss() || overlaps && !is_restart;
             impact += &format!(" {}", text::fault::circumstance(&nearby, active));
         }
         if let Status::Waived(guarantee) = finding.status {
@@ -178,6 +180,19 @@ pub(crate) fn phrase(finding: &Finding<'_>) -> String {
     } else if finding.counts_keys() {
         format!("{} on {bound}{}", glossary::noun(finding.kind, 2), counted(finding.count, "key"))
     } else {
-        format!("{bound}{n} {}", glossary::noun(finding.kind, finding.count))
+        format!("{bound}{n} {}", noun(finding))
+    }
+}
+
+/// Names the occurrences of a finding. Waivers may leave only the reads or the writes of a deposed
+/// leader in it.
+pub(crate) fn noun(finding: &Finding<'_>) -> String {
+    let noun = glossary::noun(finding.kind, finding.count);
+    match (finding.status, &finding.guarantees[..]) {
+        _ if *finding.kind != AnomalyKind::DualLeaderEffect => noun,
+        (Status::Violation, [Guarantee::Durability]) => noun.replace("operation", "write"),
+        (Status::Violation, [Guarantee::LinearizableReads])
+        | (Status::Waived("linearizable_reads"), _) => noun.replace("operation", "read"),
+        _ => noun,
     }
 }

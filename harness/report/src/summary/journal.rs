@@ -130,7 +130,7 @@ impl Report<'_> {
                 (history.op(member.op.invoke), Interval::of_event(history, member.op.invoke));
             let Some(time) = time else { continue };
             let node = invoke.node().map_or(String::new(), |node| format!(" on {node}"));
-            let (name, who) = (&member.name, operation::process_name(invoke.process()));
+            let (name, who) = (&member.name, &member.actor);
             let what = format!("{}, {who}{node}", member.description);
             if time.from == time.to {
                 events.push((time.from, format!("{name}: {what}")));

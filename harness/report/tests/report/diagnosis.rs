@@ -1,6 +1,6 @@
 //! The name, the place and the advice that a finding gets.
 
-use deposed_checkers::{Guarantees, TotalQueue};
+use deposed_checkers::{Guarantees, TotalQueue, TxnDurability};
 use deposed_core::plan::{Claim, Protection};
 use serde_json::{Value, json};
 
@@ -21,6 +21,12 @@ fn a_register_that_lost_its_data_is_not_said_to_have_stale_reads() {
     let page = samples::emptied_register().file("report.md");
     let present = ["lost writes on 1 key when the leader was killed", "**≤ 100%**"];
     assert_says(&page, &present, &["Confirm each read", "stale-read", "| Writes lost |"]);
+}
+
+#[test]
+fn a_loss_in_a_crash_without_a_failover_is_not_blamed_on_a_deposed_leader() {
+    let page = samples::emptied_register().file("report.md");
+    assert_says(&page, &["recover every synced write"], &["A deposed leader"]);
 }
 
 #[test]
@@ -89,4 +95,18 @@ fn an_uncertain_loss_is_one_range() {
     script.operation(500, 0, "n1", "dequeue", [Value::Null, Value::Null]);
     let page = script.check("queue", 1, &TotalQueue::new(&Guarantees::default())).file("report.md");
     assert_says(&page, &["2 to 3 of 3 acknowledged writes lost", "**2 to 3**"], &[]);
+}
+
+#[test]
+fn a_loss_of_register_transactions_is_a_lower_bound() {
+    let mut script = Script::default();
+    let txn = |f: &str, value: Value| [json!([[f, 1, value]]), json!([[f, 1, value]])];
+    script.operation(1_000, 0, "n1", "txn", txn("w", json!(5)));
+    script.0.push(deposed_history::Op {
+        time: 2_000 * samples::MS,
+        ..deposed_history::LogEvent::FinalPhase.to_op()
+    });
+    script.operation(2_001, 0, "n1", "txn", txn("r", Value::Null));
+    let page = script.check("rw-register", 2, &TxnDurability::default()).file("report.md");
+    assert_says(&page, &["at least 1 of 1 acknowledged write lost", "**≥ 1**"], &[]);
 }

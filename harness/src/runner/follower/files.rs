@@ -329,6 +329,10 @@ impl Cursor {
         let in_use = !self.rotated && (self.growing || replaced && !self.lines.is_empty());
         let mut changes = Vec::new();
         if self.rotated || replaced {
+            // While a file is read again, an incomplete line is the torn copy of a known one.
+            if self.recurred.is_some() {
+                self.partial.clear();
+            }
             if !self.partial.is_empty() {
                 self.partial.push(b'\n');
                 changes.push(Change::Lines(take(&mut self.partial)));
