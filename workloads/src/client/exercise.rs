@@ -23,15 +23,23 @@ pub async fn exercise(
     let mut results = Vec::new();
     let mut token = 0;
     for shape in SHAPES.iter().filter(|shape| applies(&shape.example(), supports)) {
-        let request = shape.request.replace(r#""token":7"#, &format!(r#""token":{token}"#));
+        let request =
+            with_unused_keys(shape.request).replace(r#""token":7"#, &format!(r#""token":{token}"#));
         let op = Invocation::new(shape.name, parse(&request));
-        let result = timeout(STEP_TIMEOUT, step(client, &op, shape.reply)).await;
+        let reply = with_unused_keys(shape.reply);
+        let result = timeout(STEP_TIMEOUT, step(client, &op, &reply)).await;
         let result = result.unwrap_or_else(|_| Err(format!("got no reply in {STEP_TIMEOUT:?}")));
         let granted = |value| split_key(value)?.1.get("token")?.as_int();
         token = result.as_ref().ok().and_then(granted).unwrap_or(token);
         results.push((shape.name, result.map(drop).map_err(|why| format!("{request} {why}"))));
     }
     results
+}
+
+/// Moves an example to a register and a log that no run reaches, since a store may keep its data
+/// where setup does not empty it.
+fn with_unused_keys(example: &str) -> String {
+    example.replace(r#""k0""#, r#""k999999""#).replace(r#""log-0""#, r#""log-999999""#)
 }
 
 /// Whether a client supports an example and the earlier ones that it builds on.

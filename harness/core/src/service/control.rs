@@ -273,7 +273,7 @@ impl Service {
         self.run(remote, "bootstrap").await.map(drop)
     }
 
-    pub(crate) async fn wait_ready<F: Future<Output = Result<(), String>>>(
+    pub async fn wait_ready<F: Future<Output = Result<(), String>>>(
         &self,
         remote: &dyn Remote,
         probe: impl Fn() -> F,

@@ -60,8 +60,7 @@ fn a_crash_shows_its_trace_its_time_and_its_fault() {
     let analysis = (&sample.crashes).check(&sample.history, &Budget::unlimited());
     sample.checks.push(Check { analysis, elapsed_ms: 0 });
     let markdown = sample.file("report.md");
-    for expected in ["when the leader was partitioned", "happened at 4.0 s, under", "    main.go:7"]
-    {
+    for expected in ["when the leader was partitioned", "happened at 4 s, under", "    main.go:7"] {
         assert!(markdown.contains(expected), "{expected}: {markdown}");
     }
 }
