@@ -82,7 +82,8 @@ pub(super) fn main(
     } else {
         for check in &checks {
             let status = if check.passed { "ok" } else { "FAIL" };
-            let line = format!("{status:<5} {:<14} {}", check.step, check.detail);
+            let line =
+                deposed_report::wrap(&format!("{status:<5} {:<14} ", check.step), &check.detail);
             out(&format!("{}\n", line.trim_end()))?;
         }
     }

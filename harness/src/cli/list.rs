@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 use deposed_checkers::{Guarantees, MODELS};
 use deposed_nemeses::Preset;
+use deposed_report::wrap;
 
 use super::out;
 use crate::{Failure, Registry, exit};
@@ -49,7 +50,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         }
         text += &format!("{heading}\n");
         if args.topic.is_none() && matches!(topic, Topic::Faults | Topic::Models) {
-            for row in entries.chunks(4) {
+            for row in entries.chunks(3) {
                 text += row
                     .iter()
                     .map(|entry| format!("  {:<22}", entry.0))
@@ -59,12 +60,12 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
             }
         } else {
             for (name, about, details) in entries {
-                text += &format!("  {name:<18} {about}\n");
+                text += &(wrap(&format!("  {name:<18} "), &about) + "\n");
                 text.extend(
                     details
                         .iter()
                         .filter(|_| args.topic.is_some())
-                        .map(|line| format!("      {line}\n")),
+                        .map(|line| wrap("        ", line).replacen("  ", "", 1) + "\n"),
                 );
             }
         }
