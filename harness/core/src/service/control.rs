@@ -273,6 +273,10 @@ impl Service {
         self.run(remote, "bootstrap").await.map(drop)
     }
 
+    /// Waits until the service passes its readiness check. `probe` is the check of `ready.client`.
+    ///
+    /// # Errors
+    /// [`SystemError::NotReady`] if it does not pass in time, or if the service exits.
     pub async fn wait_ready<F: Future<Output = Result<(), String>>>(
         &self,
         remote: &dyn Remote,
