@@ -150,6 +150,10 @@ pub struct Guarantees {
     /// Resources validate each token with the lock service, and so reject it as soon as a newer
     /// one is granted. Off by default, because fencing does not require it.
     pub validated_tokens: bool,
+    /// A queue is linearizable: it returns each element once, oldest first. Off by default, because
+    /// most queues deliver an element again, and then out of order.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub fifo: bool,
     /// The maximum offset between two clocks, in milliseconds.
     pub clock_error_ms: u64,
     /// The maximum rate error of a clock, as a fraction: 0.01 is one percent.
@@ -189,6 +193,7 @@ impl Guarantees {
         writes_once: Some(false),
         convergence: false,
         validated_tokens: false,
+        fifo: false,
         clock_error_ms: 0,
         clock_drift: 0.0,
         consistency: None,
@@ -231,6 +236,7 @@ impl Guarantees {
             "writes_once" => self.writes_once = Some(flag?),
             "convergence" => self.convergence = flag?,
             "validated_tokens" => self.validated_tokens = flag?,
+            "fifo" => self.fifo = flag?,
             "lease" if flag.is_ok() => self.lease = flag.ok(),
             "lease" | "lease.clock_error_ms" => {
                 self.clock_error_ms = milliseconds(value)
@@ -252,7 +258,7 @@ impl Guarantees {
             _ => {
                 return Err(
                     "unknown guarantee; expected mutex, fencing, lease, linearizable_reads, \
-                            durability, writes_once, convergence, validated_tokens, clock_error, \
+                            durability, writes_once, convergence, validated_tokens, fifo, clock_error, \
                             clock_drift, consistency or guard.RESOURCE"
                         .into(),
                 );

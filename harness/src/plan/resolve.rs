@@ -266,16 +266,7 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
     }
     plan.workload.tests_failover = workload.tests_failover();
     errors.extend(plan.select_guarantees(workload, &plan.system.guarantee_overrides.clone()));
-    if workload.requires().contains("dequeue")
-        && system.supports().contains(deposed_core::Invocation::ACK)
-        && plan.system.guarantees.writes_once == Some(true)
-    {
-        errors.push(
-            "writes_once=true cannot be checked with a client that supports `ack`: an element is \
-             rightly delivered again if its acknowledgement is lost; remove one of the two"
-                .into(),
-        );
-    }
+    errors.extend(queue_error(plan, system, workload));
     let lacking: Vec<_> = workload.requires().difference(system.supports()).cloned().collect();
     if !lacking.is_empty() {
         errors.push(format!(
@@ -285,6 +276,24 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
         ));
     }
     errors
+}
+
+/// Refuses the guarantees of queues that the run could not check.
+fn queue_error(plan: &Plan, system: &dyn System, workload: &dyn Workload) -> Option<String> {
+    let Guarantees { fifo, writes_once, .. } = plan.system.guarantees;
+    if !workload.requires().contains("dequeue") {
+        let mut overrides = plan.system.guarantee_overrides.iter();
+        let is_asked = fifo && overrides.any(|one| one.trim_start().starts_with("fifo"));
+        return is_asked.then(|| "--guarantee fifo=true: use it with --workload queue".into());
+    }
+    let setting =
+        if fifo { "fifo" } else { (writes_once == Some(true)).then_some("writes_once")? };
+    system.supports().contains(deposed_core::Invocation::ACK).then(|| {
+        format!(
+            "{setting}=true cannot be checked with a client that supports `ack`: an element is \
+             rightly delivered again if its acknowledgement is lost; remove one of the two"
+        )
+    })
 }
 
 /// Returns whether the plan has faults, and all of them are single actions that the system defines.
@@ -331,6 +340,30 @@ mod tests {
             let second = validate(stored, &registry, Consent::default()).unwrap().plan;
             assert_eq!(Plan { id: first.id.clone(), created: first.created, ..second }, first);
         }
+    }
+
+    #[test]
+    fn a_queue_with_acknowledgements_is_not_held_to_order_or_single_delivery() {
+        let is_accepted = |more: &str, workload: &str, guarantee: &str| {
+            let text = format!(
+                r#"schema = 2
+                name = "toy"
+                supports = ["set-add", "set-read", "enqueue", "dequeue", {more}]
+                service = {{ start = "toy", ports = {{ a = 7000 }}, ready = {{ port = "a" }} }}
+                client.run = ["toy-client"]"#
+            );
+            let mut plan = Plan::new("toy", 1);
+            plan.workload.name = workload.into();
+            plan.system.guarantee_overrides = vec![guarantee.into()];
+            let registry = Registry::builtin().with_system_toml("toy", &text);
+            validate(plan, &registry, Consent::default()).is_ok()
+        };
+        for guarantee in ["fifo=true", "writes_once=true"] {
+            assert!(is_accepted("", "queue", guarantee));
+            assert!(!is_accepted(r#""ack""#, "queue", guarantee));
+            assert!(!is_accepted("", "set", guarantee));
+        }
+        assert!(is_accepted(r#""ack""#, "queue", "fifo=false"));
     }
 
     #[test]

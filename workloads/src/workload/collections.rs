@@ -1,6 +1,8 @@
 //! The `set`, `queue` and `counter` workloads, each on a single object shared by all clients.
 
-use deposed_checkers::{CounterBounds, Guarantee, SetFull, TotalQueue};
+use deposed_checkers::{
+    Checker, CounterBounds, Guarantee, Linearizable, ModelKind, SetFull, TotalQueue,
+};
 use deposed_core::generator::from_fn;
 use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
@@ -47,9 +49,16 @@ pub(super) const QUEUE: Definition = Definition {
     guarantees: |settings| {
         // Most queues deliver at least once, so more is tested only on request.
         let declared = settings.writes_once.map(|_| Guarantee::WritesOnce);
-        [Guarantee::Durability].into_iter().chain(declared).collect()
+        let ordered = settings.fifo.then_some(Guarantee::Linearizability);
+        [Guarantee::Durability].into_iter().chain(ordered).chain(declared).collect()
     },
-    checkers: |guarantees| vec![Box::new(TotalQueue::new(guarantees))],
+    checkers: |guarantees| {
+        let mut checkers: Vec<Box<dyn Checker>> = vec![Box::new(TotalQueue::new(guarantees))];
+        if guarantees.fifo {
+            checkers.push(Box::new(Linearizable::from(ModelKind::FifoQueue).keyed(false)));
+        }
+        checkers
+    },
 };
 
 pub(super) const COUNTER: Definition = Definition {

@@ -69,6 +69,24 @@ async fn the_conformance_check_covers_every_operation_and_explains_mismatches() 
 }
 
 #[test]
+fn a_queue_keeps_a_backlog_and_is_held_to_order_only_if_that_is_declared() {
+    for (is_fifo, expected) in [(true, Verdict::Valid), (false, Verdict::Invalid)] {
+        let (mut queue, mut longest) = (std::collections::VecDeque::new(), 0);
+        let ops = run_on_nodes("queue", 1000, |op, _| {
+            if &*op.name == "enqueue" {
+                queue.push_back(op.value.clone());
+                longest = longest.max(queue.len());
+                return Ok(op.value.clone());
+            }
+            Ok(if is_fifo { queue.pop_front() } else { queue.pop_back() }.unwrap_or_default())
+        });
+        assert!(longest >= 300, "{longest}");
+        assert_eq!(check("queue", &ops, &[]).verdict, Verdict::Valid);
+        assert_eq!(check("queue", &ops, &["fifo=true"]).verdict, expected);
+    }
+}
+
+#[test]
 fn lost_transactions_are_found_at_any_level_and_lag_is_not_loss() {
     const COUNT: usize = 40;
     for name in ["list-append", "rw-register"] {

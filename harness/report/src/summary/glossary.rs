@@ -336,7 +336,7 @@ pub(crate) fn property(checker: &str) -> &'static str {
         "staleness" => "Measures how far reads lag behind acknowledged writes.",
         "durability" => "Acknowledged writes survive until the final reads.",
         "set-full" => "Acknowledged elements stay in the set.",
-        "total-queue" => "Acknowledged messages are delivered. Their order is not checked.",
+        "total-queue" => "Acknowledged messages are delivered, in any order.",
         "counter-bounds" => {
             "Every read lies between the certain and the possible sum of increments."
         }
