@@ -113,7 +113,11 @@ fn serves_write(history: &History, op: &Call) -> Option<bool> {
 
 /// Returns the part of each interval between two served writes from its first attempt to its last.
 /// `attempts` are the disjoint periods in which some write was pending, in order.
-fn waits(served: &[Interval], attempts: &[Interval], end: u64) -> impl Iterator<Item = Interval> {
+pub(crate) fn waits(
+    served: &[Interval],
+    attempts: &[Interval],
+    end: u64,
+) -> impl Iterator<Item = Interval> {
     let mut times: Vec<u64> = served.iter().map(|time| time.to.min(end)).chain([0, end]).collect();
     times.sort_unstable();
     times.dedup();

@@ -176,7 +176,7 @@ impl Timeline {
         timeline
     }
 
-    /// Adds a failover. `write_gaps` are the intervals between the writes that its group served,
+    /// Adds a failover. `write_gaps` are its group's waits for a surviving write,
     /// and `next` is the group's next failover.
     fn add_failover(
         &mut self,
@@ -344,14 +344,14 @@ mod tests {
             );
             metrics(&script).failover_ns
         };
-        assert_eq!(downtime("fail:a@1 w:c@2 "), [15 * SECOND / 4]);
+        assert_eq!(downtime("fail:a@1 w:c@2 "), [10 * SECOND / 4]);
         assert!(downtime("fail:c@2 w:c@2 ").is_empty(), "nobody tried to write to the group");
     }
 
     #[test]
     fn an_outage_when_a_standby_steps_back_is_not_the_cost_of_its_takeover() {
-        let script = "lead:a w:a lead:a+b w:b w:b w:b w:b lead:a fail:a fail:a fail:a w:a w:a";
-        assert_eq!(metrics(script).failover_ns, [3 * SECOND / 4, 9 * SECOND / 4]);
+        let script = "lead:a w:a lead:a+b w:b w:b w:b w:b fail:a lead:a fail:a fail:a w:a w:a";
+        assert_eq!(metrics(script).failover_ns, [SECOND / 4, 2 * SECOND]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use deposed_history::{History, Leadership};
 
 use super::AcknowledgedWrite;
 use super::writes::key_of;
+use crate::service::waits;
 use crate::{Interval, SECOND, is_served, is_write};
 
 /// The longest time without a pending write that an outage may include.
@@ -15,7 +16,7 @@ const IDLE_MAX: u64 = SECOND;
 /// The times at which one group served writes, and at which clients tried to write to it.
 #[derive(Debug)]
 pub(crate) struct GroupWrites {
-    /// The intervals between its surviving writes, which together cover the load phase.
+    /// The waits for a write to the group that survives, in order.
     pub(crate) gaps: Vec<Interval>,
     /// The disjoint periods in which a write was pending, each extended by [`IDLE_MAX`].
     attempts: Vec<Interval>,
@@ -46,7 +47,7 @@ impl GroupWrites {
             *holds.entry(write.key(history)).or_default() |= is_own;
             attempts.extend(is_own.then_some(write.time));
             let survived = is_own && !lost.contains(&write.call.invoke);
-            served.extend(survived.then_some(write.time.to).filter(|&at| at < load_end));
+            served.extend(survived.then_some(write.time).filter(|time| time.to < load_end));
         }
         if served.is_empty() {
             return None;
@@ -57,13 +58,10 @@ impl GroupWrites {
                 && holds.get(&key_of(history, call)) != Some(&false)
         });
         attempts.extend(unserved.map(|call| Interval::of_operation(history, call)));
-        served.extend([0, load_end]);
-        served.sort_unstable();
+        let attempts = Interval::union(attempts);
+        let gaps = waits(&served, &attempts, load_end).collect();
         let extended = |time: Interval| Interval { to: time.to.saturating_add(IDLE_MAX), ..time };
-        Some(Self {
-            gaps: served.windows(2).map(|pair| Interval { from: pair[0], to: pair[1] }).collect(),
-            attempts: Interval::union(attempts.into_iter().map(extended)),
-        })
+        Some(Self { gaps, attempts: Interval::union(attempts.into_iter().map(extended)) })
     }
 
     /// Returns whether clients tried to write to the group throughout `gap`, so that it is an
