@@ -115,7 +115,9 @@ impl Search<'_> {
             if listing.contains(window) || first_pass_only && (!first_pass || again || repeats) {
                 return None;
             }
-            let deployed = self.deployed.is_some_and(|last| last.nodes == window.nodes);
+            // The smallest cluster is quick to deploy, and its trials are the shortest.
+            let deployed = Some(window.nodes) == self.store.smallest
+                || self.deployed.is_some_and(|last| last.nodes == window.nodes);
             let time = spent.get(window).copied().unwrap_or_default()
                 + if deployed { Duration::ZERO } else { DEPLOYMENT_BONUS };
             Some(((repeats, again, window.after.is_some(), time), queue, purpose))

@@ -103,7 +103,7 @@ impl Store {
             has_leader: system.primaries().is_some(),
             failover_time: info.failover_time.unwrap_or(DEFAULT_FAILOVER_TIME),
             operations: system.custom_faults().iter().map(|fault| fault.name.clone()).collect(),
-            episodes: [nodes].into_iter().chain(smallest).flat_map(of_size).collect(),
+            episodes: smallest.into_iter().chain([nodes]).flat_map(of_size).collect(),
             left_out: left_out.into_iter().map(omission).collect(),
         }
     }

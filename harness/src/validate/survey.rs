@@ -121,8 +121,11 @@ fn trial(
         Family::Pauses => {
             // The store must replace the node, and every lease that it knows of must run out.
             let pause = LEASE + LEASE.max(store.failover_time);
+            // A node that wakes acts on what it believed before, and needs undisturbed time to do so.
+            let cycle = pause * 2 + SECOND * 2;
             let faults = plan(vec![format!("pause:{leader}")], Some(pause));
-            Recipe { faults, time: turns(pause + SECOND * 6, 5), ..base }
+            let faults = FaultPlan { interval: Some(cycle), ..faults };
+            Recipe { faults, time: turns(cycle, 5), ..base }
         }
         Family::ClockJumps => {
             let jump = format!("clock:jump={}600s:{leader}", ["-", "+"][variant % 2]);
