@@ -35,7 +35,9 @@ pub(super) fn trials(store: &Store, budget: Duration) -> Vec<Trial> {
         // The system's default workload stands in, so that every family is tried early.
         workloads.extend(store.workloads.first().filter(|_| workloads.is_empty()));
         for (rank, workload) in workloads.into_iter().enumerate() {
-            let variants = if family == Family::ClockJumps { 2 } else { 1 };
+            // Clocks jump both ways, and pauses are so long that one trial holds few.
+            let variants =
+                if matches!(family, Family::ClockJumps | Family::Pauses) { 2 } else { 1 };
             focused.extend(
                 (0..variants).map(|v| (rank + v, trial(store, family, workload, v, longest))),
             );
