@@ -192,6 +192,10 @@ fn conclude(
     builds: &[Tested],
     stopped: Option<&str>,
 ) -> (String, Option<Boundary>) {
+    // An unfinished search has several equally probable boundaries, of which none may be named.
+    if let Some(cause) = stopped {
+        return (format!("Stopped by {cause} before the boundary of {finding} was located."), None);
+    }
     let (usable, rates) = usable(builds);
     let [first, .., last] = usable[..] else {
         return ("Fewer than two of the builds could be tested.".into(), None);
@@ -224,10 +228,7 @@ fn conclude(
             format!("{finding} {place}, with {percent}% confidence.{}", gap.unwrap_or_default())
         }
     };
-    match stopped {
-        Some(cause) => (format!("Stopped early by {cause}. So far: {text}"), None),
-        None => (text, boundary),
-    }
+    (text, boundary)
 }
 
 #[cfg(test)]
