@@ -97,8 +97,10 @@ impl ValidationDir {
         budget: Duration,
     ) -> Result<Self, Failure> {
         let mut tried_earlier = BTreeSet::new();
-        if let Some(mut earlier) = Self::latest(results, &plan) {
-            earlier.refresh()?;
+        // An earlier validation that cannot be read only costs a repetition of its trials.
+        if let Some(mut earlier) = Self::latest(results, &plan)
+            && earlier.refresh().is_ok()
+        {
             let swept = earlier.records.into_iter().filter(|record| record.verdict().is_some());
             let purposes = swept.map(|record| record.trial.purpose);
             tried_earlier

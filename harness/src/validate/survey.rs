@@ -131,7 +131,7 @@ fn trial(
         }
         Family::ClockJumps => {
             let jump = format!("clock:jump={}600s:{leader}", ["-", "+"][variant % 2]);
-            let duration = if variant % 2 == 0 { JUMP_DURATION } else { LEASE * 2 };
+            let duration = if variant.is_multiple_of(2) { JUMP_DURATION } else { LEASE * 2 };
             Recipe { faults: plan(vec![jump], Some(duration)), time: duration + SECOND * 5, ..base }
         }
         Family::PowerLoss => {

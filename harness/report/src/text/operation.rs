@@ -134,7 +134,6 @@ fn with_server(value: ValueRef<'_>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use deposed_history::fencing::FencedWrite;
     use deposed_history::{Header, Op, OpType, Value};
 
     use super::*;
