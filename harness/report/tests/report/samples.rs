@@ -165,13 +165,10 @@ pub(crate) fn failover(synchronous: bool, guarantees: &[&str]) -> Sample {
         [json!(["log", { "id": "final", "value": 1 }]), reply],
     );
     kept.push("final".into());
-    script.operation(
-        11_021,
-        0,
-        "n2",
-        "read",
-        [json!(["log", null]), json!(["log", { "values": kept }])],
-    );
+    for (at, process, node) in [(11_021, 0, "n2"), (11_041, 1, "n1")] {
+        let values = [json!(["log", null]), json!(["log", { "values": kept }])];
+        script.operation(at, process, node, "read", values);
+    }
     let mut declared = Guarantees::default();
     guarantees.iter().for_each(|guarantee| declared.apply(guarantee).unwrap());
     let mut sample = script.check("failover-log", 10, &Fencing::new(&declared));
