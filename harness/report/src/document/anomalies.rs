@@ -26,7 +26,8 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
         Block::table(["Anomaly", "Status", "Extent", "Meaning"], report.findings.iter().map(row));
     let mut blocks = vec![Block::Section("Anomalies".into(), vec![overview])];
     for (index, finding) in report.findings.iter().enumerate() {
-        let printed = index == 0 || index < PRINTED_MAX && finding.status == Status::Violation;
+        let is_new = finding.status == Status::Violation && !report.repeats_witness(index);
+        let printed = index == 0 || index < PRINTED_MAX && is_new;
         let permitted = if finding.status == Status::Violation { "" } else { " (permitted)" };
         let block = if printed { Block::Section } else { Block::Collapsed };
         blocks.push(block(format!("Witness: {}{permitted}", finding.kind), witness(report, index)));

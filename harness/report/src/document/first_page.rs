@@ -391,7 +391,7 @@ fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> 
     Block::table(
         [
             "Failover",
-            "At",
+            "Seen at",
             "Leader",
             "Preceding fault",
             "No write survived (RTO)",

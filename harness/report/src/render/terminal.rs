@@ -87,11 +87,13 @@ impl Report<'_> {
         let (verdict, headline) = (self.verdict(), self.headline());
         let line = |text: String| Line::new(label(verdict), text, Some(verdict));
         let mut lines = Vec::new();
-        for finding in self.findings.iter().filter(|finding| finding.status == Status::Violation) {
+        let findings = self.findings.iter().enumerate();
+        for (index, finding) in findings.filter(|(_, f)| f.status == Status::Violation) {
             let failovers = self.failover_sentence().filter(|_| lines.is_empty());
             let impact = [sentence(&self.impact(finding))].into_iter().chain(failovers);
             lines.push(line(Vec::from_iter(impact).join(" ")));
-            if let Some(example) = finding.examples.first() {
+            if let Some(example) = finding.examples.first().filter(|_| !self.repeats_witness(index))
+            {
                 let summary = sentence(&text::cut(&example.summary, 400));
                 let lateness = Witness::new(self.run.history, example).and_then(|w| w.lateness());
                 let lateness = lateness.as_deref().map(sentence);

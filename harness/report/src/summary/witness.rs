@@ -4,6 +4,7 @@ use deposed_analysis::Interval;
 use deposed_checkers::{Anomaly, Edge, EdgeKind};
 use deposed_history::{Call, History, Outcome, Process};
 
+use super::Report;
 use crate::text::{self, operation};
 
 const OPERATIONS_MAX: usize = 24;
@@ -154,6 +155,16 @@ impl<'a> Witness<'a> {
             lines.push(text::counted(self.omitted as u64, "further operation") + " not drawn.");
         }
         lines
+    }
+}
+
+impl Report<'_> {
+    /// Returns whether an earlier finding is shown with the same operations as the one at `index`.
+    pub(crate) fn repeats_witness(&self, index: usize) -> bool {
+        let witness = |index: usize| Some(&self.findings[index].examples.first()?.witness);
+        witness(index).is_some_and(|own| {
+            !own.is_empty() && (0..index).any(|earlier| witness(earlier) == Some(own))
+        })
     }
 }
 

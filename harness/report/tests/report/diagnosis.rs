@@ -40,6 +40,14 @@ fn a_stale_write_is_shown_at_its_own_time_with_both_tokens() {
 }
 
 #[test]
+fn one_witness_of_two_anomalies_is_printed_once() {
+    let sample = samples::deposed_writer(false);
+    let lines = sample.report().verdict_lines();
+    assert_eq!(lines.iter().filter(|line| line.text.contains("after token 2")).count(), 1);
+    assert_says(&sample.file("report.md"), &["<summary>Witness: token-regression"], &[]);
+}
+
+#[test]
 fn overlapping_terms_are_drawn_overlapping_and_fencing_that_held_is_not_advised() {
     let sample = samples::deposed_writer(true);
     let present = ["held in 2 writes, and 1 stale write was rejected"];
