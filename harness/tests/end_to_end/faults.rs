@@ -38,7 +38,7 @@ fn clocks_links_and_disks_fail_and_come_back() {
     let sandbox = Sandbox::new();
     let faults = ["clock", "packets", "disk-power-loss"];
     sandbox
-        .run("run etcd --lab-nodes 3 --time 25s --faults clock:jump=-30s,packets,disk-power-loss:all")
+        .run("run etcd --lab-nodes 3 --time 35s --faults clock:jump=-30s,packets,disk-power-loss:all")
         .exits(0)
         .prints(&["valid", " ± ", "unsynced bytes gone", "cut before a sync of member/"]);
     sandbox.assert_proven_and_healed(&faults);

@@ -142,9 +142,9 @@ fn a_thread_that_is_held_when_its_controller_is_killed_runs_on_untraced() {
         .spawn()
         .unwrap();
     let mut lines = BufReader::new(run.stdout.take().unwrap()).lines().map_while(Result::ok);
-    let line = lines.find(|line| line.contains(" fault ")).unwrap();
-    // The evidence does not fit beside the fault's name.
-    let line = line + &lines.next().unwrap();
+    // The evidence is wrapped over the two lines that follow the fault's name.
+    let fault = lines.by_ref().skip_while(|line| !line.contains(" fault ")).take(3);
+    let line = Vec::from_iter(fault.map(|line| line.trim().to_owned())).join(" ");
     assert!(line.contains("one thread held before syncing member/wal/0"), "{line}");
     let pid = || lab.on("n1", "grep -lx etcd /proc/[0-9]*/comm").exits(0).text.clone();
     let traced =

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Condvar, Mutex};
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -41,7 +42,8 @@ impl Sandbox {
     pub(crate) fn start_recording(&self, mut run: Command) -> Child {
         let child = run.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let history = self.results().join("latest/history.jsonl");
-        crate::waiting::until("recording", || {
+        // Setup may have to install the store.
+        crate::waiting::within(Duration::from_secs(120), "recording", || {
             history.metadata().is_ok_and(|file| file.len() > 10_000)
         });
         child

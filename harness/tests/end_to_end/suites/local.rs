@@ -33,7 +33,9 @@ fn a_suite_without_time_or_space_is_not_green() {
         .run("suite run s.toml --min-free 99999T")
         .exits(3)
         .prints(&["nearly full disk", "1 not-run"]);
-    assert!(std::fs::read_to_string(sandbox.night("junit.xml")).unwrap().contains("errors=\"1\""));
+    // One error for the cell, and one for the execution.
+    let junit = std::fs::read_to_string(sandbox.night("junit.xml")).unwrap();
+    assert!(junit.contains("errors=\"2\"") && junit.contains("\"the execution\""), "{junit}");
 }
 
 #[test]
