@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_history::{Effect, Episode, Value};
+use deposed_history::{Call, Effect, Episode, Server, Value};
 
 use crate::Assessment;
 use crate::service::{is_progress, is_write};
@@ -111,6 +111,11 @@ impl Assessment<'_> {
     /// missed some of its traffic.
     pub fn writes_while_isolated(&self) -> BTreeMap<&str, u64> {
         let (history, mut writes) = (self.run.history, BTreeMap::new());
+        // A client on the controller is not cut off, and may have moved to the new leader.
+        let is_redirected = |call: &Call, node: &str| {
+            let server = call.complete().and_then(|end| Server::of(history.op(end)));
+            !self.run.plan.load.on_nodes && server.is_some_and(|server| server.node != node)
+        };
         for episode in self.proven_faults() {
             let (isolated, calls) = (isolated_nodes(episode), history.calls());
             let Some((from, to)) =
@@ -125,6 +130,7 @@ impl Assessment<'_> {
                     && call.complete().is_some_and(|end| end < to.position)
                     && is_write(history, call)
                     && is_progress(history, call)
+                    && !is_redirected(call, node)
                     // A lost write is explained: its node did acknowledge it alone.
                     && !self.timeline.lost.contains_key(&call.invoke)
                 {

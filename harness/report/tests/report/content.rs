@@ -1,8 +1,9 @@
 //! The figures and statements of a report, in every format.
 
 use deposed_analysis::{Ending, Results};
-use deposed_checkers::Verdict;
+use deposed_checkers::{Stats, Verdict};
 use deposed_report::{Picture, ShrinkSummary};
+use serde_json::json;
 
 use crate::samples::{self, MS, Sample, failover};
 
@@ -116,6 +117,18 @@ fn the_terminal_fits_80_columns_and_a_log_has_no_lock_vocabulary() {
         let text: String = lines.map(|line| format!("{line}\n")).collect();
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
         assert!(!text.contains(" lock") && !text.contains("accepted"), "{text}");
+    }
+}
+
+#[test]
+fn only_unexplained_writes_through_an_isolated_node_cast_doubt_on_a_partition() {
+    for (server, is_doubted) in [("n1", true), ("n2", false)] {
+        let mut script = samples::Script::default();
+        script.fault("partition", 1_000, 3_000, "n1", &json!({ "isolated": true }));
+        let reply = json!(["log", { "id": "a1", "node": server, "epoch": 1 }]);
+        script.operation(2_000, 0, "n1", "append", [json!(["log", { "id": "a1" }]), reply]);
+        let page = script.check("failover-log", 4, &Stats::default()).file("report.md");
+        assert_eq!(page.contains("went on committing"), is_doubted, "{page}");
     }
 }
 
