@@ -42,6 +42,8 @@ async fn faults_outlive_a_killed_agent_and_end_with_the_lease() {
     }
     net.on_all(KILL_AGENTS);
     tokio::time::sleep(Duration::from_millis(4500)).await;
+    // A slow disk is proven by a delayed sync, and the store itself never syncs.
+    net.node(4).sh(&format!("echo x | dd of={DATA}/mine conv=fsync 2>&1"));
     for fault in &mut faults {
         fault.verify().await.unwrap();
     }
