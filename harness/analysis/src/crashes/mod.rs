@@ -205,6 +205,11 @@ impl Judge<'_> {
                 }
                 (_, Some(reason)) => {
                     let what = "after all faults were healed";
+                    // The last line of a log is rarely the one that explains anything.
+                    let reason = match reason.split_once("; the end of ") {
+                        Some((reason, _)) => format!("{reason}; its logs are in nodes/{node}/"),
+                        None => reason.clone(),
+                    };
                     self.doubt(
                         node,
                         Gap::new(format!("the store did not recover on {node} {what}: {reason}")),

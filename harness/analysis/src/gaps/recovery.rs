@@ -46,6 +46,10 @@ fn not_recovered(run: Run<'_>, load: &[Call], finals: &[Call]) -> Option<Gap> {
     let gap =
         Gap::new(format!("the store did not recover after all faults were healed: {problem}"));
     let gap = if was_read { gap.of(Guarantee::Recovery) } else { gap };
+    // Waiting does not help a node that cannot restart.
+    if run.crashes.found.iter().any(|crash| crash.restart_after.is_some()) {
+        return Some(gap);
+    }
     Some(gap.advice("if it only needs longer, raise --recovery-time"))
 }
 

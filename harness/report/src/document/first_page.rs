@@ -213,7 +213,7 @@ fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
     if all > 0
         && let Some(time) = crash.and_then(|crash| super::anomalies::crash_time(report, crash))
     {
-        return time;
+        return if finding.count > 1 { time.replacen("It", "The first", 1) } else { time };
     }
     match nearby.first() {
         _ if all == 0 => "None: no fault was injected.".into(),
