@@ -8,9 +8,11 @@ use deposed_core::SystemSource;
 static BUNDLED: &[(&str, &str)] = &[
     ("etcd", include_str!("../../systems/etcd.toml")),
     ("galera", include_str!("../../systems/galera.toml")),
+    ("keepalived", include_str!("../../systems/keepalived.toml")),
     ("nats", include_str!("../../systems/nats.toml")),
     ("patroni", include_str!("../../systems/patroni.toml")),
     ("postgres", include_str!("../../systems/postgres.toml")),
+    ("rabbitmq", include_str!("../../systems/rabbitmq.toml")),
     ("redis-sentinel", include_str!("../../systems/redis-sentinel.toml")),
     ("standby", include_str!("../../systems/standby.toml")),
     ("zookeeper", include_str!("../../systems/zookeeper.toml")),
