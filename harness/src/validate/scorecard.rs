@@ -15,7 +15,7 @@ use super::dir::{Manifest, ValidationDir};
 use super::findings::{Finding, group};
 use super::follow_up::investigate;
 use super::search::window_of;
-use super::store::Store;
+use super::store::{Store, StoreWorkload};
 use super::trial::{End, Family, Outcome, Purpose, Record};
 use super::{survey, sweep};
 
@@ -131,7 +131,22 @@ impl Validation<'_> {
                 );
             }
         }
+        // A guarantee that only an untried workload tests still gets its row.
+        for workload in self.untried_workloads() {
+            for &guarantee in &workload.guarantees {
+                let why = format!("the workload {} had no trial; raise --budget", workload.name);
+                let cell = Cell::NotTested { why, inconclusive: false };
+                table.record(guarantee, Family::Crashes.title(), cell);
+            }
+        }
         table
+    }
+
+    fn untried_workloads(&self) -> impl Iterator<Item = &StoreWorkload> {
+        let checked = self.records.iter().filter(|record| record.verdict().is_some());
+        let tried: BTreeSet<&String> =
+            checked.map(|record| &record.trial.recipe.workload).collect();
+        self.store.workloads.iter().filter(move |workload| !tried.contains(&workload.name))
     }
 
     /// Counts the crash points of each episode, including those of its recoveries.
@@ -170,6 +185,17 @@ impl Validation<'_> {
     fn left_out(&self) -> Vec<Omission> {
         let omit = |what: String, why: &str| Omission { what, why: why.into() };
         let mut omissions = self.store.left_out.clone();
+
+        let untried = Vec::from_iter(self.untried_workloads().map(|workload| &*workload.name));
+        if !untried.is_empty() {
+            let what = format!("the workloads {}", untried.join(", "));
+            omissions.push(omit(what, "none of their trials ran to its end within the budget"));
+        }
+        if let Some(swept) = sweep::workload(self.store).filter(|_| self.store.workloads.len() > 1)
+        {
+            let what = format!("crash points under workloads other than {}", swept.name);
+            omissions.push(omit(what, "the sweep uses one workload"));
+        }
 
         let mut by_reason = BTreeMap::<(&str, bool), Vec<&Record>>::new();
         for record in self.records {

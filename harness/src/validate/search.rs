@@ -16,8 +16,8 @@ use super::{random, survey, sweep};
 
 /// The part of the budget after which the survey gives way to the sweep.
 const SURVEY_UNTIL: f64 = 0.3;
-/// The same for a family of faults that has had no trial yet.
-const NEW_FAMILIES_UNTIL: f64 = 0.5;
+/// The same for a family of faults or a workload that has had no trial yet.
+const UNTRIED_UNTIL: f64 = 0.5;
 /// The part of the budget after which follow-ups come before everything else.
 const SEARCH_UNTIL: f64 = 0.85;
 /// The part of the time that follow-ups may take until then.
@@ -49,7 +49,7 @@ impl Search<'_> {
     /// Returns the next trial, or `None` if none fits into the remaining time.
     pub(crate) fn next(&self) -> Option<Trial> {
         let findings = group(self.records);
-        let progress = 1.0 - self.remaining.div_duration_f64(self.budget);
+        let progress = self.progress();
         let surveying = self.spent(|purpose| matches!(purpose, Purpose::Survey { .. }));
         let sweeping = self.spent(|purpose| window_of(purpose).is_some());
         let drawing = self.spent(|purpose| matches!(purpose, Purpose::Random { .. }));
@@ -59,7 +59,7 @@ impl Search<'_> {
             progress > SEARCH_UNTIL || following < self.spent(|_| true).mul_f64(FOLLOW_UP_SHARE);
         let urgent = (may_follow_up.then(|| self.follow_up(&findings)).flatten())
             .or_else(|| {
-                let trial = (progress < NEW_FAMILIES_UNTIL).then(|| self.survey(&findings))??;
+                let trial = (progress < UNTRIED_UNTIL).then(|| self.survey(&findings))??;
                 (progress < self.survey_until(&trial)).then_some(trial)
             })
             .or_else(|| self.sweep(&findings, true));
@@ -74,10 +74,17 @@ impl Search<'_> {
         })
     }
 
+    /// The part of the budget that is used, from 0 to 1.
+    fn progress(&self) -> f64 {
+        1.0 - self.remaining.div_duration_f64(self.budget)
+    }
+
     /// The part of the budget up to which a trial of the survey comes before the sweep.
     fn survey_until(&self, trial: &Trial) -> f64 {
-        let is_new = self.records.iter().all(|record| record.trial.family != trial.family);
-        if is_new { NEW_FAMILIES_UNTIL } else { SURVEY_UNTIL }
+        let lacks = |has: &dyn Fn(&Trial) -> bool| !self.records.iter().any(|r| has(&r.trial));
+        let is_new = lacks(&|other| other.family == trial.family)
+            || lacks(&|other| other.recipe.workload == trial.recipe.workload);
+        if is_new { UNTRIED_UNTIL } else { SURVEY_UNTIL }
     }
 
     /// The next follow-up of the finding that has had the fewest.
@@ -91,7 +98,9 @@ impl Search<'_> {
         let taken = self.taken();
         let mut trials = survey::trials(self.store, self.budget);
         trials.retain(|trial| !taken.contains(&trial.purpose) && self.can_run(trial));
-        trials.into_iter().min_by_key(|trial| self.would_repeat(trial, findings))
+        // Once its own share is used, the survey first closes the gaps that it would leave.
+        let is_late = |trial: &Trial| self.progress() >= self.survey_until(trial);
+        trials.into_iter().min_by_key(|trial| (is_late(trial), self.would_repeat(trial, findings)))
     }
 
     /// The next trial of the window that has had the least time.

@@ -46,6 +46,13 @@ pub(super) fn trials(store: &Store, budget: Duration) -> Vec<Trial> {
     focused.sort_by_key(|(rank, _)| *rank);
     let mut all: Vec<Trial> = focused.into_iter().map(|(_, trial)| trial).collect();
 
+    // A workload can show what no other does, such as a write that is applied twice.
+    for workload in &store.workloads {
+        if all.iter().all(|trial| trial.recipe.workload != workload.name) {
+            all.push(trial(store, Family::Crashes, workload, 0, Duration::ZERO));
+        }
+    }
+
     // Each round pairs every family with another workload, so that any prefix covers both widely.
     for round in 0..store.workloads.len() {
         for (index, &family) in families.iter().enumerate() {

@@ -20,7 +20,7 @@ use deposed_core::{CrashPoint, FaultPlan, PointCall, Trigger, When};
 use deposed_history::SeenPoint;
 
 use super::episodes::Episode;
-use super::store::Store;
+use super::store::{Store, StoreWorkload};
 use super::trial::{Family, Purpose, Recipe, Record, Trial, Window};
 
 /// The upper limit for a scenario, in failover times and beyond them.
@@ -168,15 +168,18 @@ fn probe_files(points: &[SeenPoint]) -> BTreeSet<String> {
     of(PointCall::Create).filter(is_probe).map(|seen| seen.point.subject.clone()).collect()
 }
 
-/// Runs a scenario under the workload that best shows a lost write and leaves the deployment usable.
-fn recipe(store: &Store, nodes: usize, scenario: Scenario) -> Option<Recipe> {
-    let workload = store.workloads.iter().min_by_key(|workload| {
+/// Returns the workload that best shows a lost write and leaves the deployment usable.
+pub(super) fn workload(store: &Store) -> Option<&StoreWorkload> {
+    store.workloads.iter().min_by_key(|workload| {
         (!workload.repeatable, !workload.guarantees.contains(&Guarantee::Durability))
-    })?;
+    })
+}
+
+fn recipe(store: &Store, nodes: usize, scenario: Scenario) -> Option<Recipe> {
     Some(Recipe {
         nodes,
         faults: FaultPlan { scenario: Some(scenario), ..FaultPlan::default() },
         time: store.failover_time * LIMIT.0 + LIMIT.1,
-        ..store.recipe(workload)
+        ..store.recipe(workload(store)?)
     })
 }
