@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::io::{self, BufRead, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Mutex, PoisonError};
@@ -21,8 +22,6 @@ use crate::node::pid_namespace::PidNamespace;
 
 /// The first argument that makes the program run as the sweeper.
 pub(crate) const ARGUMENT: &str = "lab-sweeper";
-
-const GROUP_PREFIX: &str = "deposed.lab-";
 
 /// The timeout for the lab's processes to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -64,7 +63,7 @@ impl Sweeper {
     pub(crate) fn group_name(&self, node: &str) -> String {
         let pid = self.process.id();
         let start = Process::of(pid as i32).map_or(0, |process| process.start);
-        format!("{GROUP_PREFIX}{pid}-{start}-{node}")
+        format!("{}{pid}-{start}-{node}", group_prefix())
     }
 
     pub(crate) fn register(&self, resource: &Resource) {
@@ -113,10 +112,18 @@ pub(crate) fn main() -> ! {
     std::process::exit(1)
 }
 
+/// Returns the prefix of the cgroups of labs in this PID namespace. Containers and batch jobs may
+/// share a parent cgroup, but cannot see whether each other's sweepers are alive.
+fn group_prefix() -> String {
+    let namespace = fs::metadata("/proc/self/ns/pid").map_or(0, |namespace| namespace.ino());
+    format!("deposed.lab-{namespace}-")
+}
+
 /// Removes the empty cgroups of labs whose sweeper was killed along with them.
 fn remove_abandoned(parent: &Path) {
+    let prefix = group_prefix();
     let is_abandoned = |name: &str| {
-        let mut fields = name.strip_prefix(GROUP_PREFIX)?.split('-');
+        let mut fields = name.strip_prefix(&prefix)?.split('-');
         let (pid, start): (i32, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         Some(Process::of(pid).is_none_or(|sweeper| sweeper.start != start))
     };

@@ -124,8 +124,14 @@ fn sigkill_during_outages_removes_only_the_labs_cgroups() {
     fs::create_dir_all(format!("/proc/{sshd}/root/sys/fs/cgroup/service/child")).unwrap();
     assert!(own[0].join("service/child").exists());
     // A lab whose sweeper was killed leaves such a cgroup. No process has this start time.
-    let abandoned = own[0].with_file_name("deposed.lab-1-99999999999-n1");
-    fs::create_dir_all(&abandoned).unwrap();
+    let left_in = |namespace: u64| {
+        let group = own[0].with_file_name(format!("deposed.lab-{namespace}-1-99999999999-n1"));
+        fs::create_dir_all(&group).unwrap();
+        group
+    };
+    let abandoned = left_in(fs::metadata("/proc/self/ns/pid").unwrap().ino());
+    // Whether a sweeper in another PID namespace is alive cannot be seen from this one.
+    let elsewhere = left_in(u32::MAX.into());
     let hierarchies = Vec::from_iter(cgroup_of(sshd, "memory"));
     let made: Vec<PathBuf> =
         hierarchies.iter().map(|place| place.join(format!("deposed-{number}-7-7"))).collect();
@@ -156,7 +162,7 @@ fn sigkill_during_outages_removes_only_the_labs_cgroups() {
         disks.iter().all(|(number, before)| !attached(number) || sequence(number) != *before)
     });
     println!("all gone {:?} after SIGKILL", killed.elapsed());
-    for dir in foreign {
+    for dir in foreign.into_iter().chain([elsewhere]) {
         fs::remove_dir(dir).unwrap();
     }
     controller.wait().unwrap();
