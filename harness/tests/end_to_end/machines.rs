@@ -13,7 +13,7 @@ use crate::waiting::within;
 fn whole_nodes_freeze_and_lose_their_power() {
     let sandbox = Sandbox::new();
     sandbox
-        .run("run etcd --lab-nodes 3 --time 15s --faults node-freeze:one,power-off:one")
+        .run("run etcd --lab-nodes 3 --time 30s --faults node-freeze:one,power-off:one")
         .exits(0)
         .prints(&["valid", " processes frozen", "unsynced bytes lost", "no answer over SSH"]);
     sandbox.assert_proven_and_healed(&["node-freeze", "power-off"]);
