@@ -123,7 +123,7 @@ fn a_fault_without_effect_is_vacuous() {
     let skipped = analyze(vec![ok.clone(), inject(Effect::Skipped)]);
     assert_eq!(
         skipped.undecided[0].reason,
-        "vacuous: the fault kill was never injected: it had no target (1 skipped)"
+        "vacuous: the fault kill was never injected (1 skipped)"
     );
     let unseen = analyze(vec![ok.clone(), inject(Effect::Indeterminate)]);
     assert_eq!(
@@ -202,7 +202,7 @@ fn open(run: &Run) -> BTreeSet<String> {
         let reported = match (run.planned.contains(fault), proven, doubtful, skipped) {
             (true, 0, 0, 0) => Some(format!("the fault {fault} was never injected")),
             (true, 0, 0, _) => Some(format!(
-                "the fault {fault} was never injected: it had no target ({skipped} skipped)"
+                "the fault {fault} was never injected ({skipped} skipped)"
             )),
             (true, 0, ..) => Some(format!(
                 "the fault {fault} was never seen to take effect ({doubtful} injected)"
