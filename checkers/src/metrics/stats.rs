@@ -61,9 +61,7 @@ impl Checker for Stats {
             let applied = seen.injected - seen.skipped;
             let reason = match (applied, seen.skipped) {
                 (0, 0) => format!("the fault {fault} was never injected"),
-                (0, skipped) => format!(
-                    "the fault {fault} was never injected ({skipped} skipped)"
-                ),
+                (0, skipped) => format!("the fault {fault} was never injected ({skipped} skipped)"),
                 (applied, _) => {
                     format!("the fault {fault} was never seen to take effect ({applied} injected)")
                 }

@@ -31,7 +31,7 @@ fn the_postgres_client_works_with_tls_and_a_password() {
     for (old, new) in [
         ("host postgres deposed all trust", "hostssl postgres deposed all scram-sha-256"),
         ("CREATE USER deposed", "CREATE USER deposed PASSWORD $$sesame$$"),
-        ("-k ''", "-k '' -c ssl=on -c ssl_cert_file=../tls.pem -c ssl_key_file=../tls.pem"),
+        ("-D db -h", "-D db -c ssl=on -c ssl_cert_file=../tls.pem -c ssl_key_file=../tls.pem -h"),
         ("[logs]", &key_file),
         (
             "table = \"kv\"",

@@ -201,9 +201,9 @@ fn open(run: &Run) -> BTreeSet<String> {
         let required = run.required.get(fault).copied();
         let reported = match (run.planned.contains(fault), proven, doubtful, skipped) {
             (true, 0, 0, 0) => Some(format!("the fault {fault} was never injected")),
-            (true, 0, 0, _) => Some(format!(
-                "the fault {fault} was never injected ({skipped} skipped)"
-            )),
+            (true, 0, 0, _) => {
+                Some(format!("the fault {fault} was never injected ({skipped} skipped)"))
+            }
             (true, 0, ..) => Some(format!(
                 "the fault {fault} was never seen to take effect ({doubtful} injected)"
             )),
