@@ -146,6 +146,11 @@ impl State {
                 );
             }
             Event::Run { run } => self.show_run(run),
+            // A log gets each result on one line, where it can be searched for.
+            Event::Checked { check } if self.output == Output::Plain => {
+                let Line { label, text, .. } = check_line(check);
+                self.print_row(&format!(" {label:<9} {text}"), None);
+            }
             Event::Checked { check } => self.print_line(&check_line(check)),
             Event::Warned { warning } => self.print("warning", warning, Some(Verdict::Unknown)),
         }
