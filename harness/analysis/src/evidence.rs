@@ -8,6 +8,7 @@ use deposed_history::fencing::{FencedWrite, LogEvent, final_phase};
 use deposed_history::{Call, Effect, History, Outcome};
 
 use crate::counts::FaultPeriods;
+use crate::gaps::unreadable_key;
 use crate::{
     Assessment, Gap, Interval, Standing, is_progress, is_served, is_write, reply_field, split,
 };
@@ -25,7 +26,7 @@ pub(crate) fn weigh(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standi
         return Standing::not_tested(missing, is_required);
     };
     if guarantee == Guarantee::Convergence
-        && let Some(gap) = uncompared_nodes(assessment, &calls)
+        && let Some(gap) = uncompared_nodes(assessment)
     {
         return Standing::not_tested(gap, false);
     }
@@ -47,10 +48,14 @@ pub(crate) fn weigh(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standi
     }
 }
 
-/// Names the nodes that served clients, but answered none of the `final_reads` because they did not
-/// recover. A standby that refuses reads by design is not among them.
-fn uncompared_nodes(assessment: &Assessment<'_>, final_reads: &[&Call]) -> Option<Gap> {
+/// Names the nodes that served clients, but answered no final read, or none of some key, because they
+/// did not recover. A standby that refuses reads by design is not among them.
+pub(crate) fn uncompared_nodes(assessment: &Assessment<'_>) -> Option<Gap> {
     assessment.gaps.iter().find(|gap| gap.guarantee == Some(Guarantee::Recovery))?;
+    let (final_reads, _) = testing(assessment, Guarantee::Convergence);
+    if final_reads.is_empty() {
+        return None;
+    }
     let history = assessment.run.history;
     let node = |call: &Call| history.op(call.invoke).node();
     let served = history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
@@ -59,7 +64,8 @@ fn uncompared_nodes(assessment: &Assessment<'_>, final_reads: &[&Call]) -> Optio
         silent.remove(read);
     }
     let nodes = Vec::from_iter(silent).join(" and ");
-    (!nodes.is_empty()).then(|| Gap::new(format!("{nodes} answered no final read")))
+    let gap = (!nodes.is_empty()).then(|| Gap::new(format!("{nodes} answered no final read")));
+    gap.or_else(|| unreadable_key(assessment))
 }
 
 /// Explains why a guarantee needs something that the run did not have, and did not have to have.

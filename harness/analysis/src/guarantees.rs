@@ -87,6 +87,7 @@ pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
         .chain([Guarantee::Recovery, Guarantee::NoCrash])
         .chain(assessment.analyses().filter_map(|analysis| analysis.guarantee))
         .chain(assessment.gaps.iter().filter_map(|gap| gap.guarantee))
+        .chain(evidence::uncompared_nodes(assessment).map(|_| Guarantee::Convergence))
         .chain(findings.flat_map(|finding| finding.guarantees.iter().copied()))
         .collect();
     let row = |guarantee| GuaranteeResult { guarantee, standing: decide(assessment, guarantee) };

@@ -8,6 +8,7 @@
 //! The crate reads no file, clock or network, so the same run always gets the same assessment.
 
 mod assessment;
+mod caveats;
 mod checks;
 mod counts;
 mod crashes;
@@ -33,6 +34,7 @@ mod strength;
 mod timeline;
 
 pub use assessment::Assessment;
+pub use caveats::Caveat;
 pub use checks::checkers;
 pub use counts::{Counts, Tally};
 pub use crashes::{Crash, Crashes};

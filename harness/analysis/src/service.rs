@@ -101,7 +101,7 @@ pub(crate) fn lost_writes(run: &Run<'_>) -> BTreeSet<u32> {
 }
 
 /// Returns whether an operation shows that the store takes writes, or `None` if it shows neither.
-fn serves_write(history: &History, op: &Call) -> Option<bool> {
+pub(crate) fn serves_write(history: &History, op: &Call) -> Option<bool> {
     match (Answer::of(history, op), Function::of(history, op).filter(|_| is_write(history, op))?) {
         // Waiting for a lock that another client holds is not an outage.
         (Answer::Progress, _) | (Answer::Declined, Function::Acquire) => Some(true),

@@ -7,6 +7,8 @@ mod positions;
 
 use deposed_checkers::{Analysis, Checker, Guarantee, Guarantees, Stats};
 
+pub(crate) use positions::uncompared_digests;
+
 use crate::crashes::Crashes;
 use crate::record::RunRecord;
 use deposed_core::plan::Plan;

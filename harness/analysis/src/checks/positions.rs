@@ -20,7 +20,8 @@ use deposed_checkers::{
 use deposed_core::recovery::STABLE_READS;
 use deposed_history::fencing::final_phase;
 use deposed_history::{
-    Call, Effect, Episode, History, Outcome, ReplicaState, StateSample, episodes, state_samples,
+    Call, Effect, Episode, History, Outcome, ReplicaState, StateQuery, StateSample, episodes,
+    state_samples,
 };
 
 use crate::{Ending, RunRecord, is_write};
@@ -57,7 +58,12 @@ impl Checker for Positions<'_> {
         if self.record.ending == Ending::Normal {
             undecided.extend(samples.missing(self.record));
         }
-        let summary = format!("{} samples of {} replicas", samples.all.len(), samples.nodes.len());
+        let digests = last_digests(samples.all).len() - uncompared_digests(samples.all).len();
+        let summary = format!(
+            "{} samples of {} replicas, {digests} digests compared",
+            samples.all.len(),
+            samples.nodes.len()
+        );
         let analysis = Analysis::from_findings(self.name(), summary, anomalies, undecided)
             .verified(history, budget, |anomaly| verify(history, anomaly));
         // Missing samples leave the workload's own guarantees decided.
@@ -170,13 +176,26 @@ impl<'a> Samples<'a> {
     /// Reports a probe that never worked, or a running replica that did not answer it at the end.
     fn missing(&self, record: &RunRecord) -> Option<Undecided> {
         let end = self.history.calls().last().map_or(0, |call| call.invoke);
-        let answered = |node: &str| self.all.iter().any(|s| s.state.node == node && s.asked >= end);
+        let has_digests = self.all.iter().any(|sample| sample.state.digest.is_some());
+        // Only the closing queries ask for the digest, and they are repeated if a node is silent.
+        // An answer to a query just before them does not show that the digest command works.
+        let query = StateQuery { id: 0, linearizable: false }.to_op().f;
+        let queries = self.history.ops().filter(|op| op.f() == &*query).map(|op| op.position());
+        let closing = Vec::from_iter(queries).into_iter().nth_back(STABLE_READS - 1).unwrap_or(0);
+        let is_final = |sample: &StateSample| {
+            sample.asked >= end
+                && if has_digests { sample.state.digest.is_some() } else { sample.asked >= closing }
+        };
+        let answered = |node: &str| self.all.iter().any(|s| s.state.node == node && is_final(s));
         let mut running =
             self.nodes.iter().filter(|node| !record.not_recovered.contains_key(**node));
         let reason = match running.find(|node| !answered(node)) {
             _ if self.nodes.is_empty() => "no node ever answered the [state] probe; its commands \
                 must succeed, and print POSITION and POSITION DIGEST"
                 .into(),
+            Some(node) if has_digests => {
+                format!("{node} gave the [state] probe no digest after recovery")
+            }
             node => format!("{} did not answer the [state] probe after recovery", node?),
         };
         let window = (end, self.history.len() as u32 - 1);
@@ -185,9 +204,7 @@ impl<'a> Samples<'a> {
 
     fn digest_mismatch(&self) -> Option<Anomaly> {
         let mut first_at = BTreeMap::new();
-        // Only last answers count: a probe may have caught a node in the middle of a change.
-        let last = |node: &&str| self.all.iter().rfind(|sample| sample.state.node == *node);
-        self.nodes.iter().filter_map(last).filter(|s| s.state.digest.is_some()).find_map(|other| {
+        last_digests(self.all).into_iter().find_map(|other| {
             let ReplicaState { node, position, digest, .. } = &other.state;
             let one: &StateSample = first_at.entry(position).or_insert(other);
             (one.state.digest != *digest).then(|| {
@@ -223,6 +240,24 @@ impl<'a> Samples<'a> {
         let witness = pair.map(|sample| sample.answered).into();
         Anomaly { kind, key: None, summary, sentences, witness, edges: Vec::new() }
     }
+}
+
+/// Returns each node's last answer if it has a digest, in order of name. Earlier answers may have
+/// caught a node in the middle of a change.
+fn last_digests(samples: &[StateSample]) -> Vec<&StateSample> {
+    let mut last = BTreeMap::new();
+    for sample in samples {
+        last.insert(&sample.state.node, sample);
+    }
+    last.into_values().filter(|sample| sample.state.digest.is_some()).collect()
+}
+
+/// Returns the nodes whose last digest is at a position at which no other node gave its own.
+pub(crate) fn uncompared_digests(samples: &[StateSample]) -> Vec<String> {
+    let last = last_digests(samples);
+    let sharing = |position| last.iter().filter(|s| s.state.position == position).count();
+    let alone = last.iter().filter(|sample| sharing(sample.state.position) == 1);
+    alone.map(|sample| sample.state.node.clone()).collect()
 }
 
 /// Returns the highest sample that was answered before an event, given the records.
@@ -321,6 +356,30 @@ mod tests {
         ] {
             assert_eq!(outcome(script, false), expected, "{script}");
         }
+    }
+
+    #[test]
+    fn a_digest_that_never_answers_leaves_the_run_undecided() {
+        for (script, expected) in [
+            ("5,5 5a,5", "unknown"),
+            ("5,5 5a, 5a, 5a,", "unknown"),
+            ("5,5 , , ,", "unknown"),
+            ("5,5 5a,5a 5a, 5a, 5a,", "valid"),
+            ("5, ,5 5,", "valid"),
+        ] {
+            assert_eq!(outcome(script, false), expected, "{script}");
+        }
+    }
+
+    #[test]
+    fn a_digest_is_compared_only_with_one_at_the_same_position() {
+        let samples = [("n1", 5), ("n2", 5), ("n3", 5), ("n3", 6)].map(|(node, position)| {
+            let state =
+                ReplicaState { query: 0, node: node.into(), position, digest: Some("a".into()) };
+            StateSample { asked: 0, answered: 0, linearizable: false, state }
+        });
+        assert!(uncompared_digests(&samples[..3]).is_empty());
+        assert_eq!(uncompared_digests(&samples), ["n3"]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod crashes;
 mod ending;
 mod faults;
 mod leadership;
+mod nodes;
 mod recovery;
 mod stalls;
 
@@ -15,6 +16,7 @@ use deposed_checkers::Guarantee;
 use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
+pub(crate) use recovery::{is_fault_free, unreadable_key};
 
 /// A reason why a run did not test enough.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,6 +9,7 @@ use deposed_history::fencing::final_phase;
 use deposed_history::{Call, Episode, History, OpRef, OpType, Outcome, PRECONDITION, leadership};
 
 use super::Gap;
+use super::nodes::Nodes;
 use crate::{Assessment, Ending, Run, is_served, is_write};
 
 /// The bounds of the fault-free time after which a store must serve writes again. Between them, it
@@ -21,10 +22,10 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     if run.record.ending != Ending::Normal {
         return Vec::new();
     }
-    let (start, calls) = (final_phase(run.history), run.history.calls());
-    let (load, finals) =
-        calls.split_at(calls.partition_point(|c| start.is_none_or(|at| c.invoke < at)));
-    let mut gaps = Vec::from_iter(start.and_then(|_| not_recovered(run, load, finals)));
+    let nodes = nodes(assessment);
+    let (load, finals) = (nodes.load, nodes.finals);
+    let mut gaps =
+        Vec::from_iter(final_phase(run.history).and_then(|_| not_recovered(run, &nodes)));
     if gaps.is_empty() {
         gaps.extend(writes_stopped(run, load, &assessment.faults));
         gaps.extend(only_after_healing(run.history, load, finals));
@@ -33,18 +34,38 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     gaps
 }
 
+fn nodes<'a>(assessment: &'a Assessment<'_>) -> Nodes<'a> {
+    let history = assessment.run.history;
+    let (start, calls) = (final_phase(history), history.calls());
+    let (load, finals) =
+        calls.split_at(calls.partition_point(|c| start.is_none_or(|at| c.invoke < at)));
+    Nodes { history, faults: &assessment.faults, load, finals }
+}
+
+/// Reports a key that could not be compared between replicas, because one would not read it.
+pub(crate) fn unreadable_key(assessment: &Assessment<'_>) -> Option<Gap> {
+    nodes(assessment).unreadable().map(Gap::new)
+}
+
+/// Returns whether every fault that had begun by this time was completely healed.
+pub(crate) fn is_fault_free(faults: &[Episode], time: u64) -> bool {
+    faults.iter().all(|f| time < f.begin.time || f.healed.is_some_and(|end| end.time < time))
+}
+
 /// Reports the first way in which the final phase failed to demonstrate recovery. A readiness check
 /// may pass on a store that serves nothing, or only some kinds of operation.
-fn not_recovered(run: Run<'_>, load: &[Call], finals: &[Call]) -> Option<Gap> {
+fn not_recovered(run: Run<'_>, nodes: &Nodes<'_>) -> Option<Gap> {
+    let (load, finals) = (nodes.load, nodes.finals);
     // If reads fail, nothing shows what became of the data, and no guarantee is tested.
     let unread = unread_keys(run.history, finals);
     let has_reads = |calls| succeeded(run.history, calls).iter().any(|(_, writes)| !writes);
     let was_read = unread.is_none() && (has_reads(finals) || !has_reads(load));
     let problem = failing_operations(run.history, load, finals)
-        .or_else(|| silent_nodes(run, finals))
-        .or(unread)?;
-    let gap =
-        Gap::new(format!("the store did not recover after all faults were healed: {problem}"));
+        .or_else(|| silent_nodes(run, nodes))
+        .or(unread)
+        .or_else(|| nodes.read_only())
+        .or_else(|| nodes.unreadable())?;
+    let gap = Gap::new(format!("recovery was not shown after all faults were healed: {problem}"));
     let gap = if was_read { gap.of(Guarantee::Recovery) } else { gap };
     // Waiting does not help a node that cannot restart.
     if run.crashes.found.iter().any(|crash| crash.restart_after.is_some()) {
@@ -67,8 +88,15 @@ fn end<'h>(history: &'h History, call: &Call) -> OpRef<'h> {
     history.op(call.complete().unwrap_or(call.invoke))
 }
 
-fn error<'h>(history: &'h History, call: &Call) -> &'h str {
+pub(super) fn error<'h>(history: &'h History, call: &Call) -> &'h str {
     end(history, call).error().as_str().unwrap_or("no reply")
+}
+
+/// Returns what a read asks for: its key, or else its whole argument.
+pub(super) fn object(history: &History, call: &Call) -> String {
+    let op = history.op(call.invoke);
+    let keyed = op.pair().filter(|_| history.header().keyed);
+    keyed.map_or(op.value(), |(key, _)| key).to_string()
 }
 
 /// Names a kind of operation that succeeded under load, but never in the final phase.
@@ -87,7 +115,8 @@ fn failing_operations(history: &History, load: &[Call], finals: &[Call]) -> Opti
 }
 
 /// Names the nodes that served, and then failed until the end. A standby may refuse by design.
-fn silent_nodes(Run { plan, history, record, .. }: Run<'_>, finals: &[Call]) -> Option<String> {
+fn silent_nodes(Run { plan, history, record, .. }: Run<'_>, nodes: &Nodes<'_>) -> Option<String> {
+    let finals = nodes.finals;
     let (mut serving, mut served) = (ServingNodes::default(), BTreeSet::new());
     for call in history.calls() {
         let op = end(history, call);
@@ -97,8 +126,10 @@ fn silent_nodes(Run { plan, history, record, .. }: Run<'_>, finals: &[Call]) -> 
         }
         served.extend(is_served(history, call).then_some(node));
     }
-    if !serving.all_serve(plan.cluster.client_nodes.len()) {
-        return None;
+    let all_serve = serving.all_serve(plan.cluster.client_nodes.len());
+    if !all_serve {
+        let peers = nodes.peers(|_| true);
+        served.retain(|node| peers.contains(node));
     }
     // A node that never became ready is accounted for with the crashes.
     served.retain(|node| !record.not_recovered.contains_key(*node));
@@ -106,6 +137,10 @@ fn silent_nodes(Run { plan, history, record, .. }: Run<'_>, finals: &[Call]) -> 
         let own: Vec<_> = finals.iter().filter(|c| end(history, c).node() == Some(node)).collect();
         let answered = own.iter().rposition(|call| is_served(history, call));
         let failures = &own[answered.map_or(0, |last| last + 1)..];
+        // The final phase took this node for a standby and did not insist, so one failure says little.
+        if !all_serve && failures.len() < 2 {
+            return None;
+        }
         let (Some(first), Some(last)) = (failures.first(), failures.last()) else {
             return own.is_empty().then_some("the final phase sent it no operation");
         };
@@ -122,10 +157,8 @@ fn silent_nodes(Run { plan, history, record, .. }: Run<'_>, finals: &[Call]) -> 
 fn unread_keys(history: &History, finals: &[Call]) -> Option<String> {
     let mut attempts = BTreeMap::<_, Vec<&Call>>::new();
     for call in finals.iter().filter(|call| !is_write(history, call)) {
-        let op = history.op(call.invoke);
-        let keyed = op.pair().filter(|_| history.header().keyed);
-        let object = keyed.map_or(op.value(), |(key, _)| key).to_string();
-        attempts.entry((op.f(), object)).or_default().push(call);
+        let request = (history.op(call.invoke).f(), object(history, call));
+        attempts.entry(request).or_default().push(call);
     }
     let is_unread =
         |calls: &&Vec<&Call>| calls.len() > 1 && calls.iter().all(|c| c.outcome() != Outcome::Ok);

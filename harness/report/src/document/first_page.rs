@@ -134,6 +134,8 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
         facts
             .extend(protection(report, finding).map(|protection| ("What prevents it", protection)));
     }
+    let unshown = report.verdict_caveats();
+    facts.extend((!unshown.is_empty()).then(|| ("Not shown", unshown.join(" ").into())));
     let caveats = report.fault_caveats();
     facts.extend((!caveats.is_empty()).then(|| ("About the faults", caveats.join(" ").into())));
     facts.extend(report.untried_sentence().map(|untried| {

@@ -104,6 +104,7 @@ impl Report<'_> {
         }
         let mut remarks = self.waived();
         remarks.extend(self.gap_sentences());
+        remarks.extend(self.verdict_caveats());
         remarks.extend(self.fault_caveats());
         if lines.is_empty() {
             remarks.retain(|remark| !headline.contains(&sentence(remark)));

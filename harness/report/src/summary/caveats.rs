@@ -1,6 +1,6 @@
-//! What a reader should know about the faults of a run before quoting its verdict.
+//! What a reader should know about a run before quoting its verdict.
 
-use deposed_analysis::{FailedInjections, FaultFamily, Untried};
+use deposed_analysis::{Caveat, FailedInjections, FaultFamily, Untried};
 use deposed_checkers::Verdict;
 
 use super::Report;
@@ -32,6 +32,25 @@ impl Report<'_> {
             ));
         }
         sentences
+    }
+
+    /// Returns sentences on what a valid run did not show about the guarantees that it held.
+    pub(crate) fn verdict_caveats(&self) -> Vec<String> {
+        if self.verdict() != Verdict::Valid {
+            return Vec::new();
+        }
+        let sentence = |caveat| match caveat {
+            Caveat::WritesResumedLate { failed } => format!(
+                "Writes were still failing when the load ended ({failed} with no fault active). The \
+                 final phase wrote only to fresh keys, so this run does not show \
+                 that existing keys can be written again; raise --time."
+            ),
+            Caveat::UncomparedDigests { nodes } => format!(
+                "No digest of {} was compared, because no other node ended at the same position.",
+                text::list(&nodes)
+            ),
+        };
+        self.caveats().into_iter().map(sentence).collect()
     }
 
     /// Lists what a valid run left out. Other verdicts promise nothing that this would qualify.
