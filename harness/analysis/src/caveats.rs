@@ -42,7 +42,9 @@ impl Assessment<'_> {
             .take_while(|&(_, served)| !served)
             .filter(|&(call, _)| is_calm(call))
             .count();
-        let nodes = uncompared_digests(&state_samples(history).unwrap_or_default());
+        let samples = state_samples(history).unwrap_or_default();
+        let is_replicated = samples.windows(2).any(|two| two[0].state.node != two[1].state.node);
+        let nodes = if is_replicated { uncompared_digests(&samples) } else { Vec::new() };
         let caveats = [
             (failed >= FAILED_WRITES_MIN && wrote_only_fresh_keys(history, start))
                 .then_some(Caveat::WritesResumedLate { failed: failed as u64 }),
