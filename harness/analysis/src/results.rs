@@ -48,6 +48,9 @@ pub struct Results {
     /// The reasons why the run did not test enough to be `valid`.
     #[serde(default)]
     pub gaps: Vec<String>,
+    /// The way in which the store failed to recover from the faults, if it did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_recovery: Option<String>,
     /// The way in which the run ended.
     pub ending: Ending,
     /// The records that could not be collected, or were missing when the run was checked.
@@ -113,6 +116,7 @@ impl Assessment<'_> {
             guarantees: self.guarantees.clone(),
             failovers: self.timeline.polled.then_some(self.timeline.failovers.len() as u64),
             gaps: self.gaps.iter().map(ToString::to_string).collect(),
+            failed_recovery: crate::gaps::failed_recovery(self),
             ending: self.run.record.ending.clone(),
             missing: self.run.record.missing.clone(),
             metrics: self.metrics.clone(),

@@ -256,6 +256,7 @@ fn read_outcome(run: &RunDir, end: &End) -> Option<Outcome> {
         title: results.title,
         guarantees: results.guarantees,
         findings: results.findings,
+        failed_recovery: results.failed_recovery,
         points: listed.flat_map(|(_, points)| points).collect(),
         fired: hits.map(|(_, hit)| hit.trigger()).collect(),
         ..Outcome::default()

@@ -52,6 +52,7 @@ impl Validation<'_> {
             trials: self.records.iter().filter(|record| record.verdict().is_some()).count() as u64,
             guarantees: self.table(&groups, &findings),
             findings,
+            failed_recoveries: self.records.iter().filter_map(failed_recovery).collect(),
             crash_points: self.sweeps(),
             left_out: self.left_out(),
         }
@@ -244,6 +245,17 @@ impl Validation<'_> {
         ));
         omissions
     }
+}
+
+/// Describes a trial after which the store did not recover, unless a violation explains that.
+fn failed_recovery(record: &Record) -> Option<String> {
+    let outcome = record.outcome.as_ref().filter(|_| record.violations().next().is_none())?;
+    let faults = match outcome.fired.last() {
+        Some(trigger) => format!("a fault {trigger}"),
+        None => record.trial.family.title().to_owned(),
+    };
+    let run = ValidationDir::relative_run_path(record.number);
+    Some(format!("In {run} ({faults}), {}.", outcome.failed_recovery.as_ref()?))
 }
 
 fn trials(count: usize) -> String {

@@ -196,6 +196,8 @@ pub(crate) struct Outcome {
     pub(crate) title: String,
     pub(crate) guarantees: Vec<GuaranteeResult>,
     pub(crate) findings: Vec<FindingRecord>,
+    /// The way in which the store failed to recover, if it did.
+    pub(crate) failed_recovery: Option<String>,
     /// The crash points that the trial listed.
     pub(crate) points: Vec<SeenPoint>,
     /// The triggers that fired.

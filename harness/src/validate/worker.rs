@@ -66,6 +66,9 @@ impl Worker<'_> {
             let start = Instant::now();
             let end = self.run(dir, &claim.record, testbed).await?;
             let record = dir.finish(claim, end, start.elapsed())?;
+            if record.outcome.as_ref().is_some_and(|outcome| outcome.failed_recovery.is_some()) {
+                testbed.tear_down().await?;
+            }
             record_late_crashes(dir, testbed)?;
             match record.end() {
                 Some(End::Failed { reason }) if failures + 1 == FAILURES_MAX => {

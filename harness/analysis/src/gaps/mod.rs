@@ -16,7 +16,7 @@ use deposed_checkers::Guarantee;
 use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
-pub(crate) use recovery::{is_fault_free, unreadable_key};
+pub(crate) use recovery::{failed_recovery, is_fault_free, unreadable_key};
 
 /// A reason why a run did not test enough.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

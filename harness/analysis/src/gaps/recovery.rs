@@ -34,6 +34,15 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     gaps
 }
 
+/// Describes how the store failed to recover in a run that reached its end, if it did.
+pub(crate) fn failed_recovery(assessment: &Assessment<'_>) -> Option<String> {
+    let run = assessment.run;
+    final_phase(run.history).filter(|_| run.record.ending == Ending::Normal)?;
+    let unready = run.record.not_recovered.keys().next();
+    let unready = unready.map(|node| format!("{node} was not ready after all faults were healed"));
+    unready.or_else(|| not_recovered(run, &nodes(assessment)).map(|gap| gap.reason))
+}
+
 fn nodes<'a>(assessment: &'a Assessment<'_>) -> Nodes<'a> {
     let history = assessment.run.history;
     let (start, calls) = (final_phase(history), history.calls());

@@ -42,6 +42,10 @@ pub struct Scorecard {
     pub guarantees: GuaranteeTable,
     /// The violations, one for each cause, in the order of their discovery.
     pub findings: Vec<Finding>,
+    /// One sentence for each trial after which the store did not recover, without a violation to
+    /// show why. A store that is merely slow looks the same, so these are not findings.
+    #[serde(default)]
+    pub failed_recoveries: Vec<String>,
     /// The progress of the crash-point sweep, for each episode.
     pub crash_points: Vec<EpisodeSweep>,
     /// The parts of the search that were not carried out.
@@ -102,12 +106,12 @@ pub struct Omission {
 
 impl Scorecard {
     /// Returns `invalid` if there is a finding or a violated guarantee. Otherwise it is `valid` if
-    /// the validation ran to its end, some guarantee held, and no family of faults had only
+    /// the validation ran to its end, the store always recovered, some guarantee held, and no family of faults had only
     /// inconclusive trials.
     pub fn verdict(&self) -> Verdict {
         if !self.findings.is_empty() {
             Verdict::Invalid
-        } else if self.interrupted.is_some() {
+        } else if self.interrupted.is_some() || !self.failed_recoveries.is_empty() {
             self.guarantees.verdict().max(Verdict::Unknown)
         } else {
             self.guarantees.verdict()

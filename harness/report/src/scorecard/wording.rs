@@ -5,6 +5,8 @@ use deposed_checkers::Verdict;
 use super::{Cell, Finding, Scorecard};
 use crate::text::{counted, list};
 
+const FAILED_RECOVERIES_SHOWN: usize = 3;
+
 impl Scorecard {
     /// Names the store with its version and the user's options: `nats 2.15.1 (sync=always)`.
     pub(crate) fn store(&self) -> String {
@@ -49,7 +51,10 @@ impl Scorecard {
         let families = self.guarantees.inconclusive_families();
         let inconclusive = (!families.is_empty())
             .then(|| format!("No trial was conclusive under: {}.", families.join(", ")));
-        stopped.chain(inconclusive).collect()
+        let failed = self.failed_recoveries.iter().take(FAILED_RECOVERIES_SHOWN).cloned();
+        let more = self.failed_recoveries.len().saturating_sub(FAILED_RECOVERIES_SHOWN);
+        let more = (more > 0).then(|| format!("scorecard.json lists {more} more of that kind."));
+        stopped.chain(inconclusive).chain(failed).chain(more).collect()
     }
 
     /// Returns the number by which the page refers to the finding with an id, from 1.

@@ -99,6 +99,7 @@ fn a_scorecard_is_valid_only_with_evidence_from_a_search_that_ended() {
         (card(&[good.clone(), (Durability, "partition", inconclusive())], &[]), Verdict::Unknown),
         (card(&[good], &[loss()]), Verdict::Invalid),
         (Scorecard { interrupted: Some("SIGINT".into()), ..valid.clone() }, Verdict::Unknown),
+        (Scorecard { failed_recoveries: vec!["Down.".into()], ..valid.clone() }, Verdict::Unknown),
         (valid, Verdict::Valid),
     ] {
         assert_eq!(card.verdict(), verdict, "{}", card.title());
