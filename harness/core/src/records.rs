@@ -8,6 +8,12 @@ pub trait Records: Send + Sync {
     /// Converts a collected file to events of [`deposed_history::Process::Log`]. Other files yield
     /// no events. The error gives the position of malformed input.
     fn read(&self, file_name: &str, text: &str, clock: &NodeClock) -> Result<Vec<Op>, String>;
+
+    /// Whether a file holds state that the store may rewrite, such as a replicated log that a
+    /// follower cuts back. Only its last contents matter, so a truncation loses no evidence.
+    fn is_state(&self, _file_name: &str) -> bool {
+        false
+    }
 }
 
 /// The relation between a node's wall clock and the clock of the run.

@@ -550,7 +550,7 @@ impl Runner<'_, '_> {
         let uninterrupted =
             self.interrupt.level() == InterruptLevel::None && !self.test.plan.fail_fast;
         let level = if uninterrupted { InterruptLevel::Stop } else { InterruptLevel::HealOnly };
-        let Some(Observed { logs, deaths, missing }) =
+        let Some(Observed { mut logs, deaths, missing }) =
             self.interrupt.unless(level, self.follower.collect()).await
         else {
             if self.record.ending == Ending::Normal {
@@ -560,7 +560,7 @@ impl Runner<'_, '_> {
         };
         missing.into_iter().for_each(|message| self.missing(message));
         if self.record.events > 0 {
-            match audit_logs::append(&self.deployment, self.dir, &logs).await {
+            match audit_logs::append(&self.deployment, self.dir, &mut logs).await {
                 Ok(count) => self.record.events += count,
                 Err(error) => self.missing(format!(
                     "the store's own records could not be added to the history: {error}"

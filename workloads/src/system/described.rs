@@ -49,6 +49,8 @@ pub struct DescribedSystem {
     pub(super) protections: Vec<Protection>,
     /// The file names under `[logs] audit`.
     pub(super) audit_logs: Vec<String>,
+    /// The file names under `[logs] rewritten`.
+    pub(super) rewritten_logs: Vec<String>,
     pub(super) nodes: Vec<NodeConfig>,
     pub(super) may_install: bool,
     pub(super) store: Option<StoreBuild>,
@@ -440,6 +442,10 @@ impl Records for DescribedSystem {
             return super::audit_log::read(file_name, text, clock);
         }
         self.records.map_or(Ok(Vec::new()), |read| read(file_name, text, clock))
+    }
+
+    fn is_state(&self, file_name: &str) -> bool {
+        self.rewritten_logs.iter().any(|name| name == file_name)
     }
 }
 

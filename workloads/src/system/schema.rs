@@ -166,6 +166,7 @@ pub(super) struct LogsSection {
     pub(super) dir: Option<Template>,
     pub(super) files: Vec<Template>,
     pub(super) audit: Vec<Template>,
+    pub(super) rewritten: Vec<String>,
     pub(super) crash: Vec<Spanned<String>>,
     pub(super) shutdown: Vec<Spanned<String>>,
 }

@@ -106,6 +106,7 @@ pub fn load_source(
         guarantees,
         claims,
         protections,
+        rewritten_logs: file.logs.rewritten.clone(),
         audit_logs: file.logs.audit.iter().map(|path| file_name(path.get_ref()).into()).collect(),
         nodes: configs,
         may_install: options.install,
