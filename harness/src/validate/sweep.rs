@@ -27,6 +27,7 @@ use super::trial::{Family, Purpose, Recipe, Record, Trial, Window};
 const LIMIT: (u32, Duration) = (8, Duration::from_secs(60));
 /// A point that an episode passes more often than this is part of the store's steady work.
 const RARE_MAX: u64 = 8;
+const OPS_PER_REGISTER: u64 = 6;
 /// The longest life of a file that holds no data, in milliseconds.
 const PROBE_MS: u64 = 30;
 /// The number of times that a window is listed before it counts as having no crash points.
@@ -176,10 +177,15 @@ pub(super) fn workload(store: &Store) -> Option<&StoreWorkload> {
 }
 
 fn recipe(store: &Store, nodes: usize, scenario: Scenario) -> Option<Recipe> {
+    let mut recipe = store.recipe(workload(store)?);
+    // The next write to a register hides the loss of the last, unless the key is retired by then.
+    if recipe.workload == "register" {
+        recipe.workload_options.insert("ops-per-key".into(), OPS_PER_REGISTER);
+    }
     Some(Recipe {
         nodes,
         faults: FaultPlan { scenario: Some(scenario), ..FaultPlan::default() },
         time: store.failover_time * LIMIT.0 + LIMIT.1,
-        ..store.recipe(workload(store)?)
+        ..recipe
     })
 }

@@ -24,7 +24,7 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
         let text = std::fs::read(dir.join("scorecard.json")).unwrap_or_default();
         serde_json::from_slice(&text).unwrap_or_default()
     };
-    let mut validate = sandbox.deposed("validate journalkv --budget 2m");
+    let mut validate = sandbox.deposed("validate journalkv --budget 150s");
     let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     within(Duration::from_secs(180), "a finding", || scorecard()["findings"][0].is_object());
     signal(&child, "INT");
@@ -38,7 +38,7 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
     let command = finding["command"].as_str().unwrap().replace('\'', "");
     sandbox.run(command.strip_prefix("deposed ").unwrap()).exits(1).prints(&["removing journal"]);
 
-    let budget = first["elapsed_seconds"].as_u64().unwrap() + 15;
+    let budget = first["elapsed_seconds"].as_u64().unwrap() + 25;
     sandbox.run(&format!("validate journalkv --resume --budget {budget}s")).exits(1);
     let resumed = scorecard();
     assert!(resumed["trials"].as_u64() > first["trials"].as_u64(), "{resumed:#}");
