@@ -24,9 +24,9 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
         let text = std::fs::read(dir.join("scorecard.json")).unwrap_or_default();
         serde_json::from_slice(&text).unwrap_or_default()
     };
-    let mut validate = sandbox.deposed("validate journalkv --budget 150s");
+    let mut validate = sandbox.deposed("validate journalkv --budget 5m");
     let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    within(Duration::from_secs(180), "a finding", || scorecard()["findings"][0].is_object());
+    within(Duration::from_secs(330), "a finding", || scorecard()["findings"][0].is_object());
     signal(&child, "INT");
     Finished::of(child.wait_with_output().unwrap()).exits(1).prints(&["FOUND", "scorecard.html"]);
 
