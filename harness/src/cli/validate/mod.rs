@@ -98,7 +98,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let executed = progress.show_while(
         &mut dir,
         // If this process is killed, the last scorecard must not pass for a complete one.
-        |dir| publish(dir, Some("a stop before its end".into())),
+        |dir| publish(dir, Some("an unknown cause, unless it is still running".into())),
         || args.executor.execute(&worker),
     );
 
