@@ -27,7 +27,7 @@ pub struct NemesisKind {
     /// Whether the fault may leave services down. After healing, the lane then starts them and
     /// waits until they are ready.
     pub restarts_services: bool,
-    /// What the fault may do to the store's processes, which decides the deaths that it accounts for.
+    /// The possible effect on the store's processes, which decides the deaths it accounts for.
     pub impact: FaultImpact,
     /// Whether the fault can destroy data. On an attached store it then needs the user's consent.
     pub destroys_data: bool,

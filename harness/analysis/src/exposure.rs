@@ -1,4 +1,4 @@
-//! What the faults of a run exposed the store to, and what they left out.
+//! The faults that a run exposed the store to, and those that it left out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -15,12 +15,12 @@ use crate::{Assessment, Finding, Gap, Status, evidence};
 pub struct GuaranteeResult {
     /// The guarantee.
     pub guarantee: Guarantee,
-    /// What the run shows about it.
+    /// Its standing in the run.
     #[serde(flatten)]
     pub standing: Standing,
 }
 
-/// What a run shows about one guarantee.
+/// The standing of one guarantee in a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "result", rename_all = "kebab-case")]
 pub enum Standing {
@@ -45,9 +45,9 @@ pub enum Standing {
     },
     /// The run shows nothing either way.
     NotTested {
-        /// What is missing.
+        /// The missing evidence.
         reason: String,
-        /// What to change.
+        /// The remedy.
         advice: Option<String>,
         /// Whether the plan was meant to test it, so that the run is `unknown`. A run without
         /// faults, for example, is not expected to test recovery.

@@ -8,7 +8,7 @@ use deposed_history::{Call, History, Op, OpType, PRECONDITION, Value};
 /// The `error` of an `acquire` that failed because another client holds the lock.
 pub const LOCKED: &str = "locked";
 
-/// What an operation does, as the `f` of a history records it.
+/// The function of an operation, as the `f` of a history records it.
 ///
 /// Operations with any other `f` are checked and counted, but are neither reads nor writes to the
 /// analysis, so they give no availability and no failover time.
@@ -46,7 +46,7 @@ pub enum Function {
     FencedWrite,
 }
 
-/// What the outcome of an operation shows about the store.
+/// The outcome of an operation, as evidence about the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Answer {
     /// Nothing: the operation failed or timed out.

@@ -1,4 +1,4 @@
-//! What the runner observes on the nodes while a store runs: its logs and the deaths of its services.
+//! The runner's observations on the nodes: a store's logs and the deaths of its services.
 
 use serde::{Deserialize, Serialize};
 

@@ -114,7 +114,7 @@ pub struct Protection {
     pub option: String,
     /// The value that turns the protection on.
     pub value: String,
-    /// What it does, and its limits.
+    /// Its effect and its limits.
     pub note: Option<String>,
 }
 

@@ -15,7 +15,7 @@ const HITS_MIN: u32 = 3;
 /// The clean runs of each end after which the search gives up, if neither has had a hit.
 const MISSES_MAX: u32 = 20;
 
-/// What the runs so far suggest. Builds are given by their positions in the list.
+/// The estimate from the runs so far. Builds are given by their positions in the list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Estimate {
     /// Neither end has shown the defect.

@@ -44,7 +44,7 @@ struct Running {
 pub(super) struct Lanes {
     lanes: Vec<Running>,
     stop: StopSender,
-    /// What the lanes see of the clients.
+    /// The clients' activity, as the lanes see it.
     pub(super) activity: Activity,
     /// The link to the lane that directs the run, if one does.
     load: Option<LoadControl>,

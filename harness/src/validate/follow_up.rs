@@ -18,7 +18,7 @@ const ATTEMPTS: usize = 2;
 /// The duration of a trial whose scenario is taken away.
 const FAULTLESS_TIME: Duration = Duration::from_secs(10);
 
-/// What is known about the cause of a finding.
+/// The state of the search for a finding's cause.
 #[derive(Debug)]
 pub(super) struct Investigation<'a> {
     /// A trial with the simplest recipe that is known to reproduce the finding.

@@ -50,7 +50,7 @@ pub(super) const REGISTER: Definition = Definition {
 /// The key that each group of writers is using, by the group's first thread.
 type ActiveKeys = Arc<Mutex<BTreeMap<Thread, Value>>>;
 
-/// What has happened to each key that is being written.
+/// The state of each key that is being written.
 type Traces = Arc<Mutex<BTreeMap<Value, Trace>>>;
 
 /// Notices a read of a value that an acknowledged write had replaced. Times count the key's events.

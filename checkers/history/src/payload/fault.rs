@@ -82,7 +82,7 @@ impl FaultAction {
     }
 }
 
-/// What a fault may do to the processes of the store on its nodes.
+/// The possible effect of a fault on the store's processes on its nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum FaultImpact {
     /// They keep running.
@@ -139,7 +139,7 @@ pub struct FaultEvent {
     pub choice: Value,
     /// The affected nodes, sorted by name.
     pub nodes: Vec<String>,
-    /// What the fault may do to the store's processes on those nodes.
+    /// The fault's possible effect on the store's processes on those nodes.
     pub impact: FaultImpact,
     /// The observations, present in every event except invocations and plans.
     pub evidence: Option<Evidence>,
@@ -225,7 +225,7 @@ pub struct Episode {
     pub choice: Value,
     /// The affected nodes, sorted by name.
     pub nodes: Vec<String>,
-    /// What the fault may do to the store's processes on those nodes.
+    /// The fault's possible effect on the store's processes on those nodes.
     pub impact: FaultImpact,
     /// The start of injection. Before this, the fault was active nowhere.
     pub begin: Moment,

@@ -1,4 +1,4 @@
-//! Who leads: the primaries that the harness polled, and the servers that replies name.
+//! Leadership: the primaries that the harness polled, and the servers that replies name.
 //!
 //! A poll is an `info` event of [`Process::Nemesis`] with the function `leaders`, recorded at the
 //! first poll and then on every change. Polls lag reality, and a node can claim to lead without

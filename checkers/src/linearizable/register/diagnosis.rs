@@ -66,7 +66,7 @@ impl Checker for Registers {
     }
 }
 
-/// What the diagnosis of each key needs to know about the whole history.
+/// The facts about the whole history that the diagnosis of each key needs.
 struct Context<'h> {
     history: &'h History,
     /// The position at which the final phase begins.

@@ -8,7 +8,7 @@ const NOTICE_NS: i64 = 2_000_000_000;
 /// The time after a restart in which a process that served nothing counts as still starting.
 const STARTING_NS: i64 = 10_000_000_000;
 
-/// What a disk fault means for a crash.
+/// The bearing of a disk fault on a crash.
 pub(super) enum Excuse<'a> {
     /// No fault bears on the crash.
     None,

@@ -45,7 +45,7 @@ pub struct Crash {
     pub time_ns: Option<i64>,
     /// The id of the injection after which the store could not restart.
     pub restart_after: Option<u64>,
-    /// What happened, as a clause: `db on n1 ended with SIGSEGV`.
+    /// A description, as a clause: `db on n1 ended with SIGSEGV`.
     pub event: String,
     /// The one line of the log that names the cause, if there is one.
     pub message: Option<String>,

@@ -5,7 +5,7 @@ use crate::script::{history, plan};
 
 const SECOND: i64 = 1_000_000_000;
 
-/// What happened on `n1` of three nodes, each at a time in seconds. In a script every event takes
+/// The events on `n1` of three nodes, each at a time in seconds. In a script every event takes
 /// a second: `kill:n1 heal:n1` is injected from 0 s and healed from 2 to 3 s.
 #[derive(Default)]
 struct Case<'a> {

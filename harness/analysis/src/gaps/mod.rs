@@ -21,9 +21,9 @@ pub(crate) use recovery::{failed_recovery, is_fault_free, unreadable_key};
 /// A reason why a run did not test enough.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
-    /// What is missing, as one line without a full stop: `n2 never received an operation`.
+    /// The missing evidence, as one line with no full stop: `n2 never received an operation`.
     pub reason: String,
-    /// What to change, in the same form: `raise --concurrency or --time`.
+    /// The remedy, in the same form: `raise --concurrency or --time`.
     pub advice: Option<String>,
     /// The one guarantee that is left untested. `None` means all of them.
     pub guarantee: Option<Guarantee>,

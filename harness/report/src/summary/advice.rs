@@ -7,7 +7,7 @@ use deposed_core::plan::{Claim, Plan, Protection};
 use super::{Report, glossary};
 use crate::text::{self, counted};
 
-/// What a report recommends.
+/// The recommendation of a report.
 pub(crate) struct Advice {
     /// The system's own setting as `NAME=VALUE`, if it has one that was not in use.
     pub(crate) setting: Option<String>,

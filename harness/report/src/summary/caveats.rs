@@ -1,4 +1,4 @@
-//! What a reader should know about a run before quoting its verdict.
+//! The caveats that a reader should know before quoting a run's verdict.
 
 use deposed_analysis::{Caveat, FailedInjections, FaultFamily, Untried};
 use deposed_checkers::Verdict;

@@ -51,7 +51,7 @@ pub(super) struct Follower {
     polling: JoinSet<()>,
 }
 
-/// What happened on the nodes during one run, in the time of that run.
+/// The observations on the nodes during one run, in the time of that run.
 #[derive(Default)]
 pub(super) struct Observed {
     pub(super) logs: Vec<CollectedLog>,

@@ -21,7 +21,7 @@ impl Poll {
     }
 }
 
-/// What is known about one service on one node.
+/// The known state of one service on one node.
 pub(super) struct ServiceWatch {
     pub(super) service: Service,
     /// The fields that all of its deaths share.
