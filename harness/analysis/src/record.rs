@@ -1,6 +1,6 @@
 //! `run.json`: the runner's observations that are not part of the history.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use deposed_core::{CollectedLog, Death};
 use serde::{Deserialize, Serialize};
@@ -21,9 +21,6 @@ pub struct RunRecord {
     /// The ends of the services' processes, whether or not a fault caused them.
     #[serde(default)]
     pub deaths: Vec<Death>,
-    /// The faults that earlier runs injected into the same deployment, whose data this run inherited.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub earlier_faults: BTreeSet<String>,
     /// One message for each thing that could not be collected, healed or verified.
     pub missing: Vec<String>,
 }

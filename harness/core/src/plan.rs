@@ -137,8 +137,6 @@ pub struct WorkloadPlan {
     pub tests_failover: bool,
     /// Derived: the guarantees that the workload exists to test.
     pub guarantees: Vec<Guarantee>,
-    /// The number of the first key. Runs that share a deployment use disjoint ranges.
-    pub first_key: u64,
 }
 
 /// Lower bounds below which a run's verdict is `unknown`.

@@ -44,12 +44,6 @@ pub trait Workload: Send + Sync {
         false
     }
 
-    /// Whether every key is numbered from [`WorkloadOptions::first_key`], so that the workload can
-    /// run several times on one deployment.
-    fn numbers_keys(&self) -> bool {
-        false
-    }
-
     /// Whether the history is judged by the audit log of a resource, which the system must supply
     /// through [`System::records`](crate::System::records).
     fn needs_audit_log(&self) -> bool {
@@ -98,8 +92,6 @@ pub struct WorkloadOptions {
     pub limits: Limits,
     /// The values of the workload's own options, by name.
     pub values: BTreeMap<String, u64>,
-    /// The number of the first key, as in `k7`.
-    pub first_key: u64,
     /// The operations that the system's client supports, for workloads that have optional ones.
     pub supports: OpSet,
     /// The number of shards or replication groups that had a primary after setup. It is 0 if the

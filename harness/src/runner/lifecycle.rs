@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use deposed_analysis::Ending;
 use deposed_checkers::Verdict;
-use deposed_core::plan::{Environment, Plan};
+use deposed_core::plan::Plan;
 use deposed_core::recovery::FAILING_WRITES_TIME;
-use deposed_core::{ClientFactory, FaultContext, FaultError, Lane, SystemError, WorkloadOptions};
+use deposed_core::{
+    ClientFactory, Cluster, FaultContext, FaultError, Lane, SystemError, WorkloadOptions,
+};
 use deposed_history::Header;
 use deposed_nemeses::heal_all;
 use deposed_report::{Line, counted};
@@ -16,14 +18,13 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use super::clients::StartedClients;
-use super::deployment::{Deployment, all, on_each};
+use super::deployment::{Deployment, all, connect, on_each};
 use super::follower::{Follower, Observed};
 use super::monitor::Monitor;
 use super::shutdown::{self, CheckedRun};
-use super::testbed::{Connection, Running, Testbed};
 use super::{audit_logs, evidence, node_lock};
 use crate::analysis::online;
-use crate::cluster::inventory::NodeSpec;
+use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::event::{Event, Events};
 use crate::interpreter::{self, Ended, Finals, LaneEnd, Outcome, Recorder, Recovered, RunSpec};
 use crate::interrupt::{Interrupt, InterruptLevel};
@@ -44,15 +45,6 @@ pub enum Keep {
     OnViolation,
     /// Always keep it
     Always,
-}
-
-/// The fate of the deployment after a run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Afterwards {
-    /// deposed is finished with it.
-    End(Keep),
-    /// The next run on the testbed may use it, if this run leaves it healthy and finds nothing.
-    Reuse,
 }
 
 /// The result of a run.
@@ -92,24 +84,6 @@ pub async fn run(
     events: &Events,
     interrupt: &Interrupt,
 ) -> RunResult {
-    let mut testbed = Testbed::new(nodes);
-    let result = run_on(&mut testbed, test, dir, Afterwards::End(keep), events, interrupt).await;
-    testbed.close().await.unwrap_or_else(|error| events.warn(error.to_string()));
-    result
-}
-
-/// Runs a test as one of a series, records it in `dir` and checks it.
-///
-/// The test uses the testbed's deployment if its plan has the key number from
-/// [`Testbed::first_free_key`], and otherwise gets a new one.
-pub async fn run_on(
-    testbed: &mut Testbed<'_>,
-    test: &Test,
-    dir: &RunDir,
-    afterwards: Afterwards,
-    events: &Events,
-    interrupt: &Interrupt,
-) -> RunResult {
     let (listener, redactor) = (events.clone(), test.redactor.clone());
     let events = &Events::new(move |event| match event {
         Event::Warned { warning } => {
@@ -124,31 +98,29 @@ pub async fn run_on(
             plan: Box::new(test.plan.clone()),
             dir: dir.path().display().to_string(),
         });
-        let connection =
-            until(interrupt, InterruptLevel::Stop, testbed.connect(&test.plan, events)).await??;
-        let cluster = connection.nodes_of(&test.plan);
-        let deployment = Deployment { cluster, system: Arc::clone(&test.system) };
+        let connecting = connect_all(nodes, &test.plan, events);
+        let cluster = until(interrupt, InterruptLevel::Stop, connecting).await??;
+        let deployment = Deployment { cluster: cluster.clone(), system: Arc::clone(&test.system) };
         let mut runner = Runner {
             test,
+            nodes,
             dir,
             events,
             interrupt,
-            testbed,
-            connection: &connection,
-            afterwards,
-            follower: Follower::new(&deployment, &test.redactor),
-            last_checked: None,
+            keep,
+            follower: Follower::new(&deployment, dir, &test.redactor),
             deployment,
-            environment: None,
-            earlier_plans: Vec::new(),
+            checked: None,
             record: RunRecord::default(),
             pending: Pending::default(),
             unsupported: false,
         };
-        Ok(tokio::select! {
+        let result = tokio::select! {
             result = runner.run() => result,
-            never = node_lock::renew(&connection.cluster, &connection.holder) => match never {},
-        })
+            never = node_lock::renew(&cluster, &test.plan.id) => match never {},
+        };
+        node_lock::release(&cluster, &test.plan.id).await;
+        Ok(result)
     };
     let mut result =
         attempt.await.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
@@ -170,6 +142,16 @@ pub async fn run_on(
     result
 }
 
+/// Connects to those of `nodes` that the plan uses, which may be fewer than all.
+async fn connect_all(nodes: &[NodeSpec], plan: &Plan, events: &Events) -> Result<Cluster, Failure> {
+    let done = events.step("connect");
+    let mut used = nodes.to_vec();
+    used.retain(|spec| plan.cluster.nodes.iter().any(|node| node.name == spec.node.name));
+    let cluster = connect(&used, events).await?;
+    done(&cluster.nodes().map(|node| &*node.name).collect::<Vec<_>>().join(" "));
+    Ok(cluster)
+}
+
 /// The steps that are still due if the run ends now.
 #[derive(Default)]
 struct Pending {
@@ -179,22 +161,17 @@ struct Pending {
 }
 
 /// The state of a run on a connected cluster.
-struct Runner<'a, 'nodes> {
+struct Runner<'a> {
     test: &'a Test,
+    nodes: &'a [NodeSpec],
     dir: &'a RunDir,
     events: &'a Events,
     interrupt: &'a Interrupt,
-    testbed: &'a mut Testbed<'nodes>,
-    connection: &'a Connection,
-    afterwards: Afterwards,
+    keep: Keep,
     deployment: Deployment,
     follower: Follower,
-    /// The run that the follower writes to, if it has been checked.
-    last_checked: Option<CheckedRun>,
-    /// The software of the deployment, once the system is running.
-    environment: Option<Environment>,
-    /// The plans of the earlier runs on the deployment.
-    earlier_plans: Vec<Plan>,
+    /// The run, once it has been checked.
+    checked: Option<CheckedRun>,
     record: RunRecord,
     pending: Pending,
     unsupported: bool,
@@ -210,7 +187,7 @@ struct Prepared {
     groups: usize,
 }
 
-impl Runner<'_, '_> {
+impl Runner<'_> {
     async fn run(&mut self) -> RunResult {
         let result = catch_async_panic(self.phases())
             .await
@@ -223,7 +200,7 @@ impl Runner<'_, '_> {
 
     async fn phases(&mut self) -> Result<RunResult, Ending> {
         let interrupt = self.interrupt;
-        self.claim_nodes().await?;
+        node_lock::acquire(&self.deployment.cluster, &self.test.plan.id).await?;
         let mut prepared = until(interrupt, InterruptLevel::Stop, self.preflight()).await??;
         let ready = until(interrupt, InterruptLevel::Stop, self.set_up(&mut prepared)).await?;
         if let Err(failure) = ready {
@@ -246,28 +223,21 @@ impl Runner<'_, '_> {
         if !self.pending.teardown {
             return;
         }
-        if self.afterwards == Afterwards::Reuse && self.is_reusable(result) {
-            return self.hand_over();
-        }
         if result.verdict == Some(Verdict::Invalid) {
             self.keep_evidence().await;
         }
         let Deployment { cluster, system } = &self.deployment;
-        if self.afterwards == Afterwards::End(Keep::Always)
-            || self.afterwards == Afterwards::End(Keep::OnViolation)
-                && result.verdict == Some(Verdict::Invalid)
+        if self.keep == Keep::Always
+            || self.keep == Keep::OnViolation && result.verdict == Some(Verdict::Invalid)
         {
             return self
                 .events
                 .warn(format!("{} was left running because of --keep", system.name()));
         }
-        if let Some(last) = self.last_checked.take() {
-            let stop =
-                shutdown::shut_down(&self.deployment, &mut self.follower, &last, self.events);
-            let rechecked = self.interrupt.unless(InterruptLevel::HealOnly, stop).await.flatten();
-            match rechecked {
-                Some(rechecked) if last.dir == *self.dir => *result = rechecked,
-                rechecked => self.testbed.rechecked.extend(rechecked.map(|new| (last.dir, new))),
+        if let Some(run) = self.checked.take() {
+            let stop = shutdown::shut_down(&self.deployment, &mut self.follower, &run, self.events);
+            if let Some(Some(again)) = self.interrupt.unless(InterruptLevel::HealOnly, stop).await {
+                *result = again;
             }
         }
         let done = self.events.step("teardown");
@@ -280,66 +250,21 @@ impl Runner<'_, '_> {
         }
     }
 
-    /// Locks the nodes, and takes over the testbed's deployment or removes it.
-    async fn claim_nodes(&mut self) -> Result<(), Ending> {
-        let Connection { cluster, holder } = self.connection;
-        if let Err(taken) = node_lock::acquire(cluster, holder).await {
-            // Whatever runs there now is not ours to remove.
-            self.testbed.running = None;
-            return Err(taken.into());
-        }
-        let fits =
-            self.testbed.first_free_key(self.test) == Some(self.test.plan.workload.first_key);
-        if let Some(running) = self.testbed.running.take_if(|_| fits) {
-            (self.follower, self.last_checked) = (running.follower, running.last_checked);
-            self.earlier_plans = running.plans;
-            let specs = self.earlier_plans.iter().flat_map(Plan::fault_specs);
-            self.record.earlier_faults = specs.map(str::to_owned).collect();
-            (self.environment, self.pending.teardown) = (Some(running.environment), true);
-        }
-        Ok(self.testbed.tear_down().await?)
-    }
-
-    /// Whether another run can use the deployment without being blamed for this one's damage.
-    fn is_reusable(&self, result: &RunResult) -> bool {
-        (result.ending == Ending::Normal || self.unsupported)
-            && result.verdict != Some(Verdict::Invalid)
-            && self.record.not_recovered.is_empty()
-            && self.record.missing.is_empty()
-            && self.environment.is_some()
-            && !self.test.plan.has_upgrade()
-    }
-
-    /// Leaves the deployment to the next run on the testbed.
-    fn hand_over(&mut self) {
-        let mut plans = std::mem::take(&mut self.earlier_plans);
-        plans.push(self.test.plan.clone());
-        let idle = Follower::new(&self.deployment, &self.test.redactor);
-        self.testbed.running = self.environment.take().map(|environment| Running {
-            deployment: self.deployment.clone(),
-            follower: std::mem::replace(&mut self.follower, idle),
-            last_checked: self.last_checked.take(),
-            environment,
-            plans,
-        });
-    }
-
     /// Makes every check that can refuse the run. Only deposed's own files and rules are touched.
     async fn preflight(&mut self) -> Result<Prepared, Ending> {
         let done = self.events.step("preflight");
         let (Deployment { cluster, system }, plan) = (&self.deployment, &self.test.plan);
         // A fault left by an earlier run would be blamed on the store.
         all(heal_all(cluster).await.into_values())?;
-        if self.environment.is_none() {
-            let exposure = self.test.exposure_warning(self.testbed.nodes);
-            exposure.into_iter().for_each(|warning| self.events.warn(warning));
-            let checks = on_each(cluster, |remote| system.preflight(cluster, remote)).await;
-            all(checks.into_values())?.concat().into_iter().for_each(|line| self.events.warn(line));
-        }
+        let exposure = self.test.exposure_warning(self.nodes);
+        exposure.into_iter().for_each(|warning| self.events.warn(warning));
+        let checks = on_each(cluster, |remote| system.preflight(cluster, remote)).await;
+        all(checks.into_values())?.concat().into_iter().for_each(|line| self.events.warn(line));
+        let own_clocks = self.nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
         let context = FaultContext {
             cluster: cluster.clone(),
             system: Arc::clone(system),
-            own_clocks: self.testbed.own_clocks(),
+            own_clocks: own_clocks.map(|spec| spec.node.name.to_string()).collect(),
         };
         let lanes = self.test.registry.nemeses.lanes(
             &plan.faults,
@@ -364,18 +289,13 @@ impl Runner<'_, '_> {
     async fn set_up(&mut self, prepared: &mut Prepared) -> Result<(), Ending> {
         let done = self.events.step("setup");
         (self.pending.collect, self.pending.teardown) = (true, true);
-        self.follower.switch_to(self.dir).await;
-        self.last_checked = None;
-        if self.environment.is_none() {
-            self.deployment.setup(self.events).await?;
-            let mut environment = self.deployment.environment().await;
-            for version in [&mut environment.system_version, &mut environment.upgrade_version] {
-                *version = version.take().map(|version| self.test.redactor.text(&version));
-            }
-            self.environment = Some(environment);
+        self.deployment.setup(self.events).await?;
+        let mut environment = self.deployment.environment().await;
+        for version in [&mut environment.system_version, &mut environment.upgrade_version] {
+            *version = version.take().map(|version| self.test.redactor.text(&version));
         }
         self.follower.start();
-        let plan = Plan { environment: self.environment.clone(), ..self.test.plan.clone() };
+        let plan = Plan { environment: Some(environment), ..self.test.plan.clone() };
         self.dir.write_json("plan.json", &plan)?;
         let (factory, nodes) = (Arc::clone(&prepared.clients), self.deployment.client_nodes());
         let clients = StartedClients::start(factory, &nodes, plan.load.concurrency).await;
@@ -426,7 +346,6 @@ impl Runner<'_, '_> {
             nodes: nodes.len(),
             limits: plan.limits,
             values: plan.workload.options.clone(),
-            first_key: plan.workload.first_key,
             supports: self.test.system.supports().clone(),
             groups,
         });
@@ -537,7 +456,7 @@ impl Runner<'_, '_> {
 
     /// Fails if someone else has taken a node, which must then be left alone.
     async fn verify_locks(&mut self) -> Result<(), Ending> {
-        let Connection { cluster, holder } = self.connection;
+        let (cluster, holder) = (&self.deployment.cluster, &self.test.plan.id);
         let Some((node, holder)) = node_lock::lost(cluster, holder).await else { return Ok(()) };
         self.pending = Pending::default();
         Err(infrastructure(format!(
@@ -608,7 +527,7 @@ impl Runner<'_, '_> {
         let result = analysis
             .await
             .map_err(|panic| Ending::Bug { reason: format!("the analysis failed: {panic}") })?;
-        self.last_checked = result.is_ok().then_some(run);
+        self.checked = result.is_ok().then_some(run);
         result.map_err(|error: Failure| match &self.record.ending {
             Ending::Infrastructure { reason } => {
                 infrastructure(format!("{reason}\nafter that: {error}"))

@@ -14,12 +14,10 @@ mod monitor;
 mod node_lock;
 mod replicas;
 mod shutdown;
-mod testbed;
 
 pub use conformance::{ConformanceCheck, check_conformance};
 pub use deployment::connect;
 pub use heal::heal;
 pub use lab::{lab_requirements, start_lab};
 pub(crate) use lifecycle::FAIL_FAST;
-pub use lifecycle::{Afterwards, Keep, RunResult, heal_advice, run, run_on};
-pub use testbed::Testbed;
+pub use lifecycle::{Keep, RunResult, heal_advice, run};

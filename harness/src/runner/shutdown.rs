@@ -17,7 +17,7 @@ use crate::event::Events;
 use crate::plan::Test;
 use crate::run_dir::{RunDir, Status};
 
-/// The last run on a deployment, to which the stop belongs.
+/// A run that has been checked, to which the stop still belongs.
 #[derive(Clone)]
 pub(super) struct CheckedRun {
     pub(super) test: Test,
@@ -35,21 +35,21 @@ impl CheckedRun {
     }
 }
 
-/// Stops the services with their `stop` commands, and adds what they logged to the `last` run. If
+/// Stops the services with their `stop` commands, and adds what they logged to the `run`. If
 /// they crashed, checks that run again and returns its new result.
 pub(super) async fn shut_down(
     deployment: &Deployment,
     follower: &mut Follower,
-    last: &CheckedRun,
+    run: &CheckedRun,
     events: &Events,
 ) -> Option<RunResult> {
     let attempt = async {
-        let Some(ending) = stop_and_record(deployment, follower, last).await? else {
+        let Some(ending) = stop_and_record(deployment, follower, run).await? else {
             return Ok(None);
         };
         events.warn("the store crashed when it was stopped, so the run is checked again");
-        let (last, events) = (last.clone(), events.clone());
-        let checked = spawn_blocking(move || last.check(ending, &events)).await;
+        let (run, events) = (run.clone(), events.clone());
+        let checked = spawn_blocking(move || run.check(ending, &events)).await;
         checked.map_err(Failure::bug)?.map(Some)
     };
     attempt.await.unwrap_or_else(|error: Failure| {

@@ -207,14 +207,6 @@ impl ValidationDir {
         Ok(record)
     }
 
-    /// Updates the record of a trial whose run has been checked again.
-    pub(super) fn amend(&mut self, run: &RunDir) -> Result<(), Failure> {
-        self.refresh()?;
-        let record = self.records.iter().find(|record| self.run_path(record.number) == run.path());
-        let Some(record) = record else { return Ok(()) };
-        self.write_outcome(record.clone(), End::CutOff, record.cost()).map(drop)
-    }
-
     fn write_outcome(&self, record: Record, end: End, took: Duration) -> Result<Record, Failure> {
         let path = self.run_path(record.number);
         let checked = RunDir::open(&path).and_then(|run| read_outcome(&run, &end));

@@ -80,7 +80,7 @@ impl Store {
                 workloads.push(StoreWorkload {
                     name: name.to_owned(),
                     guarantees: workload.guarantees(&plan.system.guarantees),
-                    repeatable: workload.numbers_keys(),
+                    repeatable: true,
                 });
             }
         }

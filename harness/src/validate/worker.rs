@@ -9,12 +9,13 @@ use deposed_core::plan::Plan;
 use super::dir::ValidationDir;
 use super::search::Search;
 use super::store::Store;
-use super::trial::{End, Purpose, Recipe, Record};
+use super::trial::{End, Recipe, Record};
+use crate::cluster::inventory::NodeSpec;
 use crate::event::Events;
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::{self, Consent, Test};
 use crate::run_dir::RunDir;
-use crate::runner::{Afterwards, Keep, Testbed, run_on};
+use crate::runner::{Keep, run};
 use crate::{Failure, Registry};
 
 /// After this many failed trials in a row, the nodes themselves are taken to be broken.
@@ -40,7 +41,7 @@ impl Worker<'_> {
     pub(crate) async fn work(
         &self,
         dir: &mut ValidationDir,
-        testbed: &mut Testbed<'_>,
+        nodes: &[NodeSpec],
     ) -> Result<(), Failure> {
         let (mut last, mut failures) = (None::<Recipe>, 0);
         while self.interrupt.level() == InterruptLevel::None {
@@ -64,12 +65,8 @@ impl Worker<'_> {
                 continue;
             };
             let start = Instant::now();
-            let end = self.run(dir, &claim.record, testbed).await?;
+            let end = self.run(dir, &claim.record, nodes).await?;
             let record = dir.finish(claim, end, start.elapsed())?;
-            if record.outcome.as_ref().is_some_and(|outcome| outcome.failed_recovery.is_some()) {
-                testbed.tear_down().await?;
-            }
-            record_late_crashes(dir, testbed)?;
             match record.end() {
                 Some(End::Failed { reason }) if failures + 1 == FAILURES_MAX => {
                     return Err(Failure::infrastructure(anyhow!("{reason}")));
@@ -80,8 +77,7 @@ impl Worker<'_> {
             }
             last = Some(record.trial.recipe);
         }
-        let removed = testbed.tear_down().await;
-        record_late_crashes(dir, testbed).and(removed)
+        Ok(())
     }
 
     /// Runs one trial, and returns the way in which it ended unless its run directory has a verdict.
@@ -89,26 +85,17 @@ impl Worker<'_> {
         &self,
         dir: &ValidationDir,
         Record { number, trial, .. }: &Record,
-        testbed: &mut Testbed<'_>,
+        nodes: &[NodeSpec],
     ) -> Result<End, Failure> {
         let seed = dir.manifest.plan.seed.wrapping_add(*number as u64);
         let plan = self.store.plan(&trial.recipe, self.base, seed);
-        let mut test: Test = match plan::validate(plan, self.registry, self.consent) {
+        let test: Test = match plan::validate(plan, self.registry, self.consent) {
             Ok(test) => test,
             Err(refusal) => return Ok(End::Unsupported { reason: refusal.to_string() }),
         };
-        // A follow-up measures what the user will see, who repeats it on a new deployment.
-        let is_follow_up = matches!(trial.purpose, Purpose::FollowUp { .. });
-        if !is_follow_up {
-            test.plan.workload.first_key = testbed.first_free_key(&test).unwrap_or(0);
-        }
-        let afterwards =
-            if is_follow_up { Afterwards::End(Keep::Never) } else { Afterwards::Reuse };
-
         let run_dir = RunDir::create_at(&dir.run_path(*number))?;
         (self.on_start)(&run_dir);
-        let result =
-            run_on(testbed, &test, &run_dir, afterwards, self.events, self.interrupt).await;
+        let result = run(&test, nodes, &run_dir, Keep::Never, self.events, self.interrupt).await;
         Ok(match result.ending {
             Ending::Infrastructure { reason } if result.unsupported => End::Unsupported { reason },
             Ending::Infrastructure { reason }
@@ -120,9 +107,4 @@ impl Worker<'_> {
             | Ending::Unknown => End::CutOff,
         })
     }
-}
-
-/// Updates the trials whose store crashed when its deployment was stopped.
-fn record_late_crashes(dir: &mut ValidationDir, testbed: &mut Testbed<'_>) -> Result<(), Failure> {
-    testbed.take_rechecked().iter().try_for_each(|(run, _)| dir.amend(run))
 }

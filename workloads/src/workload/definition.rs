@@ -25,7 +25,6 @@ pub(super) enum Property {
     Keyed,
     TestsFailover,
     RetiresKeys,
-    NumbersKeys,
     NeedsAuditLog,
 }
 
@@ -56,10 +55,6 @@ impl Workload for Definition {
 
     fn retires_keys(&self) -> bool {
         self.properties.contains(&Property::RetiresKeys)
-    }
-
-    fn numbers_keys(&self) -> bool {
-        self.properties.contains(&Property::NumbersKeys)
     }
 
     fn needs_audit_log(&self) -> bool {
@@ -100,12 +95,9 @@ pub(super) const fn read_percent(default: u64) -> WorkloadOption {
     WorkloadOption { name: "read-percent", about: "Percentage of reads", default, range: (1, 99) }
 }
 
-/// The endless sequence of keys from number `first`: `{prefix}0`, `{prefix}1`, ...
-pub(super) fn numbered_keys(
-    prefix: &'static str,
-    first: u64,
-) -> impl Iterator<Item = Value> + Send {
-    (first..).map(move |number| format!("{prefix}{number}").into())
+/// The endless sequence of keys `{prefix}0`, `{prefix}1`, ...
+pub(super) fn numbered_keys(prefix: &'static str) -> impl Iterator<Item = Value> + Send {
+    (0u64..).map(move |number| format!("{prefix}{number}").into())
 }
 
 /// The numbers 0, 1, 2, ..., shared by the phases of a workload so that each is used once.
@@ -113,10 +105,6 @@ pub(super) fn numbered_keys(
 pub(super) struct Sequence(Arc<AtomicI64>);
 
 impl Sequence {
-    pub(super) fn starting_at(first: i64) -> Self {
-        Self(Arc::new(first.into()))
-    }
-
     pub(super) fn next(&self) -> i64 {
         self.0.fetch_add(1, Ordering::Relaxed)
     }

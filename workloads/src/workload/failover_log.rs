@@ -13,7 +13,7 @@ use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
 use serde_json::json;
 
-use super::definition::Property::{Keyed, NumbersKeys, TestsFailover};
+use super::definition::Property::{Keyed, TestsFailover};
 use super::definition::{
     Definition, Sequence, key_and_payload, numbered_keys, ops_per_key, option, read, read_percent,
 };
@@ -36,7 +36,7 @@ pub(super) const FAILOVER_LOG: Definition = Definition {
     about: "acknowledged appends must survive a failover",
     options: &[LONG, READS, LOGS],
     requires: &["append", "read"],
-    properties: &[Keyed, NumbersKeys, TestsFailover],
+    properties: &[Keyed, TestsFailover],
     generators: |o| generators(o, o.concurrency, o.get(LONG), o.get(READS)),
     guarantees: |_| {
         vec![
@@ -68,12 +68,12 @@ fn generators(
         let n = ids.next();
         Value::from(json!({ "id": format!("a{n}"), "value": n }))
     };
-    let (final_entry, mut logs) = (entry.clone(), numbered_keys("log-final-", options.first_key));
+    let (final_entry, mut logs) = (entry.clone(), numbered_keys("log-final-"));
     let script = move |done: &[Op]| match done {
         [] => Some(Invocation::new("append", Value::pair(logs.next()?, final_entry()))),
         _ => None,
     };
-    let numbers = Sequence::starting_at(options.first_key as i64);
+    let numbers = Sequence::default();
     // All threads share each log, so that the clients of all nodes meet on it.
     let one_log_after_another = |_| {
         let (entry, numbers) = (entry.clone(), numbers.clone());

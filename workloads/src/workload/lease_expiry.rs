@@ -9,7 +9,7 @@ use deposed_history::{Op, OpType, Value};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
-use super::definition::Property::{Keyed, NumbersKeys};
+use super::definition::Property::Keyed;
 use super::definition::{Definition, MS, int_field, key_and_payload, numbered_keys, option, read};
 use super::final_phase::with_final_phase;
 use super::per_thread::{PerThread, Script};
@@ -28,26 +28,20 @@ pub(super) const LEASE_EXPIRY: Definition = Definition {
     about: "a leased key must expire with its lease, neither early nor much later",
     options: &[LEASE_MS],
     requires: &["put-leased", "read"],
-    properties: &[Keyed, NumbersKeys],
+    properties: &[Keyed],
     generators,
     guarantees: |_| vec![Guarantee::LeaseExpiry],
     checkers: |_| vec![Box::new(LeaseExpiry { late_max_ns: MAX_LATE_NS })],
 };
 
 fn generators(options: &WorkloadOptions) -> Generators {
-    let (lease_ms, mut keys) =
-        (options.get(LEASE_MS) as u32, numbered_keys("leased-final-", options.first_key));
+    let (lease_ms, mut keys) = (options.get(LEASE_MS) as u32, numbered_keys("leased-final-"));
     let script = move |done: &[Op]| match done {
         [] => Some(put(keys.next()?, lease_ms)),
         [put] => Some(read(key_and_payload(put).0)),
         _ => None,
     };
-    with_final_phase(
-        options,
-        PerThread::new(Leases { lease_ms, last_key: options.first_key }),
-        script,
-        None,
-    )
+    with_final_phase(options, PerThread::new(Leases { lease_ms, last_key: 0 }), script, None)
 }
 
 fn put(key: Value, lease_ms: u32) -> Invocation {

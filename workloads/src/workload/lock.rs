@@ -11,7 +11,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
-use super::definition::Property::{Keyed, NumbersKeys};
+use super::definition::Property::Keyed;
 use super::definition::{
     Definition, MS, Sequence, int_field, numbered_keys, ops_per_key, option, script_key,
 };
@@ -36,7 +36,7 @@ pub(super) const LOCK: Definition = Definition {
     about: "a lock must have one holder, and a suspended holder must be fenced off",
     options: &[CLIENTS, OPS_PER_KEY, WRITES, SUSPEND_ONE_IN, SUSPEND_MS],
     requires: &["acquire", "renew", "release", "fenced-write"],
-    properties: &[Keyed, NumbersKeys],
+    properties: &[Keyed],
     generators,
     guarantees: |_| vec![Guarantee::MutualExclusion, Guarantee::Fencing],
     checkers: |guarantees| vec![Box::new(Fencing::new(guarantees).without_final_reads())],
@@ -46,12 +46,11 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let ids = Sequence::default();
     let contenders = Contenders { options: options.clone(), ids: ids.clone() };
     let ops_per_key = options.get(OPS_PER_KEY);
-    let main =
-        independent(options.get(CLIENTS), numbered_keys("lock-", options.first_key), move |_| {
-            PerThread::new(contenders.clone()).limit_unrefused(ops_per_key).boxed()
-        });
+    let main = independent(options.get(CLIENTS), numbered_keys("lock-"), move |_| {
+        PerThread::new(contenders.clone()).limit_unrefused(ops_per_key).boxed()
+    });
     // The locks of the main phase may still be held.
-    let mut locks = numbered_keys("lock-final-", options.first_key);
+    let mut locks = numbered_keys("lock-final-");
     let script = move |done: &[Op]| {
         let token = || int_field(&done[0], "token");
         let (name, argument) = match done.len() {

@@ -21,7 +21,7 @@ use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha8Rng;
 
-use super::definition::Property::{Keyed, NumbersKeys, RetiresKeys};
+use super::definition::Property::{Keyed, RetiresKeys};
 use super::definition::{
     Definition, key_and_payload, numbered_keys, ops_per_key, option, read, script_key,
 };
@@ -39,7 +39,7 @@ pub(super) const REGISTER: Definition = Definition {
     about: "reads, writes and compare-and-set must be linearizable",
     options: &[WRITERS, OPS_PER_KEY, READERS, VALUES],
     requires: &["read", "write", "cas"],
-    properties: &[Keyed, NumbersKeys, RetiresKeys],
+    properties: &[Keyed, RetiresKeys],
     generators,
     guarantees: |_| {
         vec![Guarantee::Durability, Guarantee::LinearizableReads, Guarantee::Linearizability]
@@ -96,7 +96,7 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let (values, ops_per_key) = (options.get(VALUES) as i64, options.get(OPS_PER_KEY));
     let active = ActiveKeys::default();
     let traces = Traces::default();
-    let writes = independent(group_size, numbered_keys("k", options.first_key), {
+    let writes = independent(group_size, numbered_keys("k"), {
         let (active, traces) = (active.clone(), traces.clone());
         move |key| {
             let (key, active, traces) = (key.clone(), active.clone(), traces.clone());
@@ -106,12 +106,12 @@ fn generators(options: &WorkloadOptions) -> Generators {
                 .boxed()
         }
     });
-    let first_key = Value::from(format!("k{}", options.first_key));
+    let first_key = Value::from("k0");
     let reads = from_fn(move |_, rng| {
         let active = active.lock().expect("not poisoned");
         Some(read(active.values().choose(rng).unwrap_or(&first_key)))
     });
-    let mut keys = numbered_keys("k-final-", options.first_key);
+    let mut keys = numbered_keys("k-final-");
     let script = move |done: &[Op]| {
         let key = script_key(done, &mut keys)?;
         match done.len() {

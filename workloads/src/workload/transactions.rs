@@ -14,7 +14,6 @@ use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
-use super::definition::Property::NumbersKeys;
 use super::definition::{Definition, Sequence, option, read_percent};
 use super::final_phase::{Expected, RECENT_KEYS, ReadBack, includes, single, with_final_phase};
 
@@ -37,7 +36,7 @@ pub(super) const LIST_APPEND: Definition = Definition {
     about: "transactions over lists must satisfy the consistency level",
     options: &[KEYS, WRITES_PER_KEY, LENGTH, KEYS_PER_TXN, READS],
     requires: &["list-txn"],
-    properties: &[NumbersKeys],
+    properties: &[],
     generators: |options| generators(options, LISTS),
     guarantees: |_| vec![Guarantee::Durability, Guarantee::Isolation],
     checkers: |guarantees| {
@@ -99,7 +98,7 @@ fn steps(event: &Op) -> impl Iterator<Item = (&Value, &Value, bool)> {
 }
 
 fn generators(options: &WorkloadOptions, objects: Objects) -> Generators {
-    let keys = Sequence::starting_at(options.first_key as i64);
+    let keys = Sequence::default();
     let pool = (0..options.get(KEYS)).map(|_| PoolKey::fresh(&keys)).collect();
     let main = Transactions { options: options.clone(), objects, keys: keys.clone(), pool };
     let script = single(move || objects.txn(vec![step(objects.write, keys.next(), 1)]));

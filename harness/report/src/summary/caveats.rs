@@ -52,13 +52,6 @@ impl Report<'_> {
                 counted(isolated.values().sum(), "write")
             ));
         }
-        if self.verdict() == Verdict::Invalid && !self.run.record.earlier_faults.is_empty() {
-            sentences.push(format!(
-                "The store kept its data from earlier runs, which injected {}. The cause may lie \
-                 there, and this run alone may not reproduce it.",
-                text::list(&Vec::from_iter(self.run.record.earlier_faults.iter().cloned()))
-            ));
-        }
         sentences
     }
 

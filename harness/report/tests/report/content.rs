@@ -102,16 +102,6 @@ fn a_short_run_looks_weak_and_a_failed_run_is_not_valid() {
 }
 
 #[test]
-fn a_violation_on_a_reused_deployment_names_the_earlier_faults() {
-    for is_safe in [false, true] {
-        let mut sample = failover(is_safe, &[]);
-        sample.record.earlier_faults.insert("disk-full".into());
-        let is_named = sample.file("report.md").contains("earlier runs, which injected disk-full");
-        assert_eq!(is_named, !is_safe);
-    }
-}
-
-#[test]
 fn an_unknown_title_is_short_and_its_advice_is_given_once() {
     let gap = "no failover happened, because the leader never changed; raise --time".to_owned();
     let sample = failover(true, &[]).with_gaps(&[gap]);

@@ -8,7 +8,7 @@ use crate::cluster::inventory::ClusterArgs;
 use crate::event::{Event, Events};
 use crate::interrupt::Interrupt;
 use crate::plan::Consent;
-use crate::runner::{self, Testbed};
+use crate::runner;
 use crate::validate::dir::ValidationDir;
 use crate::validate::worker::Worker;
 use crate::{Failure, Registry, exit};
@@ -65,9 +65,7 @@ pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failu
     let result = runtime.block_on(async {
         signals::listen(worker.interrupt, runner::heal_advice(&test.plan))
             .map_err(Failure::infrastructure)?;
-        let mut testbed = Testbed::new(&nodes);
-        let worked = worker.work(&mut dir, &mut testbed).await;
-        worked.and(testbed.close().await)
+        worker.work(&mut dir, &nodes).await
     });
     // Do not wait for operations that were abandoned after their timeout.
     runtime.shutdown_background();

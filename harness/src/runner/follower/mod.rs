@@ -1,4 +1,4 @@
-//! Follows the logs and the services of a deployment, and hands each run on it its own part.
+//! Follows the logs and the services of a deployment.
 
 mod files;
 mod node;
@@ -44,11 +44,11 @@ struct FollowedNode {
     opens_logs: bool,
 }
 
-/// The follower of one deployment. Each line and each death goes to exactly one run.
+/// The follower of one deployment.
 pub(super) struct Follower {
     nodes: Nodes,
     epoch: Instant,
-    /// The start of the current run, in nanoseconds since `epoch`.
+    /// The start of the run, in nanoseconds since `epoch`.
     start_ns: Option<i64>,
     polling: JoinSet<()>,
 }
@@ -63,28 +63,29 @@ pub(super) struct Observed {
 }
 
 impl Follower {
-    /// Creates the follower of a deployment that is about to be set up.
-    pub(super) fn new(Deployment { cluster, system }: &Deployment, redactor: &Redactor) -> Self {
+    /// Creates the follower of a deployment that is about to be set up. The logs go into `dir`.
+    pub(super) fn new(
+        Deployment { cluster, system }: &Deployment,
+        dir: &RunDir,
+        redactor: &Redactor,
+    ) -> Self {
         let epoch = Instant::now();
         let nodes = cluster.remotes().iter().map(|remote| {
             let services = system.services(remote.node());
             let opens_logs = services.iter().any(|service| !service.logs.is_empty());
-            let follower = NodeFollower::new(remote.clone(), services, redactor.clone(), epoch);
+            let follower = NodeFollower::new(
+                remote.clone(),
+                services,
+                dir.path().into(),
+                redactor.clone(),
+                epoch,
+            );
             (
                 remote.node().name.to_string(),
                 Arc::new(FollowedNode { follower: follower.into(), opens_logs }),
             )
         });
         Self { nodes: Arc::new(nodes.collect()), epoch, start_ns: None, polling: JoinSet::new() }
-    }
-
-    /// Gives everything that no earlier run has got to the run in `dir`, whose `nodes/` gets the logs.
-    pub(super) async fn switch_to(&mut self, dir: &RunDir) {
-        self.polling.shutdown().await;
-        self.start_ns = None;
-        for node in self.nodes.values() {
-            node.follower.lock().await.switch_to(dir.path().to_owned());
-        }
     }
 
     /// Polls the nodes until [`Self::collect`]. Setup must have ended, or the logs could be those of
@@ -107,7 +108,7 @@ impl Follower {
         self.start_ns = Some(self.epoch.elapsed().as_nanos() as i64 - clock.now() as i64);
     }
 
-    /// Stops polling, reads what is left, and returns everything since [`Self::switch_to`]. It may be
+    /// Stops polling, reads what is left, and returns everything so far. It may be
     /// called again for what has happened since. A run without a clock starts now.
     pub(super) async fn collect(&mut self) -> Observed {
         self.polling.shutdown().await;

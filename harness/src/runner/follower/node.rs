@@ -40,7 +40,7 @@ pub(super) struct NodeFollower {
     clock_offset_ns: i64,
     /// The last time before which every line has been read.
     read_ns: i64,
-    /// The current run directory, and what has been recorded for it.
+    /// The run directory, and what has been recorded for it.
     dir: PathBuf,
     pub(super) logs: BTreeMap<String, CollectedLog>,
     pub(super) deaths: Vec<Death>,
@@ -52,6 +52,7 @@ impl NodeFollower {
     pub(super) fn new(
         remote: Arc<dyn Remote>,
         services: Vec<Service>,
+        dir: PathBuf,
         redactor: Redactor,
         epoch: Instant,
     ) -> Self {
@@ -70,18 +71,11 @@ impl NodeFollower {
             polled_ns: None,
             clock_offset_ns: 0,
             read_ns: 0,
-            dir: PathBuf::new(),
+            dir,
             logs: BTreeMap::new(),
             deaths: Vec::new(),
             write_error: None,
         }
-    }
-
-    /// Records whatever is new from now on for the run in `dir`.
-    pub(super) fn switch_to(&mut self, dir: PathBuf) {
-        (self.dir, self.write_error) = (dir, None);
-        self.logs.clear();
-        self.deaths.clear();
     }
 
     /// Looks at the services and reads from the logs, normally in one round trip. If it is
