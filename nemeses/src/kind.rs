@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use deposed_core::{InputError, Nemesis, Node, System, Trigger};
+use deposed_core::{InputError, Nemesis, Node, System, TriggerSpec};
 use deposed_history::{Build, FaultImpact};
 
 use crate::agents::Agents;
+use crate::process::tried::TriedPoints;
 use crate::syntax::Keyword;
 use crate::target::Target;
 
@@ -33,7 +34,7 @@ pub struct NemesisKind {
     pub destroys_data: bool,
     /// Whether the fault is a single event, which by default is not held.
     pub instantaneous: bool,
-    /// Whether a [`Trigger`] may follow the specification.
+    /// Whether a [`TriggerSpec`] may follow the specification.
     pub takes_trigger: bool,
     /// The constructor. It validates the arguments and must not touch the nodes.
     pub build: Arc<dyn Fn(&FaultArgs<'_>) -> Built + Send + Sync>,
@@ -66,7 +67,7 @@ impl NemesisKind {
         self
     }
 
-    /// Lets a [`Trigger`] follow the specification.
+    /// Lets a [`TriggerSpec`] follow the specification.
     pub fn taking_trigger(self) -> Self {
         Self { takes_trigger: true, ..self }
     }
@@ -117,6 +118,8 @@ pub struct SharedState {
     pub damaged: Arc<Mutex<BTreeSet<String>>>,
     /// The steps of the run's upgrade so far: each node, and the build that it moved to.
     pub upgrade: Arc<Mutex<Vec<(String, Build)>>>,
+    /// The crash points that have been tried and seen.
+    pub tried: TriedPoints,
 }
 
 /// The input to a nemesis constructor: a specification `FAULT[:ARGUMENT][@QUALIFIER] [TRIGGER]` in
@@ -127,7 +130,7 @@ pub struct FaultArgs<'a> {
     /// The text after the `@`: service names, or a port for partitions.
     pub qualifier: Option<&'a str>,
     /// The trigger, if the kind takes one.
-    pub trigger: Option<&'a Trigger>,
+    pub trigger: Option<&'a TriggerSpec>,
     /// The nodes of the cluster.
     pub nodes: &'a [Node],
     /// The system under test.

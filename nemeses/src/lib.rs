@@ -32,6 +32,7 @@ pub use agents::{AGENT_PROGRAM, Agents};
 pub use deposed_agent::{Observation, Process};
 pub use kind::{Built, Exclusion, FaultArgs, NemesisKind, SharedState};
 pub use node_fault::{NodeFault, Scope, TargetNode, TargetService, adapt};
+pub use process::tried::TriedPoints;
 pub use recovery::heal_all;
 pub use registry::Nemeses;
 pub use schedule::preset::Preset;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use deposed_core::scenario::Scenario;
 use deposed_core::{
     FaultContext, FaultError, FaultPlan, InputError, Lane, Nemesis, Node, SCHEDULE_FILE, System,
-    Trigger,
+    TriggerSpec,
 };
 use futures_util::future::try_join_all;
 use rand::SeedableRng;
@@ -15,6 +15,7 @@ use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 
 use crate::kind::{Exclusion, FaultArgs, NemesisKind, SharedState};
+use crate::process::tried::TriedPoints;
 use crate::schedule::lane::{Coordinator, Fault, FaultLane};
 use crate::schedule::preset::Preset;
 use crate::schedule::scenario::{self, ScenarioLane};
@@ -62,7 +63,11 @@ impl Nemeses {
     ///
     /// # Errors
     /// If there is no such specification.
-    pub fn set_trigger(&self, specs: &mut [String], trigger: &Trigger) -> Result<(), InputError> {
+    pub fn set_trigger(
+        &self,
+        specs: &mut [String],
+        trigger: &TriggerSpec,
+    ) -> Result<(), InputError> {
         let mut result = Err(format!("--at needs --faults with {}", self.trigger_takers()).into());
         for spec in specs {
             let head = split(spec.trim(), ' ').0;
@@ -107,7 +112,8 @@ impl Nemeses {
         time_limit: Duration,
         run_dir: &Path,
     ) -> Result<Vec<Box<dyn Lane>>> {
-        let shared = SharedState::default();
+        let tried = TriedPoints::new(plan.tried.clone());
+        let shared = SharedState { tried, ..SharedState::default() };
         let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
         let (mut faults, timing) = self
             .resolve(plan, &nodes, &*cx.system, time_limit, &shared)
@@ -257,7 +263,8 @@ impl Nemeses {
         let kind = kinds()
             .find(|kind| kind.name == name)
             .ok_or_else(|| unknown("fault", name, kinds().map(|kind| &*kind.name)))?;
-        let trigger = trigger.map(str::parse::<Trigger>).transpose().map_err(|e| e.to_string())?;
+        let trigger =
+            trigger.map(str::parse::<TriggerSpec>).transpose().map_err(|e| e.to_string())?;
         let mut kind = kind.clone();
         if trigger.is_some() {
             if !kind.takes_trigger {
@@ -290,7 +297,16 @@ impl Nemeses {
         let names_nodes = words().any(is_node);
         let roles = words().filter(|word| !is_node(word)).filter_map(|word| word.parse().ok());
         let roles = roles.collect();
-        Ok(Fault { spec: spec.to_owned(), kind, nemesis, names_nodes, names_primaries, roles })
+        let is_exploring = matches!(trigger, Some(TriggerSpec::Untried { .. }));
+        Ok(Fault {
+            spec: spec.to_owned(),
+            kind,
+            nemesis,
+            names_nodes,
+            names_primaries,
+            is_exploring,
+            roles,
+        })
     }
 }
 

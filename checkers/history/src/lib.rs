@@ -40,7 +40,7 @@ pub use history::{History, HistoryBuilder, OpRef};
 pub use id::{ClientId, Position};
 pub use op::{Op, OpType, PRECONDITION, Process, UNACKNOWLEDGED};
 pub use payload::crash_point::{
-    CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, TriggerError, When,
+    CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, TriggerError, TriggerSpec, When,
 };
 pub use payload::fault::{
     Coverage, Effect, Episode, Evidence, FaultAction, FaultEvent, FaultImpact, Moment, coverage,

@@ -1,11 +1,12 @@
 //! The fault section of a test plan, and the recorded schedule that a run can replay.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::scenario::Scenario;
-use crate::{Choice, InputError};
+use crate::{Choice, CrashPoint, InputError};
 
 /// The file in a run directory that lists the run's injections, one JSON object per line.
 pub const SCHEDULE_FILE: &str = "schedule.jsonl";
@@ -31,9 +32,13 @@ pub struct FaultPlan {
     /// Injections to replay. When present, `faults`, `interval` and `duration` are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Vec<Injection>>,
-    /// A scenario to run. When present, all other fields are ignored.
+    /// A scenario to run. When present, all fields above are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<Scenario>,
+    /// Named lists of crash points, which the trigger `before|after untried LIST` passes over. A
+    /// missing list is empty. A point that fires is in its list for the rest of the run.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tried: BTreeMap<String, BTreeSet<CrashPoint>>,
 }
 
 impl FaultPlan {

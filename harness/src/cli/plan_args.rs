@@ -68,7 +68,7 @@ pub(super) struct PlanArgs {
     faults: Vec<String>,
     /// Make `kill` and `hold` wait for a file operation or log line: 'after rename */currentEpoch'
     #[arg(long, value_name = "TRIGGER", conflicts_with = "schedule", help_heading = "Faults")]
-    at: Option<deposed_core::Trigger>,
+    at: Option<deposed_core::TriggerSpec>,
     /// Mean time between injections of each fault; faults may then overlap [default: they take turns]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
     fault_interval: Option<Duration>,

@@ -263,8 +263,8 @@ impl RunDir {
             None if planned.is_empty() => Some(Vec::new()),
             None => Some(self.schedule()?),
         };
-        let (scenario, overtime) = (planned.scenario, planned.overtime);
-        Ok(deposed_core::FaultPlan { schedule, scenario, overtime, ..Default::default() })
+        let deposed_core::FaultPlan { scenario, overtime, tried, .. } = planned;
+        Ok(deposed_core::FaultPlan { schedule, scenario, overtime, tried, ..Default::default() })
     }
 
     /// Writes a file atomically.

@@ -41,12 +41,13 @@ pub(super) struct Trials<'a> {
 
 impl Trials<'_> {
     pub(super) fn plan_for(&self, candidate: &Candidate) -> Plan {
-        let faults = match candidate.scenario.clone() {
+        let mut faults = match candidate.scenario.clone() {
             None => {
                 FaultPlan { schedule: Some(candidate.schedule.clone()), ..FaultPlan::default() }
             }
             scenario => FaultPlan { scenario, ..FaultPlan::default() },
         };
+        faults.tried.clone_from(&self.plan.faults.tried);
         // Failing fast could stop at another anomaly before this one occurs.
         let mut plan =
             Plan { faults, required: Required::default(), fail_fast: false, ..self.plan.clone() };

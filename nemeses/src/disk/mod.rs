@@ -4,6 +4,7 @@ mod damage;
 mod full;
 mod io;
 mod power_loss;
+mod triggered_power_loss;
 
 use deposed_history::FaultImpact;
 
@@ -19,8 +20,12 @@ pub(crate) fn kinds() -> Vec<Kind> {
             Kind::new(
                 "disk-power-loss",
                 "kill the store and discard its unsynced writes",
-                |args| adapt(power_loss::PowerLoss, args, args.argument),
-            ),
+                |args| match args.trigger {
+                    Some(trigger) => triggered_power_loss::build(trigger, args),
+                    None => adapt(power_loss::PowerLoss, args, args.argument),
+                },
+            )
+            .taking_trigger(),
         ),
         (
             FaultImpact::FailsDisk,

@@ -127,6 +127,11 @@ pub trait NodeFault: Send + Sync + 'static {
     /// error makes the injection indeterminate.
     async fn verify(&self, node: &TargetNode, state: &mut Self::State) -> Result<Observation>;
 
+    /// Returns what was measured on a node although [`Self::verify`] found that nothing changed.
+    fn figures_if_skipped(&self, _state: &Self::State) -> Option<Value> {
+        None
+    }
+
     /// Removes the fault and observes that it is gone.
     ///
     /// # Errors
@@ -257,7 +262,9 @@ impl<F: NodeFault> Adapter<F> {
     async fn find_footprints(&mut self) {
         let mut searches = Vec::new();
         for (node, _) in &self.active {
-            if !matches!(self.footprints.get(&node.name), Some(Ok(()))) {
+            // A fault that is armed while the store is down has to find evidence of its own.
+            let is_armed_early = F::SCOPE == Scope::Disk && node.processes().is_empty();
+            if !is_armed_early && !matches!(self.footprints.get(&node.name), Some(Ok(()))) {
                 searches.push(async { (node.name.clone(), node.ensure_footprint().await) });
             }
         }
@@ -376,7 +383,15 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
                 *result = Err(missed.clone());
             }
         }
-        Ok(combine(results))
+        let mut evidence = combine(results);
+        for (node, state) in &self.active {
+            if evidence.figures.get(&node.name).is_none()
+                && let Some(figures) = self.fault.figures_if_skipped(state)
+            {
+                evidence.figures[&node.name] = figures;
+            }
+        }
+        Ok(evidence)
     }
 
     async fn heal(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<Evidence> {

@@ -8,6 +8,7 @@ mod status;
 mod stop;
 mod supervisor;
 pub(crate) mod trace;
+pub(crate) mod tried;
 mod upgrade;
 
 use deposed_history::{FaultImpact, UPGRADE_FAULT};
@@ -18,10 +19,8 @@ use crate::node_fault::adapt;
 pub(crate) fn kinds() -> Vec<Kind> {
     vec![
         Kind::new("kill", "kill the store with SIGKILL, then restart it", |args| {
-            match args.trigger.cloned() {
-                Some(trigger) => {
-                    adapt(trace::Triggered { trigger, kills: true }, args, args.argument)
-                }
+            match args.trigger {
+                Some(trigger) => adapt(trace::Triggered::kill(trigger, args), args, args.argument),
                 None => adapt(kill::Kill, args, args.argument),
             }
         })
@@ -55,7 +54,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
             .taking_trigger()
             .excluding(Exclusion::Tracer),
         Kind::new("trace", "list the store's crash points, for use with --at", |args| {
-            adapt(trace::List, args, args.argument)
+            adapt(trace::List(args.shared.tried.clone()), args, args.argument)
         })
         .excluding(Exclusion::Tracer),
         Kind::new("slow", "let the store run only a tenth of the time", |args| {

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::image::Mount;
-use deposed_agent::trace::{self, Action, Report, Restarts, TracedService};
+use deposed_agent::trace::{self, Action, Report, Restarts, Selector, TracedService, Untried};
 use deposed_agent::{Observation, Spec};
 use deposed_core::FaultError;
-use deposed_history::{CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, When};
+use deposed_history::{CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, TriggerSpec, When};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use super::tried::TriedPoints;
 use crate::Result;
 use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
 use crate::kind::{Built, FaultArgs};
@@ -23,8 +24,13 @@ use crate::node_fault::{NodeFault, TargetNode, TargetService, adapt};
 /// Builds the `hold` fault. Without a trigger it holds the next sync of any file.
 pub(super) fn hold(args: &FaultArgs<'_>) -> Built {
     let any_sync = CrashPoint { call: PointCall::Sync, subject: "*".into() };
-    let trigger = args.trigger.cloned().unwrap_or_else(|| any_sync.trigger(When::Before, 1));
-    adapt(Triggered { trigger, kills: false }, args, args.argument)
+    let any_sync = TriggerSpec::Fixed(any_sync.trigger(When::Before, 1));
+    let trigger = args.trigger.cloned().unwrap_or(any_sync);
+    adapt(
+        Triggered { trigger, kills: false, tried: args.shared.tried.clone() },
+        args,
+        args.argument,
+    )
 }
 
 /// Holds every thread that syncs a file, as part of another fault, until the agent undoes `name`.
@@ -37,8 +43,8 @@ pub(crate) async fn hold_syncs(
     if !node.grep_processes("task/*/status", "^TracerPid:\\s[1-9]").await?.is_empty() {
         return Ok(None);
     }
-    let (when, call) = (trace::When::Before, trace::Call::Sync);
-    let action = Action::HoldAll(trace::Trigger { when, nth: 1, call, pattern: "*".into() });
+    let selector = Selector::Matching { call: trace::Call::Sync, pattern: "*".into() };
+    let action = Action::HoldAll(trace::Trigger { when: trace::When::Before, nth: 1, selector });
     node.agent.apply(name, named_spec(node, name, action)).await?;
     let deadline = Instant::now() + within;
     loop {
@@ -52,13 +58,42 @@ pub(crate) async fn hold_syncs(
 
 /// Kills the services, or holds one thread, at a trigger. Proven if the tracer names the call, and
 /// the services are down or the thread is stopped.
-pub(super) struct Triggered {
-    pub(super) trigger: Trigger,
-    pub(super) kills: bool,
+pub(crate) struct Triggered {
+    trigger: TriggerSpec,
+    kills: bool,
+    tried: TriedPoints,
+}
+
+impl Triggered {
+    pub(crate) fn kill(trigger: &TriggerSpec, args: &FaultArgs<'_>) -> Self {
+        Self { trigger: trigger.clone(), kills: true, tried: args.shared.tried.clone() }
+    }
+
+    /// Returns whether the store has been seen to change a file in its data directory.
+    pub(crate) fn has_seen_data_file(&self) -> bool {
+        let known = self.tried.known();
+        known.iter().any(|point| point.call != PointCall::Log && !point.subject.starts_with('/'))
+    }
+
+    /// Returns the trigger for the tracer, with the lists as they are now.
+    fn agent_trigger(&self) -> Result<trace::Trigger> {
+        let (when, nth, selector) = match &self.trigger {
+            TriggerSpec::Fixed(trigger) => {
+                let (call, pattern) = (convert(trigger.call)?, trigger.pattern.clone());
+                (trigger.when, trigger.nth.get(), Selector::Matching { call, pattern })
+            }
+            TriggerSpec::Untried { when, list } => {
+                let (tried, known) =
+                    (convert(self.tried.list(list))?, convert(self.tried.known())?);
+                (*when, 1, Selector::Untried(Untried { tried, known }))
+            }
+        };
+        Ok(trace::Trigger { when: convert(when)?, nth, selector })
+    }
 }
 
 /// The tracer's last report, once the fault has been undone.
-type Undone = Option<Report>;
+pub(crate) type Undone = Option<Report>;
 
 #[async_trait]
 impl NodeFault for Triggered {
@@ -73,16 +108,11 @@ impl NodeFault for Triggered {
         if self.kills {
             require_ss(&*node.remote).await?;
         }
-        List.check(node).await
+        check_tracing(node).await
     }
 
     async fn inject(&self, node: &TargetNode, _: &mut Undone) -> Result<()> {
-        let trigger = trace::Trigger {
-            when: convert(self.trigger.when)?,
-            nth: self.trigger.nth.get(),
-            call: convert(self.trigger.call)?,
-            pattern: self.trigger.pattern.clone(),
-        };
+        let trigger = self.agent_trigger()?;
         let (suppress_restart, start) = (node.suppress_restart_script(), node.start_script());
         let action = match self.kills {
             true => Action::Kill { trigger, suppress_restart, start },
@@ -101,10 +131,16 @@ impl NodeFault for Triggered {
             // The trigger could still fire at any moment. Only the report of its undo is final.
             report = undo(node, undone).await?;
         }
+        let crash_points = Some(remember_points(&report, &self.tried)?);
         let Some(hit) = convert::<Option<Hit>>(&report.hit)? else {
             ensure!(report.finished, "the tracer ended early");
             return Err(FaultError::NoTarget(format!("`{}` was never reached", self.trigger)));
         };
+        if let TriggerSpec::Untried { list, .. } = &self.trigger
+            && (self.kills || undone.is_none())
+        {
+            self.tried.add_tried(list, hit.point.clone());
+        }
         match (self.kills, &undone) {
             (true, None) => node.ensure_down().await?,
             (false, None) => ensure_held(node, &report, true).await?,
@@ -115,7 +151,12 @@ impl NodeFault for Triggered {
             }
         }
         let summary = format!("{} {hit}", if self.kills { "killed" } else { "one thread held" });
-        Ok(observed(summary, json!(TraceFigures { hit: Some(hit), crash_points: None })))
+        Ok(observed(summary, json!(TraceFigures { hit: Some(hit), crash_points })))
+    }
+
+    fn figures_if_skipped(&self, undone: &Undone) -> Option<Value> {
+        let crash_points = convert(&undone.as_ref()?.crash_points).ok();
+        Some(json!(TraceFigures { hit: None, crash_points }))
     }
 
     async fn heal(&self, node: &TargetNode, undone: &mut Undone) -> Result<Observation> {
@@ -133,7 +174,7 @@ impl NodeFault for Triggered {
 }
 
 /// Lists crash points, in the evidence of its healing. Proven if every process has a tracer.
-pub(super) struct List;
+pub(super) struct List(pub(super) TriedPoints);
 
 #[async_trait]
 impl NodeFault for List {
@@ -145,12 +186,7 @@ impl NodeFault for List {
     }
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
-        node.agent.check(spec(node, Action::List)).await.map_err(|error| match error {
-            FaultError::Unsupported(reason) => {
-                FaultError::TracingForbidden { node: node.name.clone(), reason }
-            }
-            other => other,
-        })
+        check_tracing(node).await
     }
 
     async fn inject(&self, node: &TargetNode, _: &mut Undone) -> Result<()> {
@@ -175,7 +211,7 @@ impl NodeFault for List {
                 json!({}),
             ));
         }
-        let points: Vec<SeenPoint> = convert(&report.crash_points)?;
+        let points = remember_points(&report, &self.0)?;
         let lines = points.iter().filter(|seen| seen.point.call == PointCall::Log).count();
         let mut summary =
             format!("crash points: {} in files, {lines} in the log", points.len() - lines);
@@ -184,6 +220,22 @@ impl NodeFault for List {
         }
         Ok(observed(summary, json!(TraceFigures { hit: None, crash_points: Some(points) })))
     }
+}
+
+async fn check_tracing(node: &TargetNode) -> Result<()> {
+    node.agent.check(spec(node, Action::List)).await.map_err(|error| match error {
+        FaultError::Unsupported(reason) => {
+            FaultError::TracingForbidden { node: node.name.clone(), reason }
+        }
+        other => other,
+    })
+}
+
+/// Returns the points of a report, and makes them known to the run's later triggers.
+fn remember_points(report: &Report, tried: &TriedPoints) -> Result<Vec<SeenPoint>> {
+    let points: Vec<SeenPoint> = convert(&report.crash_points)?;
+    tried.add_seen(points.iter().map(|seen| seen.point.clone()).collect());
+    Ok(points)
 }
 
 fn spec(node: &TargetNode, action: Action) -> Spec {

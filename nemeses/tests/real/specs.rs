@@ -83,7 +83,7 @@ fn errors_say_what_was_expected_and_are_reported_together() {
         ("wipe:primaries", "a majority must keep"),
         ("wipe:n1+n2", "at most 1 of 3"),
         ("memory:1M", "from 4M"),
-        ("pause after sync *", "only `kill` or `hold` can wait for a trigger"),
+        ("pause after sync *", "only `kill` or `hold` or `disk-power-loss` can wait for a trigger"),
         ("kill:one after fsync *", "expected a call, found `fsync`"),
         ("cpu:5:n1", "such as 5%"),
     ];

@@ -75,7 +75,8 @@ pub(crate) fn build(
     hide_private(&root, &blank)?;
     let data = root.join(&DATA_DIR[1..]);
     fs::create_dir_all(&data).map_err(|error| LabError::path("create", &data, error))?;
-    mount_fs(data_device, "ext4", &data, MsFlags::MS_NOATIME, "noinit_itable")?;
+    // By default ext4 flushes a file that replaces another, which would hide a missing fsync.
+    mount_fs(data_device, "ext4", &data, MsFlags::MS_NOATIME, "noinit_itable,noauto_da_alloc")?;
     for name in FRESH {
         directory(&root.join(name))?;
     }

@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
@@ -53,15 +53,17 @@ pub struct PowerCutUndo {
     file_system: FileSystem,
     processes: Vec<Process>,
     start: Option<String>,
+    /// Tells the canary files from those of another cut, which may be armed before this is undone.
+    canaries: String,
 }
 
 impl PowerCutUndo {
     fn synced(&self) -> PathBuf {
-        self.file_system.point.join(".deposed-synced")
+        self.file_system.point.join(format!(".deposed-synced-{}", self.canaries))
     }
 
     fn unsynced(&self) -> PathBuf {
-        self.file_system.point.join(".deposed-unsynced")
+        self.file_system.point.join(format!(".deposed-unsynced-{}", self.canaries))
     }
 
     fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> AgentError + use<E> {
@@ -157,15 +159,17 @@ impl Primitive for PowerCut {
             file_system,
             processes: self.processes.clone(),
             start: self.start.clone(),
+            canaries: UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos().to_string(),
         })
     }
 
     fn apply(&self, undo: &PowerCutUndo) -> Result<()> {
-        files::write_json(&undo.synced(), &true).map_err(undo.failed("write to"))?;
-        fs::write(undo.unsynced(), vec![0x55; UNSYNCED]).map_err(undo.failed("write to"))
+        files::write_json(&undo.synced(), &true).map_err(undo.failed("write to"))
     }
 
     fn fire(&self, undo: &PowerCutUndo) -> Result<()> {
+        // Not earlier: the kernel would write it back while a trigger is awaited.
+        fs::write(undo.unsynced(), vec![0x55; UNSYNCED]).map_err(undo.failed("write to"))?;
         // SIGSTOP keeps the processes from reacting to each other's death, and after SIGKILL no
         // thread returns to user space to see the disk fail. Wait for neither: a thread inside
         // fsync takes a signal only when the sync is complete, which would hide lost writes.

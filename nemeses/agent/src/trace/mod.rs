@@ -11,6 +11,7 @@ mod permission;
 mod service;
 mod subject;
 mod tracer;
+mod untried;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,6 +20,7 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 pub use service::{Restarts, TracedService};
+pub use untried::Untried;
 
 use crate::sys::files;
 use crate::sys::process::wait_until;
@@ -46,7 +48,7 @@ pub struct Trace {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Action {
-    /// Counts all crash points.
+    /// Only counts crash points. The other actions count them too, until their trigger fires.
     List,
     /// Keeps the thread that reaches the trigger stopped until the undo. The others run untraced.
     Hold(Trigger),
@@ -100,12 +102,25 @@ pub enum When {
 pub struct Trigger {
     /// The side of the call.
     pub when: When,
-    /// The number of the matching call, from 1.
+    /// The number of the selected call, from 1.
     pub nth: u32,
-    /// The class of the call.
-    pub call: Call,
-    /// A pattern with `*` and `?`, for a [`Point::subject`] or for the actual path or log line.
-    pub pattern: String,
+    /// The calls that count.
+    pub selector: Selector,
+}
+
+/// The calls that a [`Trigger`] counts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Selector {
+    /// The calls of one class that match a pattern.
+    Matching {
+        /// The class of the call.
+        call: Call,
+        /// A pattern with `*` and `?`, for a [`Point::subject`] or for the actual path or log line.
+        pattern: String,
+    },
+    /// The calls at crash points that have not been tried.
+    Untried(Untried),
 }
 
 /// A crash point: a call without the parts that differ from run to run.
@@ -151,7 +166,7 @@ pub struct Report {
     pub hit: Option<Hit>,
     /// The threads that were killed, or the one that is held. Their `pid` is a thread id.
     pub threads: Vec<Process>,
-    /// The crash points of [`Action::List`] in order of first appearance, once it is `finished`.
+    /// The crash points in order of first appearance, once there is a `hit` or it is `finished`.
     pub crash_points: Vec<SeenPoint>,
     /// The number of calls that were not counted because there were too many distinct points.
     pub uncounted: u64,

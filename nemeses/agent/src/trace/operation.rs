@@ -170,7 +170,7 @@ impl Decoder {
         }
         let (address, length) = buffer()?;
         let bytes = thread.read(address, LINE_LIMIT.min(length as usize));
-        let text = String::from_utf8_lossy(&bytes).lines().next()?.to_owned();
+        let text = String::from_utf8_lossy(&bytes).trim_start().lines().next()?.to_owned();
         Some(Operation { call: Call::Log, text, absolute: PathBuf::new(), renamed_from: None })
     }
 

@@ -51,12 +51,8 @@ pub(super) fn of_path(path: &str, nodes: &[String]) -> String {
     subject
 }
 
-/// Returns the first constant words of a log line's message. `None` if it has none, or if the line
-/// is indented and so continues another, as in a stack trace.
+/// Returns the first constant words of a log line's message. `None` if it has none.
 pub(super) fn of_log_line(line: &str, nodes: &[String]) -> Option<String> {
-    if line.starts_with(char::is_whitespace) {
-        return None;
-    }
     let field = MESSAGE_FIELDS.iter().filter_map(|field| Some(line.find(field)? + field.len()));
     let message = field.min().map_or(line, |start| string_literal(&line[start..]));
     let message = without_asides(&blank_names(message, nodes));
@@ -195,10 +191,11 @@ mod tests {
             ),
             ("[main] INFO org.example.Log - Creating new log file: log.1", "Creating new log file"),
             ("2026-01-02 03:04:05 UTC [9] LOG:  redo starts at 0/1A2B", "redo starts at"),
+            ("    2026-01-02T03:04:05Z [INFO]  raft: compacting: index=7", "raft compacting"),
         ] {
             assert_eq!(of_log_line(line, &nodes()).as_deref(), Some(subject));
         }
-        for line in ["\tat java.lang.Thread.run(Thread.java:833)", "2026-01-02 03:04:05", ""] {
+        for line in ["\t", "2026-01-02 03:04:05", ""] {
             assert_eq!(of_log_line(line, &nodes()), None);
         }
     }

@@ -13,7 +13,9 @@ use wildmatch::WildMatch;
 
 use super::listing::Listing;
 use super::operation::{Decoder, Operation};
-use super::{Action, Call, Hit, Point, Report, Trace, TracedService, Trigger, When, subject};
+use super::{
+    Action, Call, Hit, Point, Report, Selector, Trace, TracedService, Trigger, When, subject,
+};
 use crate::sys::process::status_field;
 use crate::sys::ptrace::{self, Event, SyscallStop, Tid};
 use crate::sys::{files, process_tree};
@@ -42,8 +44,9 @@ pub(super) fn run(trace: &Trace, report: &Path, ready: &Path) -> Result<()> {
     terminate.wait().map_err(failed)?;
     let mut state = tracer.state();
     state.report.finished = state.report.failure.is_none();
-    state.report.crash_points = state.listing.points();
-    state.report.uncounted = state.listing.uncounted;
+    if state.report.hit.is_none() {
+        state.report_points();
+    }
     let saved = tracer.save(&state);
     // The state stays locked until the process exits, so that no trigger fires after this report.
     std::mem::forget(state);
@@ -52,7 +55,9 @@ pub(super) fn run(trace: &Trace, report: &Path, ready: &Path) -> Result<()> {
 
 struct Tracer {
     action: Action,
-    trigger: Option<(Trigger, WildMatch)>,
+    trigger: Option<Trigger>,
+    /// The compiled pattern of a trigger that has one.
+    pattern: Option<WildMatch>,
     nodes: Vec<String>,
     report: PathBuf,
     start: Instant,
@@ -71,6 +76,13 @@ struct State {
     pending: BTreeMap<Tid, Hit>,
 }
 
+impl State {
+    fn report_points(&mut self) {
+        self.report.crash_points = self.listing.points();
+        self.report.uncounted = self.listing.uncounted;
+    }
+}
+
 impl Tracer {
     fn new(trace: &Trace, report: &Path) -> Self {
         let trigger = match &trace.action {
@@ -83,7 +95,11 @@ impl Tracer {
         state.report.tracer = Process::of(std::process::id());
         Self {
             action: trace.action.clone(),
-            trigger: trigger.map(|trigger| (trigger.clone(), WildMatch::new(&trigger.pattern))),
+            trigger: trigger.cloned(),
+            pattern: trigger.and_then(|trigger| match &trigger.selector {
+                Selector::Matching { pattern, .. } => Some(WildMatch::new(pattern)),
+                Selector::Untried(_) => None,
+            }),
             nodes: trace.nodes.clone(),
             report: report.to_owned(),
             start: Instant::now(),
@@ -105,8 +121,15 @@ impl Tracer {
         let mut _gate = service.restarts.close_gate()?;
         self.attach(&service.processes)?;
         ready();
+        // Nobody reads the points of `HoldAll`, so it is spared the cost of decoding other calls.
+        let wanted = match &self.action {
+            Action::HoldAll(Trigger { selector: Selector::Matching { call, .. }, .. }) => {
+                Some(*call)
+            }
+            _ => None,
+        };
         loop {
-            let decoder = Decoder::new(service, self.trigger.as_ref().map(|(t, _)| t.call));
+            let decoder = Decoder::new(service, wanted);
             let failed = |error| AgentError::new("wait for traced threads", error);
             while let Some((tid, event)) = ptrace::next_event().map_err(failed)? {
                 self.handle(tid, event, &decoder)?;
@@ -225,12 +248,19 @@ impl Tracer {
             false => subject::of_path(&text, &self.nodes),
         };
         let point = Point { call, subject };
-        let Some((trigger, pattern)) = &self.trigger else {
-            state.listing.add(point, self.start.elapsed());
-            return None;
+        state.listing.add(point.clone(), self.start.elapsed());
+        let trigger = self.trigger.as_ref()?;
+        let is_selected = match &trigger.selector {
+            Selector::Matching { call: wanted, .. } => {
+                let pattern = self.pattern.as_ref()?;
+                let forms = [&*point.subject, &text, &absolute.to_string_lossy()];
+                call == *wanted && forms.iter().any(|form| pattern.matches(form))
+            }
+            Selector::Untried(untried) => untried.selects(&point, &state.listing),
         };
-        let forms = [&*point.subject, &text, &absolute.to_string_lossy()];
-        forms.iter().find(|form| pattern.matches(form))?;
+        if !is_selected {
+            return None;
+        }
         state.matches = state.matches.saturating_add(1);
         let hit = Hit { when: trigger.when, point, path: (!is_log).then_some(text), renamed_from };
         match trigger.when {
@@ -249,6 +279,7 @@ impl Tracer {
         let affected = state.threads.iter().filter(|(other, _)| kills || **other == tid);
         state.report.threads = affected.map(|(_, thread)| *thread).collect();
         state.report.hit = Some(hit);
+        state.report_points();
         // The undo needs the report to start the service again, so it is written first. No thread
         // gets past its next system call meanwhile.
         self.save(state).inspect_err(|_| state.report.hit = None)?;

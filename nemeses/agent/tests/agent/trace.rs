@@ -6,7 +6,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use deposed_agent::trace::{Action, Call, Report, Restarts, Trace, TracedService, Trigger, When};
+use deposed_agent::trace::{
+    Action, Call, Report, Restarts, Selector, Trace, TracedService, Trigger, When,
+};
 use deposed_agent::{Observation, Process, Spec};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
@@ -26,7 +28,7 @@ fn trace(dir: &Path, processes: Vec<Process>, action: Action) -> Spec {
 }
 
 fn trigger(when: When, nth: u32, call: Call, pattern: &str) -> Trigger {
-    Trigger { when, nth, call, pattern: pattern.into() }
+    Trigger { when, nth, selector: Selector::Matching { call, pattern: pattern.into() } }
 }
 
 /// A kill whose undo creates the file `started`.

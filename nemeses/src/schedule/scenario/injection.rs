@@ -219,7 +219,7 @@ impl Injection<'_> {
         let Self { driver, link, planned, event, name } = self;
         let (run, choice, effect) = (driver.run, &planned.choice, evidence.effect);
         let (since, nested) = (driver.start.elapsed(), run.locks.nested_within(driver.index));
-        if applied.is_err() || effect == Effect::Skipped {
+        if applied.is_err() || effect == Effect::Skipped && !driver.fault.is_exploring {
             link.fail(format!("{} was not injected: {}", driver.fault.spec, evidence.summary));
         }
         driver.record(event, FaultAction::Inject, Some(evidence)).await;

@@ -1,0 +1,93 @@
+//! The `disk-power-loss` fault with a trigger: a kill at a crash point, and then the cut.
+//!
+//! A dead store syncs nothing, and all that deposed itself syncs on that disk is written before the
+//! trigger is armed. So the disk loses what the store had not synced at the crash point, except for
+//! what the kernel happens to write back in the few milliseconds until the cut.
+
+use async_trait::async_trait;
+use deposed_agent::disk::PowerCut;
+use deposed_agent::{Observation, Spec};
+use deposed_core::TriggerSpec;
+use serde_json::Value;
+
+use crate::Result;
+use crate::evidence::ensure;
+use crate::kind::{Built, FaultArgs};
+use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
+use crate::process::trace::{Triggered, Undone};
+
+pub(super) fn build(trigger: &TriggerSpec, args: &FaultArgs<'_>) -> Built {
+    adapt(TriggeredPowerLoss(Triggered::kill(trigger, args)), args, args.argument)
+}
+
+/// Proven if both the kill and the cut are.
+struct TriggeredPowerLoss(Triggered);
+
+#[derive(Default)]
+struct State {
+    kill: Undone,
+    is_cut: bool,
+}
+
+fn spec(node: &TargetNode) -> Spec {
+    Spec::PowerCut(PowerCut {
+        processes: node.processes(),
+        data: node.data.clone().into(),
+        owned: node.data_directories(),
+        // The undo of the kill starts the store, if the trigger has fired.
+        start: None,
+    })
+}
+
+fn cut_name(node: &TargetNode) -> String {
+    format!("{}-cut", node.injection)
+}
+
+#[async_trait]
+impl NodeFault for TriggeredPowerLoss {
+    type State = State;
+    const SCOPE: Scope = Scope::Disk;
+    const NEEDS_PROCESSES: bool = false;
+
+    async fn check(&self, node: &TargetNode) -> Result<()> {
+        self.0.check(node).await?;
+        node.agent.check(spec(node)).await
+    }
+
+    async fn inject(&self, node: &TargetNode, state: &mut State) -> Result<()> {
+        node.agent.apply(&cut_name(node), spec(node)).await?;
+        self.0.inject(node, &mut state.kill).await
+    }
+
+    async fn has_fired(&self, node: &TargetNode, state: &mut State) -> Result<bool> {
+        let has_fired = self.0.has_fired(node, &mut state.kill).await?;
+        // Once the kill has been undone, the store is running again.
+        if has_fired && !state.is_cut && state.kill.is_none() {
+            node.agent.fire(&cut_name(node)).await?;
+            state.is_cut = true;
+        }
+        Ok(has_fired)
+    }
+
+    async fn verify(&self, node: &TargetNode, state: &mut State) -> Result<Observation> {
+        let mut observation = self.0.verify(node, &mut state.kill).await?;
+        self.has_fired(node, state).await?;
+        ensure!(state.is_cut, "{}, but too late to cut the power", observation.summary);
+        ensure!(
+            !node.processes().is_empty() || self.0.has_seen_data_file(),
+            "the store was not seen to use {}",
+            node.data
+        );
+        observation.summary += &format!(", {}", node.agent.verify(&cut_name(node)).await?.summary);
+        Ok(observation)
+    }
+
+    fn figures_if_skipped(&self, state: &State) -> Option<Value> {
+        self.0.figures_if_skipped(&state.kill)
+    }
+
+    async fn heal(&self, node: &TargetNode, state: &mut State) -> Result<Observation> {
+        node.agent.undo(&cut_name(node)).await?;
+        self.0.heal(node, &mut state.kill).await
+    }
+}
