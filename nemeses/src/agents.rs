@@ -20,7 +20,7 @@ pub static AGENT_PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/depo
 /// The agent's architecture, as printed by `uname -m`.
 const ARCH: &str = env!("AGENT_ARCH");
 /// The agent's path on a node. It is not under `/run`, which is often mounted `noexec`.
-const PATH: &str = concat!("/var/lib/deposed-agent/agent-", env!("AGENT_HASH"));
+pub(crate) const PATH: &str = concat!("/var/lib/deposed-agent/agent-", env!("AGENT_HASH"));
 
 /// The time limit for applying or undoing a fault, which may copy a large file or reload systemd.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(45);
@@ -73,7 +73,7 @@ impl Agents {
 }
 
 /// Uploads the agent and removes other versions that are not running.
-async fn install(remote: &dyn Remote) -> Result<()> {
+pub(crate) async fn install(remote: &dyn Remote) -> Result<()> {
     let node = &remote.node().name;
     let script = format!(
         r#"uname -m; [ ! -e {PATH} ] || echo installed

@@ -46,13 +46,15 @@ pub(crate) async fn eventually<T, F: Future<Output = Result<T>>>(
     limit: Duration,
     check: impl Fn() -> F,
 ) -> Result<T> {
-    let deadline = Instant::now() + limit;
+    let start = Instant::now();
+    let deadline = start + limit;
     loop {
         match check().await {
             Err(FaultError::Contradicted(_)) if Instant::now() < deadline => {}
             result => return result,
         }
-        sleep(Duration::from_millis(150)).await;
+        // Most effects show within milliseconds. Those that do not must not cost much CPU time.
+        sleep((start.elapsed() / 2).min(Duration::from_millis(150))).await;
     }
 }
 

@@ -19,6 +19,7 @@ mod disk;
 mod evidence;
 mod kind;
 mod machine;
+mod memo;
 mod network;
 mod node_fault;
 mod process;
@@ -27,6 +28,7 @@ mod registry;
 mod schedule;
 mod syntax;
 mod target;
+pub mod watch;
 
 pub use agents::{AGENT_PROGRAM, Agents};
 pub use deposed_agent::{Observation, Process};

@@ -136,6 +136,7 @@ impl Nemeses {
             plan.schedule.clone(),
             file,
         ));
+        let cx = &crate::memo::memoized(cx);
         if let Some(scenario) = plan.scenario.clone() {
             try_join_all(Vec::from_iter(faults.iter_mut().map(|fault| fault.prepare(cx)))).await?;
             return Ok(vec![Box::new(ScenarioLane::new(scenario, faults, coordinator, seed))]);

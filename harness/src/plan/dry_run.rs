@@ -38,10 +38,8 @@ pub fn dry_run(test: &Test) -> String {
         let mut steps = vec![
             "write the lock file /run/deposed/claim, and heal faults left by earlier runs"
                 .to_owned(),
+            "install deposed's agent in /var/lib/deposed-agent".to_owned(),
         ];
-        if !specs.is_empty() || plan.load.on_nodes {
-            steps.push("install deposed's agent in /var/lib/deposed-agent".into());
-        }
         let build = plan
             .system
             .path

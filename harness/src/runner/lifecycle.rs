@@ -13,6 +13,7 @@ use deposed_core::{
 };
 use deposed_history::Header;
 use deposed_nemeses::heal_all;
+use deposed_nemeses::watch::Watcher;
 use deposed_report::{Line, counted};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
@@ -260,6 +261,7 @@ impl Runner<'_> {
         exposure.into_iter().for_each(|warning| self.events.warn(warning));
         let checks = on_each(cluster, |remote| system.preflight(cluster, remote)).await;
         all(checks.into_values())?.concat().into_iter().for_each(|line| self.events.warn(line));
+        all(on_each(cluster, Watcher::install).await.into_values())?;
         let own_clocks = self.nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
         let context = FaultContext {
             cluster: cluster.clone(),

@@ -25,10 +25,11 @@ pub(super) async fn sample(
     let Some(probe) = system.state_probe() else { return stop.wait().await };
     let remotes = || cluster.remotes().iter().map(|remote| &**remote).collect::<Vec<_>>();
     let under_load = async {
-        let mut took = Duration::ZERO;
+        let (start, mut took) = (Instant::now(), Duration::ZERO);
         loop {
-            // On a slow node, sampling must not take the CPU from the store.
-            sleep((took * 20).clamp(INTERVAL.0, INTERVAL.1)).await;
+            // On a slow node, sampling must not take the CPU from the store. Nor does a long run
+            // need as many samples a second as a short one: faults take their own around a restart.
+            sleep((took * 20).max(start.elapsed() / 5).clamp(INTERVAL.0, INTERVAL.1)).await;
             let began = Instant::now();
             sample_states(probe, remotes(), StateDetail::Position, events).await;
             took = began.elapsed();

@@ -14,7 +14,8 @@
 //!
 //! To add a fault, implement [`Primitive`] and add a line to `registry.rs`.
 //!
-//! The same program unpacks and enters container [`image`]s.
+//! The same program unpacks and enters container [`image`]s, and lets the controller [`watch`]
+//! services and their logs.
 
 mod agent;
 pub mod clock;
@@ -34,6 +35,7 @@ mod state_dir;
 mod sys;
 pub mod trace;
 mod undo_script;
+pub mod watch;
 mod watchdog;
 
 pub use agent::Agent;

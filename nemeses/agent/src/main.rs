@@ -1,10 +1,10 @@
-//! The agent executable. Its subcommands are internal: `serve`, `watchdog`, `hold NAME`, `heal`,
-//! `image DIR ...`, and `ready`, which only shows that the program can run on this node.
+//! The agent executable. Its subcommands are internal: `serve`, `watch`, `watchdog`, `hold NAME`,
+//! `heal`, `image DIR ...`, and `ready`, which only shows that the program can run on this node.
 
 use std::io::Write;
 use std::process::ExitCode;
 
-use deposed_agent::{AgentError, Holder, StateDir, heal, image, run_watchdog, serve};
+use deposed_agent::{AgentError, Holder, StateDir, heal, image, run_watchdog, serve, watch};
 
 fn main() -> ExitCode {
     let mut args: Vec<String> = std::env::args().skip(1).collect();
@@ -18,6 +18,8 @@ fn main() -> ExitCode {
     let done = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["serve"] => serve(&state, std::io::stdin().lock(), std::io::stdout().lock())
             .map_err(|error| AgentError::new("speak to the controller", error)),
+        ["watch"] => watch::serve(std::io::stdin().lock(), std::io::stdout().lock())
+            .map_err(|error| AgentError::new("speak to the controller", error)),
         ["watchdog"] => run_watchdog(&state),
         ["hold", name] => Holder::new(&state, name).run(),
         ["heal"] => heal(&state),
@@ -25,7 +27,7 @@ fn main() -> ExitCode {
         ["ready"] => Ok(()),
         _ => Err(AgentError::new(
             "start",
-            "expected serve, watchdog, hold NAME, heal, image or ready",
+            "expected serve, watch, watchdog, hold NAME, heal, image or ready",
         )),
     };
     match done {

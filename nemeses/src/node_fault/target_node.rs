@@ -197,9 +197,11 @@ impl TargetNode {
     /// Fails unless the services have no processes and their ports are closed.
     pub(crate) async fn ensure_down(&self) -> Result<()> {
         eventually(SETTLE_TIME, || async {
-            let alive = self.grep_processes("status", "^State:").await?;
+            let processes = self.grep_processes("status", "^State:");
+            let (alive, ports) = tokio::join!(processes, self.ensure_ports_belong_to(&[]));
+            let alive = alive?;
             ensure!(alive.is_empty(), "pids {:?} are still alive", alive.keys());
-            self.ensure_ports_belong_to(&[]).await
+            ports
         })
         .await
     }

@@ -4,14 +4,12 @@
 //! recognized by its contents instead: every read begins with the last bytes of the previous one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 use std::hash::{BuildHasher, RandomState};
 use std::mem::take;
 
-use deposed_core::{Service, quote};
+use deposed_core::Service;
+use deposed_nemeses::watch::{FileQuery, FileRead, FileReport, Stamp};
 
-/// The most that one round reads from one file.
-const CHUNK_BYTES: u64 = 4 << 20;
 /// The number of bytes that are read again to recognize a file.
 const OVERLAP_BYTES: usize = 256;
 /// The length at which a line without an end is passed on.
@@ -31,15 +29,6 @@ pub(super) enum Change {
     Truncated,
 }
 
-/// A file as `stat` describes it.
-#[derive(Clone)]
-struct Entry {
-    inode: u64,
-    size: u64,
-    /// The whole line, which changes whenever the file does.
-    stamp: String,
-}
-
 /// The position up to which one file has been read.
 #[derive(Default)]
 struct Cursor {
@@ -55,7 +44,7 @@ struct Cursor {
     /// The bytes between `offset` and the end of the file in the last round.
     backlog: u64,
     /// The file's stamp when it was last read to its end.
-    settled: Option<String>,
+    settled: Option<Stamp>,
     /// The beginning of a line whose end has not been read.
     partial: Vec<u8>,
     /// The hashes of the lines that were passed on.
@@ -185,74 +174,43 @@ impl LogFiles {
         self.cursors.iter().any(|cursor| cursor.growing && !cursor.partial.is_empty())
     }
 
-    /// The script of one round. Its output has these sections, each ended by the shell function
-    /// `section`: the paths that match a pattern, the stamps, and for each cursor its bytes and
-    /// whether they could be read.
-    pub(super) fn script(&self) -> String {
-        let mut script = String::from("set --; IFS=\n");
-        for pattern in &self.patterns {
-            // With an empty IFS, only globbing applies.
-            let _ = writeln!(
-                script,
-                r#"pattern={}; for f in $pattern; do [ ! -f "$f" ] || {{ set -- "$@" "$f"; printf '%s\n' "$f"; }}; done"#,
-                quote(pattern)
-            );
-        }
-        for Cursor { path, state, .. } in &self.cursors {
-            let files = match state {
-                State::Searching { .. } => format!("{}/*", quote(split(path).0)),
-                _ => quote(path),
-            };
-            let _ =
-                writeln!(script, r#"for f in {files}; do [ ! -f "$f" ] || set -- "$@" "$f"; done"#);
-        }
-        script += "section; stamps=$(stat -L -c '%i %s %.9Y %n' -- \"$@\" 2>/dev/null)\n";
-        script += "printf '%s\\n' \"$stamps\"; section\n";
+    /// The questions of one round, with one read for each cursor.
+    pub(super) fn query(&self) -> FileQuery {
+        let mut query = FileQuery { patterns: self.patterns.clone(), ..FileQuery::default() };
         for cursor in &self.cursors {
-            let path = match &cursor.state {
-                State::Following => Some(&cursor.path),
-                State::Searching { candidate, .. } => candidate.as_ref(),
-                State::Absent | State::Gone => None,
-            };
-            let read = path.map_or("false".into(), |path| {
-                format!(
-                    "dd if={} iflag=skip_bytes,count_bytes bs=1M skip={} count={CHUNK_BYTES} 2>/dev/null",
-                    quote(path),
-                    cursor.offset - cursor.overlap.len() as u64
-                )
-            });
-            script += &match (&cursor.settled, &cursor.state) {
-                (Some(stamp), State::Following) => {
-                    format!("case $stamps in *{}*) false ;; *) {read} ;; esac", quote(stamp))
+            query.paths.push(cursor.path.clone());
+            let (path, unless) = match &cursor.state {
+                State::Following => (Some(&cursor.path), cursor.settled),
+                State::Searching { candidate, .. } => {
+                    query.directories.push(format!("{}/", split(&cursor.path).0));
+                    (candidate.as_ref(), None)
                 }
-                _ => read,
+                State::Absent | State::Gone => (None, None),
             };
-            script += "; status=$?; section; printf $status; section\n";
+            let offset = cursor.offset - cursor.overlap.len() as u64;
+            query.reads.push(path.map(|path| FileRead { path: path.clone(), offset, unless }));
         }
-        script
+        query
     }
 
-    /// Takes in the output of [`Self::script`], and returns the changes by name of the copy.
-    pub(super) fn update(&mut self, sections: &[&[u8]]) -> Vec<(String, Change)> {
-        let [matches, stamps, chunks @ ..] = sections else { return Vec::new() };
-        let entries: BTreeMap<String, Entry> =
-            String::from_utf8_lossy(stamps).lines().filter_map(parse_stamp).collect();
+    /// Takes in the answer to [`Self::query`], and returns the changes by name of the copy.
+    pub(super) fn update(&mut self, report: &FileReport) -> Vec<(String, Change)> {
+        let FileReport { matches, stamps, chunks } = report;
         let mut changes = Vec::new();
-        for (index, read) in chunks.chunks_exact(2).enumerate().take(self.cursors.len()) {
+        for (index, chunk) in chunks.iter().enumerate().take(self.cursors.len()) {
             let following = self.cursors.iter().filter(|c| matches!(c.state, State::Following));
             let claimed: Vec<u64> = following.filter_map(|cursor| cursor.inode).collect();
             let cursor = &mut self.cursors[index];
-            let chunk = (read[1] == b"0").then_some(read[0]);
+            let chunk = chunk.as_ref().map(|bytes| &*bytes.0);
             let before = cursor.offset;
-            let found = cursor.update(chunk, &entries, &claimed, &self.hasher);
+            let found = cursor.update(chunk, stamps, &claimed, &self.hasher);
             self.bytes_read += cursor.offset.saturating_sub(before);
             changes.extend(found.into_iter().map(|change| (cursor.name.clone(), change)));
         }
         self.cursors.retain(|cursor| !matches!(cursor.state, State::Gone));
         // A file that seems new may be one that is being searched for.
         if !self.cursors.iter().any(|cursor| matches!(cursor.state, State::Searching { .. })) {
-            let matches = String::from_utf8_lossy(matches);
-            for path in self.outputs.clone().iter().map(String::as_str).chain(matches.lines()) {
+            for path in self.outputs.clone().iter().chain(matches) {
                 self.add(path, 0);
             }
         }
@@ -265,7 +223,7 @@ impl Cursor {
     fn update(
         &mut self,
         chunk: Option<&[u8]>,
-        entries: &BTreeMap<String, Entry>,
+        entries: &BTreeMap<String, Stamp>,
         claimed: &[u64],
         hasher: &RandomState,
     ) -> Vec<Change> {
@@ -278,7 +236,7 @@ impl Cursor {
                 match (same, continues) {
                     (Some(entry), Some(new)) => return self.advance(entry, new, hasher),
                     (Some(entry), None) if chunk.is_none() => {
-                        self.unreadable = self.settled.as_ref() != Some(&entry.stamp);
+                        self.unreadable = self.settled != Some(*entry);
                         self.growing = false;
                     }
                     (None, _) if self.inode.is_none() => self.state = State::Absent,
@@ -295,7 +253,7 @@ impl Cursor {
                     self.path = path;
                     return self.advance(entry, new, hasher);
                 }
-                let untried = |entry: &Entry| {
+                let untried = |entry: &Stamp| {
                     tried.len() < CANDIDATES_MAX
                         && !tried.contains(&entry.inode)
                         && !claimed.contains(&entry.inode)
@@ -315,7 +273,7 @@ impl Cursor {
     }
 
     /// Ranks a file as the new home of this one: it was renamed, remounted or copied.
-    fn rank(&self, path: &str, entry: &Entry) -> Option<u8> {
+    fn rank(&self, path: &str, entry: &Stamp) -> Option<u8> {
         if split(path).0 != split(&self.path).0 || entry.size < self.offset {
             return None;
         }
@@ -351,7 +309,7 @@ impl Cursor {
     }
 
     /// Takes in the bytes after `offset`, and returns the lines that they complete.
-    fn advance(&mut self, entry: &Entry, new: &[u8], hasher: &RandomState) -> Vec<Change> {
+    fn advance(&mut self, entry: &Stamp, new: &[u8], hasher: &RandomState) -> Vec<Change> {
         let old = (self.preexisting.saturating_sub(self.offset) as usize).min(new.len());
         self.partial.extend_from_slice(&new[old..]);
         self.overlap.extend_from_slice(&new[new.len().saturating_sub(OVERLAP_BYTES)..]);
@@ -359,7 +317,7 @@ impl Cursor {
         self.offset += new.len() as u64;
         (self.inode, self.growing) = (Some(entry.inode), new.len() > old);
         self.backlog = entry.size.saturating_sub(self.offset);
-        self.settled = (self.backlog == 0).then(|| entry.stamp.clone());
+        self.settled = (self.backlog == 0).then_some(*entry);
 
         let mut end = self.partial.iter().rposition(|&byte| byte == b'\n').map_or(0, |at| at + 1);
         if self.partial.len() - end > LINE_BYTES_MAX {
@@ -387,14 +345,6 @@ impl Cursor {
     }
 }
 
-fn parse_stamp(line: &str) -> Option<(String, Entry)> {
-    let [inode, size, _modified, path] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else {
-        return None;
-    };
-    let entry = Entry { inode: inode.parse().ok()?, size: size.parse().ok()?, stamp: line.into() };
-    Some((path.into(), entry))
-}
-
 /// Splits a path into its directory and its file name.
 fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or((".", path))
@@ -412,7 +362,6 @@ mod tests {
 
     use deposed_core::Node;
 
-    use super::super::sections::Sections;
     use super::*;
 
     /// Polls after each shell command of `steps`, and returns the copies with `!` for a truncation.
@@ -425,13 +374,12 @@ mod tests {
         let service = Service::new("s", &Node::new("n1", [127, 0, 0, 1].into()), "out", "");
         let logs = vec![format!("{log_dir}/{pattern}")];
         let mut files = LogFiles::new(&[Service { logs, log_dir, ..service }]);
-        let (mut copies, sections) = (BTreeMap::<String, String>::new(), Sections::new());
+        let mut copies = BTreeMap::<String, String>::new();
         sh(": >out.log");
         for step in steps {
             sh(step);
             loop {
-                let output = sh(&sections.script(&files.script()));
-                for (name, change) in files.update(&sections.split(&output)) {
+                for (name, change) in files.update(&files.query().answer()) {
                     *copies.entry(name).or_default() += &match change {
                         Change::Lines(bytes) => {
                             String::from_utf8(bytes).unwrap().replace('\n', " ")

@@ -2,7 +2,6 @@
 
 mod files;
 mod node;
-mod sections;
 mod services;
 
 use std::collections::BTreeMap;

@@ -7,20 +7,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use deposed_core::{
-    Batch, ClockReading, CollectedLog, Command, Death, Remote, Service, ServiceStatus, Span,
+    Batch, ClockReading, CollectedLog, Death, Remote, Service, ServiceStatus, Span,
 };
+use deposed_nemeses::watch::{Query, StatusQuery, Watcher};
 use tokio::time::sleep;
 
 use super::files::{Change, LogFiles};
-use super::sections::Sections;
 use super::services::{Poll, ServiceWatch};
 use crate::redact::Redactor;
 
-/// The time limit of one round trip.
-const ROUND_LIMIT: Duration = Duration::from_secs(30);
-/// The number of rounds that one poll may spend on files that are being rotated.
+/// The number of rounds that one poll may spend on a backlog, or on files that are being rotated.
 const ROUNDS_MAX: usize = 16;
 /// The time that the node gets to record the exit status of a process that was just found dead.
 const STATUS_DELAY: Duration = Duration::from_millis(100);
@@ -32,7 +30,7 @@ pub(super) struct NodeFollower {
     remote: Arc<dyn Remote>,
     redactor: Redactor,
     epoch: Instant,
-    sections: Sections,
+    watcher: Watcher,
     files: LogFiles,
     services: Vec<ServiceWatch>,
     /// The time at which the last successful round was sent.
@@ -64,7 +62,7 @@ impl NodeFollower {
         Self {
             services: services.iter().map(watch).collect(),
             files: LogFiles::new(&services),
-            sections: Sections::new(),
+            watcher: Watcher::new(remote.clone()),
             remote,
             redactor,
             epoch,
@@ -95,7 +93,7 @@ impl NodeFollower {
         }
         for _ in 0..ROUNDS_MAX {
             self.round().await?;
-            if !self.files.is_unsettled() {
+            if !self.files.is_unsettled() && self.files.backlog() == 0 {
                 break;
             }
         }
@@ -128,27 +126,23 @@ impl NodeFollower {
     }
 
     async fn round(&mut self) -> anyhow::Result<()> {
-        // Services come first, so that the last words of a process arrive with its death.
-        let status = |watch: &ServiceWatch| {
-            format!("{{ {}; }} || exit; section\n", watch.service.status_script())
+        let status = |ServiceWatch { service, .. }: &ServiceWatch| StatusQuery {
+            script: service.status_script(),
+            run_directory: service.run_directory().map(Into::into),
         };
-        let body = self.services.iter().map(status).collect::<String>() + &self.files.script();
-        let command = Command::new(self.sections.script(&body)).idempotent().deadline(ROUND_LIMIT);
+        let services = self.services.iter().map(status).collect();
+        let query = Query { services, files: self.files.query() };
         let sent_ns = self.now();
-        let output = self.remote.exec(command).await.map_err(|e| e.in_step("read the logs"))?;
-        ensure!(output.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+        let report = self.watcher.ask(&query).await?;
         let previous_ns = self.polled_ns.replace(sent_ns).unwrap_or(0);
         let poll = Poll { previous_ns, sent_ns, received_ns: self.now() };
 
-        let sections = self.sections.split(&output.stdout);
-        let (statuses, files) =
-            sections.split_at_checked(self.services.len()).context("the reply is incomplete")?;
-        for (watch, text) in self.services.iter_mut().zip(statuses) {
-            let status = ServiceStatus::parse(&String::from_utf8_lossy(text));
+        for (watch, text) in self.services.iter_mut().zip(&report.statuses) {
+            let status = ServiceStatus::parse(text);
             self.deaths.extend(watch.update(status, poll));
         }
         let written = Span { from_ns: self.read_ns, to_ns: poll.received_ns };
-        for (name, change) in self.files.update(files) {
+        for (name, change) in self.files.update(&report.files) {
             self.record(name, change, written);
         }
         if self.files.backlog() == 0 && !self.files.is_unsettled() {

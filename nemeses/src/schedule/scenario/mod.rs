@@ -52,7 +52,8 @@ impl Lane for ScenarioLane {
     }
 
     async fn baseline(&mut self) -> Result<()> {
-        let measuring = Vec::from_iter(self.faults.iter_mut().map(|f| f.baseline(&self.run.cx)));
+        let cx = crate::memo::memoized(&self.run.cx);
+        let measuring = Vec::from_iter(self.faults.iter_mut().map(|f| f.baseline(&cx)));
         try_join_all(measuring).await.map(drop)
     }
 

@@ -91,8 +91,8 @@ launch() {
     setsid -f sh "$0" wait_for_exit "$1" </dev/null >/dev/null 2>&1 3>&- 4>&- 5>&- 6>&- 7>&- 8>&- 9>&- || exit 1
     rounds=0
     until [ -s "$run/main" ]; do
-        [ $((rounds += 1)) -le 400 ] || die "$name did not start: $(log_tail)"
-        sleep 0.03
+        [ $((rounds += 1)) -le 2000 ] || die "$name did not start: $(log_tail)"
+        sleep 0.005
     done
 }
 

@@ -78,7 +78,7 @@ kill_all() {
     while pids=$(list | cut -d ' ' -f 1) && [ -n "$pids" ]; do
         [ $((rounds += 1)) -le 200 ] || die "$name still has processes after SIGKILL:" $pids
         kill -KILL $pids 2>/dev/null
-        sleep 0.05
+        if [ $rounds -le 3 ]; then sleep 0.005; else sleep 0.05; fi
     done
 }
 
