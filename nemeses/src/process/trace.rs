@@ -155,7 +155,7 @@ impl NodeFault for Triggered {
     }
 
     fn figures_if_skipped(&self, undone: &Undone) -> Option<Value> {
-        let crash_points = convert(&undone.as_ref()?.crash_points).ok();
+        let crash_points = remember_points(undone.as_ref()?, &self.tried).ok();
         Some(json!(TraceFigures { hit: None, crash_points }))
     }
 
@@ -233,7 +233,13 @@ async fn check_tracing(node: &TargetNode) -> Result<()> {
 
 /// Returns the points of a report, and makes them known to the run's later triggers.
 fn remember_points(report: &Report, tried: &TriedPoints) -> Result<Vec<SeenPoint>> {
-    let points: Vec<SeenPoint> = convert(&report.crash_points)?;
+    let mut points: Vec<SeenPoint> = convert(&report.crash_points)?;
+    // A tracer that saw no file operation lists every log line. If the store is known to have such
+    // operations, the trace merely ended before the first, and the lines border none.
+    let (known, is_log) = (tried.known(), |point: &CrashPoint| point.call == PointCall::Log);
+    if points.iter().all(|seen| is_log(&seen.point)) && !known.iter().all(is_log) {
+        points.retain(|seen| known.contains(&seen.point));
+    }
     tried.add_seen(points.iter().map(|seen| seen.point.clone()).collect());
     Ok(points)
 }

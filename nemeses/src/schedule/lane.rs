@@ -656,8 +656,9 @@ impl<'a> Driver<'a> {
     async fn sample_positions(&self, nodes: &[String]) {
         let cx = &self.run.cx;
         if let Some(probe) = cx.system.state_probe().filter(|_| self.fault.kind.restarts_services) {
-            let remotes: Vec<_> =
-                nodes.iter().filter_map(|node| Some(&**cx.remote(node).ok()?)).collect();
+            // Asking a store that is down would only run into the time limit.
+            let up = nodes.iter().filter(|n| !self.run.locks.is_stopped_by_another(self.index, n));
+            let remotes: Vec<_> = up.filter_map(|node| Some(&**cx.remote(node).ok()?)).collect();
             let sampling = sample_states(probe, remotes, StateDetail::Position, &self.events);
             // A node that does not answer at once must not hold up the schedule.
             let _ = tokio::time::timeout(Duration::from_millis(500), sampling).await;

@@ -101,6 +101,14 @@ impl TargetLocks {
         self.state().by_lane.values().any(|lock| lock.restarts && holds(lock))
     }
 
+    /// Returns whether an active fault of a scenario, other than that of `lane`, stops `node`.
+    pub(super) fn is_stopped_by_another(&self, lane: u32, node: &str) -> bool {
+        let stops = |lock: &Lock| {
+            lock.restarts && !lock.recovering && lock.nodes.iter().any(|name| name == node)
+        };
+        self.state().by_lane.iter().any(|(other, lock)| *other != lane && stops(lock))
+    }
+
     pub(super) fn count_stop(&self, nodes: &[String]) {
         self.state().stops.extend_from_slice(nodes);
     }

@@ -12,7 +12,11 @@ use super::port::ServicePort;
 use super::termination::Termination;
 use crate::{Command, Node, ProbeError, Remote, quote};
 
-const READY_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The least and the greatest pause between two readiness checks.
+const READY_POLL_INTERVAL: (Duration, Duration) =
+    (Duration::from_millis(25), Duration::from_millis(200));
+/// The least time between two looks at the processes of a service that is not ready.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const READY_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One service on one node: a command and all processes that descend from it, or a systemd unit.
@@ -380,7 +384,9 @@ impl Service {
             run_step(remote, "readiness check", command).await.map(drop).map_err(ProbeError::failed)
         };
         let has_image = self.builds().any(|service| service.image.is_some());
+        let mut looked_at = Instant::now();
         let reason = loop {
+            let began = Instant::now();
             let result = match &self.ready {
                 Readiness::Port(port) => check(self.control(&format!("listening {port}"))).await,
                 Readiness::Command(script) => check(script.clone()).await,
@@ -394,7 +400,14 @@ impl Service {
                 result => result,
             };
             // A check can pass without the service, for example by reaching another node.
-            let running = !self.processes(remote).await?.processes.is_empty();
+            let mut running = true;
+            if result.is_ok()
+                || looked_at.elapsed() > EXIT_POLL_INTERVAL
+                || Instant::now() > deadline
+            {
+                running = !self.processes(remote).await?.processes.is_empty();
+                looked_at = Instant::now();
+            }
             match result.and(running.then_some(()).ok_or_else(|| ProbeError::failed("no process")))
             {
                 Ok(()) => return Ok(()),
@@ -403,7 +416,11 @@ impl Service {
                 Err(last) if Instant::now() > deadline => {
                     break format!("gave up after {:?}: {last}", self.ready_timeout);
                 }
-                Err(_) => sleep(READY_POLL_INTERVAL).await,
+                // A check that starts programs must leave the CPU to the service.
+                Err(_) => {
+                    let (least, greatest) = READY_POLL_INTERVAL;
+                    sleep((began.elapsed() * 8).clamp(least, greatest)).await;
+                }
             }
         };
         let reason = match self.run(remote, "log_tail").await {

@@ -64,7 +64,10 @@ mod tests {
                     break;
                 }
             }
-            untried.known.extend(listing.points().into_iter().map(|seen| seen.point));
+            // As in the controller, a trace that ends in the banner adds nothing.
+            if !listing.has_only_logs() || untried.known.iter().all(is_log) {
+                untried.known.extend(listing.points().into_iter().map(|seen| seen.point));
+            }
         }
         hits
     }
