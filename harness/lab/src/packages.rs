@@ -4,15 +4,17 @@
 //! Installation needs a Debian derivative; elsewhere the error lists the missing programs.
 
 use std::env;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
 /// Directories searched after `PATH`, which often lacks them for ordinary users.
 const SYSTEM_DIRECTORIES: &[&str] = &["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/bin", "/bin"];
+
+/// The script that installs packages on real hosts too, so that both get the same care.
+const INSTALL_SCRIPT: &str = include_str!("../../core/src/service/scripts/apt.sh");
 
 /// The number of trailing lines of apt-get's output in an error.
 const ERROR_LINES: usize = 12;
@@ -121,8 +123,8 @@ pub fn lab_requirements() -> Vec<Requirement> {
     ]
 }
 
-/// Installs missing packages without starting their services, announcing it through `notice`. Call
-/// it before entering a lab, because downloads need the host's network.
+/// Installs missing packages without starting or enabling their services, and announces it through
+/// `notice`. Call it before entering a lab, because downloads need the host's network.
 ///
 /// # Errors
 /// If a package is missing and may not or cannot be installed: `install` forbids it, the machine is
@@ -132,10 +134,10 @@ pub fn ensure(
     install: Install,
     notice: &mut dyn FnMut(&str),
 ) -> Result<(), PackagesError> {
-    if missing(requirements).is_empty() {
+    let missing_now = missing(requirements);
+    if missing_now.is_empty() {
         return Ok(());
     }
-    let missing_now = missing(requirements);
     if !is_debian() {
         return Err(PackagesError::NotDebian { missing: missing_now });
     }
@@ -144,12 +146,6 @@ pub fn ensure(
     }
     if !nix::unistd::geteuid().is_root() {
         return Err(PackagesError::NotRoot { missing: missing_now });
-    }
-    // Another run may be installing the same packages, so check again under the lock.
-    let _lock = lock()?;
-    let missing_now = missing(requirements);
-    if missing_now.is_empty() {
-        return Ok(());
     }
     notice(&format!("installing {}", packages(&missing_now).join(", ")));
     let output = apt(&packages(&missing_now))
@@ -198,7 +194,8 @@ fn listed(requirements: &[Requirement]) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
-fn packages(requirements: &[Requirement]) -> Vec<&str> {
+/// Returns the names of the requirements' packages, sorted and each once.
+pub fn packages(requirements: &[Requirement]) -> Vec<&str> {
     let mut packages: Vec<&str> = requirements.iter().map(|wanted| &*wanted.package).collect();
     packages.sort_unstable();
     packages.dedup();
@@ -220,19 +217,9 @@ fn is_debian() -> bool {
     debian && find("apt-get").is_some()
 }
 
-/// Takes the host-wide installation lock.
-fn lock() -> Result<Flock<File>, PackagesError> {
-    let path = Path::new("/run/deposed/packages.lock");
-    let failed =
-        |source| PackagesError::Io { attempted: format!("lock {}", path.display()), source };
-    fs::create_dir_all("/run/deposed").map_err(failed)?;
-    let file = File::create(path).map_err(failed)?;
-    Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| failed(errno.into()))
-}
-
 fn apt(packages: &[&str]) -> std::io::Result<Output> {
     Command::new("/bin/sh")
-        .args(["-c", include_str!("install.sh"), "install"])
+        .args(["-c", INSTALL_SCRIPT, "install"])
         .args(packages)
         .output()
 }

@@ -1,11 +1,14 @@
 //! Describes the changes that a run would make, for `deposed run --dry-run`.
 
+use deposed_lab::packages;
 use humantime::format_duration;
 
 use super::image::selected_image;
+use super::packages::lab_requirements;
 use super::resolve::Test;
 
-/// Lists what a test runs on the controller, and installs, writes, deletes and injects on each node.
+/// Lists what a test installs and runs on the controller, and what it installs, writes, deletes and
+/// injects on each node.
 pub fn dry_run(test: &Test) -> String {
     let Test { plan, system, registry, .. } = test;
     let mut lines = vec![format!(
@@ -29,6 +32,14 @@ pub fn dry_run(test: &Test) -> String {
         format!("install skopeo if it is missing, and pull the image {image} into the cache")
     }));
     if plan.cluster.is_embedded() {
+        let missing = packages::missing(&lab_requirements(system.info()));
+        if !missing.is_empty() {
+            here.push(format!(
+                "install {} and their dependencies, and leave them installed; none of their \
+                 services is started or enabled",
+                packages::packages(&missing).join(", ")
+            ));
+        }
         here.push("create a lab, whose nodes run as root on this machine's kernel".into());
     }
     lines.push("\nthis machine".into());

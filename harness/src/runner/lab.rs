@@ -1,20 +1,9 @@
 //! Starts the embedded lab of a run.
 
-use deposed_core::SystemInfo;
-use deposed_lab::packages::{self, Requirement};
 use deposed_lab::{Hub, Lab, LabSpec};
 
 use crate::Failure;
 use crate::cluster::inventory::{ClusterArgs, Environment, NodeSpec};
-
-/// The packages that the local machine needs to run a system in a lab.
-pub fn lab_requirements(system: &SystemInfo) -> Vec<Requirement> {
-    let own = system.packages.iter().map(|package| Requirement {
-        program: package.program.clone(),
-        package: package.name.clone(),
-    });
-    packages::lab_requirements().into_iter().chain(own).collect()
-}
 
 /// Starts a lab and returns its nodes with a guard that removes it when dropped.
 ///
@@ -22,7 +11,7 @@ pub fn lab_requirements(system: &SystemInfo) -> Vec<Requirement> {
 /// thread or async runtime is started.
 ///
 /// # Errors
-/// If the number of nodes is not 1 to 9, the process is not root, a package of [`lab_requirements`]
+/// If the number of nodes is not 1 to 9, the process is not root, a package
 /// that the lab itself needs is missing, or a node does not boot.
 pub fn start_lab(nodes: usize) -> Result<(Vec<NodeSpec>, (Lab, Hub)), Failure> {
     let spec = LabSpec { nodes: nodes.try_into().map_err(Failure::usage)?, ..LabSpec::default() };

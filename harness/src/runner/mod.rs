@@ -18,6 +18,7 @@ mod shutdown;
 pub use conformance::{ConformanceCheck, check_conformance};
 pub use deployment::connect;
 pub use heal::heal;
-pub use lab::{lab_requirements, start_lab};
+pub use crate::plan::lab_requirements;
+pub use lab::start_lab;
 pub(crate) use lifecycle::FAIL_FAST;
 pub use lifecycle::{Keep, RunResult, heal_advice, run};

@@ -1,0 +1,13 @@
+//! The packages that a run in a lab installs on the controller.
+
+use deposed_core::SystemInfo;
+use deposed_lab::packages::{self, Requirement};
+
+/// The packages that the local machine needs to run a system in a lab.
+pub fn lab_requirements(system: &SystemInfo) -> Vec<Requirement> {
+    let own = system.packages.iter().map(|package| Requirement {
+        program: package.program.clone(),
+        package: package.name.clone(),
+    });
+    packages::lab_requirements().into_iter().chain(own).collect()
+}
