@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use deposed_agent::disk::Footprint;
+use deposed_agent::disk::{Footprint, Reach};
 use deposed_agent::{Observation, Reply, Request, Spec};
 use deposed_core::{Command, FaultError, LineChannel, Remote, RemoteError};
 use tokio::sync::{Mutex, OnceCell};
@@ -140,6 +140,11 @@ impl Agent {
     /// Returns [`FaultError::Contradicted`] unless the store has a file where `footprint` looks.
     pub(crate) async fn ensure_footprint(&self, footprint: Footprint) -> Result<()> {
         self.observe(Request::Footprint(footprint)).await.map(drop)
+    }
+
+    /// Returns [`FaultError::Contradicted`] if a service has data that disk faults do not reach.
+    pub(crate) async fn ensure_reach(&self, reach: Reach) -> Result<()> {
+        self.observe(Request::Reach(reach)).await.map(drop)
     }
 
     /// Returns the agent's observation of a fault, or an error if it is not in effect.

@@ -27,6 +27,7 @@ impl Agent {
             Request::Check { spec } => spec.plan(&self.state).map(drop),
             Request::Apply { name, spec } => self.apply(name, spec),
             Request::Fire { name } => self.fire(name),
+            Request::Reach(reach) => return Reply::Observed(reach.observe()),
             Request::Footprint(footprint) => return Reply::Observed(footprint.observe()),
             Request::Prove { name } => {
                 return self.prove(name).map_or_else(Reply::Failed, Reply::Observed);

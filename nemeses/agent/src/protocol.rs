@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::disk::Footprint;
+use crate::disk::{Footprint, Reach};
 use crate::{AgentError, Observation, Spec};
 
 /// A request from the controller. Every request can be retried after a lost reply.
@@ -33,6 +33,8 @@ pub enum Request {
     },
     /// Observes whether a store uses its data directory.
     Footprint(Footprint),
+    /// Observes whether a store keeps all its data there.
+    Reach(Reach),
     /// Observes an active fault.
     Prove {
         /// The injection's name.
@@ -55,7 +57,7 @@ pub enum Request {
 pub enum Reply {
     /// The request succeeded.
     Done,
-    /// The result of `Footprint`, `Prove` or `Undo`.
+    /// The result of `Footprint`, `Reach`, `Prove` or `Undo`.
     Observed(Observation),
     /// The names of the active faults.
     Faults(Vec<String>),

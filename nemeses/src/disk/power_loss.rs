@@ -79,9 +79,10 @@ impl NodeFault for PowerLoss {
     async fn verify(&self, node: &TargetNode, stalled: &mut Self::State) -> Result<Observation> {
         node.ensure_down().await?;
         let mut observation = node.observe().await?;
-        observation
-            .summary
-            .extend(stalled.iter().map(|file| format!(", cut before a sync of {file}")));
+        observation.summary += &match stalled {
+            Some(file) => format!(", cut before a sync of {file}"),
+            None => ", cut at a random time because no sync was seen".into(),
+        };
         Ok(observation)
     }
 

@@ -199,6 +199,7 @@ pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option<&str>)
         agents,
         active: Vec::new(),
         footprints: BTreeMap::new(),
+        reaches: BTreeMap::new(),
     }))
 }
 
@@ -214,6 +215,8 @@ struct Adapter<F: NodeFault> {
     active: Vec<(TargetNode, F::State)>,
     /// For disk faults, whether the store has been seen to use the data directory of each node.
     footprints: BTreeMap<String, Result<()>>,
+    /// For disk faults, whether the store has been seen to write nowhere else on each node.
+    reaches: BTreeMap<String, Result<()>>,
 }
 
 impl<F: NodeFault> Adapter<F> {
@@ -270,6 +273,19 @@ impl<F: NodeFault> Adapter<F> {
         }
         let found = join_all(searches).await;
         self.footprints.extend(found);
+    }
+
+    /// Looks for data beyond the fault's reach on the active nodes, unless an earlier injection
+    /// found some: a store that has just restarted may not have opened it yet.
+    async fn find_reaches(&mut self) {
+        let mut searches = Vec::new();
+        for (node, _) in &self.active {
+            if !matches!(self.reaches.get(&node.name), Some(Err(FaultError::Contradicted(_)))) {
+                searches.push(async { (node.name.clone(), node.ensure_reach().await) });
+            }
+        }
+        let found = join_all(searches).await;
+        self.reaches.extend(found);
     }
 
     async fn check(&self, cx: &FaultContext, deployed: bool) -> Result<()> {
@@ -358,6 +374,7 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
         }
         if matches!(F::SCOPE, Scope::Directory | Scope::Disk) {
             self.find_footprints().await;
+            self.find_reaches().await;
         }
         let steps: Vec<_> =
             self.active.iter_mut().map(|(node, state)| self.fault.inject(node, state)).collect();
@@ -379,7 +396,10 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
         let results = join_all(steps).await;
         let mut results = by_node(&self.active, results);
         for (node, result) in &mut results {
-            if let Some(Err(missed)) = self.footprints.get(node) {
+            let searches = [&self.footprints, &self.reaches];
+            if let Some(missed) =
+                searches.iter().find_map(|by_node| by_node.get(node)?.as_ref().err())
+            {
                 *result = Err(missed.clone());
             }
         }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use deposed_agent::disk::Footprint;
+use deposed_agent::disk::{Footprint, Reach};
+use deposed_agent::image::Mount;
 use deposed_agent::{Observation, Process, Spec};
 use deposed_core::{FaultContext, Remote, Service, quote};
 use serde::de::DeserializeOwned;
@@ -97,6 +98,32 @@ impl TargetNode {
             others: others.collect(),
         };
         self.agent.ensure_footprint(footprint).await
+    }
+
+    /// Fails if the store also writes data where no disk fault acts.
+    pub(super) async fn ensure_reach(&self) -> Result<()> {
+        let all = self.cx.system.services(self.remote.node());
+        let data =
+            Vec::from_iter(all.iter().filter_map(|service| service.data.as_ref()).map(Into::into));
+        let mut logs = Vec::from_iter(all.iter().map(|service| format!("{}/*", service.log_dir)));
+        logs.extend(all.iter().flat_map(|service| service.logs.clone()));
+        for TargetService { service, processes, .. } in &self.services {
+            if service.auxiliary {
+                continue;
+            }
+            let mounts = service.image.iter().flat_map(|image| image.mounts.clone());
+            let reach = Reach {
+                processes: processes.clone(),
+                data: data.clone(),
+                logs: logs.clone(),
+                image: service.image.as_ref().map(|image| image.dir.clone().into()),
+                mounts: mounts
+                    .map(|mount| Mount { source: mount.source.into(), target: mount.target.into() })
+                    .collect(),
+            };
+            self.agent.ensure_reach(reach).await?;
+        }
+        Ok(())
     }
 
     /// Joins one script per service into a script that succeeds if they all do.

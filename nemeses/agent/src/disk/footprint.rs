@@ -33,20 +33,20 @@ pub struct Footprint {
 impl Footprint {
     /// Searches the directories. The observation holds if the store has a file there.
     pub(crate) fn observe(&self) -> Observation {
-        let open: BTreeSet<_> = self
-            .descriptors()
+        let open: BTreeSet<_> = descriptors(&self.processes)
             .filter_map(|link| fs::metadata(link).ok())
             .map(|file| (file.dev(), file.ino()))
             .collect();
-        let started = self.start_time();
-        let is_used = |file: &Metadata| {
+        let started = start_time(&self.processes);
+        let is_used = |_: &Path, file: &Metadata| {
             open.contains(&(file.dev(), file.ino()))
                 || file.modified().ok().zip(started).is_some_and(|(at, started)| at > started)
         };
         let device = |dir: &Path| fs::metadata(dir).map(|found| found.dev()).ok();
         let others = self.others.iter().filter(|dir| device(dir) == device(&self.data));
         let found = [&self.data].into_iter().chain(others).find_map(|dir| find_file(dir, &is_used));
-        let summary = match (&found, self.written_file()) {
+        let written = descriptors(&self.processes).find(|link| is_written(link));
+        let summary = match (&found, written.and_then(|link| fs::read_link(link).ok())) {
             (Some(file), _) => format!("the store uses {}", file.display()),
             (None, elsewhere) => format!(
                 "the store has no file in {}{}; make it keep its data in the service's `data` directory",
@@ -57,39 +57,36 @@ impl Footprint {
         };
         Observation { holds: found.is_some(), summary, figures: json!({}) }
     }
+}
 
-    /// Iterates over the links in `/proc/PID/fd`, except the standard streams.
-    fn descriptors(&self) -> impl Iterator<Item = PathBuf> {
-        let lists = self.processes.iter().map(|p| fs::read_dir(format!("/proc/{}/fd", p.pid)));
-        let links = lists.flatten().flatten().flatten().map(|entry| entry.path());
-        links.filter(|link| !["0", "1", "2"].iter().any(|stream| link.ends_with(stream)))
-    }
+/// Iterates over the links in `/proc/PID/fd`, except the standard streams.
+pub(super) fn descriptors(processes: &[Process]) -> impl Iterator<Item = PathBuf> {
+    let lists = processes.iter().map(|p| fs::read_dir(format!("/proc/{}/fd", p.pid)));
+    let links = lists.flatten().flatten().flatten().map(|entry| entry.path());
+    links.filter(|link| !["0", "1", "2"].iter().any(|stream| link.ends_with(stream)))
+}
 
-    /// Returns a regular file that the store has open for writing.
-    fn written_file(&self) -> Option<PathBuf> {
-        // The permissions of the link are the mode in which the file was opened.
-        let writes = |link: &PathBuf| {
-            fs::symlink_metadata(link).is_ok_and(|link| link.mode() & libc::S_IWUSR != 0)
-                && fs::metadata(link).is_ok_and(|file| file.is_file() && file.nlink() > 0)
-        };
-        fs::read_link(self.descriptors().find(writes)?).ok()
-    }
+/// Returns whether a link in `/proc` leads to a regular file that is open for writing.
+pub(super) fn is_written(link: &Path) -> bool {
+    // The permissions of the link are the mode in which the file was opened.
+    fs::symlink_metadata(link).is_ok_and(|link| link.mode() & libc::S_IWUSR != 0)
+        && fs::metadata(link).is_ok_and(|file| file.is_file() && file.nlink() > 0)
+}
 
-    /// Returns when the oldest process started, rounded up.
-    fn start_time(&self) -> Option<SystemTime> {
-        let ticks = self.processes.iter().map(|process| process.start_ticks).min()?;
-        let uptime = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME).ok()?);
-        SystemTime::now().checked_sub(uptime.saturating_sub(TICK.mul_f64((ticks + 1) as f64)))
-    }
+/// Returns when the oldest process started, rounded up.
+pub(super) fn start_time(processes: &[Process]) -> Option<SystemTime> {
+    let ticks = processes.iter().map(|process| process.start_ticks).min()?;
+    let uptime = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME).ok()?);
+    SystemTime::now().checked_sub(uptime.saturating_sub(TICK.mul_f64((ticks + 1) as f64)))
 }
 
 /// Finds a regular file below `dir` that is not deposed's. Files may vanish during the search.
-fn find_file(dir: &Path, wanted: &impl Fn(&Metadata) -> bool) -> Option<PathBuf> {
+pub(super) fn find_file(dir: &Path, wanted: &impl Fn(&Path, &Metadata) -> bool) -> Option<PathBuf> {
     let entries = fs::read_dir(dir).ok()?.flatten();
     entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".deposed")).find_map(
         |entry| match entry.metadata().ok()? {
             found if found.is_dir() => find_file(&entry.path(), wanted),
-            found => (found.is_file() && wanted(&found)).then(|| entry.path()),
+            found => (found.is_file() && wanted(&entry.path(), &found)).then(|| entry.path()),
         },
     )
 }

@@ -6,9 +6,11 @@ mod footprint;
 mod full;
 mod layer;
 mod power_cut;
+mod reach;
 
 pub use damage::{Corruption, Damage};
 pub use footprint::Footprint;
 pub use full::DiskFull;
 pub use layer::{IoFault, IoKind, Layer};
 pub use power_cut::PowerCut;
+pub use reach::Reach;

@@ -42,6 +42,8 @@ pub struct Container {
     pub user: String,
     /// The image's `WORKDIR`, or empty.
     pub workdir: String,
+    /// The image's `VOLUME`s.
+    pub volumes: Vec<String>,
     /// The services. A command that belongs to none, such as a probe, sees the mounts of all and
     /// runs as the user of the first.
     pub services: Vec<ContainerService>,

@@ -10,12 +10,13 @@ mod container;
 mod layer;
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use container::Entered;
 pub use container::{Container, ContainerService, Mount};
 
+use crate::sys::rooted;
 use crate::{AgentError, Result};
 
 /// The exit status if the image could not be entered, as for `docker run`.
@@ -36,6 +37,15 @@ pub fn main(dir: &Path, args: &[&str]) -> ExitCode {
         let _ = writeln!(std::io::stderr(), "deposed: {error}");
         FAILED.into()
     })
+}
+
+/// Returns where the volumes of the image in `dir` are on the node.
+pub(crate) fn volumes(dir: &Path) -> Vec<PathBuf> {
+    let root = dir.join("root");
+    let container = Container::read(&dir.join("container.json")).unwrap_or_default();
+    let real =
+        container.volumes.iter().filter_map(|path| rooted::resolve(&root, path.as_ref()).ok());
+    real.map(|path| root.join(path.strip_prefix("/").unwrap_or(&path))).collect()
 }
 
 fn run(dir: &Path, args: &[&str]) -> Result<ExitCode> {

@@ -19,6 +19,9 @@ const LINE_LIMIT: usize = 1024;
 /// Places that hold nothing a store recovers from, unless its data directory lies there.
 const IGNORED: [&str; 7] = ["/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/log"];
 
+/// The `libc` crate lacks this number for AArch64.
+const SYS_SYNC_FILE_RANGE: libc::c_long = if cfg!(target_arch = "x86_64") { 277 } else { 84 };
+
 /// A call that is a crash point.
 pub(super) struct Operation {
     pub(super) call: Call,
@@ -38,6 +41,7 @@ enum Syscall {
     Write { fd: u64, buffer: u64, length: u64 },
     WriteVector { fd: u64, vector: u64 },
     OnDescriptor(Call, u64),
+    SyncMapping { address: u64 },
     Open { name: Name, flags: u64 },
     New(Call, Name),
     Truncate(Name),
@@ -54,7 +58,10 @@ impl Syscall {
                 Self::WriteVector { fd: a, vector: b }
             }
             libc::SYS_copy_file_range => Self::OnDescriptor(Call::Write, c),
-            libc::SYS_fsync | libc::SYS_fdatasync => Self::OnDescriptor(Call::Sync, a),
+            libc::SYS_fsync | libc::SYS_fdatasync | libc::SYS_syncfs | SYS_SYNC_FILE_RANGE => {
+                Self::OnDescriptor(Call::Sync, a)
+            }
+            libc::SYS_msync if c & libc::MS_SYNC as u64 != 0 => Self::SyncMapping { address: a },
             libc::SYS_ftruncate | libc::SYS_fallocate => Self::OnDescriptor(Call::Truncate, a),
             libc::SYS_truncate => Self::Truncate(Name(cwd, a)),
             libc::SYS_openat => Self::Open { name: Name(a, b), flags: c },
@@ -110,6 +117,13 @@ impl Decoder {
         // Most calls are writes to sockets, and finding that out is the costly part.
         let wants_writes = matches!(self.wanted, None | Some(Call::Write | Call::Log));
         let operation = match Syscall::new(number, arguments)? {
+            // To a listing, such a call is a write, so that it is one crash point and not two.
+            Syscall::Write { fd, .. } | Syscall::WriteVector { fd, .. }
+                if self.wanted == Some(Call::Sync) && thread.syncs_on_write(fd) =>
+            {
+                self.on_file(Call::Sync, thread.descriptor(fd)?)
+            }
+            Syscall::SyncMapping { address } => self.on_file(Call::Sync, thread.mapping(address)?),
             Syscall::Write { .. } | Syscall::WriteVector { .. } if !wants_writes => None,
             Syscall::Write { fd, buffer, length } => {
                 self.write(thread, fd, || Some((buffer, length)))
@@ -217,6 +231,25 @@ fn real(path: &Path) -> PathBuf {
 struct Thread(Tid);
 
 impl Thread {
+    /// Returns whether a descriptor was opened with `O_DSYNC` or with `O_SYNC`, which includes it.
+    fn syncs_on_write(self, fd: u64) -> bool {
+        let info = fs::read_to_string(format!("/proc/{}/fdinfo/{fd}", self.0)).unwrap_or_default();
+        let flags = info.lines().find_map(|line| line.strip_prefix("flags:"));
+        let flags = flags.and_then(|octal| i32::from_str_radix(octal.trim(), 8).ok());
+        flags.is_some_and(|flags| flags & libc::O_DSYNC != 0)
+    }
+
+    /// Returns the path of the file that is mapped at an address.
+    fn mapping(self, address: u64) -> Option<PathBuf> {
+        let maps = fs::read_to_string(format!("/proc/{}/maps", self.0)).ok()?;
+        maps.lines().find_map(|line| {
+            let (from, to) = line.split_once(' ')?.0.split_once('-')?;
+            let [from, to] = [from, to].map(|end| u64::from_str_radix(end, 16).ok());
+            let path = &line[line.find('/')?..];
+            (from?..to?).contains(&address).then(|| path.into())
+        })
+    }
+
     fn read(self, address: u64, length: usize) -> Vec<u8> {
         ptrace::read_memory(self.0, address, length)
     }

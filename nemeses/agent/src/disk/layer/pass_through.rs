@@ -99,11 +99,12 @@ impl PassThrough {
     }
 
     fn open_file(&self, path: &Path, flags: i32, mode: u32) -> io::Result<FileHandle> {
-        // The kernel implements flags such as O_APPEND and O_DIRECT on its side.
+        // The kernel implements flags such as O_APPEND and O_DIRECT on its side. It follows a write
+        // with O_SYNC by an fsync, which a fault can fail only if the write has not synced already.
         let file = File::options()
             .read(flags & libc::O_ACCMODE != libc::O_WRONLY)
             .write(flags & libc::O_ACCMODE != libc::O_RDONLY)
-            .custom_flags(flags & (libc::O_CREAT | libc::O_EXCL | libc::O_TRUNC | libc::O_SYNC))
+            .custom_flags(flags & (libc::O_CREAT | libc::O_EXCL | libc::O_TRUNC))
             .mode(mode)
             .open(path)?;
         let number = file.as_raw_fd() as u64;

@@ -130,6 +130,7 @@ fn container(config: ImageConfig, services: &[&Service]) -> Container {
         env: config.env,
         user: config.user,
         workdir: config.working_dir,
+        volumes: config.volumes,
         services: services.iter().filter_map(describe).collect(),
     }
 }
