@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use deposed_checkers::Guarantee;
 use deposed_core::Function;
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, History, Position, state_samples};
+use deposed_history::{Call, History, Position};
 
-use crate::checks::uncompared_digests;
 use crate::gaps::is_fault_free;
 use crate::service::serves_write;
-use crate::{Assessment, split};
+use crate::{Assessment, Standing, split};
 
 /// The number of failed writes at the end of the load that is worth a remark.
 const FAILED_WRITES_MIN: usize = 5;
 
-/// Something that a run did not show, although the guarantee in question counts as held.
+/// Something that a run did not show, although it is valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caveat {
     /// Writes were still failing when the load ended. The final phase wrote to fresh keys, so a store
@@ -23,11 +23,8 @@ pub enum Caveat {
         /// The writes that failed with no fault active, after the last one that succeeded under load.
         failed: u64,
     },
-    /// Digests are comparable only at one position, and these nodes each ended at their own.
-    UncomparedDigests {
-        /// The nodes, in order of name.
-        nodes: Vec<String>,
-    },
+    /// The data of some replica was not compared with another's, so it may differ unnoticed.
+    UncomparedReplicas,
 }
 
 impl Assessment<'_> {
@@ -43,13 +40,14 @@ impl Assessment<'_> {
             .take_while(|&(_, served)| !served)
             .filter(|&(call, _)| is_calm(call))
             .count();
-        let samples = state_samples(history).unwrap_or_default();
-        let is_replicated = samples.windows(2).any(|two| two[0].state.node != two[1].state.node);
-        let nodes = if is_replicated { uncompared_digests(&samples) } else { Vec::new() };
+        let is_uncompared = self.guarantees.iter().any(|row| {
+            row.guarantee == Guarantee::Convergence
+                && matches!(row.standing, Standing::NotTested { required: false, .. })
+        });
         let caveats = [
             (failed >= FAILED_WRITES_MIN && wrote_only_fresh_keys(history, start))
                 .then_some(Caveat::WritesResumedLate { failed: failed as u64 }),
-            (!nodes.is_empty()).then_some(Caveat::UncomparedDigests { nodes }),
+            is_uncompared.then_some(Caveat::UncomparedReplicas),
         ];
         caveats.into_iter().flatten().collect()
     }

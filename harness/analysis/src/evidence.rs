@@ -1,44 +1,34 @@
 //! The operations and faults that put each guarantee to the test.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use deposed_checkers::Guarantee;
-use deposed_core::Function;
-use deposed_history::fencing::{FencedWrite, LogEvent, final_phase};
-use deposed_history::{Call, Effect, History, Outcome, Position};
+use deposed_core::{Function, SUSPENSION_OPTION};
+use deposed_history::fencing::{LogEvent, final_phase};
+use deposed_history::{Call, Effect, History, Outcome, Position, state_samples};
 
+use crate::checks::{compared_digests, compared_reads};
 use crate::counts::FaultPeriods;
-use crate::gaps::unreadable_key;
-use crate::{
-    Assessment, Gap, Interval, Standing, is_progress, is_served, is_write, reply_field, split,
-};
+use crate::stale_writes::stale_writes;
+use crate::{Assessment, Gap, Interval, Standing, is_progress, is_served, is_write};
 
 /// Decides whether a guarantee that no anomaly breaks was held, or was not put to the test.
 pub(crate) fn weigh(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standing {
     if let Some(gap) = outside_the_plan(assessment, guarantee) {
         return Standing::not_tested(gap, false);
     }
+    if guarantee == Guarantee::Convergence {
+        return weigh_convergence(assessment);
+    }
     let history = assessment.run.history;
     let (calls, missing) = testing(assessment, guarantee);
     let Some(end) = calls.iter().map(|call| Interval::of_operation(history, call).to).max() else {
-        let is_required = guarantee == Guarantee::Recovery
-            || assessment.run.plan.workload.guarantees.contains(&guarantee);
-        return Standing::not_tested(missing, is_required);
+        return Standing::not_tested(missing, is_required(assessment, guarantee));
     };
-    if guarantee == Guarantee::Convergence
-        && let Some(gap) = uncompared_nodes(assessment)
-    {
-        return Standing::not_tested(gap, false);
-    }
     // These are judged after the last fault, whenever their operations ran.
     let is_cumulative =
         matches!(guarantee, Guarantee::Durability | Guarantee::WritesOnce | Guarantee::NoCrash);
-    let mut faults = BTreeMap::new();
-    for fault in assessment.faults.iter().filter(|fault| fault.effect() == Effect::Proven) {
-        if is_cumulative || fault.begin.time <= end {
-            *faults.entry(fault.fault.clone()).or_default() += 1;
-        }
-    }
+    let faults = proven_faults(assessment, if is_cumulative { u64::MAX } else { end });
     let periods = FaultPeriods::new(&assessment.faults);
     let under_fault =
         calls.iter().filter(|call| periods.contain(history.op(call.invocation()).time()));
@@ -49,24 +39,65 @@ pub(crate) fn weigh(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standi
     }
 }
 
-/// Names the nodes that served clients, but answered no final read, or none of some key, because they
-/// did not recover. A standby that refuses reads by design is not among them.
-pub(crate) fn uncompared_nodes(assessment: &Assessment<'_>) -> Option<Gap> {
-    assessment.gaps.iter().find(|gap| gap.guarantee == Some(Guarantee::Recovery))?;
-    let (final_reads, _) = testing(assessment, Guarantee::Convergence);
-    if final_reads.is_empty() {
-        return None;
+/// Counts, by fault, the proven injections that began no later than `end`, in nanoseconds.
+fn proven_faults(assessment: &Assessment<'_>, end: u64) -> BTreeMap<String, u64> {
+    let mut faults = BTreeMap::new();
+    for fault in &assessment.faults {
+        if fault.effect() == Effect::Proven && fault.begin.time <= end {
+            *faults.entry(fault.fault.clone()).or_default() += 1;
+        }
     }
+    faults
+}
+
+/// Returns whether the plan was meant to produce operations that test a guarantee.
+fn is_required(assessment: &Assessment<'_>, guarantee: Guarantee) -> bool {
+    let workload = &assessment.run.plan.workload;
+    let is_promised = workload.guarantees.contains(&guarantee);
+    match guarantee {
+        Guarantee::Recovery => true,
+        // A primary that a lease or a power switch stops in time never sends a stale token.
+        Guarantee::Fencing if workload.tests_failover => {
+            is_promised && !has_resource_log(assessment.run.history)
+        }
+        Guarantee::Fencing => is_promised && workload.options.get(SUSPENSION_OPTION) != Some(&0),
+        _ => is_promised,
+    }
+}
+
+/// Convergence holds if the data of every replica was compared with another's: by digests at one
+/// position, or by final reads that name who served them. An equal position is no evidence, and
+/// neither is a read through a node, which may have passed it on.
+///
+/// Many stores offer neither, and no setting of a run changes that, so the run stays `valid`.
+fn weigh_convergence(assessment: &Assessment<'_>) -> Standing {
     let history = assessment.run.history;
-    let node = |call: &Call| history.op(call.invocation()).node();
-    let served = history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
-    let mut silent: BTreeSet<_> = served.filter_map(node).collect();
-    for read in final_reads.iter().filter_map(|call| node(call)) {
-        silent.remove(read);
+    let samples = state_samples(history).unwrap_or_default();
+    // One entry for each answer that was compared.
+    let mut compared = compared_reads(history);
+    compared.extend(compared_digests(&samples));
+    let mut uncompared: Vec<&str> = if samples.is_empty() {
+        assessment.run.plan.cluster.client_nodes.iter().map(String::as_str).collect()
+    } else {
+        samples.iter().map(|sample| &*sample.state.node).collect()
+    };
+    uncompared.sort_unstable();
+    uncompared.dedup();
+    uncompared.retain(|node| !compared.contains(node));
+    if uncompared.is_empty() && !compared.is_empty() {
+        let faults = proven_faults(assessment, u64::MAX);
+        return Standing::Held { operations: compared.len() as u64, under_fault: 0, faults };
     }
-    let nodes = Vec::from_iter(silent).join(" and ");
-    let gap = (!nodes.is_empty()).then(|| Gap::new(format!("{nodes} answered no final read")));
-    gap.or_else(|| unreadable_key(assessment))
+    let nodes = uncompared.join(", ");
+    let gap = if samples.iter().any(|sample| sample.state.digest.is_some()) {
+        Gap::new(format!("{nodes} gave no digest at the same position as another node"))
+    } else if compared.is_empty() {
+        Gap::new("no digest and no read showed the data of more than one replica")
+            .advice("add a `digest` to [state], or read from each replica and name it in `node`")
+    } else {
+        Gap::new(format!("{nodes} did not serve a final read of every key"))
+    };
+    Standing::not_tested(gap, false)
 }
 
 /// Explains why a guarantee needs something that the run did not have, and did not have to have.
@@ -140,22 +171,17 @@ fn testing<'h>(assessment: &Assessment<'h>, guarantee: Guarantee) -> (Vec<&'h Ca
             (answered, longer("fewer than two requests for a lock were answered"))
         }
         Guarantee::Fencing => {
-            let is_logged = has_resource_log(history);
-            let has_token = |call: &Call| {
-                FencedWrite::parse(split(history, call.invocation()).1)
-                    .is_some_and(|w| w.token.is_some())
-                    || reply_field(history, call, "epoch").is_some()
+            let advice = if !assessment.run.plan.workload.tests_failover {
+                "raise --time to many leases; a lock must be freed when its holder is suspended, \
+                 and a client must report a refusal as `stale-token`"
+            } else if has_resource_log(history) {
+                "use --faults pause:primaries; a leader that stops in time sends no such write"
+            } else {
+                "collect the resource's log"
             };
-            let fenced = history.calls().iter().filter(|call| {
-                is(call, &[Function::FencedWrite])
-                    && is_served(history, call)
-                    && (is_logged || has_token(call))
-            });
-            let missing = Gap::new("the token of no write is known");
-            (
-                fenced.collect(),
-                missing.advice("add `node` and `epoch` to replies, or collect the resource's log"),
-            )
+            let missing =
+                Gap::new("no write with a superseded token was seen to reach the resource");
+            (stale_writes(history), missing.advice(advice))
         }
         Guarantee::OneLeader => (writes().collect(), longer("no write was acknowledged")),
         Guarantee::Fifo => {
@@ -175,10 +201,7 @@ fn testing<'h>(assessment: &Assessment<'h>, guarantee: Guarantee) -> (Vec<&'h Ca
         }
         Guarantee::Recovery | Guarantee::Convergence => {
             let start = final_phase(history).unwrap_or(Position::NEVER);
-            let finals = ok().filter(|call| {
-                call.invocation() > start
-                    && (guarantee == Guarantee::Recovery || !is_write(history, call))
-            });
+            let finals = ok().filter(|call| call.invocation() > start);
             (finals.collect(), Gap::new("no operation succeeded in the final phase"))
         }
         Guarantee::Linearizability

@@ -88,7 +88,6 @@ pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
         .chain([Guarantee::Recovery, Guarantee::NoCrash])
         .chain(assessment.analyses().filter_map(|analysis| analysis.guarantee))
         .chain(assessment.gaps.iter().filter_map(|gap| gap.guarantee))
-        .chain(evidence::uncompared_nodes(assessment).map(|_| Guarantee::Convergence))
         .chain(findings.flat_map(|finding| finding.guarantees.iter().copied()))
         .collect();
     let row = |guarantee| GuaranteeResult { guarantee, standing: decide(assessment, guarantee) };
@@ -228,13 +227,24 @@ mod tests {
     }
 
     #[test]
-    fn replicas_are_not_said_to_converge_if_one_stopped_answering() {
+    fn replicas_converge_only_if_the_data_of_each_was_compared() {
         let mut plan = plan(&[Guarantee::Convergence], &[]);
         plan.cluster.client_nodes = vec!["n1".into(), "n2".into()];
-        for (last, expected) in [("ok:n2", "held"), ("refuse:n2", "not tested")] {
-            let script = format!("ok:n1 ok:n2 ok-write:n1 final: ok-write:n1 ok:n1 {last}");
+        for (end, expected) in [
+            ("", "not tested"),
+            ("position:n1 position:n2", "not tested"),
+            ("digest:n1 digest:n2", "held"),
+            ("digest:n1 digest:n2 position:n3", "not tested"),
+            ("own-read:n1", "not tested"),
+            ("own-read:n1 own-read:n2", "held"),
+        ] {
+            let script = format!("ok:n1 ok:n2 ok-write:n1 final: ok-write:n1 ok:n1 ok:n2 {end}");
             let analyses = vec![silent().about(Guarantee::Convergence)];
-            assert_eq!(results(&plan, &script, analyses).1, [expected]);
+            assert_eq!(
+                results(&plan, &script, analyses),
+                (Verdict::Valid, vec![expected]),
+                "{end}"
+            );
         }
     }
 

@@ -30,6 +30,7 @@ mod run;
 mod script;
 mod service;
 mod signature;
+mod stale_writes;
 mod strength;
 mod timeline;
 mod upgrade;

@@ -76,6 +76,22 @@ pub(crate) fn history(script: &str) -> History {
             "no-restart" => ops
                 .extend(fault(FaultAction::Heal, json!({ node: { "failed_restart": "bad log" } }))),
             "final" => ops.push(deposed_history::fencing::LogEvent::FinalPhase.to_op()),
+            "own-read" => {
+                let server = deposed_history::Server { node, epoch: None, leader: false };
+                let [invoke, ok] = client(OpType::Ok, "");
+                ops.extend([invoke, Op { server: server.to_value(), ..ok }]);
+            }
+            "position" | "digest" => {
+                let digest = (word == "digest").then(|| "9f3a".into());
+                let state = deposed_history::ReplicaState {
+                    query: 0,
+                    node: node.into(),
+                    position: 7,
+                    digest,
+                };
+                ops.push(deposed_history::StateQuery { id: 0, linearizable: false }.to_op());
+                ops.push(state.to_op());
+            }
             "lead" => {
                 let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
                 ops.push(Leadership { leaders, ..Leadership::default() }.to_op());

@@ -8,6 +8,10 @@ use deposed_history::{Call, History, Op, OpType, PRECONDITION, Value};
 /// The `error` of an `acquire` that failed because another client holds the lock.
 pub const LOCKED: &str = "locked";
 
+/// The workload option that says how rarely a lock holder is suspended. At 0 none is, so the plan
+/// does not call for a stale token.
+pub const SUSPENSION_OPTION: &str = "suspend-one-in";
+
 /// The function of an operation, as the `f` of a history records it.
 ///
 /// Operations with any other `f` are checked and counted, but are neither reads nor writes to the

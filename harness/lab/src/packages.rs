@@ -218,10 +218,7 @@ fn is_debian() -> bool {
 }
 
 fn apt(packages: &[&str]) -> std::io::Result<Output> {
-    Command::new("/bin/sh")
-        .args(["-c", INSTALL_SCRIPT, "install"])
-        .args(packages)
-        .output()
+    Command::new("/bin/sh").args(["-c", INSTALL_SCRIPT, "install"]).args(packages).output()
 }
 
 fn output_tail(output: &Output) -> String {

@@ -9,8 +9,8 @@ mod trust;
 
 pub use deposed_core::plan::*;
 pub use dry_run::dry_run;
-pub use packages::lab_requirements;
 pub(crate) use image::fetch_image;
+pub use packages::lab_requirements;
 pub(crate) use resolve::uploads_checksum;
 pub use resolve::{Consent, Test, embedded_lab, random_seed, resolve, validate};
 pub use trust::ensure_trusted;

@@ -15,10 +15,10 @@ mod node_lock;
 mod replicas;
 mod shutdown;
 
+pub use crate::plan::lab_requirements;
 pub use conformance::{ConformanceCheck, check_conformance};
 pub use deployment::connect;
 pub use heal::heal;
-pub use crate::plan::lab_requirements;
 pub use lab::start_lab;
 pub(crate) use lifecycle::FAIL_FAST;
 pub use lifecycle::{Keep, RunResult, heal_advice, run};

@@ -196,6 +196,21 @@ fn final_reads_wait_for_a_bounded_time() {
     }
 }
 
+#[test]
+fn answers_that_alternate_between_replicas_do_not_prolong_the_final_reads() {
+    let mut reads = BTreeMap::new();
+    let ops = run_on_nodes("set", 20, |op, request| {
+        if &*op.f != "read" {
+            return Ok(op.value.clone());
+        }
+        let count = reads.entry(request.node).or_insert(0);
+        *count += 1;
+        Ok(json!([request.node * 2 + *count % 2]).into())
+    });
+    let took = ops.last().unwrap().time / 1_000_000_000;
+    assert!(took < 40, "{took}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_final_phase_shows_every_operation_and_every_node_without_waiting() {
     for workload in workloads().iter().filter(|workload| workload.name() != "watch") {
@@ -317,22 +332,34 @@ fn waivers_permit_only_the_matching_counter_errors() {
 }
 
 #[test]
-fn a_suspended_holder_outlasts_its_lease() {
-    let (mut token, mut suspended, mut late_writes) = (0, BTreeSet::new(), 0);
-    run("lock", 600, |op| {
+fn a_suspended_holder_outlasts_a_lock_that_is_freed_long_after_its_lease() {
+    // A lock is freed only after 150 requests for it, which takes longer than any timed suspension.
+    let (mut locks, mut written, mut token, mut stale) = (BTreeMap::new(), BTreeMap::new(), 0, 0);
+    run("lock", 3000, |op| {
         let [lock, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
-        if &*op.f == "acquire" {
-            token += 1;
-            suspended.extend(op.then_suspend.then_some(Value::Int(token)));
-            return Ok(Value::pair(lock.clone(), json!({ "token": token, "lease_ms": 500 })));
-        }
-        if suspended.remove(argument.get("token").unwrap()) && &*op.f == "fenced-write" {
-            assert_eq!(argument.get("believed_valid"), None);
-            late_writes += 1;
+        let (holder, requests) = locks.entry(lock.clone()).or_insert((None, 0));
+        let own = argument.get("token").and_then(Value::as_int);
+        match &*op.f {
+            "acquire" if holder.is_some() && *requests < 150 => {
+                *requests += 1;
+                return Err(ClientError::Definite(deposed_core::LOCKED.into()));
+            }
+            "acquire" => {
+                token += 1;
+                (*holder, *requests) = (Some(token), 0);
+                return Ok(Value::pair(lock.clone(), json!({ "token": token, "lease_ms": 200 })));
+            }
+            "release" if own == *holder => *holder = None,
+            "fenced-write" => {
+                let newest = written.entry(lock.clone()).or_insert(own);
+                stale += usize::from(own < *newest && argument.get("believed_valid").is_none());
+                *newest = own.max(*newest);
+            }
+            _ => {}
         }
         Ok(op.value.clone())
     });
-    assert!(late_writes > 3, "{late_writes}");
+    assert!(stale > 3, "{stale}");
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub(super) struct Convergence<'a> {
     /// The time for which replicas at rest may disagree.
     pub(super) limit: Duration,
     pub(super) guarantees: &'a Guarantees,
+    /// The size of the cluster. Convergence does not concern a single node.
+    pub(super) nodes: usize,
 }
 
 /// The final reads of one key through one node.
@@ -47,9 +49,7 @@ impl Checker for Convergence<'_> {
         let (mut anomalies, mut undecided, mut compared, mut count) = (Vec::new(), None, 0, 0);
         for (key, replicas) in &keys {
             let replicas = || replicas.values().filter(|replica| !replica.is_withdrawn);
-            // Nodes that pass their reads on to one server show only that server's copy.
-            let servers: BTreeSet<_> = replicas().map(|replica| replica.server(history)).collect();
-            compared += usize::from(servers.len() > 1 || disagreement(replicas()).is_some());
+            compared += usize::from(replicas().count() > 1);
             if let Some(pair) = disagreement(replicas().filter(|replica| is_at_rest(replica))) {
                 count += 1;
                 if anomalies.len() < LISTED_MAX {
@@ -69,7 +69,7 @@ impl Checker for Convergence<'_> {
             }
         }
         let summary = match compared {
-            0 => "no key was read from more than one node".into(),
+            0 => "no key was read through more than one node".into(),
             1 => format!("1 key compared between nodes, {count} diverged"),
             _ => format!("{compared} keys compared between nodes, {count} diverged"),
         };
@@ -79,7 +79,7 @@ impl Checker for Convergence<'_> {
             Analysis { anomaly_count: count, ..analysis }
                 .verified(history, budget, |anomaly| verify(history, anomaly, self.limit));
         let analysis = super::apply_waivers(analysis, self.guarantees);
-        if compared > 0 { analysis.about(Guarantee::Convergence) } else { analysis }
+        if self.nodes > 1 { analysis.about(Guarantee::Convergence) } else { analysis }
     }
 }
 
@@ -88,12 +88,24 @@ impl Replica {
         self.reads[self.reads.len() - 1]
     }
 
-    /// The node that served the last read according to the reply, or else the one that was asked.
-    fn server<'h>(&self, history: &'h History) -> &'h str {
-        let completion = history.call_at(self.last()).and_then(Call::completion);
-        let named = completion.and_then(|end| Server::of(history.op(end)));
-        named.map_or_else(|| node(history, self.last()), |server| server.node)
+    /// The node that served the last read, if the reply names it.
+    fn server<'h>(&self, history: &'h History) -> Option<&'h str> {
+        let completion = history.call_at(self.last())?.completion()?;
+        Some(Server::of(history.op(completion))?.node)
     }
+}
+
+/// Returns the nodes whose own copy of every key was compared with another node's, once for each key.
+/// Only a reply that names its server counts, because a node may pass a read on.
+pub(crate) fn compared_reads(history: &History) -> Vec<&str> {
+    let servers = |replicas: &BTreeMap<&str, Replica>| -> BTreeSet<&str> {
+        let standing = replicas.values().filter(|replica| !replica.is_withdrawn);
+        standing.filter_map(|replica| replica.server(history)).collect()
+    };
+    let by_key: Vec<_> = final_answers(history).0.values().map(servers).collect();
+    let mut of_every_key = by_key.first().cloned().unwrap_or_default();
+    of_every_key.retain(|node| by_key.iter().all(|all| all.len() > 1 && all.contains(node)));
+    by_key.iter().flat_map(|_| of_every_key.iter().copied()).collect()
 }
 
 fn final_calls(history: &History) -> &[Call] {
@@ -249,7 +261,8 @@ mod tests {
             }
         }
         let history = History::from_ops(Header::default(), &ops);
-        let checker = Convergence { limit: Duration::from_secs(10), guarantees };
+        let checker =
+            Convergence { limit: Duration::from_secs(10), guarantees, nodes: nodes.len() };
         checker.check(&history, &Budget::unlimited())
     }
 
@@ -274,9 +287,7 @@ mod tests {
 
     #[test]
     fn reads_that_one_server_answered_compare_nothing() {
-        for (servers, expected) in
-            [(["n1", "n1"], None), (["n0", "n1"], Some(Guarantee::Convergence))]
-        {
+        for (servers, expected) in [(["n1", "n1"], vec![]), (["n0", "n1"], vec!["n0", "n1"])] {
             let mut ops = vec![LogEvent::FinalPhase.to_op()];
             for (client, node) in (0..).zip(servers) {
                 let event = |kind| Op {
@@ -286,9 +297,8 @@ mod tests {
                 let server = Server { node, epoch: None, leader: true }.to_value();
                 ops.extend([event(OpType::Invoke), Op { server, ..event(OpType::Ok) }]);
             }
-            let checker = Convergence { limit: Duration::ZERO, guarantees: &Guarantees::default() };
             let history = History::from_ops(Header::default(), &ops);
-            assert_eq!(checker.check(&history, &Budget::unlimited()).guarantee, expected);
+            assert_eq!(compared_reads(&history), expected);
         }
     }
 

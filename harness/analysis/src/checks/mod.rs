@@ -7,7 +7,8 @@ mod positions;
 
 use deposed_checkers::{Analysis, Checker, Guarantee, Guarantees, Stats};
 
-pub(crate) use positions::uncompared_digests;
+pub(crate) use convergence::compared_reads;
+pub(crate) use positions::compared_digests;
 
 use crate::crashes::Crashes;
 use crate::record::RunRecord;
@@ -25,7 +26,7 @@ pub fn checkers<'a>(
     let mut checkers: Vec<Box<dyn Checker>> = vec![
         Box::new(Stats { required: plan.required.faults.clone() }),
         Box::new(crashes),
-        Box::new(convergence::Convergence { limit, guarantees }),
+        Box::new(convergence::Convergence { limit, guarantees, nodes: plan.cluster.nodes.len() }),
     ];
     if state_samples(history).is_some() {
         checkers.push(Box::new(positions::Positions { limit, guarantees, record }));

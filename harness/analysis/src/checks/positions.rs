@@ -58,7 +58,7 @@ impl Checker for Positions<'_> {
         if self.record.ending == Ending::Normal {
             undecided.extend(samples.missing(self.record));
         }
-        let digests = last_digests(samples.all).len() - uncompared_digests(samples.all).len();
+        let digests = compared_digests(samples.all).len();
         let summary = format!(
             "{} samples of {} replicas, {digests} digests compared",
             samples.all.len(),
@@ -253,12 +253,12 @@ fn last_digests(samples: &[StateSample]) -> Vec<&StateSample> {
     last.into_values().filter(|sample| sample.state.digest.is_some()).collect()
 }
 
-/// Returns the nodes whose last digest is at a position at which no other node gave its own.
-pub(crate) fn uncompared_digests(samples: &[StateSample]) -> Vec<String> {
+/// Returns the nodes whose last digest is at a position at which another node gave its own.
+pub(crate) fn compared_digests(samples: &[StateSample]) -> Vec<&str> {
     let last = last_digests(samples);
     let sharing = |position| last.iter().filter(|s| s.state.position == position).count();
-    let alone = last.iter().filter(|sample| sharing(sample.state.position) == 1);
-    alone.map(|sample| sample.state.node.clone()).collect()
+    let compared = last.iter().filter(|sample| sharing(sample.state.position) > 1);
+    compared.map(|sample| &*sample.state.node).collect()
 }
 
 /// Returns the highest sample that was answered before an event, given the records.
@@ -384,8 +384,8 @@ mod tests {
                 state,
             }
         });
-        assert!(uncompared_digests(&samples[..3]).is_empty());
-        assert_eq!(uncompared_digests(&samples), ["n3"]);
+        assert_eq!(compared_digests(&samples[..3]), ["n1", "n2", "n3"]);
+        assert_eq!(compared_digests(&samples), ["n1", "n2"]);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
-pub(crate) use recovery::{failed_recovery, is_fault_free, unreadable_key};
+pub(crate) use recovery::{failed_recovery, is_fault_free};
 
 /// A reason why a run did not test enough.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -49,11 +49,6 @@ fn nodes<'a>(assessment: &'a Assessment<'_>) -> Nodes<'a> {
     Nodes { history, faults: &assessment.faults, load, finals }
 }
 
-/// Reports a key that could not be compared between replicas, because one would not read it.
-pub(crate) fn unreadable_key(assessment: &Assessment<'_>) -> Option<Gap> {
-    nodes(assessment).unreadable().map(Gap::new)
-}
-
 /// Returns whether every fault that had begun by this time was completely healed.
 pub(crate) fn is_fault_free(faults: &[Episode], time: u64) -> bool {
     faults.iter().all(|f| time < f.begin.time || f.healed.is_some_and(|end| end.time < time))

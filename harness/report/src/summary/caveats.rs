@@ -66,10 +66,9 @@ impl Report<'_> {
                  final phase wrote only to fresh keys, so this run does not show \
                  that existing keys can be written again; raise --time."
             ),
-            Caveat::UncomparedDigests { nodes } => format!(
-                "No digest of {} was compared, because no other node ended at the same position.",
-                text::list(&nodes)
-            ),
+            Caveat::UncomparedReplicas => "The data of the replicas was not all compared, so one \
+                that lacks writes or holds other data may have gone unnoticed."
+                .into(),
         };
         self.caveats().into_iter().map(sentence).collect()
     }

@@ -58,12 +58,10 @@ pub(crate) fn color(standing: &Standing) -> Option<Verdict> {
 /// Names the operations that test a guarantee.
 const fn unit(guarantee: Guarantee) -> &'static str {
     match guarantee {
-        Guarantee::Durability
-        | Guarantee::WritesOnce
-        | Guarantee::Fencing
-        | Guarantee::OneLeader => "write",
+        Guarantee::Durability | Guarantee::WritesOnce | Guarantee::OneLeader => "write",
+        Guarantee::Fencing => "stale write",
         Guarantee::LinearizableReads | Guarantee::CounterBounds => "read",
-        Guarantee::Convergence => "final read",
+        Guarantee::Convergence => "compared answer",
         Guarantee::Recovery => "final operation",
         Guarantee::Isolation => "transaction",
         Guarantee::MutualExclusion => "lock request",

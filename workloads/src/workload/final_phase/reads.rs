@@ -2,7 +2,8 @@
 //!
 //! Keys are read in rounds. A key is read again while its replicas disagree or lack acknowledged
 //! writes. Time counts from the last change in any answer, so that a replica which is still
-//! catching up is taken for neither lost nor diverged.
+//! catching up is taken for neither lost nor diverged. A return to an earlier answer is no change:
+//! a node that passes reads on to one replica after another would otherwise never be at rest.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -84,6 +85,8 @@ struct Key {
     expected: BTreeSet<Value>,
     /// The last answer of each node.
     answers: Vec<Option<Answer>>,
+    /// Every answer so far, as the node and the hash.
+    given: BTreeSet<(usize, u64)>,
 }
 
 #[derive(Clone, Copy)]
@@ -137,7 +140,12 @@ impl FinalReads {
         let answers = vec![None; self.readers.len()];
         self.keys = (expected.into_iter().rev().enumerate())
             .filter(|(age, (_, expected))| *age < RECENT_KEYS || !expected.is_empty())
-            .map(|(_, (key, expected))| Key { key, expected, answers: answers.clone() })
+            .map(|(_, (key, expected))| Key {
+                key,
+                expected,
+                answers: answers.clone(),
+                given: BTreeSet::new(),
+            })
             .collect();
         (self.stage, self.changed_at) = (Stage::Rounds, time);
         self.begin_round(time);
@@ -193,7 +201,8 @@ impl FinalReads {
                 let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&contents);
                 let is_complete = (self.read_back.is_complete)(&contents, &key.expected);
                 let answer = Answer { hash, is_complete, is_withdrawn: false };
-                key.answers[node].replace(answer).is_none_or(|before| before.hash != hash)
+                key.answers[node] = Some(answer);
+                key.given.insert((node, hash))
             }
         };
         if is_new {
