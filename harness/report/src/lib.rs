@@ -15,14 +15,13 @@
 
 pub mod dashboard;
 mod document;
-mod hit_rate;
 mod plot;
 mod render;
 pub mod scorecard;
 mod summary;
 mod text;
 
-pub use hit_rate::HitRate;
+pub use deposed_analysis::HitRate;
 pub use render::OutputFile;
 pub use render::picture::Picture;
 pub use render::terminal::{Line, check_line};

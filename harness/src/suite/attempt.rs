@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use deposed_analysis::nightly::RunSummary;
 use deposed_analysis::{Ending, FindingRecord, RunName, Severity, UpgradeRecord};
 use deposed_checkers::{Undecided, Verdict};
-use deposed_report::dashboard::RunSummary;
 use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
 

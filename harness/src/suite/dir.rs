@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use deposed_report::dashboard::{CellResult, Night, Occurrence, Status};
+use deposed_analysis::nightly::{CellResult, Night, Occurrence, Status};
 use serde::Serialize;
 
 use super::attempt::{Attempt, summarize};

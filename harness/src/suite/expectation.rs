@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use deposed_analysis::FindingRecord;
-use deposed_report::dashboard::{RunSummary, Status};
+use deposed_analysis::nightly::{RunSummary, Status};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

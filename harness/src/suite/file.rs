@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use deposed_report::dashboard::{KnownIssue, Subject};
+use deposed_analysis::nightly::{KnownIssue, Subject};
 use deposed_workloads::{ImageReference, SUITES};
 use schemars::JsonSchema;
 use serde::Deserialize;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use deposed_report::dashboard::{KnownIssue, Subject};
+use deposed_analysis::nightly::{KnownIssue, Subject};
 use serde::{Deserialize, Serialize};
 
 use super::expectation::Expectation;

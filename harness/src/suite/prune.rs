@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, Utc};
 use deposed_analysis::FindingRecord;
+use deposed_analysis::nightly::Subject;
 use deposed_checkers::Verdict;
-use deposed_report::dashboard::Subject;
 use serde::Serialize;
 
 use super::attempt::summarize;

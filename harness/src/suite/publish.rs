@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use chrono::Utc;
-use deposed_report::dashboard::{Night, Triage, dashboard, reopen_known_issues};
+use deposed_analysis::nightly::{Night, Triage, reopen_known_issues};
+use deposed_report::dashboard::{dashboard, junit, markdown, metrics};
 
 use super::dir::{SUITES_DIR, SuiteDir, write, write_json};
 use crate::Failure;
@@ -75,15 +76,15 @@ pub(crate) fn write_summaries(
     if let Some(path) = std::env::var_os("GITHUB_STEP_SUMMARY") {
         let file = File::options().create(true).append(true).open(path);
         if let Err(error) =
-            file.and_then(|mut file| file.write_all(triage.markdown(false).as_bytes()))
+            file.and_then(|mut file| file.write_all(markdown(triage, false).as_bytes()))
         {
             warn(&format!("append to GITHUB_STEP_SUMMARY: {error}"));
         }
     }
-    write(&dir.path.join("metrics.prom"), &triage.metrics())?;
+    write(&dir.path.join("metrics.prom"), &metrics(triage))?;
     write_json(&dir.path.join("summary.json"), triage.latest)?;
-    write(&dir.path.join("summary.md"), &triage.markdown(true))?;
-    write(&dir.path.join("junit.xml"), &triage.junit())
+    write(&dir.path.join("summary.md"), &markdown(triage, true))?;
+    write(&dir.path.join("junit.xml"), &junit(triage))
 }
 
 /// A Slack-compatible webhook. Its URL is a credential, which errors never show.

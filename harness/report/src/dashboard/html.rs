@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use deposed_analysis::nightly::{
+    CellResult, Finding, Night, RunSummary, Sighting, State, Status, Triage,
+};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use super::night::{CellResult, Night, RunSummary, Status};
-use super::triage::{Finding, Sighting, State, Triage};
+use super::wording;
 use crate::summary::glossary;
 use crate::text::sentence;
 
@@ -139,13 +141,13 @@ fn overview(suite: &Triage<'_>, now: DateTime<Utc>) -> Markup {
         (night.started + usual * 3 / 2, "These results are old: the suite has not run as usual.")
     };
     let running = Vec::from_iter(night.cells.iter().filter(|c| c.running).map(|c| c.name.as_str()));
-    let tested = night.tested();
+    let tested = wording::stores(night);
     html! {
         p {
             (square(night.status())) " " a href={ "#suite-" (night.suite) } { (night.suite) } " "
-            (night.tally())
+            (wording::tally(night))
             small {
-                " · started " (night.date()) " UTC"
+                " · started " (wording::date(night)) " UTC"
                 @if let Some(label) = &night.label { " · " b { (label) } }
                 @if !tested.is_empty() { " · tested " (tested.join(", ")) }
             }
@@ -168,7 +170,7 @@ fn keywords(night: &Night, cell: &CellResult) -> String {
         cell.name,
         cell.subject,
         cell.status.as_str(),
-        cell.result()
+        wording::result(cell)
     )
 }
 
@@ -196,7 +198,7 @@ fn finding_row(finding: &Finding<'_>) -> Markup {
         State::New | State::Regressed | State::Changed => Status::Failed,
     };
     html! {
-        tr data-search={ (night.suite) " " (cell.name) " " (finding.title()) " " (finding.state.as_str()) } data-attention[!colour.is_green()] {
+        tr data-search={ (night.suite) " " (cell.name) " " (wording::title(finding)) " " (finding.state.as_str()) } data-attention[!colour.is_green()] {
             td.state { span.badge.(colour.as_str()) { (finding.state.as_str()) } }
             td {
                 a href=[href(cell)] { b { (signature.anomaly) } " in " (cell.subject) } " "
@@ -211,9 +213,9 @@ fn finding_row(finding: &Finding<'_>) -> Markup {
                     a href=[is_web.then_some(&issue.link)] { (issue.link) } ": " (objection.as_ref().unwrap_or(&issue.reason))
                 }
             }
-            td.when { (finding.describe_last_good().unwrap_or_else(|| "none".into())) }
+            td.when { (wording::last_good(finding).unwrap_or_else(|| "none".into())) }
             @for sighting in [finding.first_bad, finding.last] {
-                td.when { a href=[href(sighting.cell)] { (sighting.describe()) } }
+                td.when { a href=[href(sighting.cell)] { (wording::seen_in(&sighting)) } }
             }
             td.rate {
                 (finding.rate.with_interval())
@@ -239,7 +241,7 @@ fn grid(suite: &Triage<'_>) -> Markup {
             table {
                 tr {
                     th { "Cell" }
-                    @for night in nights { th.night title={ (night.date()) " " (night.label.as_deref().unwrap_or_default()) " " (night.tested().join(", ")) } { span { (night.started.format("%m-%d")) } } }
+                    @for night in nights { th.night title={ (wording::date(night)) " " (night.label.as_deref().unwrap_or_default()) " " (wording::stores(night).join(", ")) } { span { (night.started.format("%m-%d")) } } }
                     th.trend { "Availability" } th.trend { "Longest failover" } th.trend { "Lost writes" }
                 }
                 @for row in rows.values() {
@@ -253,7 +255,7 @@ fn grid(suite: &Triage<'_>) -> Markup {
                             }
                             @for (night, cell) in nights.iter().zip(row) {
                                 td.night { @if let Some(cell) = cell {
-                                    a href=[href(cell)] title={ (night.date()) " " (cell.status.as_str()) ": " (cell.result()) } { (square(cell.status)) }
+                                    a href=[href(cell)] title={ (wording::date(night)) " " (cell.status.as_str()) ": " (wording::result(cell)) } { (square(cell.status)) }
                                 } }
                             }
                             (trend(row, |run| run.availability, |ratio| format!("{:.0}%", ratio * 100.0)))

@@ -1,20 +1,13 @@
-//! Reports on suites: triage across nights, the HTML dashboard, and the formats for CI.
-//!
-//! A [`Night`] is one execution of a suite, at whatever hour. [`Triage`] compares the nights of one
-//! suite, and every output format is rendered from it.
+//! Reports on suites: the HTML dashboard, summaries, and the formats for CI. Each words a
+//! [`Triage`](deposed_analysis::nightly::Triage), and decides nothing.
 
 mod html;
 mod integrations;
-mod known_issue;
-mod night;
 mod summary;
 #[cfg(test)]
 mod tests;
-mod triage;
+mod wording;
 
 pub use html::{HEARTBEAT, dashboard};
-pub use integrations::problem_notification;
-pub use known_issue::{KnownIssue, Occurrence, reopen_known_issues};
-pub use night::{CellResult, Night, RunSummary, Status, Subject};
-pub use summary::text_table;
-pub use triage::{Finding, Sighting, State, Triage};
+pub use integrations::{junit, metrics, notification, problem_notification};
+pub use summary::{markdown, terminal, text_table};

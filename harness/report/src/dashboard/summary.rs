@@ -1,7 +1,8 @@
 //! The summary of the latest night, for a terminal and as Markdown.
 
-use super::night::CellResult;
-use super::triage::{Finding, State, Triage};
+use deposed_analysis::nightly::{CellResult, Finding, State, Triage};
+
+use super::wording;
 
 /// Aligns rows of text in columns. Control characters are replaced.
 pub fn text_table(rows: &[Vec<String>]) -> String {
@@ -19,97 +20,85 @@ pub fn text_table(rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect()
 }
 
-impl Finding<'_> {
-    pub(super) fn sentence(&self) -> String {
-        let mut parts = Vec::from_iter(self.change.clone());
-        parts.push(self.rate.with_interval());
-        parts.extend(self.describe_last_good().map(|build| format!("last good {build}")));
-        parts.push(format!("first bad {}", self.first_bad.describe()));
-        if self.last.night.path != self.first_bad.night.path {
-            parts.push(format!("last seen {}", self.last.describe()));
-        }
-        parts.extend(self.known_issue.iter().map(|(issue, objection)| match objection {
-            None => format!("known issue {} ({})", issue.link, issue.reason),
-            Some(why) => format!("not covered by the known issue {}: {why}", issue.link),
-        }));
-        format!("{}: {}", self.title(), parts.join("; "))
-    }
+/// Returns labeled remarks on the night as a whole.
+fn remarks(triage: &Triage<'_>) -> Vec<[String; 2]> {
+    let tested =
+        Some(wording::stores(triage.latest).join(", ")).filter(|stores| !stores.is_empty());
+    let remarks = [("tested", tested), ("problem", triage.latest.problem.clone())];
+    remarks.into_iter().filter_map(|(label, text)| Some([label.into(), text?])).collect()
 }
 
-impl Triage<'_> {
-    pub(super) fn headline(&self) -> String {
-        let label = self.latest.label.iter().map(|label| format!(" at {label}"));
-        format!("{}{}: {}", self.latest.suite, String::from_iter(label), self.latest.tally())
-    }
+fn current_findings<'a>(triage: &'a Triage<'_>) -> impl Iterator<Item = &'a Finding<'a>> {
+    triage.findings.iter().filter(|finding| finding.state != State::Gone || finding.is_news)
+}
 
-    /// Returns labeled remarks on the night as a whole.
-    fn remarks(&self) -> Vec<[String; 2]> {
-        let tested = Some(self.latest.tested().join(", ")).filter(|stores| !stores.is_empty());
-        let remarks = [("tested", tested), ("problem", self.latest.problem.clone())];
-        remarks.into_iter().filter_map(|(label, text)| Some([label.into(), text?])).collect()
+/// Returns the table's header, and its rows with the worst cells first.
+fn table<'a>(triage: &Triage<'a>) -> (Vec<String>, Vec<(&'a CellResult, Vec<String>)>) {
+    let mut cells: Vec<_> = triage.latest.cells.iter().collect();
+    cells.sort_by_key(|cell| std::cmp::Reverse(cell.status));
+    let mut labels: Vec<String> = Vec::new();
+    for (name, _) in cells.iter().flat_map(|cell| &cell.labels) {
+        labels.extend((!labels.contains(name)).then(|| name.clone()));
     }
-
-    fn current_findings(&self) -> impl Iterator<Item = &Finding<'_>> {
-        self.findings.iter().filter(|finding| finding.state != State::Gone || finding.is_news)
-    }
-
-    /// Returns the table's header, and its rows with the worst cells first.
-    fn table(&self) -> (Vec<String>, Vec<(&CellResult, Vec<String>)>) {
-        let mut cells: Vec<_> = self.latest.cells.iter().collect();
-        cells.sort_by_key(|cell| std::cmp::Reverse(cell.status));
-        let mut labels: Vec<String> = Vec::new();
-        for (name, _) in cells.iter().flat_map(|cell| &cell.labels) {
-            labels.extend((!labels.contains(name)).then(|| name.clone()));
-        }
-        let row = |cell: &CellResult| {
-            let value = |name: &String| {
-                cell.labels.iter().find(|label| label.0 == *name).map(|label| label.1.clone())
-            };
-            let values =
-                labels.iter().map(|name: &String| value(name).unwrap_or_default()).collect();
-            [vec![cell.status.as_str().into(), cell.name.clone()], values, vec![cell.result()]]
-                .concat()
+    let row = |cell: &CellResult| {
+        let value = |name: &String| {
+            cell.labels.iter().find(|label| label.0 == *name).map(|label| label.1.clone())
         };
-        let rows = cells.into_iter().map(|cell| (cell, row(cell))).collect();
-        ([vec!["status".into(), "cell".into()], labels, vec!["result".into()]].concat(), rows)
-    }
+        let values = labels.iter().map(|name: &String| value(name).unwrap_or_default()).collect();
+        [vec![cell.status.as_str().into(), cell.name.clone()], values, vec![wording::result(cell)]]
+            .concat()
+    };
+    let rows = cells.into_iter().map(|cell| (cell, row(cell))).collect();
+    ([vec!["status".into(), "cell".into()], labels, vec!["result".into()]].concat(), rows)
+}
 
-    /// Renders the cells, the findings and the tally for a terminal.
-    pub fn terminal(&self) -> String {
-        let (header, rows) = self.table();
-        let cells: Vec<_> =
-            [header].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
-        let findings = self.current_findings().map(|f| [f.state.as_str().into(), f.sentence()]);
-        let findings: Vec<_> = findings.chain(self.remarks()).map(Vec::from).collect();
-        format!("{}\n{} {}\n", text_table(&cells), text_table(&findings), self.headline())
-    }
+/// Renders the cells, the findings and the tally for a terminal.
+pub fn terminal(triage: &Triage<'_>) -> String {
+    let (header, rows) = table(triage);
+    let cells: Vec<_> = [header].into_iter().chain(rows.into_iter().map(|(_, row)| row)).collect();
+    let findings =
+        current_findings(triage).map(|f| [f.state.as_str().into(), wording::finding_line(f)]);
+    let findings: Vec<_> = findings.chain(remarks(triage)).map(Vec::from).collect();
+    format!(
+        "{}\n{} {}\n",
+        text_table(&cells),
+        text_table(&findings),
+        wording::headline(triage.latest)
+    )
+}
 
-    /// Renders the same as Markdown, optionally with links relative to the night's directory.
-    pub fn markdown(&self, links: bool) -> String {
-        let mut text =
-            format!("# {}\n\nStarted {} UTC.\n\n", escape(&self.headline()), self.latest.date());
-        for [label, remark] in self.remarks() {
-            text += &format!("- **{label}**: {}\n", escape(&remark));
-        }
-        for finding in self.current_findings() {
-            text += &format!("- **{}**: {}\n", finding.state.as_str(), escape(&finding.sentence()));
-        }
-        let (header, rows) = self.table();
-        let escaped = |row: &[String]| row.iter().map(|text| escape(text)).collect::<Vec<_>>();
+/// Renders the same as Markdown, optionally with links relative to the night's directory.
+pub fn markdown(triage: &Triage<'_>, links: bool) -> String {
+    let mut text = format!(
+        "# {}\n\nStarted {} UTC.\n\n",
+        escape(&wording::headline(triage.latest)),
+        wording::date(triage.latest)
+    );
+    for [label, remark] in remarks(triage) {
+        text += &format!("- **{label}**: {}\n", escape(&remark));
+    }
+    for finding in current_findings(triage) {
         text += &format!(
-            "\n| {} | about |\n|{}\n",
-            escaped(&header).join(" | "),
-            "---|".repeat(header.len() + 1)
+            "- **{}**: {}\n",
+            finding.state.as_str(),
+            escape(&wording::finding_line(finding))
         );
-        for (cell, row) in rows {
-            let mut row = escaped(&row);
-            if let Some(link) = self.latest.local_link(cell).filter(|_| links) {
-                row[1] = format!("[{}]({link})", row[1]);
-            }
-            text += &format!("| {} | {} |\n", row.join(" | "), escape(&cell.about));
-        }
-        text
     }
+    let (header, rows) = table(triage);
+    let escaped = |row: &[String]| row.iter().map(|text| escape(text)).collect::<Vec<_>>();
+    text += &format!(
+        "\n| {} | about |\n|{}\n",
+        escaped(&header).join(" | "),
+        "---|".repeat(header.len() + 1)
+    );
+    for (cell, row) in rows {
+        let mut row = escaped(&row);
+        if let Some(link) = wording::local_link(triage.latest, cell).filter(|_| links) {
+            row[1] = format!("[{}]({link})", row[1]);
+        }
+        text += &format!("| {} | {} |\n", row.join(" | "), escape(&cell.about));
+    }
+    text
 }
 
 fn escape(text: &str) -> String {

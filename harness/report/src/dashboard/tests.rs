@@ -1,216 +1,46 @@
-//! Triage and known issues on scripted nights.
+//! The formats of a suite's report, on scripted nights.
 
-use chrono::{DateTime, TimeDelta};
+use chrono::DateTime;
+use deposed_analysis::nightly::{CellResult, Night, Status, Triage};
 use deposed_analysis::{FindingRecord, Severity, Signature};
 
 use super::*;
 
-fn found(anomaly: &str, count: u64, faults: &[&str]) -> FindingRecord {
-    FindingRecord {
-        signature: Signature::new("toy", anomaly),
+#[test]
+fn a_notification_names_and_links_a_finding_only_while_it_is_news() {
+    let signature = Signature::new("toy", "crash").with_message("data corrupt", &[]);
+    let id = signature.id();
+    let found = FindingRecord {
+        signature,
         severity: Severity::Violation,
-        count,
-        faults: faults.iter().map(|&fault| fault.into()).collect(),
-    }
-}
-
-fn crash(message: &str) -> FindingRecord {
-    let crash = found("crash", 1, &["kill"]);
-    FindingRecord { signature: crash.signature.clone().with_message(message, &[]), ..crash }
-}
-
-fn issue(anomaly: &str) -> KnownIssue {
-    let anomalies = vec![anomaly.into()];
-    KnownIssue { system: "toy".into(), anomalies, link: "BUG-7".into(), ..KnownIssue::default() }
-}
-
-/// Builds one night per day, each with one cell, which tests the version `1.DAY`.
-fn play(nights: &[(&str, &[FindingRecord], &[KnownIssue])]) -> Vec<Night> {
-    let night =
-        |(day, &(name, findings, issues)): (i64, &(&str, &[FindingRecord], &[KnownIssue]))| {
-            let run = RunSummary {
-                version: Some(format!("1.{day}")),
-                complete: true,
-                findings: findings.into(),
-                ..RunSummary::default()
-            };
-            let mut night = Night {
-                path: day.to_string(),
-                started: DateTime::UNIX_EPOCH + TimeDelta::days(day),
-                known_issues: issues.into(),
-                ..Night::default()
-            };
-            let mut cell = CellResult {
-                name: name.into(),
-                subject: Subject { system: "toy".into(), ..Subject::default() },
-                unexpected: findings.into(),
-                link: Some(format!("{day}/report.html")),
-                runs: vec![run],
-                ..CellResult::default()
-            };
-            let status = |one| match issues.iter().any(|issue| issue.covers(one)) {
-                true => Status::Known,
-                false => Status::Failed,
-            };
-            cell.status = night.occurrences(&cell).map(status).max().unwrap_or(Status::Passed);
-            night.cells.push(cell);
-            night
-        };
-    let mut nights: Vec<_> = (0..).zip(nights).map(night).collect();
-    reopen_known_issues(&mut nights);
-    nights
-}
-
-/// Builds one night per character: `x` has a stale read, `.` is valid, `?` is inconclusive.
-fn pattern(symbols: &str) -> Vec<Night> {
-    let hit = [found("stale-read", 1, &[])];
-    let script = symbols.chars().map(|symbol| ("a", &hit[..usize::from(symbol == 'x')], &[][..]));
-    let mut nights = play(&Vec::from_iter(script));
-    for (night, symbol) in nights.iter_mut().zip(symbols.chars()) {
-        night.cells[0].runs[0].gap = (symbol == '?').then(String::new);
-    }
-    nights
-}
-
-fn statuses(nights: &[Night]) -> Vec<Status> {
-    nights.iter().map(Night::status).collect()
-}
-
-fn notification(nights: &[Night]) -> String {
-    Triage::new(nights).unwrap().notification("https://lab/").unwrap_or_default()
-}
-
-#[test]
-fn a_finding_is_gone_only_after_enough_conclusive_runs() {
-    for (symbols, state, is_news) in [
-        ("..x", State::New, true),
-        (".xx", State::SeenBefore, false),
-        ("x....", State::SeenBefore, false),
-        ("x....???", State::SeenBefore, false),
-        ("x.....", State::Gone, true),
-        ("x......", State::Gone, false),
-        ("x.....x", State::Regressed, true),
-        ("xxxxx..", State::Gone, true),
-        ("x...x...x.....", State::SeenBefore, false),
-    ] {
-        let nights = pattern(symbols);
-        let finding = &Triage::new(&nights).unwrap().findings[0];
-        assert_eq!((finding.state, finding.is_news), (state, is_news), "{symbols}");
-    }
-}
-
-#[test]
-fn the_hit_rate_has_a_wilson_interval() {
-    let nights = pattern("..x...x?.....");
-    let rate = Triage::new(&nights).unwrap().findings[0].rate;
-    assert_eq!(rate.with_interval(), "2 of 10 runs (95% CI 6–51%)");
-}
-
-#[test]
-fn the_last_good_build_is_the_last_conclusive_one_before_the_finding_began() {
-    for (symbols, good, bad) in
-        [("x", None, "1.0"), ("..?x.x", Some("1.1"), "1.3"), (".x.....xx", Some("1.6"), "1.7")]
-    {
-        let nights = pattern(symbols);
-        let finding = &Triage::new(&nights).unwrap().findings[0];
-        let last_good = finding.last_good.and_then(|(_, run)| run.version.as_deref());
-        let first_bad = finding.first_bad.occurrence.run.and_then(|run| run.version.as_deref());
-        assert_eq!((last_good, first_bad), (good, Some(bad)));
-    }
-}
-
-#[test]
-fn a_second_crash_behind_a_known_issue_is_new_and_fails_until_it_is_listed() {
-    use Status::{Failed, Known};
-    let both = [crash("KeyError: 'metrics' in worker 1"), crash("data corrupt")];
-    let again = [crash("KeyError: 'metrics' in worker 2")];
-    let broad = [issue("crash")];
-    let listed = ["KeyError", "corrupt"]
-        .map(|message| KnownIssue { message: Some(message.into()), ..issue("crash") });
-    let nights = play(&[
-        ("a", &both[..1], &broad),
-        ("a", &again, &broad),
-        ("a", &both, &broad),
-        ("a", &both, &broad),
-        ("a", &both, &listed[..1]),
-        ("a", &both, &listed),
-    ]);
-    assert_eq!(statuses(&nights), [Known, Known, Failed, Failed, Failed, Known]);
-    assert_eq!(notification(&nights[..2]), "");
-    let (text, id) = (notification(&nights[..3]), both[1].signature.id());
-    for part in ["new: crash “data corrupt”", &id, "https://lab/2/report.html", "another message"]
-    {
-        assert!(text.contains(part) && !text.contains("KeyError"), "{part}: {text}");
-    }
-}
-
-#[test]
-fn a_known_finding_is_news_without_faults_ten_times_as_large_or_in_another_cell() {
-    let (small, known) = ([found("lost", 3, &["kill"])], [issue("lost")]);
-    for (cell, second, news, status) in [
-        ("a#2", found("lost", 29, &["pause"]), "", Status::Known),
-        ("a", found("lost", 30, &["kill"]), "it grew from 3 to 30", Status::Failed),
-        ("a", found("lost", 1, &[]), "it now occurs without faults", Status::Failed),
-        ("b", found("lost", 3, &["kill"]), "it is now in b", Status::Known),
-    ] {
-        // The entry is added only after the first sighting, which it must be measured against.
-        let nights = play(&[("a#1", &small, &[]), (cell, &[second], &known)]);
-        let finding = &Triage::new(&nights).unwrap().findings[0];
-        assert_eq!((finding.is_news, nights[1].status()), (!news.is_empty(), status), "{news}");
-        assert_eq!(finding.is_known(), status == Status::Known);
-        assert!(notification(&nights).contains(news));
-    }
-}
-
-#[test]
-fn every_limit_of_a_known_issue_is_enforced_and_explained() {
-    let day = |day| Some((DateTime::UNIX_EPOCH + TimeDelta::days(day)).date_naive());
-    let (base, names) = (|| issue("lost"), |name: &str| vec![name.to_owned()]);
-    for (entry, objection) in [
-        (
-            KnownIssue { max_count: Some(50), expires: day(1), faults: names("kill"), ..base() },
-            None,
-        ),
-        (KnownIssue { max_count: Some(49), ..base() }, Some("it allows 49 in a run, not 50")),
-        (KnownIssue { expires: day(0), ..base() }, Some("it expired on 1970-01-01")),
-        (KnownIssue { faults: names("none"), ..base() }, Some("it is limited to the fault none")),
-        (KnownIssue { versions: names("1.0"), ..base() }, Some("it is limited to version 1.0")),
-    ] {
-        let (small, large) = ([found("lost", 1, &["kill"])], [found("lost", 50, &["kill"])]);
-        let nights = play(&[("a", &small, &[]), ("a", &large, &[entry])]);
-        let finding = &Triage::new(&nights).unwrap().findings[0];
-        assert_eq!(finding.known_issue.as_ref().unwrap().1.as_deref(), objection);
-        assert_eq!(nights[1].status().is_green(), objection.is_none());
-    }
-}
-
-#[test]
-fn an_entry_for_the_old_version_does_not_cover_an_upgrade_from_it() {
-    let run = RunSummary {
-        version: Some("1.0".into()),
-        upgraded_to: Some("2.0".into()),
-        ..RunSummary::default()
+        count: 1,
+        faults: Default::default(),
     };
-    assert_eq!(run.tested().as_deref(), Some("1.0 to 2.0"));
-    let (found, subject) = (&found("lost", 1, &["upgrade"]), &Subject::default());
-    let occurrence = Occurrence { found, subject, run: Some(&run), date: Default::default() };
-    for (versions, is_covered) in [("1.0", false), ("2", false), ("1.0 2", true)] {
-        let versions = versions.split(' ').map(String::from).collect();
-        let entry =
-            KnownIssue { versions, anomalies: vec!["lost".into()], ..KnownIssue::default() };
-        assert_eq!(entry.covers(occurrence), is_covered, "{entry:?}");
+    let nights = ["0", "1"].map(|day| {
+        let cell = CellResult {
+            status: Status::Failed,
+            unexpected: vec![found.clone()],
+            link: Some(format!("{day}/report.html")),
+            ..CellResult::default()
+        };
+        Night { path: day.into(), cells: vec![cell], ..Night::default() }
+    });
+    let text = |nights| notification(&Triage::new(nights).unwrap(), "https://lab/");
+    let first = text(&nights[..1]).unwrap();
+    for part in ["new: crash “data corrupt”", &id, "https://lab/0/report.html"] {
+        assert!(first.contains(part), "{part}: {first}");
     }
+    assert_eq!(text(&nights), None);
 }
 
 #[test]
 fn a_night_that_cannot_start_is_red_in_every_format() {
-    let mut nights = pattern(".");
-    nights.push(Night { problem: Some("no such option".into()), ..Night::default() });
-    let triage = Triage::new(&nights).unwrap();
-    assert!(triage.metrics().contains("deposed_suite_success{suite=\"\"} 0"));
-    let page = dashboard(std::slice::from_ref(&triage), DateTime::UNIX_EPOCH);
+    let nights = [Night { problem: Some("no such option".into()), ..Night::default() }];
+    let triage = &Triage::new(&nights).unwrap();
+    assert!(metrics(triage).contains("deposed_suite_success{suite=\"\"} 0"));
+    let page = dashboard(std::slice::from_ref(triage), DateTime::UNIX_EPOCH);
     assert!(!page.contains("No new findings"));
-    for text in [page, triage.junit(), triage.markdown(true), notification(&nights)] {
+    for text in [page, junit(triage), markdown(triage, true), notification(triage, "").unwrap()] {
         assert!(text.contains("no such option"), "{text}");
     }
 }

@@ -1,9 +1,10 @@
 //! The suite dashboard in a browser.
 
-use deposed_analysis::{FindingRecord, Severity, Signature};
-use deposed_report::dashboard::{
-    CellResult, KnownIssue, Night, RunSummary, Status, Subject, Triage, dashboard,
+use deposed_analysis::nightly::{
+    CellResult, KnownIssue, Night, RunSummary, Status, Subject, Triage,
 };
+use deposed_analysis::{FindingRecord, Severity, Signature};
+use deposed_report::dashboard::dashboard;
 use serde_json::json;
 
 use crate::chromium::Chromium;

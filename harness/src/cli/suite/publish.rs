@@ -1,6 +1,7 @@
 //! Makes the outcome of an execution known: on the terminal, in files, and to the webhook.
 
-use deposed_report::dashboard::{Night, Triage, problem_notification};
+use deposed_analysis::nightly::{Night, Triage};
+use deposed_report::dashboard::{notification, problem_notification, terminal};
 
 use crate::cli::{ResultsArgs, note, out, sudo};
 use crate::suite::dir::{SUITES_DIR, SuiteDir};
@@ -89,11 +90,11 @@ impl PublishArgs {
         // A shard's results are news only once they are merged, but its problems are at once.
         let is_due = dir.manifest.shard.is_none() || triage.latest.problem.is_some();
         if let Some(webhook) = self.webhook().filter(|_| is_due)
-            && let Err(error) = webhook.notify(dir, triage.notification(&base))
+            && let Err(error) = webhook.notify(dir, notification(&triage, &base))
         {
             note(&format!("the webhook failed: {error}"));
         }
-        (dir.exit_code(triage.latest.status()), triage.terminal() + &paths)
+        (dir.exit_code(triage.latest.status()), terminal(&triage) + &paths)
     }
 }
 

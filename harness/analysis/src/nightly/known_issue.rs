@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use chrono::NaiveDate;
-use deposed_analysis::{FindingRecord, Signature};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::night::{CellResult, Night, Status, Subject};
-use crate::text::count;
+use crate::{FindingRecord, Signature};
 
 /// The factor by which the count of an anomaly must grow to be news.
 const GROWTH: u64 = 10;
@@ -99,7 +98,7 @@ impl KnownIssue {
             Some(format!("it is limited to the fault {}", self.faults.join(" or ")))
         } else {
             let max = self.max_count.filter(|max| found.count > *max)?;
-            Some(format!("it allows {} in a run, not {}", count(max), count(found.count)))
+            Some(format!("it allows {max} in a run, not {}", found.count))
         }
     }
 
@@ -128,7 +127,7 @@ pub(super) fn first_without_faults(
 pub(super) fn growth(found: &FindingRecord, earlier: &[&FindingRecord]) -> Option<String> {
     let most = earlier.iter().map(|seen| seen.count).max()?;
     (found.count >= GROWTH * most.max(1))
-        .then(|| format!("it grew from {} to {} in a run", count(most), count(found.count)))
+        .then(|| format!("it grew from {most} to {} in a run", found.count))
 }
 
 /// Fails the cells in which a known issue hides something new. `nights` are those of one suite,

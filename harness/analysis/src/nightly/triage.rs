@@ -2,11 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use deposed_analysis::{FindingRecord, Signature};
-
 use super::known_issue::{KnownIssue, Occurrence, first_without_faults, growth};
 use super::night::{CellResult, Night, RunSummary, Status};
-use crate::HitRate;
+use crate::{FindingRecord, HitRate, Signature};
 
 /// The state of a finding after a night, most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +22,8 @@ pub enum State {
 }
 
 impl State {
-    pub(super) const ALL: [Self; 5] =
+    /// All states, most urgent first.
+    pub const ALL: [Self; 5] =
         [Self::New, Self::Regressed, Self::Changed, Self::SeenBefore, Self::Gone];
 
     /// The label shown to the user.
@@ -48,18 +47,6 @@ pub struct Sighting<'a> {
     pub cell: &'a CellResult,
     /// The finding and its circumstances.
     pub occurrence: Occurrence<'a>,
-}
-
-impl Sighting<'_> {
-    pub(super) fn describe(&self) -> String {
-        describe_build(self.night, self.cell.runs.last())
-    }
-}
-
-/// Names a night with what it tested: `2026-01-05 02:00, 3.4.23 (build 5d41402a), a1b2c3`.
-fn describe_build(night: &Night, run: Option<&RunSummary>) -> String {
-    let parts = [Some(night.date()), run.and_then(RunSummary::tested), night.label.clone()];
-    Vec::from_iter(parts.into_iter().flatten()).join(", ")
 }
 
 /// All sightings of one [`Signature`] in a suite.
@@ -90,25 +77,16 @@ pub struct Finding<'a> {
 }
 
 impl Finding<'_> {
-    /// Names the finding, its latest configuration and its id: `stale-read in etcd set [5d41402a]`.
-    pub fn title(&self) -> String {
-        format!("{} in {} [{}]", self.signature, self.last.cell.subject, self.signature.id())
-    }
-
     /// Whether a known issue tolerates the latest sighting.
     pub fn is_known(&self) -> bool {
         matches!(self.known_issue, Some((_, None)))
     }
 
     /// The number of clean runs that a persisting bug would produce with a probability below 5%.
-    pub(super) fn clean_runs_needed(&self) -> u32 {
+    pub fn clean_runs_needed(&self) -> u32 {
         // The extra run keeps a single hit from being read as a rate of 100%.
         let rate = f64::from(self.rate.hits) / f64::from(self.rate.runs - self.clean_runs + 1);
         0.05f64.log(1.0 - rate).ceil() as u32
-    }
-
-    pub(super) fn describe_last_good(&self) -> Option<String> {
-        self.last_good.map(|(night, run)| describe_build(night, Some(run)))
     }
 }
 
@@ -143,7 +121,7 @@ impl<'a> Triage<'a> {
 
     /// The cells whose status differs from the last time that they were planned, with that status.
     /// A cell that is planned for the first time is compared with `passed`.
-    pub(super) fn changed_cells(&self) -> impl Iterator<Item = (&CellResult, Status)> {
+    pub fn changed_cells(&self) -> impl Iterator<Item = (&CellResult, Status)> {
         let earlier = self.nights[..self.nights.len() - 1].iter().flat_map(|night| &night.cells);
         let before: BTreeMap<_, _> = earlier.map(|cell| (&cell.name, cell.status)).collect();
         let with_before =

@@ -1,13 +1,13 @@
 //! The results of one execution of a suite.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use chrono::{DateTime, Utc};
-use deposed_analysis::FindingRecord;
 use serde::{Deserialize, Serialize};
 
 use super::known_issue::{KnownIssue, Occurrence};
+use crate::FindingRecord;
 
 /// One execution of a suite.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -52,7 +52,8 @@ pub enum Status {
 }
 
 impl Status {
-    pub(super) const ALL: [Self; 7] = [
+    /// All statuses, worst first.
+    pub const ALL: [Self; 7] = [
         Self::Failed,
         Self::Missed,
         Self::Error,
@@ -186,12 +187,6 @@ impl RunSummary {
 }
 
 impl CellResult {
-    /// The detail, followed by the reasons for any retries.
-    pub fn result(&self) -> String {
-        let retries = self.retries.iter().map(|reason| format!("; retried after: {reason}"));
-        self.detail.clone() + &String::from_iter(retries)
-    }
-
     /// The name without the seed's number. Cells that share it are trials of one experiment.
     pub fn experiment(&self) -> &str {
         self.name.rsplit_once('#').map_or(&self.name, |(name, _)| name)
@@ -205,14 +200,6 @@ impl Night {
         self.cells.iter().map(|cell| cell.status).chain(problem).max().unwrap_or_default()
     }
 
-    /// Lists the stores that ran, each with its version and build.
-    pub fn tested(&self) -> Vec<String> {
-        let runs = self.cells.iter().flat_map(|cell| cell.runs.iter().map(move |run| (cell, run)));
-        let named = runs
-            .filter_map(|(cell, run)| Some(format!("{} {}", cell.subject.system, run.tested()?)));
-        BTreeSet::from_iter(named).into_iter().collect()
-    }
-
     /// The unexpected findings of one of the night's cells.
     pub(super) fn occurrences<'a>(
         &self,
@@ -223,28 +210,8 @@ impl Night {
         cell.unexpected.iter().map(move |found| Occurrence { found, subject, run, date })
     }
 
-    pub(super) fn count(&self, status: Status) -> usize {
+    /// Counts the cells that have a status.
+    pub fn count(&self, status: Status) -> usize {
         self.cells.iter().filter(|cell| cell.status == status).count()
-    }
-
-    /// Counts the cells by status: `1 failed, 2 not-run, 9 passed`.
-    pub fn tally(&self) -> String {
-        let present = Status::ALL.into_iter().filter(|status| self.count(*status) > 0);
-        let counts = present.map(|status| format!("{} {}", self.count(status), status.as_str()));
-        let retried = self.cells.iter().filter(|cell| !cell.retries.is_empty()).count();
-        match (Vec::from_iter(counts).join(", "), retried) {
-            (counts, _) if counts.is_empty() => "could not start".into(),
-            (counts, 0) => counts,
-            (counts, _) => format!("{counts} ({retried} retried)"),
-        }
-    }
-
-    pub(super) fn date(&self) -> String {
-        self.started.format("%Y-%m-%d %H:%M").to_string()
-    }
-
-    /// The cell's link relative to the night's own directory.
-    pub(super) fn local_link<'a>(&self, cell: &'a CellResult) -> Option<&'a str> {
-        cell.link.as_ref()?.strip_prefix(&self.path)?.strip_prefix('/')
     }
 }

@@ -1,0 +1,84 @@
+//! The phrases that all reports on suites share.
+
+use std::collections::BTreeSet;
+
+use deposed_analysis::nightly::{CellResult, Finding, Night, RunSummary, Sighting, Status};
+
+/// Returns when a night started, in UTC: `2026-01-05 02:00`.
+pub(super) fn date(night: &Night) -> String {
+    night.started.format("%Y-%m-%d %H:%M").to_string()
+}
+
+/// Names a night's suite and label, and counts its cells.
+pub(super) fn headline(night: &Night) -> String {
+    let label = night.label.iter().map(|label| format!(" at {label}"));
+    format!("{}{}: {}", night.suite, String::from_iter(label), tally(night))
+}
+
+/// Counts the cells by status: `1 failed, 2 not-run, 9 passed`.
+pub(super) fn tally(night: &Night) -> String {
+    let present = Status::ALL.into_iter().filter(|status| night.count(*status) > 0);
+    let counts = present.map(|status| format!("{} {}", night.count(status), status.as_str()));
+    let retried = night.cells.iter().filter(|cell| !cell.retries.is_empty()).count();
+    match (Vec::from_iter(counts).join(", "), retried) {
+        (counts, _) if counts.is_empty() => "could not start".into(),
+        (counts, 0) => counts,
+        (counts, _) => format!("{counts} ({retried} retried)"),
+    }
+}
+
+/// Lists the stores that ran in a night, each with its version and build.
+pub(super) fn stores(night: &Night) -> Vec<String> {
+    let runs = night.cells.iter().flat_map(|cell| cell.runs.iter().map(move |run| (cell, run)));
+    let named =
+        runs.filter_map(|(cell, run)| Some(format!("{} {}", cell.subject.system, run.tested()?)));
+    BTreeSet::from_iter(named).into_iter().collect()
+}
+
+/// Returns a cell's detail, followed by the reasons for any retries.
+pub(super) fn result(cell: &CellResult) -> String {
+    let retries = cell.retries.iter().map(|reason| format!("; retried after: {reason}"));
+    cell.detail.clone() + &String::from_iter(retries)
+}
+
+/// Returns a cell's link relative to its night's own directory.
+pub(super) fn local_link<'a>(night: &Night, cell: &'a CellResult) -> Option<&'a str> {
+    cell.link.as_ref()?.strip_prefix(&night.path)?.strip_prefix('/')
+}
+
+/// Names a finding, its latest configuration and its id: `stale-read in etcd set [5d41402a]`.
+pub(super) fn title(finding: &Finding<'_>) -> String {
+    format!("{} in {} [{}]", finding.signature, finding.last.cell.subject, finding.signature.id())
+}
+
+/// Describes a finding and its past in one line.
+pub(super) fn finding_line(finding: &Finding<'_>) -> String {
+    let mut parts = Vec::from_iter(finding.change.clone());
+    parts.push(finding.rate.with_interval());
+    parts.extend(last_good(finding).map(|build| format!("last good {build}")));
+    parts.push(format!("first bad {}", seen_in(&finding.first_bad)));
+    if finding.last.night.path != finding.first_bad.night.path {
+        parts.push(format!("last seen {}", seen_in(&finding.last)));
+    }
+    parts.extend(finding.known_issue.iter().map(|(issue, objection)| match objection {
+        None => format!("known issue {} ({})", issue.link, issue.reason),
+        Some(why) => format!("not covered by the known issue {}: {why}", issue.link),
+    }));
+    format!("{}: {}", title(finding), parts.join("; "))
+}
+
+/// Names the night and the build of a sighting.
+pub(super) fn seen_in(sighting: &Sighting<'_>) -> String {
+    build(sighting.night, sighting.cell.runs.last())
+}
+
+/// Names the last night and build before a finding began.
+pub(super) fn last_good(finding: &Finding<'_>) -> Option<String> {
+    finding.last_good.map(|(night, run)| build(night, Some(run)))
+}
+
+/// Names a night with what it tested: `2026-01-05 02:00, 3.4.23 (build 5d41402a), a1b2c3`.
+fn build(night: &Night, run: Option<&RunSummary>) -> String {
+    let parts = [Some(date(night)), run.and_then(RunSummary::tested), night.label.clone()];
+    Vec::from_iter(parts.into_iter().flatten()).join(", ")
+}
