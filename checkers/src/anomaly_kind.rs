@@ -175,6 +175,10 @@ anomaly_kinds! {
     UnexpectedExit = "unexpected-exit" breaks [NoCrash];
     /// A service did not start again on its own data.
     CannotRestart = "cannot-restart" breaks [NoCrash];
+    /// A node, or the whole store, did not serve again after all faults were healed.
+    NoRecovery = "no-recovery" breaks [Recovery];
+    /// No node would read acknowledged data after all faults were healed.
+    UnreadableData = "unreadable-data" breaks [Durability];
 }
 
 impl AnomalyKind {

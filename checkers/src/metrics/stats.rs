@@ -3,7 +3,7 @@
 //! A run proves nothing about an operation that never succeeded or a fault that never took effect.
 //! Its verdict is then `unknown`, with reasons that begin with `vacuous`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_history::{History, Outcome, coverage};
 use serde::Serialize;
@@ -18,6 +18,8 @@ mod tests;
 pub struct Stats {
     /// The minimum number of proven injections, by fault.
     pub required: BTreeMap<String, u64>,
+    /// The faults that had a good reason never to take effect. `required` still applies to them.
+    pub excused: BTreeSet<String>,
 }
 
 /// The outcomes of one function's operations.
@@ -57,7 +59,8 @@ impl Checker for Stats {
                 )));
             }
         }
-        for (fault, seen) in faults.iter().filter(|(_, seen)| seen.proven == 0) {
+        let unproven = faults.iter().filter(|(_, seen)| seen.proven == 0);
+        for (fault, seen) in unproven.filter(|(fault, _)| !self.excused.contains(*fault)) {
             let applied = seen.injected - seen.skipped;
             let reason = match (applied, seen.skipped) {
                 (0, 0) => format!("the fault {fault} was never injected"),
@@ -71,7 +74,8 @@ impl Checker for Stats {
         for (fault, &required) in &self.required {
             let proven = faults.get(fault).map_or(0, |seen| seen.proven);
             // A planned fault that never took effect was reported above.
-            if (1..required).contains(&proven) || !faults.contains_key(fault) {
+            let first = u64::from(!self.excused.contains(fault));
+            if (first..required).contains(&proven) || !faults.contains_key(fault) {
                 undecided.push(vacuous(format!(
                     "the fault {fault} was proven {proven} times, and {required} were required"
                 )));

@@ -12,6 +12,7 @@ use crate::gaps::{self, Gap};
 use crate::guarantees::{self, GuaranteeResult};
 use crate::interval::Interval;
 use crate::metrics::Metrics;
+use crate::recovery::Recovery;
 use crate::run::Run;
 use crate::service::Service;
 use crate::strength::Strength;
@@ -34,6 +35,8 @@ pub struct Assessment<'a> {
     pub findings: Vec<Finding<'a>>,
     /// The reasons why the run did not test enough, likely causes before their consequences.
     pub gaps: Vec<Gap>,
+    /// The state of each node and kind of operation after all faults were healed.
+    pub recovery: Recovery,
     /// The injections that were not skipped, in order.
     pub faults: Vec<Episode>,
     /// The injections that were skipped, in order.
@@ -65,6 +68,9 @@ impl<'a> Assessment<'a> {
         let counts = Counts::new(run.history, &faults);
         let strength = Strength::new(&counts, &coverage);
         let mut findings = findings::group(&run);
+        if gaps::full_disk(run, &faults).is_some() {
+            findings.clear();
+        }
         findings.iter_mut().for_each(|finding| finding.narrow(run.plan));
         let service = Service::new(&run);
         let timeline = Timeline::new(&run, &faults, &service);
@@ -74,6 +80,7 @@ impl<'a> Assessment<'a> {
             findings,
             guarantees: Vec::new(),
             gaps: Vec::new(),
+            recovery: Recovery::new(run.plan, run.record, run.history, run.crashes),
             upgrade: Upgrade::new(&faults),
             faults,
             skipped_faults,
@@ -94,6 +101,9 @@ impl<'a> Assessment<'a> {
     /// Returns the worst verdict of any guarantee. A gap or an undecided check prevents `valid` even
     /// if its guarantee is waived, because what is waived is still measured and reported.
     pub fn verdict(&self) -> Verdict {
+        if gaps::full_disk(self.run, &self.faults).is_some() {
+            return Verdict::Unknown;
+        }
         let guarantees = self.guarantees.iter().map(|result| result.standing.verdict());
         let checks = self.analyses().map(|analysis| analysis.verdict);
         let gaps = self.gaps.iter().map(|_| Verdict::Unknown);

@@ -7,9 +7,8 @@ use deposed_core::Function;
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, Position};
 
-use crate::gaps::is_fault_free;
 use crate::service::serves_write;
-use crate::{Assessment, Standing, split};
+use crate::{Assessment, Interval, Standing, split};
 
 /// The number of failed writes at the end of the load that is worth a remark.
 const FAILED_WRITES_MIN: usize = 5;
@@ -33,8 +32,10 @@ impl Assessment<'_> {
         let history = self.run.history;
         let start = final_phase(history).unwrap_or(Position::FIRST);
         let load = history.calls().iter().rev().filter(|call| call.invocation() < start);
-        let is_calm =
-            |call: &Call| is_fault_free(&self.faults, history.op(call.invocation()).time());
+        let is_calm = |call: &Call| {
+            let time = history.op(call.invocation()).time();
+            self.faults.iter().all(|fault| Interval::of_fault(fault).distance(time) > 0)
+        };
         let failed = load
             .filter_map(|call| Some((call, serves_write(history, call)?)))
             .take_while(|&(_, served)| !served)

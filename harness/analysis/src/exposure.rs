@@ -1,12 +1,13 @@
 //! The faults that a run exposed the store to, and those that it left out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use deposed_history::{Call, Effect, Episode, Server, Value};
+use deposed_core::plan::Plan;
+use deposed_history::{Call, Effect, Episode, History, Server, Value, episodes};
 
-use crate::Assessment;
 use crate::service::{is_progress, is_write};
+use crate::{Assessment, Interval};
 
 /// A family of built-in faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,6 +89,24 @@ pub struct FailedInjections<'a> {
     pub count: u64,
     /// The number of all injections of the fault.
     pub of: u64,
+}
+
+/// Returns the administrative actions, such as a defragmentation, that were only ever tried under
+/// another fault. A store may rightly refuse them then.
+pub(crate) fn refused_actions(plan: &Plan, history: &History) -> BTreeSet<String> {
+    let episodes = episodes(history);
+    let (actions, faults): (Vec<_>, Vec<_>) = (episodes.iter())
+        .filter(|episode| episode.effect() != Effect::Skipped)
+        .partition(|episode| plan.system.actions.contains(&episode.fault));
+    let is_under_fault = |action: &Episode| {
+        let mut proven = faults.iter().filter(|fault| fault.effect() == Effect::Proven);
+        proven.any(|fault| Interval::of_fault(fault).overlaps(Interval::of_fault(action)))
+    };
+    let mut refused: BTreeSet<_> = actions.iter().map(|action| action.fault.clone()).collect();
+    for action in actions.iter().filter(|action| !is_under_fault(action)) {
+        refused.remove(&action.fault);
+    }
+    refused
 }
 
 impl Assessment<'_> {

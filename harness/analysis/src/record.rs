@@ -23,4 +23,27 @@ pub struct RunRecord {
     pub deaths: Vec<Death>,
     /// One message for each thing that could not be collected, healed or verified.
     pub missing: Vec<String>,
+    /// The disks that were full without a fault, each as a noun phrase.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub full_disks: Vec<String>,
+    /// The load of the busiest machine in the last minute of the run, if every node told its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<MachineLoad>,
+}
+
+/// The demand for a machine's processors.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct MachineLoad {
+    /// The load average: the number of tasks that ran, or waited for a processor or a disk.
+    pub runnable: f64,
+    /// The number of processors.
+    pub processors: u32,
+}
+
+impl MachineLoad {
+    /// Returns the fraction of the time, up to 1, for which a task that wants to run can expect to.
+    pub fn processor_share(self) -> f64 {
+        let processors = f64::from(self.processors.max(1));
+        processors / self.runnable.max(processors)
+    }
 }

@@ -7,22 +7,24 @@ use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::Coverage;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::Assessment;
 use crate::counts::Counts;
 use crate::crashes::Crashes;
 use crate::finding_record::FindingRecord;
+use crate::gaps::Gap;
 use crate::guarantees::GuaranteeResult;
 use crate::logs::LogExcerpt;
 use crate::metrics::Metrics;
+use crate::recovery::Recovery;
 use crate::run::{Check, Ending};
 use crate::signature::short_digest;
 use crate::strength::Strength;
 use crate::upgrade::{Upgrade, UpgradeRecord};
 
 /// The schema version of `results.json` that this build writes.
-pub const RESULTS_SCHEMA: u32 = 3;
+pub const RESULTS_SCHEMA: u32 = 4;
 
 /// The content of `results.json`. With the plan and the history, it suffices to render the reports.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -48,11 +50,11 @@ pub struct Results {
     #[serde(default)]
     pub failovers: Option<u64>,
     /// The reasons why the run did not test enough to be `valid`.
+    #[serde(default, deserialize_with = "gaps_of_any_schema")]
+    pub gaps: Vec<Gap>,
+    /// The state of each node and kind of operation after all faults were healed.
     #[serde(default)]
-    pub gaps: Vec<String>,
-    /// The way in which the store failed to recover from the faults, if it did.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failed_recovery: Option<String>,
+    pub recovery: Recovery,
     /// The way in which the run ended.
     pub ending: Ending,
     /// The records that could not be collected, or were missing when the run was checked.
@@ -120,8 +122,8 @@ impl Assessment<'_> {
             findings: self.finding_records(),
             guarantees: self.guarantees.clone(),
             failovers: self.timeline.polled.then_some(self.timeline.failovers.len() as u64),
-            gaps: self.gaps.iter().map(ToString::to_string).collect(),
-            failed_recovery: crate::gaps::failed_recovery(self),
+            gaps: self.gaps.clone(),
+            recovery: self.recovery.clone(),
             ending: self.run.record.ending.clone(),
             missing: self.run.record.missing.clone(),
             metrics: self.metrics.clone(),
@@ -138,6 +140,21 @@ impl Assessment<'_> {
             logs,
         }
     }
+}
+
+/// Also reads the gaps of schema 3, which are sentences.
+fn gaps_of_any_schema<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Gap>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Stored {
+        Record(Gap),
+        Sentence(String),
+    }
+    let gap = |stored| match stored {
+        Stored::Record(gap) => gap,
+        Stored::Sentence(sentence) => Gap::new(sentence),
+    };
+    Ok(Vec::deserialize(deserializer)?.into_iter().map(gap).collect())
 }
 
 /// Derives an id from the checksums of the store's files or else the versions of its packages.

@@ -12,8 +12,13 @@ use serde_json::json;
 use crate::{Assessment, Crashes, Run, RunRecord};
 
 /// The result of a search that found nothing.
-pub(crate) static NO_CRASHES: Crashes =
-    Crashes { found: Vec::new(), unlisted: 0, excused: 0, gaps: Vec::new() };
+pub(crate) static NO_CRASHES: Crashes = Crashes {
+    found: Vec::new(),
+    unlisted: 0,
+    excused: 0,
+    excused_examples: Vec::new(),
+    gaps: Vec::new(),
+};
 
 /// Builds a history with one event per word, such as `ok:n1` or `kill:n2`.
 pub(crate) fn history(script: &str) -> History {

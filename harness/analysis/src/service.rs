@@ -18,6 +18,11 @@ const OUTAGE_MIN: u64 = SECOND / 4;
 /// An outage is also at least this many times the median latency of a write, so that a slow store
 /// does not count as down.
 const OUTAGE_LATENCIES: u64 = 10;
+/// The shortest time without a pending write in which clients count as not trying.
+pub(crate) const IDLE_MIN: u64 = SECOND;
+/// That time is also at least this many times the median interval between writes, so that a low
+/// rate does not count as idle.
+const IDLE_INTERVALS: u64 = 20;
 
 /// Measurements of the load phase, which excludes the final phase.
 #[derive(Debug)]
@@ -25,7 +30,7 @@ pub(crate) struct Service {
     /// The end of the load phase.
     pub(crate) end: u64,
     /// The waits for a surviving write, in order. Each lasts from the first attempt after one such
-    /// write to the acknowledgement of the next. Stalls are cut out.
+    /// write to the acknowledgement of the next. Stalls and idle periods are cut out.
     pub(crate) write_gaps: Vec<Interval>,
     /// The waits that are long enough to be outages.
     pub(crate) outages: Vec<Interval>,
@@ -33,7 +38,8 @@ pub(crate) struct Service {
     pub(crate) latencies: Vec<u64>,
     /// The time in the load phase for which deposed itself could not test, in nanoseconds.
     pub(crate) stalled: u64,
-    /// The fraction of the load phase outside outages, or `None` if no write was attempted.
+    /// The fraction of the time in which clients tried to write that lies outside outages,
+    /// or `None` if no write was attempted.
     pub(crate) availability: Option<f64>,
     /// Whether any operation succeeded in the final phase.
     pub(crate) has_final_reads: bool,
@@ -73,20 +79,22 @@ impl Service {
         let typical = percentile(&write_latencies, 50).unwrap_or(0);
         let shortest = typical.saturating_mul(OUTAGE_LATENCIES).max(OUTAGE_MIN);
 
+        let untested = Interval::union(idle_periods(&attempts).into_iter().chain(stalls.clone()));
         let attempts = Interval::union(attempts);
         let write_gaps: Vec<_> =
-            waits(&served, &attempts, end).flat_map(|wait| wait.without(&stalls)).collect();
+            waits(&served, &attempts, end).flat_map(|wait| wait.without(&untested)).collect();
         let outages: Vec<_> =
             write_gaps.iter().copied().filter(|gap| gap.length() >= shortest).collect();
         let down: u64 = outages.iter().map(|outage| outage.length()).sum();
-        let stalled_until =
-            |end: u64| stalls.iter().map(|s| s.to.min(end).saturating_sub(s.from)).sum();
-        let tested = end.saturating_sub(stalled_until(end));
+        let total_until = |periods: &[Interval], end: u64| {
+            periods.iter().map(|time| time.to.min(end).saturating_sub(time.from)).sum()
+        };
+        let tested = end.saturating_sub(total_until(&untested, end));
         Self {
             end,
             write_gaps,
             outages,
-            stalled: stalled_until(load_end),
+            stalled: total_until(&stalls, load_end),
             latencies,
             availability: (!attempts.is_empty() && tested > 0)
                 .then(|| 1.0 - down as f64 / tested as f64),
@@ -109,6 +117,19 @@ pub(crate) fn serves_write(history: &History, op: &Call) -> Option<bool> {
         (Answer::Unserved, _) | (Answer::Declined, Function::FencedWrite) => Some(false),
         (Answer::Declined, _) => None,
     }
+}
+
+/// Returns the periods between writes in which clients did not try to write, because the load was
+/// stopped or only read. `attempts` are the times of all writes, in order of invocation.
+pub(crate) fn idle_periods(attempts: &[Interval]) -> Vec<Interval> {
+    let intervals = attempts.windows(2).map(|two| two[1].from.saturating_sub(two[0].from));
+    let mut intervals = Vec::from_iter(intervals);
+    intervals.sort_unstable();
+    let typical = percentile(&intervals, 50).unwrap_or(0);
+    let shortest = typical.saturating_mul(IDLE_INTERVALS).max(IDLE_MIN);
+    let busy = Interval::union(attempts.iter().copied());
+    let pauses = busy.windows(2).map(|two| Interval { from: two[0].to, to: two[1].from });
+    pauses.filter(|pause| pause.length() > shortest).collect()
 }
 
 /// Returns the part of each interval between two served writes from its first attempt to its last.
@@ -143,4 +164,24 @@ pub fn is_progress(history: &History, op: &Call) -> bool {
 pub fn is_write(history: &History, op: &Call) -> bool {
     Function::of(history, op)
         .is_some_and(|f| f.writes(&history.op(op.invocation()).value().to_value()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::RunRecord;
+    use crate::script::{NO_CRASHES, history, plan};
+
+    #[test]
+    fn a_time_without_writes_is_no_outage() {
+        let down = |meanwhile: &str| {
+            let (before, meanwhile) = ("ok-write:n1 ".repeat(5), meanwhile.repeat(30));
+            let script =
+                format!("{before} refuse-write:n1 {meanwhile} refuse-write:n1 ok-write:n1");
+            let (plan, record, history) = (&plan(), &RunRecord::default(), &history(&script));
+            let run = Run { plan, record, history, crashes: &NO_CRASHES, checks: &[] };
+            Service::new(&run).outages.iter().map(|outage| outage.length() / SECOND).sum::<u64>()
+        };
+        assert_eq!([down("refuse-write:n1 "), down("ok:n1 ")], [63, 0]);
+    }
 }

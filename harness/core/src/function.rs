@@ -12,6 +12,10 @@ pub const LOCKED: &str = "locked";
 /// does not call for a stale token.
 pub const SUSPENSION_OPTION: &str = "suspend-one-in";
 
+/// The beginning of the `error` of an operation that failed because the store itself reports its data
+/// as damaged or missing.
+pub const DAMAGED: &str = "damaged: ";
+
 /// The function of an operation, as the `f` of a history records it.
 ///
 /// Operations with any other `f` are checked and counted, but are neither reads nor writes to the

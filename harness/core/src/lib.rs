@@ -41,7 +41,7 @@ pub use endpoint::{
     SettingError,
 };
 pub use excerpt::{TRUNCATED, excerpt};
-pub use function::{Answer, Function, LOCKED, SUSPENSION_OPTION};
+pub use function::{Answer, DAMAGED, Function, LOCKED, SUSPENSION_OPTION};
 pub use generator::{Context, Generator, Next, Thread};
 pub use input_error::InputError;
 pub use lane::{EventSender, Lane, NemesisEvent, NotRecorded, Stop, StopSender};

@@ -99,6 +99,9 @@ pub struct SystemPlan {
     pub crash_patterns: Vec<String>,
     /// Derived: regular expressions that announce a stop on purpose in a node's log.
     pub shutdown_patterns: Vec<String>,
+    /// Derived: the names of the system's faults that are single administrative actions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<String>,
 }
 
 /// A statement from a vendor's documentation.

@@ -160,7 +160,7 @@ impl Tested {
         } else {
             self.inconclusive += 1;
             if self.inconclusive >= INCONCLUSIVE_MAX && self.rate.hits == 0 {
-                let reason = results.gaps.first().unwrap_or(&results.reason);
+                let reason = results.gaps.first().map_or(&results.reason, |gap| &gap.reason);
                 self.skipped = Some(format!("its runs are inconclusive: {reason}"));
             }
         }

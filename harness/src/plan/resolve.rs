@@ -173,6 +173,8 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     plan.system.failover_time = system.info().failover_time;
     plan.system.shutdown_patterns.clone_from(&system.info().shutdown_patterns);
     plan.system.crash_patterns.clone_from(&system.info().crash_patterns);
+    let actions = system.custom_faults().iter().filter(|fault| fault.is_instantaneous());
+    plan.system.actions = actions.map(|fault| fault.name.clone()).collect();
     for assignment in &plan.system.guarantee_overrides {
         let applied = plan.system.guarantees.apply(assignment);
         errors.extend(applied.err().map(|error| format!("--guarantee {assignment}: {error}")));
@@ -368,9 +370,7 @@ fn queue_error(plan: &Plan, system: &dyn System, workload: &dyn Workload) -> Opt
 
 /// Returns whether the plan has faults, and all of them are single actions that the system defines.
 fn only_handovers(plan: &Plan, system: &dyn System, registry: &Registry) -> bool {
-    let is_action = |name: &String| {
-        system.custom_faults().iter().any(|fault| fault.name == *name && fault.is_instantaneous())
-    };
+    let is_action = |name: &String| plan.system.actions.contains(name);
     (registry.nemeses.validate(&plan.faults, &plan.cluster.nodes, system, plan.limits.time))
         .is_ok_and(|planned| !planned.is_empty() && planned.iter().all(is_action))
 }

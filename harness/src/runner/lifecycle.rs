@@ -21,6 +21,7 @@ use tokio::task::spawn_blocking;
 use super::clients::StartedClients;
 use super::deployment::{Deployment, all, connect, on_each};
 use super::follower::{Follower, Observed};
+use super::machines::Machines;
 use super::monitor::Monitor;
 use super::shutdown::{self, CheckedRun};
 use super::{audit_logs, evidence, node_lock};
@@ -110,6 +111,7 @@ pub async fn run(
             interrupt,
             keep,
             follower: Follower::new(&deployment, dir, &test.redactor),
+            machines: Machines::watch(nodes),
             deployment,
             checked: None,
             record: RunRecord::default(),
@@ -171,6 +173,7 @@ struct Runner<'a> {
     keep: Keep,
     deployment: Deployment,
     follower: Follower,
+    machines: Machines,
     /// The run, once it has been checked.
     checked: Option<CheckedRun>,
     record: RunRecord,
@@ -494,6 +497,9 @@ impl Runner<'_> {
             return self.missing("log collection was interrupted".into());
         };
         missing.into_iter().for_each(|message| self.missing(message));
+        let machines = self.interrupt.unless(level, self.machines.observe(&self.deployment)).await;
+        let machines = machines.unwrap_or_default();
+        (self.record.full_disks, self.record.load) = (machines.full_disks, machines.load);
         if self.record.events > 0 {
             match audit_logs::append(&self.deployment, self.dir, &mut logs).await {
                 Ok(count) => self.record.events += count,

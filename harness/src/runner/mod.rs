@@ -10,6 +10,7 @@ mod heal;
 mod lab;
 mod leaders;
 mod lifecycle;
+mod machines;
 mod monitor;
 mod node_lock;
 mod replicas;

@@ -251,7 +251,7 @@ fn read_outcome(run: &RunDir, end: &End) -> Option<Outcome> {
         title: results.title,
         guarantees: results.guarantees,
         findings: results.findings,
-        failed_recovery: results.failed_recovery,
+        failed_recovery: results.recovery.first_problem().map(ToString::to_string),
         points: listed.flat_map(|(_, points)| points).collect(),
         fired: hits.map(|(_, hit)| hit.trigger()).collect(),
         ..Outcome::default()

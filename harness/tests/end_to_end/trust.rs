@@ -128,7 +128,7 @@ fn writes_that_fail_in_part_after_the_last_fault_are_not_valid() {
         .run("run toy/system.toml --lab-nodes 1 --rate 400 --seed 1 --faults kill --fault-duration 1s \
              --time 5s --recovery-time 2s")
         .exits(2)
-        .prints(&["write failed before the first fault", "read-only shard"]);
+        .prints(&["writes kept failing", "read-only shard"]);
 }
 
 #[test]

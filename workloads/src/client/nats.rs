@@ -7,6 +7,7 @@
 //! | Error | Outcome |
 //! |---|---|
 //! | any error while connecting or reading | fail |
+//! | a read finds that the stream does not exist | fail, as `damaged` |
 //! | a publish has no responders | fail |
 //! | a publish times out, loses its connection or returns a JetStream error | **info** |
 
@@ -17,8 +18,8 @@ use async_nats::connection::State;
 use async_nats::{Client, ConnectOptions, RequestError, RequestErrorKind};
 use async_trait::async_trait;
 use deposed_core::{
-    ClientError, ClientKind, Endpoint, EndpointConfig, Invocation, PrimaryClaim, Probe, ProbeError,
-    SettingError,
+    ClientError, ClientKind, DAMAGED, Endpoint, EndpointConfig, Invocation, PrimaryClaim, Probe,
+    ProbeError, SettingError,
 };
 use deposed_history::Value;
 use futures_util::StreamExt;
@@ -152,11 +153,24 @@ impl Stream {
         self.command(format!("{}.{key}", self.name), body).await.map(|()| Value::Nil)
     }
 
+    /// Tells a stream that is gone from one that has no leader. Neither has responders.
+    async fn explain(&self, error: DriverError) -> DriverError {
+        if matches!(error, DriverError::Rejected(_))
+            && let Ok(info) = self.request(format!("$JS.API.STREAM.INFO.{}", self.name), "").await
+            && info["error"]["err_code"] == STREAM_NOT_FOUND
+        {
+            return DriverError::Rejected(format!("{DAMAGED}stream {} not found", self.name));
+        }
+        error
+    }
+
     async fn read(&self, key: &str) -> Result<Vec<String>, DriverError> {
         let inbox = self.client.new_inbox();
         let marker = format!("{MARKER_PREFIX}{inbox}");
         let messages = self.client.subscribe(inbox.clone()).await.map_err(unknown)?;
-        self.publish(key, &marker).await?;
+        if let Err(error) = self.publish(key, &marker).await {
+            return Err(self.explain(error).await);
+        }
         let consumer = json!({
             "stream_name": self.name,
             "config": {

@@ -82,7 +82,7 @@ fn faults_must_take_effect_as_often_as_required() {
     let history = History::from_ops(Header::default(), &ops);
     let analyze = |required: &[(&str, u64)]| {
         let required = required.iter().map(|(fault, n)| ((*fault).to_owned(), *n)).collect();
-        Stats { required }.check(&history, &Budget::unlimited())
+        Stats { required, ..Stats::default() }.check(&history, &Budget::unlimited())
     };
     assert_eq!(analyze(&[("kill", 1)]).verdict, Verdict::Valid);
     for (required, reason) in [
@@ -230,7 +230,7 @@ fn differs(random: &mut Random) -> Option<String> {
         ops.extend(call(process, f, end));
     }
     let history = History::from_ops(Header::default(), &ops);
-    let stats = Stats { required: run.required.clone() };
+    let stats = Stats { required: run.required.clone(), ..Stats::default() };
     let analysis = stats.check(&history, &Budget::unlimited());
     let reported: Vec<String> = analysis.undecided.iter().map(|why| why.reason.clone()).collect();
     let expected = open(&run);

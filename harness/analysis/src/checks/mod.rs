@@ -4,6 +4,7 @@ mod convergence;
 mod crashes;
 mod one_leader;
 mod positions;
+mod recovery;
 
 use deposed_checkers::{Analysis, Checker, Guarantee, Guarantees, Stats};
 
@@ -11,7 +12,9 @@ pub(crate) use convergence::compared_reads;
 pub(crate) use positions::compared_digests;
 
 use crate::crashes::Crashes;
+use crate::exposure::refused_actions;
 use crate::record::RunRecord;
+use crate::recovery::Recovery;
 use deposed_core::plan::Plan;
 use deposed_history::{History, state_samples};
 
@@ -24,10 +27,17 @@ pub fn checkers<'a>(
 ) -> Vec<Box<dyn Checker + 'a>> {
     let (limit, guarantees) = (plan.limits.convergence_time(), &plan.system.guarantees);
     let mut checkers: Vec<Box<dyn Checker>> = vec![
-        Box::new(Stats { required: plan.required.faults.clone() }),
+        Box::new(Stats {
+            required: plan.required.faults.clone(),
+            excused: refused_actions(plan, history),
+        }),
         Box::new(crashes),
         Box::new(convergence::Convergence { limit, guarantees, nodes: plan.cluster.nodes.len() }),
     ];
+    let recovery = Recovery::new(plan, record, history, crashes);
+    if !recovery.violations().is_empty() {
+        checkers.push(Box::new(recovery::Violations { recovery, guarantees }));
+    }
     if state_samples(history).is_some() {
         checkers.push(Box::new(positions::Positions { limit, guarantees, record }));
     }

@@ -40,8 +40,7 @@ impl Faults {
             if at.overlaps(Span { to_ns: active.to_ns.saturating_add(NOTICE_NS), ..active }) {
                 return Excuse::Full;
             }
-            let lasting = episode.impact == FaultImpact::CorruptsData || failed_on(episode, node);
-            if lasting && active.from_ns <= at.to_ns {
+            if episode.impact == FaultImpact::CorruptsData && active.from_ns <= at.to_ns {
                 excuse = Excuse::Possible(episode);
             }
         }
@@ -91,6 +90,18 @@ pub(super) fn active(episode: &Episode) -> Span {
 /// Whether the store did not become ready on `node` after the fault, with no other fault active.
 pub(super) fn failed_on(episode: &Episode, node: &str) -> bool {
     episode.failed_restarts().iter().any(|(name, _)| *name == node)
+}
+
+/// Whether a disk fault is still an excuse for a node that does not serve. Damage may last for good.
+/// After disk errors, a store may refuse to go on until it has been restarted.
+pub(crate) fn excuses_outage(episode: &Episode, node: &str, deaths: &[Death]) -> bool {
+    let is_restart = |death: &Death| death.node == node && death.at.to_ns >= time(episode.applied);
+    episode.nodes.iter().any(|name| name == node)
+        && match episode.impact {
+            FaultImpact::CorruptsData => true,
+            FaultImpact::FailsDisk => !deaths.iter().any(is_restart),
+            _ => false,
+        }
 }
 
 /// The time of a step. One that the run never reached lies at infinity.

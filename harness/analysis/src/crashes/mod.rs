@@ -24,7 +24,8 @@ use regex::RegexSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Gap, LogLine, LogReader, RunRecord};
+use crate::{Gap, LogLine, LogReader, RunRecord, Signature};
+pub(crate) use faults::excuses_outage;
 use faults::{Excuse, Faults, active, failed_on};
 use scan::{CrashReport, Patterns, Scan};
 
@@ -35,7 +36,7 @@ const SHUTDOWN_NS: i64 = 60_000_000_000;
 /// The most crashes that are listed. All are counted.
 const LISTED_MAX: usize = 16;
 
-/// A crash that no fault accounts for.
+/// A crash, an exit or a failure to restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Crash {
     /// `Crash`, `UnexpectedExit` or `CannotRestart`.
@@ -69,6 +70,9 @@ pub struct Crashes {
     pub unlisted: u64,
     /// The number of crash reports that are a correct response to a fault.
     pub excused: u64,
+    /// The first of them with each message, so that a reader can judge the excuse.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excused_examples: Vec<Crash>,
     /// The deaths that cannot be judged, and the logs that could not be searched completely.
     pub gaps: Vec<Gap>,
 }
@@ -93,11 +97,9 @@ impl Crashes {
             crash: compile(&plan.system.crash_patterns),
             shutdown: compile(&plan.system.shutdown_patterns),
         };
-        let mut deaths = Vec::new();
-        for death in &record.deaths {
-            let excused = matches!(faults.excuse(&death.node, death.at), Excuse::Full);
-            deaths.extend((!excused && !faults.account_for(death)).then_some(death));
-        }
+        let unaccounted = record.deaths.iter().filter(|death| !faults.account_for(death));
+        let (excused, deaths): (Vec<_>, Vec<_>) = unaccounted
+            .partition(|death| matches!(faults.excuse(&death.node, death.at), Excuse::Full));
         let mut scans = Vec::new();
         for log in &record.logs {
             let on_node = deaths.iter().filter(|death| death.node == log.node);
@@ -116,6 +118,7 @@ impl Crashes {
             Judge { plan, history, faults: &faults, scans, result, doubted: BTreeSet::new() };
         deaths.into_iter().for_each(|death| judge.death(death));
         judge.unready_nodes(record);
+        excused.into_iter().for_each(|death| judge.excused_death(death));
         judge.remaining_reports();
         let mut result = judge.result;
         result.found.sort_by_key(|crash| crash.time_ns);
@@ -174,7 +177,20 @@ impl Judge<'_> {
         self.add(Crash { kind, event: format!("{service} on {node} {ended}"), ..crash }, *at);
     }
 
-    /// Judges the nodes that were not ready after a restart or at the end, unless a death explains it.
+    /// Keeps a death under a disk fault if it was no orderly exit, such as one by SIGSEGV.
+    fn excused_death(&mut self, Death { node, service, status, at, seen_ns, .. }: &Death) {
+        let Some(status) = status.filter(|status| status.is_program_error()) else { return };
+        let during = Span { from_ns: at.from_ns.saturating_sub(LAST_WORDS_NS), to_ns: *seen_ns };
+        let mut scans = self.scans.iter().filter(|scan| scan.log.node == *node);
+        if !scans.any(|scan| scan.reports.iter().any(|report| report.written.overlaps(during))) {
+            let event = format!("{service} on {node} ended with {status}");
+            let (status, time_ns) = (Some(status), Some(at.to_ns));
+            self.add_excused(Crash { event, status, time_ns, ..Crash::on(node) });
+        }
+    }
+
+    /// Judges the nodes that were not ready after a restart, unless a death explains it. Any other
+    /// node that is not ready at the end is a matter of [`crate::Recovery`].
     fn unready_nodes(&mut self, record: &RunRecord) {
         let faults = self.faults;
         let size = self.plan.cluster.nodes.len();
@@ -188,8 +204,9 @@ impl Judge<'_> {
                 continue;
             }
             let failed = faults.stopping(node).rfind(|episode| failed_on(episode, node));
+            let is_excused = faults.stopping(node).any(|e| excuses_outage(e, node, &record.deaths));
             match (failed, record.not_recovered.get(node)) {
-                (Some(episode), Some(_)) if has_quorum && !episode.impact.excuses_crashes() => {
+                (Some(episode), Some(_)) if has_quorum && !is_excused => {
                     let at = active(episode);
                     let started_ns = episode.heal.map_or(at.from_ns, |heal| heal.time as i64);
                     let crash =
@@ -199,19 +216,8 @@ impl Judge<'_> {
                         self.occasion(episode)
                     );
                     let time_ns = crash.time_ns.or(Some(started_ns));
-                    self.add_failed_restart(episode, Crash { event, time_ns, ..crash }, at);
-                }
-                (_, Some(reason)) => {
-                    let what = "after all faults were healed";
-                    // The last line of a log is rarely the one that explains anything.
-                    let reason = match reason.split_once("; the end of ") {
-                        Some((reason, _)) => format!("{reason}; its logs are in nodes/{node}/"),
-                        None => reason.clone(),
-                    };
-                    self.doubt(
-                        node,
-                        Gap::new(format!("the store did not recover on {node} {what}: {reason}")),
-                    );
+                    let (kind, restart_after) = (AnomalyKind::CannotRestart, Some(episode.id));
+                    self.result.found.push(Crash { kind, restart_after, event, time_ns, ..crash });
                 }
                 (Some(episode), None) if !episode.impact.excuses_crashes() => {
                     let reason = format!("{node} was not ready in time after {}", episode.fault);
@@ -236,14 +242,16 @@ impl Judge<'_> {
     }
 
     /// Describes a crash by the reports that were logged on a node in an interval, or else by the
-    /// last lines.
+    /// last lines. An excused report can only explain why a node stayed down until the end.
     fn explain(&mut self, node: &str, service: &str, during: Span) -> Crash {
+        let is_final = during.to_ns == i64::MAX;
         let mut scans: Vec<_> =
             self.scans.iter_mut().filter(|scan| scan.log.node == node).collect();
         scans.sort_by_key(|scan| scan.log.file != format!("nodes/{node}/{service}.log"));
         for scan in &mut scans {
             let within = |report: &mut CrashReport| {
                 (during.from_ns..=during.to_ns).contains(&report.written.to_ns)
+                    && (!report.is_excused || is_final)
             };
             let reports: Vec<_> = scan.reports.extract_if(.., within).collect();
             if let Some(first) = reports.into_iter().next() {
@@ -310,18 +318,32 @@ impl Judge<'_> {
     fn add(&mut self, crash: Crash, at: Span) {
         match self.faults.excuse(&crash.node, at) {
             Excuse::None => self.result.found.push(crash),
-            Excuse::Full => self.result.excused += 1,
+            Excuse::Full => self.add_excused(crash),
             Excuse::Possible(Episode { fault, .. }) => {
                 let reason = format!(
                     "{} {}, which may be a late response to the earlier {fault}",
                     crash.event,
                     when(at.to_ns)
                 );
-                self.doubt(
-                    &crash.node,
-                    Gap::new(reason).advice(format!("repeat the run without {fault}")),
-                );
+                let quote = crash.message.map(|message| format!(": {message}")).unwrap_or_default();
+                let gap =
+                    Gap::new(reason + &quote).advice(format!("repeat the run without {fault}"));
+                self.doubt(&crash.node, gap);
             }
+        }
+    }
+
+    fn add_excused(&mut self, crash: Crash) {
+        let nodes = Vec::from_iter(self.plan.cluster.nodes.iter().map(|node| &*node.name));
+        let identity = |crash: &Crash| {
+            Signature::default()
+                .with_message(crash.message.as_ref().unwrap_or(&crash.event), &nodes)
+        };
+        self.result.excused += 1;
+        let examples = &mut self.result.excused_examples;
+        if examples.len() < LISTED_MAX && examples.iter().all(|it| identity(it) != identity(&crash))
+        {
+            examples.push(crash);
         }
     }
 
@@ -334,7 +356,7 @@ impl Judge<'_> {
 
 impl Crash {
     /// A crash about which nothing but the node is known.
-    fn on(node: &str) -> Self {
+    pub(crate) fn on(node: &str) -> Self {
         Self {
             kind: AnomalyKind::Crash,
             node: node.into(),

@@ -11,7 +11,7 @@ use crate::LogLine;
 
 /// The most lines of one crash report that are kept.
 const REPORT_LINES_MAX: usize = 200;
-/// The most crash reports of one log that are kept. All are counted.
+/// The most crash reports of one log that are kept, with an excuse and without. All are counted.
 const REPORTS_MAX: usize = 40;
 /// The number of lines that are kept from before a death.
 const LAST_LINES: usize = 60;
@@ -23,15 +23,18 @@ pub(super) struct CrashReport {
     pub(super) pattern: String,
     pub(super) written: Span,
     pub(super) lines: Vec<LogLine>,
+    /// Whether a fault excuses it for certain.
+    pub(super) is_excused: bool,
 }
 
 /// The state of the search of one log.
 pub(super) struct Scan<'a> {
     pub(super) log: &'a CollectedLog,
-    /// The reports that no fault excuses for certain.
+    /// The reports, in order.
     pub(super) reports: Vec<CrashReport>,
-    /// The number of further such reports.
+    /// The number of further reports that no fault excuses for certain.
     pub(super) unlisted: u64,
+    /// The number of further reports that a fault excuses.
     pub(super) excused: u64,
     /// The times of the lines that announce a stop on purpose.
     pub(super) shutdowns: Vec<Span>,
@@ -78,20 +81,27 @@ impl<'a> Scan<'a> {
             .flatten()
             .map(|index| &patterns.crash.patterns()[index]);
         let open = self.reports.last_mut().filter(|_| self.in_report);
+        // An excused report must not swallow a crash that has no excuse.
+        let open = open.filter(|report| {
+            !report.is_excused
+                || pattern.is_none()
+                || matches!(faults.excuse(&self.log.node, written), Excuse::Full)
+        });
         if let Some(report) = open.filter(|report| report.continues_with(&line, written, pattern)) {
             report.lines.push(line.clone());
         } else {
             self.in_report = false;
-            match pattern {
-                None => {}
-                Some(_) if matches!(faults.excuse(&self.log.node, written), Excuse::Full) => {
-                    self.excused += 1
-                }
-                Some(_) if self.reports.len() == REPORTS_MAX => self.unlisted += 1,
-                Some(pattern) => {
+            if let Some(pattern) = pattern {
+                let is_excused = matches!(faults.excuse(&self.log.node, written), Excuse::Full);
+                let alike = self.reports.iter().filter(|report| report.is_excused == is_excused);
+                if alike.count() < REPORTS_MAX {
                     let (pattern, lines) = (pattern.clone(), vec![line.clone()]);
-                    self.reports.push(CrashReport { pattern, written, lines });
+                    self.reports.push(CrashReport { pattern, written, lines, is_excused });
                     self.in_report = true;
+                } else if is_excused {
+                    self.excused += 1;
+                } else {
+                    self.unlisted += 1;
                 }
             }
         }

@@ -170,12 +170,34 @@ fn a_node_that_never_becomes_ready_cannot_restart_unless_it_may_be_waiting() {
     for (script, unready, expected) in [
         ("kill:n1 no-restart:n1", &["n1"][..], "cannot-restart"),
         ("kill:n1 no-restart:n1", &[], "gap"),
-        ("kill:n1 no-restart:n1", &["n1", "n2"], "gap gap"),
-        ("disk-full:n1 no-restart:n1", &["n1"], "gap"),
-        ("kill:n1 heal:n1", &["n1"], "gap"),
+        ("kill:n1 no-restart:n1", &["n1", "n2"], ""),
+        ("disk-full:n1 no-restart:n1", &["n1"], ""),
+        ("kill:n1 heal:n1", &["n1"], ""),
     ] {
         Case { script, unready, ..Case::default() }.gives(expected);
     }
+}
+
+#[test]
+fn the_excuse_of_a_full_disk_ends_with_a_restart_after_healing() {
+    let (deaths, unready) = (&[(1.5, 1)], &["n1"]);
+    for (script, expected) in
+        [("disk-full:n1 no-restart:n1", "cannot-restart"), ("corrupt:n1 no-restart:n1", "")]
+    {
+        Case { script, deaths, unready, ..Case::default() }.gives(expected);
+    }
+}
+
+#[test]
+fn an_excused_crash_is_quoted_once_for_each_message() {
+    let lines = &[(0.5, "panic: page 1"), (1.0, "panic: page 2"), (1.5, "panic: nil pointer")];
+    let script = "disk-full:n1 heal:n1";
+    let crashes = Case { script, lines, deaths: &[(1.5, 134)], ..Case::default() }.search();
+    let quoted = crashes.excused_examples.iter().filter_map(|crash| crash.message.as_deref());
+    assert_eq!(Vec::from_iter(quoted), ["panic: page 1", "panic: nil pointer"]);
+    assert_eq!((crashes.excused, crashes.found.len()), (3, 0));
+    let silent = Case { script, deaths: &[(1.5, 139)], ..Case::default() }.search();
+    assert_eq!(silent.excused_examples[0].event, "db on n1 ended with SIGSEGV");
 }
 
 #[test]

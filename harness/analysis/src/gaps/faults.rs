@@ -60,7 +60,7 @@ mod tests {
     use deposed_core::Node;
 
     use crate::RunRecord;
-    use crate::script::{assert_gap, assert_gap_in, plan};
+    use crate::script::{assert_gap, assert_gap_in, history, plan};
 
     #[test]
     fn a_default_duration_must_reach_the_failover_time() {
@@ -86,6 +86,16 @@ mod tests {
         ] {
             assert_gap(&format!("ok:n1 ok:n2 upgrade:n1 heal:n1 {rest}"), expected);
         }
+    }
+
+    #[test]
+    fn an_action_may_fail_under_a_fault() {
+        let mut plan = plan();
+        plan.system.actions = vec!["stop".into()];
+        let refused = |script| crate::exposure::refused_actions(&plan, &history(script)).len();
+        assert_eq!(refused("disk-full:n1 stop:n1 heal:n1"), 1);
+        assert_eq!(refused("disk-full:n1 heal:n1 stop:n1 heal:n1"), 0);
+        assert_eq!(refused("disk-full:n1 kill:n1 heal:n1"), 0);
     }
 
     #[test]

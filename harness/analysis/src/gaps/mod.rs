@@ -3,10 +3,11 @@
 //! Each module looks at one kind of evidence. Every gap prevents `valid`.
 
 mod crashes;
+mod disks;
 mod ending;
 mod faults;
 mod leadership;
-mod nodes;
+mod load;
 mod recovery;
 mod stalls;
 
@@ -17,7 +18,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
-pub(crate) use recovery::{failed_recovery, is_fault_free};
+pub(crate) use disks::full_disk;
 
 /// A reason why a run did not test enough.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -59,10 +60,12 @@ impl fmt::Display for Gap {
 /// Returns the gaps of a run, likely causes before their consequences.
 pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
     let sources = [
+        disks::gaps,
         ending::gaps,
         stalls::gaps,
         crashes::gaps,
         recovery::gaps,
+        load::gaps,
         faults::gaps,
         leadership::gaps,
         vacuous_checks,

@@ -7,18 +7,15 @@ use deposed_history::{History, Leadership, Position};
 
 use super::AcknowledgedWrite;
 use super::writes::key_of;
-use crate::service::waits;
-use crate::{Interval, SECOND, is_served, is_write};
-
-/// The longest time without a pending write that an outage may include.
-const IDLE_MAX: u64 = SECOND;
+use crate::service::{IDLE_MIN, waits};
+use crate::{Interval, is_served, is_write};
 
 /// The times at which one group served writes, and at which clients tried to write to it.
 #[derive(Debug)]
 pub(crate) struct GroupWrites {
     /// The waits for a write to the group that survives, in order.
     pub(crate) gaps: Vec<Interval>,
-    /// The disjoint periods in which a write was pending, each extended by [`IDLE_MAX`].
+    /// The disjoint periods in which a write was pending, each extended by [`IDLE_MIN`].
     attempts: Vec<Interval>,
 }
 
@@ -60,7 +57,7 @@ impl GroupWrites {
         attempts.extend(unserved.map(|call| Interval::of_operation(history, call)));
         let attempts = Interval::union(attempts);
         let gaps = waits(&served, &attempts, load_end).collect();
-        let extended = |time: Interval| Interval { to: time.to.saturating_add(IDLE_MAX), ..time };
+        let extended = |time: Interval| Interval { to: time.to.saturating_add(IDLE_MIN), ..time };
         Some(Self { gaps, attempts: Interval::union(attempts.into_iter().map(extended)) })
     }
 

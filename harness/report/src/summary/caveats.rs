@@ -12,7 +12,7 @@ use crate::text::{self, counted};
 
 impl Report<'_> {
     /// Returns sentences on the injections that failed, on stops that were not graceful, on
-    /// partitions that may have leaked, and on faults of earlier runs that may have caused a violation.
+    /// partitions that may have leaked, and on crashes that a disk fault excuses.
     pub(crate) fn fault_caveats(&self) -> Vec<String> {
         let mut sentences = Vec::new();
         for FailedInjections { first, count, of } in self.failed_injections() {
@@ -51,6 +51,15 @@ impl Report<'_> {
                 text::list(&nodes),
                 counted(isolated.values().sum(), "write")
             ));
+        }
+        for crash in &self.run.crashes.excused_examples {
+            let quote =
+                crash.message.as_ref().map(|message| format!(": {}", text::cut(message, 300)));
+            sentences.push(text::with_full_stop(&format!(
+                "Under a disk fault, which excuses it, {}{}",
+                crash.event,
+                quote.unwrap_or_default()
+            )));
         }
         sentences
     }

@@ -243,6 +243,16 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "A service did not start again on the data that it had written.",
             CRASH,
         ),
+        Kind::NoRecovery => (
+            "failure{s} to recover",
+            "A node, or the whole store, did not serve again after all faults were healed.",
+            DEFECT,
+        ),
+        Kind::UnreadableData => (
+            "case{s} of unreadable data",
+            "No node would read data that the store had acknowledged, after all faults were healed.",
+            DEFECT,
+        ),
         Kind::Crash => {
             ("crash{es}", "A service logged a crash, and no injected fault excuses it.", CRASH)
         }
@@ -330,6 +340,7 @@ pub(crate) fn property(checker: &str) -> &'static str {
         "crashes" => {
             "No log reports a crash, no service ends by itself, and every node can restart."
         }
+        "recovery" => "Every node serves again, and all data can be read, once faults are healed.",
         "linearizable" => {
             "Each key behaves like a single copy. Relations between keys are not checked."
         }

@@ -361,8 +361,8 @@ impl Primitive for Damage {
             holds: gone,
             summary: match (gone, restored) {
                 (false, _) => "the backup has not been removed",
-                (true, true) => "the store did not recover, so its data was restored",
-                (true, false) => "the store recovered from the damage",
+                (true, true) => "the store did not start, so its data was restored",
+                (true, false) => "the store started, and its data may still be damaged",
             }
             .into(),
             figures: json!({}),

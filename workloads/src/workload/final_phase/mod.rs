@@ -33,6 +33,7 @@ pub(super) fn with_final_phase(
     let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     let notes = Notes {
         nodes: options.nodes.min(options.concurrency),
+        time_limit_ns: nanos(options.limits.time),
         recovery_ns: nanos(options.limits.recovery_time()),
         convergence_ns: nanos(options.limits.convergence_time()),
         track: read_back.as_ref().map(|read_back| read_back.track),
@@ -59,6 +60,8 @@ pub(super) fn single(
 struct Notes {
     /// The number of nodes that have a client. Thread `t` uses node `t % nodes`.
     nodes: usize,
+    /// The planned length of the load.
+    time_limit_ns: u64,
     /// The time for which failed operations are repeated.
     recovery_ns: u64,
     /// The time for which replicas at rest may disagree.
@@ -71,11 +74,20 @@ struct Notes {
 struct Seen {
     serving: ServingNodes<usize>,
     expected: Expected,
+    /// The time for which clients went on after the time limit, before the final reads.
+    overtime_ns: u64,
 }
 
 impl Notes {
     fn seen(&self) -> MutexGuard<'_, Seen> {
         self.seen.lock().expect("not poisoned")
+    }
+
+    /// Returns the time for which failed final reads are repeated. With the time for which clients
+    /// have already waited, it is twice the recovery time, so that the analysis can tell a store
+    /// that is stuck from one that a busy machine slows down.
+    fn read_patience_ns(&self) -> u64 {
+        self.recovery_ns.saturating_add(self.recovery_ns.saturating_sub(self.seen().overtime_ns))
     }
 
     fn all_nodes_serve(&self) -> bool {
@@ -93,6 +105,7 @@ impl<G: Generator> Generator for Noted<G> {
 
     fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
         let mut seen = self.1.seen();
+        seen.overtime_ns = cx.time.saturating_sub(self.1.time_limit_ns);
         seen.serving.observe(thread % self.1.nodes, event);
         if let Some(track) = self.1.track {
             track(&mut seen.expected, event);

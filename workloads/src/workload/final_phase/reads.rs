@@ -166,7 +166,7 @@ impl FinalReads {
         let convergence_ns = self.notes.convergence_ns;
         let can_read = self.readers.iter().any(|reader| !reader.is_given_up);
         self.keys.retain(|key| match &key.current(&self.readers)[..] {
-            [] => can_read && !lasted(self.notes.recovery_ns),
+            [] => can_read && !lasted(self.notes.read_patience_ns()),
             [(_, first), rest @ ..] if rest.iter().all(|(_, other)| other.hash == first.hash) => {
                 !first.is_complete && !lasted(self.lag_ns)
             }
@@ -223,7 +223,7 @@ impl FinalReads {
             return;
         }
         let waited = time - *reader.failing_since.get_or_insert(time);
-        reader.is_given_up |= waited >= self.notes.recovery_ns;
+        reader.is_given_up |= waited >= self.notes.read_patience_ns();
         reader.idle_until = time + backoff(waited);
         reader.queue.push_back(index);
         if reader.is_given_up {

@@ -1,0 +1,63 @@
+//! Presents the failures to recover for which the store is to blame as the anomalies of a checker.
+
+use deposed_checkers::{
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Guarantees, introduction,
+};
+use deposed_history::History;
+
+use crate::SECOND;
+use crate::recovery::{Failure, Recovery, RecoveryResult, Subject};
+
+/// The checker for `no-recovery` and `unreadable-data`.
+pub(super) struct Violations<'a> {
+    pub(super) recovery: Recovery,
+    pub(super) guarantees: &'a Guarantees,
+}
+
+impl Checker for Violations<'_> {
+    fn name(&self) -> &str {
+        "recovery"
+    }
+
+    fn check(&self, history: &History, _: &Budget) -> Analysis {
+        let violations = self.recovery.violations().into_iter();
+        let anomalies = violations.map(|(result, failure)| anomaly(history, result, failure));
+        let summary = "a part of the store did not come back";
+        let analysis = Analysis::from_findings(self.name(), summary, anomalies.collect(), vec![]);
+        super::apply_waivers(analysis, self.guarantees).about(Guarantee::Recovery)
+    }
+}
+
+fn anomaly(history: &History, result: &RecoveryResult, failure: &Failure) -> Anomaly {
+    let (kind, key) = match &result.subject {
+        Subject::Keys { node: None, keys } => (AnomalyKind::UnreadableData, keys.first()),
+        Subject::Keys { keys, .. } => (AnomalyKind::NoRecovery, keys.first()),
+        _ => (AnomalyKind::NoRecovery, None),
+    };
+    let mut sentences = Vec::new();
+    for (number, &invocation) in (1..).zip(&failure.witness) {
+        let op = history.op(invocation);
+        let did = format!("tried to {} through {}", op.f(), op.node().unwrap_or("a node"));
+        sentences.push(introduction(history, number, invocation, &did));
+    }
+    if failure.attempts > 0 {
+        let attempts = failure.attempts;
+        sentences.push(format!("Every such attempt from T1 on failed, {attempts} in all."));
+    }
+    let seconds = failure.lasted_ns / SECOND;
+    sentences.push(format!("That lasted for {seconds} s, in which no fault was active."));
+    sentences.push(match failure.reports_damage() {
+        true => "The store itself reports its data as damaged or missing.".into(),
+        false => {
+            "Even allowing for the load on the machines, that exceeds the recovery time.".into()
+        }
+    });
+    Anomaly {
+        kind,
+        key: key.cloned(),
+        summary: format!("for {seconds} s with no fault active, {result}"),
+        sentences,
+        witness: failure.witness.clone(),
+        edges: Vec::new(),
+    }
+}

@@ -1,0 +1,90 @@
+//! Gaps of a run whose load never got through to a node, or never with some kind of write.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use deposed_history::fencing::final_phase;
+use deposed_history::{Call, History, OpType, Outcome, PRECONDITION, leadership};
+
+use super::Gap;
+use crate::{Assessment, Ending, Run, is_write};
+
+pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
+    let run = assessment.run;
+    // After an early end, these would only restate it.
+    if run.record.ending != Ending::Normal {
+        return Vec::new();
+    }
+    only_after_healing(run.history).into_iter().chain(unserved_nodes(run)).collect()
+}
+
+/// Reports a kind of write that succeeded only in the final phase, where nothing puts it to the test.
+fn only_after_healing(history: &History) -> Option<Gap> {
+    let (start, calls) = (final_phase(history)?, history.calls());
+    let (load, finals) = calls.split_at(calls.partition_point(|call| call.invocation() < start));
+    let f = |call: &Call| history.op(call.invocation()).f();
+    let written = |calls: &[Call]| -> BTreeSet<&str> {
+        calls.iter().filter(|c| c.outcome() == Outcome::Ok && is_write(history, c)).map(f).collect()
+    };
+    let late = &written(finals) - &written(load);
+    let last = load.iter().rfind(|call| is_write(history, call) && late.contains(f(call)))?;
+    let error = history.op(last.last_event()).error().as_str().unwrap_or("no reply");
+    Some(Gap::new(format!("no {} succeeded under load; the last error was: {error}", f(last))))
+}
+
+/// Reports the nodes on which no operation succeeded.
+fn unserved_nodes(Run { plan, history, .. }: Run<'_>) -> Vec<Gap> {
+    let leadership = leadership(history);
+    let (mut served, mut refused, mut last_error) =
+        (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
+    for op in
+        history.ops().filter(|op| op.process().client_id().is_some() && op.kind() != OpType::Invoke)
+    {
+        let (Some(node), error) = (op.node(), op.error().as_str().unwrap_or_default()) else {
+            continue;
+        };
+        if op.kind() == OpType::Ok || error == PRECONDITION {
+            served.insert(node);
+        } else if op.kind() == OpType::Fail && !error.starts_with("no client") {
+            refused.insert(node);
+        }
+        last_error.insert(node, error);
+    }
+    // Where only primaries serve, a replica that connects and refuses is working as designed.
+    let led: BTreeSet<&str> =
+        leadership.iter().flat_map(|poll| &poll.leaders).map(|leader| &*leader.node).collect();
+    let only_primaries_serve = !served.is_empty() && served.is_subset(&led);
+    let nodes = plan.cluster.client_nodes.iter().map(String::as_str);
+    nodes
+        .filter(|node| !(served.contains(node) || only_primaries_serve && refused.contains(node)))
+        .map(|node| match last_error.get(node) {
+            Some(error) => {
+                Gap::new(format!("{node} never served a client; the last error was: {error}"))
+            }
+            None => Gap::new(format!("{node} never received an operation"))
+                .advice("raise --concurrency or --time"),
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::script::assert_gap;
+
+    #[test]
+    fn every_node_must_serve_unless_it_is_a_replica_that_refuses() {
+        for (script, expected) in [
+            ("ok:n1", "n2 never received"),
+            ("ok:n1 refuse:n2", "n2 never served"),
+            ("lead:n1 ok:n1 refuse:n2", ""),
+            ("lead:n1 ok:n1 unreachable:n2", "n2 never served"),
+        ] {
+            assert_gap(script, expected);
+        }
+    }
+
+    #[test]
+    fn a_write_after_healing_does_not_stand_in_for_the_load() {
+        let script = "ok:n1 ok:n2 refuse-write:n1 final: ok-write:n1 ok:n1 ok:n2";
+        assert_gap(script, "no write succeeded under load");
+    }
+}

@@ -1,0 +1,223 @@
+//! Decides whether the store came back after all faults were healed.
+//!
+//! The question is put to several [`Subject`]s, such as a node or a kind of operation. Each selects
+//! some of the clients' calls, and is failing if those ended in a streak of failures. Only calls
+//! count, so a time in which the load was idle, or went elsewhere, shows nothing either way.
+//!
+//! A [`Failure`] is a violation unless there is a [`Doubt`] that the store is to blame. With a
+//! doubt, it is a gap, and the run is `unknown`.
+
+mod blame;
+mod calls;
+mod subjects;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+
+use deposed_core::plan::Plan;
+use deposed_history::{History, Position};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{Crashes, Ending, RunRecord};
+use calls::Calls;
+
+/// The most keys that a description names.
+const NAMED_KEYS_MAX: usize = 3;
+
+/// The state of each part of the store after all faults were healed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct Recovery {
+    /// One result for each subject that must serve, the widest first. Empty if the run did not
+    /// reach the end of its final phase.
+    pub results: Vec<RecoveryResult>,
+}
+
+/// The state of one subject.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecoveryResult {
+    /// The part of the store.
+    pub subject: Subject,
+    /// Its state at the end of the run.
+    pub state: RecoveryState,
+}
+
+/// A part of the store's service that worked before, and so must work again. A standby that refuses
+/// clients by design is a subject only if it is not ready.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "of", rename_all = "kebab-case")]
+pub enum Subject {
+    /// Any operation through any node.
+    Store,
+    /// One kind of operation through any node.
+    Operation {
+        /// The function, such as `cas`.
+        f: String,
+        /// Whether it writes, which tells two kinds of transaction apart.
+        writes: bool,
+    },
+    /// Reads of the keys that could not be read in the final phase.
+    Keys {
+        /// The node that would not read them, although another did. `None` if no node would.
+        node: Option<String>,
+        /// The keys. Empty if the workload has a single object.
+        keys: Vec<String>,
+    },
+    /// Any operation through one node, and its readiness check.
+    Node {
+        /// The node's name.
+        node: String,
+    },
+    /// Writes through a node that took them alongside others.
+    NodeWrites {
+        /// The node's name.
+        node: String,
+    },
+    /// The writes of the load. They reach existing keys and every shard, which those of the final
+    /// phase do not.
+    LoadWrites,
+}
+
+/// The state of a [`Subject`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "is", rename_all = "kebab-case")]
+pub enum RecoveryState {
+    /// It served after the last fault.
+    Recovered,
+    /// It was asked too little to tell. The verdict does not depend on it.
+    Undecided,
+    /// The final phase should have asked it, and did not.
+    NotAsked,
+    /// It did not serve.
+    Failing(Failure),
+}
+
+/// The failures with which a subject ended the run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Failure {
+    /// The number of calls that failed. Zero for a node that only failed its readiness check.
+    pub attempts: u64,
+    /// The time for which it failed with no fault active and deposed not stalled, in nanoseconds.
+    pub lasted_ns: u64,
+    /// The last error.
+    pub error: String,
+    /// The invocations of the first and the last call that failed.
+    pub witness: Vec<Position>,
+    /// The reason why this is no violation. `None` if it is one.
+    pub doubt: Option<Doubt>,
+}
+
+/// A reason why a [`Failure`] may not be a defect of the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Doubt {
+    /// The store answers and has its data, but refuses some operations. It may do so on purpose,
+    /// for example until an operator clears an alarm.
+    Partial,
+    /// A process ended, which is judged with the crashes.
+    Died,
+    /// A fault damaged the data, or failed the disk of a process that has not been restarted since.
+    /// It is correct to refuse service then.
+    DiskFault,
+    /// A fault may still be active, a client could not start, or records of the run are missing.
+    Harness,
+    /// The failure lasted less than the recovery time.
+    Brief,
+    /// It lasted less than that in processor time, or the load on the machines is not known.
+    BusyMachine,
+    /// Only reads failed, and they timed out. There may be more data than one read can fetch in time.
+    SlowReads,
+}
+
+impl Recovery {
+    /// Judges the recovery of a run.
+    pub fn new(plan: &Plan, record: &RunRecord, history: &History, crashes: &Crashes) -> Self {
+        let calls = Calls::new(plan, record, history, crashes);
+        let calls = calls.filter(|_| record.ending == Ending::Normal);
+        Self { results: calls.map(|calls| calls.results()).unwrap_or_default() }
+    }
+
+    /// Returns the widest subject that was not shown to recover. Its `Display` describes it.
+    pub fn first_problem(&self) -> Option<&RecoveryResult> {
+        self.results.iter().find(|result| result.is_problem())
+    }
+
+    /// Returns the failures that are violations. If the whole store is down, its parts are not listed.
+    pub(crate) fn violations(&self) -> Vec<(&RecoveryResult, &Failure)> {
+        let failing = self.results.iter().filter_map(|result| Some((result, result.failure()?)));
+        let mut failing = Vec::from_iter(failing);
+        if failing.iter().any(|(result, _)| result.subject == Subject::Store) {
+            failing.truncate(1);
+        }
+        failing.retain(|(_, failure)| failure.doubt.is_none());
+        failing
+    }
+}
+
+impl RecoveryResult {
+    /// Returns the failure, if the subject is failing.
+    pub const fn failure(&self) -> Option<&Failure> {
+        match &self.state {
+            RecoveryState::Failing(failure) => Some(failure),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the result prevents `valid`.
+    pub const fn is_problem(&self) -> bool {
+        matches!(self.state, RecoveryState::NotAsked | RecoveryState::Failing(_))
+    }
+}
+
+/// Prints a clause such as `n2 no longer accepted writes: read-only`.
+impl fmt::Display for RecoveryResult {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let subject = &self.subject;
+        let Failure { attempts, error, .. } = match &self.state {
+            RecoveryState::Recovered => return write!(out, "{subject} worked again"),
+            RecoveryState::Undecided => return write!(out, "{subject} had too few attempts"),
+            RecoveryState::NotAsked => return write!(out, "the final phase did not try {subject}"),
+            RecoveryState::Failing(failure) => failure,
+        };
+        match subject {
+            Subject::Store if *attempts == 0 => write!(out, "no node was ready"),
+            Subject::Store => write!(out, "no operation succeeded again"),
+            Subject::Operation { f, .. } => write!(out, "no {f} succeeded again"),
+            Subject::Keys { node: None, keys } => write!(out, "no node could read {}", name(keys)),
+            Subject::Keys { node: Some(node), keys } => {
+                write!(out, "{node} no longer served reads of {}", name(keys))
+            }
+            Subject::Node { node } if *attempts == 0 => write!(out, "{node} was not ready"),
+            Subject::Node { node } => write!(out, "{node} no longer served clients"),
+            Subject::NodeWrites { node } => write!(out, "{node} no longer accepted writes"),
+            Subject::LoadWrites => {
+                write!(out, "writes kept failing until the load ended, {attempts} of them")
+            }
+        }?;
+        write!(out, ": {error}")
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Store => write!(out, "the store"),
+            Self::Operation { f, .. } => write!(out, "the operation {f}"),
+            Self::Keys { keys, .. } => write!(out, "reads of {}", name(keys)),
+            Self::Node { node } => write!(out, "{node}"),
+            Self::NodeWrites { node } => write!(out, "writes through {node}"),
+            Self::LoadWrites => write!(out, "the writes of the load"),
+        }
+    }
+}
+
+fn name(keys: &[String]) -> String {
+    match keys.split_at(keys.len().min(NAMED_KEYS_MAX)) {
+        ([], _) => "the data".into(),
+        ([key], _) => format!("key {key}"),
+        (named, []) => format!("keys {}", named.join(", ")),
+        (named, rest) => format!("keys {} and {} more", named.join(", "), rest.len()),
+    }
+}
