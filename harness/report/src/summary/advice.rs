@@ -83,18 +83,11 @@ impl Report<'_> {
     fn held(&self, guarantee: Guarantee) -> Option<String> {
         let result = self.guarantees.iter().find(|result| result.guarantee == guarantee)?;
         let Standing::Held { operations, .. } = result.standing else { return None };
-        let rejected = match self.timeline.fenced.len() as u64 {
-            0 => String::new(),
-            fenced => format!(
-                ", and {} rejected",
-                counted(fenced, "stale write") + if fenced == 1 { " was" } else { " were" }
-            ),
-        };
         Some(format!(
-            "The guarantee \"{}\" held in {}{rejected}, so the guarded resource came to no harm. \
+            "The guarantee \"{}\" held against {}, so the guarded resource came to no harm. \
              Anything else that the old holder touches is not protected.",
             guarantee.title(),
-            counted(operations, "write"),
+            counted(operations, "stale write"),
         ))
     }
 }

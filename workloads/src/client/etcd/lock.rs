@@ -91,7 +91,8 @@ impl Locks {
             // etcd 3.4 also grants the lock to a waiter whose lease has expired
             // (https://github.com/etcd-io/etcd/issues/11456), so check that the key still exists.
             let found = connection.mutate(Range { key: key.clone(), ..Range::default() }).await?;
-            (key, found.kvs.first().ok_or_else(expired)?.mod_revision)
+            // If it does not, others held the lock for as long as this client could wait.
+            (key, found.kvs.first().ok_or_else(|| definite(deposed_core::LOCKED))?.mod_revision)
         };
         self.held.insert(token, (key, lease.id));
         Ok(grant(token, &lease))
