@@ -679,7 +679,11 @@ impl<'a> Driver<'a> {
 
     /// Restarts the services of `nodes` and adds the outcomes to the evidence of healing. Returns
     /// the nodes that failed.
-    async fn restart_services(&self, nodes: &[String], evidence: &mut Evidence) -> Vec<String> {
+    pub(super) async fn restart_services(
+        &self,
+        nodes: &[String],
+        evidence: &mut Evidence,
+    ) -> Vec<String> {
         let Coordinator { cx, locks, .. } = self.run;
         locks.begin_recovery(self.index);
         let (mut restarts, mut failed) = (Vec::new(), Vec::new());

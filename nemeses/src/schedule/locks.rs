@@ -29,6 +29,8 @@ struct Lock {
     restarts: bool,
     /// The number of later faults of a scenario on any of these nodes.
     nested: u32,
+    /// The nodes whose restart an earlier fault has left to this one.
+    inherited: Vec<String>,
 }
 
 impl State {
@@ -37,8 +39,8 @@ impl State {
             self.outages.extend_from_slice(nodes);
         }
         self.generation += 1;
-        let lock =
-            Lock { exclusion, nodes: nodes.to_vec(), recovering: false, restarts, nested: 0 };
+        let (nodes, inherited) = (nodes.to_vec(), Vec::new());
+        let lock = Lock { exclusion, nodes, recovering: false, restarts, nested: 0, inherited };
         self.by_lane.insert(lane, lock);
     }
 
@@ -95,10 +97,22 @@ impl TargetLocks {
         self.state().by_lane.get(&lane).map_or(0, |lock| lock.nested)
     }
 
-    /// Returns whether an active fault of a scenario will restart `node` when it is healed.
-    pub(super) fn will_be_restarted(&self, node: &str) -> bool {
-        let holds = |lock: &Lock| !lock.recovering && lock.nodes.iter().any(|name| name == node);
-        self.state().by_lane.values().any(|lock| lock.restarts && holds(lock))
+    /// Leaves the restart of `node` to an active fault of a scenario that restarts it when it is
+    /// healed. Returns false if there is none.
+    pub(super) fn hand_over_restart(&self, node: &str) -> bool {
+        let mut state = self.state();
+        let mut active = state.by_lane.values_mut().filter(|lock| !lock.recovering);
+        let heir = active.find(|lock| lock.restarts && lock.nodes.iter().any(|name| name == node));
+        let Some(heir) = heir else { return false };
+        if !heir.inherited.iter().any(|name| name == node) {
+            heir.inherited.push(node.to_owned());
+        }
+        true
+    }
+
+    /// Returns the nodes whose restart was handed over to the fault of `lane`.
+    pub(super) fn inherited_restarts(&self, lane: u32) -> Vec<String> {
+        self.state().by_lane.get(&lane).map(|lock| lock.inherited.clone()).unwrap_or_default()
     }
 
     /// Returns whether an active fault of a scenario, other than that of `lane`, stops `node`.
@@ -181,7 +195,7 @@ mod tests {
         assert!(locks.try_nest(0, kind("kill"), &nodes));
         assert!(locks.try_nest(1, kind("kill"), &nodes[..1]));
         locks.begin_recovery(0);
-        assert_eq!(nodes.each_ref().map(|node| locks.will_be_restarted(node)), [true, false]);
+        assert_eq!(nodes.each_ref().map(|node| locks.hand_over_restart(node)), [true, false]);
         assert_eq!([0, 1].map(|lane| locks.nested_within(lane)), [1, 0]);
         assert!(locks.try_nest(2, kind("partition"), &nodes));
         assert!(!locks.try_nest(3, kind("reject"), &nodes));

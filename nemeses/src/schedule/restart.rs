@@ -50,7 +50,7 @@ pub(super) async fn restart(
         }
     };
     let taken_over = async {
-        while !locks.will_be_restarted(node) {
+        while !locks.hand_over_restart(node) {
             sleep(TAKEOVER_POLL_INTERVAL).await;
         }
     };

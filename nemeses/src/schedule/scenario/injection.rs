@@ -263,7 +263,16 @@ impl Injection<'_> {
         let Self { mut driver, link, planned, event, name } = self;
         let choice: &Choice = &planned.choice;
         let result = if effect == Effect::Skipped {
-            driver.remove(choice, &name).await.map(drop)
+            let removed = driver.remove(choice, &name).await.map(drop);
+            driver.run.locks.begin_recovery(driver.index);
+            link.enter(Stage::Removed);
+            // A trigger that never fired still owes the restarts that earlier faults left to it.
+            let nodes = driver.run.locks.inherited_restarts(driver.index);
+            let mut unrecorded = Evidence::new(Effect::Skipped, "");
+            for node in driver.restart_services(&nodes, &mut unrecorded).await {
+                link.fail(format!("{node} failed to restart"));
+            }
+            removed
         } else {
             let evidence = driver.undo(choice, &event, &name).await;
             driver.run.locks.begin_recovery(driver.index);
