@@ -70,6 +70,7 @@ fn spec(generator: Box<dyn Generator>, time_limit: Duration) -> RunSpec {
         time_limit,
         heal_limit: RunSpec::HEAL_LIMIT,
         resume_limit: Duration::ZERO,
+        cut_short: Default::default(),
         final_limit: RunSpec::FINAL_LIMIT,
         seed: 1,
     }

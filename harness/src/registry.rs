@@ -230,12 +230,17 @@ impl Registry {
         })
     }
 
-    /// Finds a workload by name.
+    /// Finds a workload by name, or mixes several whose names are separated by commas.
     ///
     /// # Errors
-    /// If there is none. The message lists the available names.
-    pub fn workload(&self, name: &str) -> Result<Arc<dyn Workload>, Failure> {
-        lookup("workload", &self.workloads, name)
+    /// If there is none, with the available names, or if the workloads cannot be mixed.
+    pub fn workload(&self, names: &str) -> Result<Arc<dyn Workload>, Failure> {
+        let find = |name: &str| lookup("workload", &self.workloads, name.trim());
+        if !names.contains(',') {
+            return find(names);
+        }
+        let parts = names.split(',').map(find).collect::<Result<_, _>>()?;
+        Ok(Arc::new(deposed_core::MixedWorkload::new(parts).map_err(Failure::usage)?))
     }
 
     /// Finds an added checker by name.

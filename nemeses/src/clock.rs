@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use deposed_agent::clock::{self, ClockChange};
 use deposed_agent::{Observation, Spec, SystemClock};
-use deposed_core::ClockReading;
+use deposed_core::{ClockReading, FaultFamily};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use tokio::sync::OnceCell;
 
 use crate::Result;
 use crate::evidence::{SETTLE_TIME, ensure, eventually, on_nodes, sh};
-use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind};
+use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind, Usage};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
 
@@ -35,6 +35,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 pub(crate) fn kind() -> NemesisKind {
     NemesisKind::new("clock", "offset the store's wall clock", build)
         .with_options(&OPTIONS)
+        .used_as(FaultFamily::Clock, Usage::AnyNodes)
         .excluding(Exclusion::NodesAndTracer)
 }
 

@@ -2,18 +2,22 @@
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::{Command, CustomFault, InputError, Service};
+use deposed_core::{Command, CustomFault, FaultFamily, InputError, Service};
 use deposed_history::FaultImpact;
 use serde_json::{Value, json};
 
 use crate::Result;
 use crate::evidence::{ensure, eventually, observed};
-use crate::kind::NemesisKind;
+use crate::kind::{NemesisKind, Usage};
 use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
 
 pub(crate) fn kind(fault: &CustomFault) -> NemesisKind {
     let definition = fault.clone();
+    // Only of an operation is it known that the store must survive it together with other faults.
+    let is_operation = fault.operation.is_some() && fault.is_instantaneous();
     NemesisKind {
+        family: FaultFamily::Operation,
+        usage: if is_operation { Usage::OneNode } else { Usage::Alone },
         restarts_services: fault.disruptive,
         impact: if fault.disruptive { FaultImpact::Stops } else { FaultImpact::None },
         destroys_data: fault.destructive,

@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use deposed_core::{InputError, Nemesis, Node, System, TriggerSpec};
+use deposed_core::{FaultFamily, InputError, Nemesis, Node, System, TriggerSpec};
 use deposed_history::{Build, FaultImpact};
 
 use crate::agents::Agents;
 use crate::process::tried::TriedPoints;
 use crate::syntax::Keyword;
 use crate::target::Target;
+
+/// The words after the name of a fault under which a walk reports that it cannot be used with a trigger.
+pub const AT_CRASH_POINTS: &str = " at crash points";
 
 /// A nemesis, or the error in its specification.
 pub type Built = Result<Box<dyn Nemesis>, InputError>;
@@ -23,6 +26,10 @@ pub struct NemesisKind {
     pub about: String,
     /// The keywords that may follow the name, with descriptions.
     pub arguments: Vec<Keyword>,
+    /// The family under which reports count the fault.
+    pub family: FaultFamily,
+    /// The ways in which `deposed validate` uses the fault.
+    pub usage: Usage,
     /// The resource that an injection needs for itself.
     pub exclusion: Exclusion,
     /// Whether the fault may leave services down. After healing, the lane then starts them and
@@ -51,6 +58,8 @@ impl NemesisKind {
             name: name.to_owned(),
             about: about.to_owned(),
             arguments: Target::KEYWORDS.to_vec(),
+            family: FaultFamily::Other,
+            usage: Usage::OneNode,
             exclusion: Exclusion::Nodes,
             restarts_services: false,
             impact: FaultImpact::None,
@@ -65,6 +74,11 @@ impl NemesisKind {
     pub fn with_options(mut self, options: &[Keyword]) -> Self {
         self.arguments = [options, &self.arguments].concat();
         self
+    }
+
+    /// Sets the fault's family, and the ways in which `deposed validate` uses it.
+    pub fn used_as(self, family: FaultFamily, usage: Usage) -> Self {
+        Self { family, usage, ..self }
     }
 
     /// Lets a [`TriggerSpec`] follow the specification.
@@ -91,6 +105,28 @@ impl NemesisKind {
     pub fn with_impact(self, impact: FaultImpact) -> Self {
         Self { impact, ..self }
     }
+}
+
+/// The ways in which `deposed validate` may use a fault: those that a store should survive. It also
+/// uses any fault that takes a trigger at crash points.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Usage {
+    /// On one node or on many, and together with any other fault.
+    AnyNodes,
+    /// On one node, which no other fault hits meanwhile. This is the default.
+    OneNode,
+    /// On one node, while the cluster is otherwise healthy.
+    Alone,
+    /// Around one node, on the link between two, and with each of these further arguments.
+    Links(&'static [&'static str]),
+    /// Only at crash points.
+    AtCrashPoints,
+    /// Once for each replica, without a target, and each time while the cluster is otherwise healthy.
+    Series,
+    /// Not at all, for this reason. Scorecards list it as left out.
+    LeftOut(&'static str),
+    /// Not at all, because it only observes the store.
+    NoFault,
 }
 
 /// The resource that an injection locks, so that concurrent faults do not spoil its evidence.

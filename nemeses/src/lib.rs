@@ -32,7 +32,7 @@ pub mod watch;
 
 pub use agents::{AGENT_PROGRAM, Agents};
 pub use deposed_agent::{Observation, Process};
-pub use kind::{Built, Exclusion, FaultArgs, NemesisKind, SharedState};
+pub use kind::{AT_CRASH_POINTS, Built, Exclusion, FaultArgs, NemesisKind, SharedState, Usage};
 pub use node_fault::{NodeFault, Scope, TargetNode, TargetService, adapt};
 pub use process::tried::TriedPoints;
 pub use recovery::heal_all;

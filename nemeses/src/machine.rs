@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::{Command, FaultError, Hold, MachineControl, Remote};
+use deposed_core::{Command, FaultError, FaultFamily, Hold, MachineControl, Remote};
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::Result;
 use crate::evidence::{ensure, eventually, observed};
-use crate::kind::{Exclusion, NemesisKind};
+use crate::kind::{Exclusion, NemesisKind, Usage};
 use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
 
 /// The time after which a node that has not answered over SSH counts as down.
@@ -25,8 +25,10 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
         ..NemesisKind::new(name, about, move |args| adapt(MachineFault(hold), args, args.argument))
     };
     vec![
-        kind("node-freeze", "suspend whole machines", Hold::Frozen),
+        kind("node-freeze", "suspend whole machines", Hold::Frozen)
+            .used_as(FaultFamily::Pause, Usage::Alone),
         kind("power-off", "power machines off, losing unsynced writes, then boot them", Hold::Off)
+            .used_as(FaultFamily::PowerLoss, Usage::Alone)
             .destructive(),
     ]
 }

@@ -9,7 +9,6 @@ use deposed_core::{
     FaultContext, FaultError, FaultPlan, InputError, Lane, Nemesis, Node, SCHEDULE_FILE, System,
     TriggerSpec,
 };
-use futures_util::future::try_join_all;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
@@ -57,6 +56,14 @@ impl Nemeses {
     /// Returns the registered kinds.
     pub fn kinds(&self) -> &[NemesisKind] {
         &self.kinds
+    }
+
+    /// Returns the kinds that a system defines, and the registered ones that those do not replace.
+    pub fn kinds_for(&self, system: &dyn System) -> Vec<NemesisKind> {
+        let mut kinds = Vec::from_iter(system.custom_faults().iter().map(command::kind));
+        let is_replaced = |name: &str| system.custom_faults().iter().any(|it| it.name == name);
+        kinds.extend(self.kinds.iter().filter(|kind| !is_replaced(&kind.name)).cloned());
+        kinds
     }
 
     /// Gives `trigger` to each of `specs` whose kind takes one, replacing any that it has.
@@ -138,8 +145,9 @@ impl Nemeses {
         ));
         let cx = &crate::memo::memoized(cx);
         if let Some(scenario) = plan.scenario.clone() {
-            try_join_all(Vec::from_iter(faults.iter_mut().map(|fault| fault.prepare(cx)))).await?;
-            return Ok(vec![Box::new(ScenarioLane::new(scenario, faults, coordinator, seed))]);
+            return Ok(vec![Box::new(
+                ScenarioLane::new(scenario, faults, coordinator, seed).await?,
+            )]);
         }
         let mut lanes: Vec<Box<dyn Lane>> = Vec::new();
         for (index, mut fault) in (0..).zip(faults) {
@@ -225,7 +233,7 @@ impl Nemeses {
         InputError::check(errors).map(|()| (faults, timing))
     }
 
-    /// Returns the fault of each `inject` step, or all errors in the scenario.
+    /// Returns the fault of each injection, or all errors in the scenario.
     fn resolve_scenario(
         &self,
         scenario: &Scenario,
@@ -234,7 +242,7 @@ impl Nemeses {
         shared: &SharedState,
     ) -> Result<Vec<Fault>, InputError> {
         let (mut faults, mut errors) = (Vec::new(), Vec::new());
-        for spec in scenario.faults() {
+        for (_, spec) in scenario::injections(scenario) {
             match self.parse(spec, nodes, system, shared) {
                 Ok(fault) => faults.push(fault),
                 Err(error) => errors.push(format!("`{spec}`: {error}")),
@@ -259,11 +267,9 @@ impl Nemeses {
                 format!("`{name}` cannot be combined with other faults or arguments").into()
             );
         }
-        let custom: Vec<_> = system.custom_faults().iter().map(command::kind).collect();
-        let kinds = || custom.iter().chain(&self.kinds);
-        let kind = kinds()
-            .find(|kind| kind.name == name)
-            .ok_or_else(|| unknown("fault", name, kinds().map(|kind| &*kind.name)))?;
+        let kinds = self.kinds_for(system);
+        let kind = (kinds.iter().find(|kind| kind.name == name))
+            .ok_or_else(|| unknown("fault", name, kinds.iter().map(|kind| &*kind.name)))?;
         let trigger =
             trigger.map(str::parse::<TriggerSpec>).transpose().map_err(|e| e.to_string())?;
         let mut kind = kind.clone();

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::Process;
+
 /// The schema this build writes. A reader refuses a newer one.
 pub const SCHEMA_VERSION: u32 = 1;
 
@@ -25,6 +27,34 @@ pub struct Header {
     /// Whether values are `[key, value]` pairs: one object for each key.
     #[serde(default)]
     pub keyed: bool,
+    /// The workloads of a history that has several, in the order of their threads. Process `p`
+    /// runs on thread `p % threads`, where `threads` is the sum over all of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<Part>,
+}
+
+/// One of several workloads that share a history.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    /// The workload's name.
+    pub workload: String,
+    /// The number of its threads.
+    pub threads: u32,
+    /// Whether its values are `[key, value]` pairs.
+    pub keyed: bool,
+}
+
+impl Header {
+    /// Returns the workload of a client, if the history has several.
+    pub fn part_of(&self, process: Process) -> Option<&Part> {
+        let threads = self.parts.iter().fold(0_u32, |sum, part| sum.saturating_add(part.threads));
+        let mut thread = process.client_id()?.0.checked_rem(threads)?;
+        self.parts.iter().find(|part| {
+            let is_own = thread < part.threads;
+            thread = thread.wrapping_sub(part.threads);
+            is_own
+        })
+    }
 }
 
 impl Default for Header {
@@ -36,6 +66,7 @@ impl Default for Header {
             workload: None,
             start_wall_ns: None,
             keyed: false,
+            parts: Vec::new(),
         }
     }
 }

@@ -153,6 +153,35 @@ impl History {
         builder.finish()
     }
 
+    /// The history of one of several workloads. The events of the others are replaced by blank ones,
+    /// so that every position means the same as in the whole history.
+    #[must_use]
+    pub fn part<'h>(&'h self, workload: &str) -> Self {
+        let is_own = |op: &OpRef<'_>| op.workload() == Some(workload);
+        let keyed = self.header.parts.iter().any(|part| part.workload == workload && part.keyed);
+        let keys = self.ops().filter(is_own).filter_map(|op| op.pair()?.0.as_str());
+        let keys = std::collections::BTreeSet::from_iter(keys);
+        let resource = |op: OpRef<'h>| op.value().as_map()?.get("resource")?.as_str();
+        let header = Header { keyed, parts: Vec::new(), ..self.header.clone() };
+        let mut builder = HistoryBuilder::new(header);
+        let mut blank = Op::new(OpType::Info, Process::Nemesis, "other-workload", Value::Nil);
+        for op in self.ops() {
+            let is_kept = match op.process() {
+                Process::Client(_) => is_own(&op),
+                Process::Nemesis => true,
+                // A server's record concerns the workload that uses its resource.
+                Process::Log => resource(op).is_none_or(|key| keys.contains(key)),
+            };
+            if is_kept {
+                builder.push_op(&op.to_op(), self.is_timed());
+            } else {
+                (blank.index, blank.time) = (op.index(), op.time());
+                builder.push_op(&blank, self.is_timed());
+            }
+        }
+        builder.finish()
+    }
+
     /// Adds invocations to a history that has only completions, making all operations concurrent.
     pub(crate) fn with_concurrent_invocations(&self) -> Self {
         let mut builder = HistoryBuilder::new(self.header.clone());
@@ -316,6 +345,17 @@ impl<'h> OpRef<'h> {
     #[inline]
     pub fn process(self) -> Process {
         self.history.columns.process[self.at()]
+    }
+
+    /// The workload of a client's event, if the history has several.
+    pub fn workload(self) -> Option<&'h str> {
+        Some(&self.history.header.part_of(self.process())?.workload)
+    }
+
+    /// Whether the value of a client's event is a `[key, value]` pair.
+    pub fn is_keyed(self) -> bool {
+        let header = &self.history.header;
+        header.part_of(self.process()).map_or(header.keyed, |part| part.keyed)
     }
 
     /// The function name.

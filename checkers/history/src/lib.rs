@@ -35,7 +35,7 @@ pub use diagnostic::{Diagnostic, Diagnostics, ReadError};
 pub use format::{
     Format, Loaded, ReadOptions, UnknownFormat, edn, json as jsonl, read, read_header, read_str,
 };
-pub use header::{Header, SCHEMA_VERSION};
+pub use header::{Header, Part, SCHEMA_VERSION};
 pub use history::{History, HistoryBuilder, OpRef};
 pub use id::{ClientId, Position};
 pub use op::{Op, OpType, PRECONDITION, Process, UNACKNOWLEDGED};

@@ -20,6 +20,8 @@ pub struct Stats {
     pub required: BTreeMap<String, u64>,
     /// The faults that had a good reason never to take effect. `required` still applies to them.
     pub excused: BTreeSet<String>,
+    /// Whether only the `required` faults have to take effect, and not every one that was tried.
+    pub faults_are_optional: bool,
 }
 
 /// The outcomes of one function's operations.
@@ -59,8 +61,11 @@ impl Checker for Stats {
                 )));
             }
         }
-        let unproven = faults.iter().filter(|(_, seen)| seen.proven == 0);
-        for (fault, seen) in unproven.filter(|(fault, _)| !self.excused.contains(*fault)) {
+        let is_needed = |fault: &String| {
+            !self.excused.contains(fault)
+                && (!self.faults_are_optional || self.required.contains_key(fault))
+        };
+        for (fault, seen) in faults.iter().filter(|(f, seen)| seen.proven == 0 && is_needed(f)) {
             let applied = seen.injected - seen.skipped;
             let reason = match (applied, seen.skipped) {
                 (0, 0) => format!("the fault {fault} was never injected"),

@@ -133,7 +133,14 @@ fn testing<'h>(assessment: &Assessment<'h>, guarantee: Guarantee) -> (Vec<&'h Ca
     let is = |call: &Call, functions: &[Function]| {
         Function::of(history, call).is_some_and(|f| functions.contains(&f))
     };
-    let ok = || history.calls().iter().filter(|call| call.outcome() == Outcome::Ok);
+    // In a mix, a guarantee is tested only by the workloads that exist to test it.
+    let workloads = &assessment.run.plan.workload;
+    let is_general = !workloads.guarantees.contains(&guarantee);
+    let counts = move |call: &&Call| {
+        let workload = history.op(call.invocation()).workload();
+        is_general || workloads.guarantees_of(workload).contains(&guarantee)
+    };
+    let ok = || history.calls().iter().filter(counts).filter(|call| call.outcome() == Outcome::Ok);
     let of = |functions: &'static [Function]| ok().filter(move |call| is(call, functions));
     let writes = || ok().filter(|call| is_write(history, call) && is_progress(history, call));
     let updates = || writes().filter(|call| !is(call, &[Function::Dequeue]));

@@ -113,16 +113,17 @@ impl Assessment<'_> {
     /// Returns the failed injections of each fault that had any.
     pub fn failed_injections(&self) -> Vec<FailedInjections<'_>> {
         let all = self.faults.iter().chain(&self.skipped_faults);
-        let failed = all.filter(|episode| episode.effect() != Effect::Proven);
-        let of_fault = |(fault, counts): (&String, &deposed_history::Coverage)| {
-            let first = failed.clone().find(|episode| episode.fault == *fault)?;
-            Some(FailedInjections {
-                first,
-                count: counts.injected - counts.proven,
-                of: counts.injected,
-            })
+        // A walk is planned with more moves than will turn out to be possible.
+        let is_expected =
+            |it: &Episode| self.run.plan.faults.is_walk() && it.effect() == Effect::Skipped;
+        let all = all.filter(|episode| !is_expected(episode));
+        let failed = all.clone().filter(|episode| episode.effect() != Effect::Proven);
+        let of_fault = |fault: &String| {
+            let mut own = failed.clone().filter(|episode| episode.fault == *fault);
+            let of = all.clone().filter(|episode| episode.fault == *fault).count() as u64;
+            Some(FailedInjections { first: own.next()?, count: 1 + own.count() as u64, of })
         };
-        self.coverage.iter().filter_map(of_fault).collect()
+        self.coverage.keys().filter_map(of_fault).collect()
     }
 
     /// Counts, by node, the writes that its clients began and committed while a proven partition cut

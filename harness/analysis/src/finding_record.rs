@@ -21,6 +21,13 @@ pub struct FindingRecord {
     /// The names of the faults that can have caused the first occurrence, because they began
     /// before it was observed. Sorted, and empty if it needed no fault.
     pub faults: Vec<String>,
+    /// The workload that shows it, if the run has several and one does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workload: Option<String>,
+    /// The time of the first occurrence in milliseconds, if it is known. A lost write is dated by
+    /// its acknowledgement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_ms: Option<u64>,
 }
 
 /// The effect of a recorded finding on the verdict.
@@ -36,6 +43,11 @@ pub enum Severity {
 }
 
 impl FindingRecord {
+    /// Creates the record of one occurrence, of whose circumstances nothing is known.
+    pub const fn new(signature: Signature, severity: Severity) -> Self {
+        Self { signature, severity, count: 1, faults: Vec::new(), workload: None, first_ms: None }
+    }
+
     /// Returns whether the finding makes its run `invalid`.
     pub fn is_violation(&self) -> bool {
         self.severity == Severity::Violation
@@ -77,6 +89,8 @@ impl Assessment<'_> {
                 Status::Permitted => Severity::Permitted,
             },
             count: finding.count,
+            workload: finding.workload.map(Into::into),
+            first_ms: finding.times.first().map(|time| time / 1_000_000),
             faults: Vec::from_iter(BTreeSet::from_iter(causes.iter().map(|f| f.fault.clone()))),
         };
         if finding.guarantees != [deposed_checkers::Guarantee::NoCrash] {

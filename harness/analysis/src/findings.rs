@@ -20,6 +20,8 @@ pub struct Finding<'a> {
     pub kind: &'a AnomalyKind,
     /// The guarantees of the run that it breaks or would break, the most specific first. Never empty.
     pub guarantees: Vec<Guarantee>,
+    /// The workload that shows it, if the run has several and one does.
+    pub workload: Option<&'a str>,
     /// The result of the checker that found it.
     pub analysis: &'a Analysis,
     /// The effect on the verdict.
@@ -47,7 +49,7 @@ pub enum Status<'a> {
     Permitted,
 }
 
-impl Finding<'_> {
+impl<'a> Finding<'a> {
     /// Returns whether acknowledged writes were lost.
     pub fn is_loss(&self) -> bool {
         self.kind.is_loss()
@@ -104,7 +106,7 @@ impl Finding<'_> {
     pub(crate) fn narrow(&mut self, plan: &Plan) {
         let is_violation = self.status == Status::Violation;
         self.guarantees.retain(|&guarantee| {
-            plan.workload.guarantees.contains(&guarantee)
+            plan.workload.guarantees_of(self.workload).contains(&guarantee)
                 && !(is_violation && plan.system.guarantees.waives(guarantee))
         });
         // With leases waived, a deposed leader's service is a violation of what it puts at risk.
@@ -128,7 +130,9 @@ impl Finding<'_> {
         }
     }
 
-    fn locate(&mut self, &Run { history, crashes, .. }: &Run<'_>) {
+    fn locate(&mut self, &Run { history, crashes, .. }: &Run<'a>) {
+        let mut witnesses = self.examples.iter().flat_map(|anomaly| &anomaly.witness);
+        self.workload = witnesses.find_map(|&at| history.get(at)?.workload());
         self.examples.sort_by_cached_key(|anomaly| Reverse(lateness(history, anomaly)));
         let time = |&at: &Position| Interval::of_event(history, at);
         let lost = self.analysis.figures.lost_writes.iter().filter(|_| self.is_loss());
@@ -193,6 +197,7 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
     let finding = |kind: &'a AnomalyKind, status, count, examples| Finding {
         kind,
         guarantees: kind.guarantees().into(),
+        workload: None,
         analysis,
         status,
         count,

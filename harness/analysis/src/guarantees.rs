@@ -100,11 +100,7 @@ pub(crate) fn further_gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
         Standing::NotTested { reason, advice, required: true }
             if obstacle(assessment, *guarantee).is_none() =>
         {
-            Some(Gap {
-                reason: reason.clone(),
-                advice: advice.clone(),
-                guarantee: Some(*guarantee),
-            })
+            Some(Gap { advice: advice.clone(), ..Gap::new(reason).of(*guarantee) })
         }
         _ => None,
     };

@@ -37,6 +37,7 @@ mod stale_writes;
 mod strength;
 mod timeline;
 mod upgrade;
+pub mod validation;
 
 pub use assessment::Assessment;
 pub use caveats::Caveat;
@@ -46,7 +47,7 @@ pub use crashes::{Crash, Crashes};
 pub use exposure::{FailedInjections, FaultFamily, Untried};
 pub use finding_record::{FindingRecord, Severity};
 pub use findings::{Finding, NEARBY, Status};
-pub use gaps::Gap;
+pub use gaps::{Gap, GapCause};
 pub use guarantees::{GuaranteeResult, Standing};
 pub use hit_rate::HitRate;
 pub use interval::{Interval, SECOND};

@@ -62,7 +62,10 @@ impl Metrics {
         let verified = service.has_final_reads && tracking.iter().any(|a| a.undecided.is_empty());
         let missing = timeline.lost.len() as u64;
         let losses = || findings.iter().filter(|finding| finding.is_loss());
-        let lost = losses().map(|loss| loss.count.min(missing)).max().unwrap_or(0);
+        // Two checkers of one workload see the same writes, and those of two workloads never do.
+        let is_mixed = !run.plan.workload.parts.is_empty();
+        let combine = |a: u64, b: u64| if is_mixed { a + b } else { a.max(b) };
+        let lost = losses().map(|loss| loss.count).fold(0, combine).min(missing);
         let tested = service.end.saturating_sub(service.stalled);
         let mut metrics = Self {
             availability: service.availability.map(|fraction| round(fraction, 6)),
@@ -73,7 +76,10 @@ impl Metrics {
                 .collect(),
             dual_leader_ns: (timeline.names_primaries || !timeline.dual_leaders.is_empty())
                 .then(|| timeline.dual_leaders.iter().map(|window| window.length()).sum()),
-            acknowledged_writes: tracking.iter().map(|a| a.figures.acknowledged_writes).max(),
+            acknowledged_writes: tracking
+                .iter()
+                .map(|a| a.figures.acknowledged_writes)
+                .reduce(combine),
             lost_writes: (verified || lost > 0).then_some(lost),
             lost_writes_max: (missing > lost).then_some(missing),
             outages_ns: service.outages.iter().map(|outage| outage.length()).collect(),

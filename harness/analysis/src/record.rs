@@ -21,6 +21,12 @@ pub struct RunRecord {
     /// The ends of the services' processes, whether or not a fault caused them.
     #[serde(default)]
     pub deaths: Vec<Death>,
+    /// The number of the scenario's steps that were begun, if the run has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steps_taken: Option<usize>,
+    /// The faults that a walk left out because they cannot work on these nodes, with the reasons.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unsupported: BTreeMap<String, String>,
     /// One message for each thing that could not be collected, healed or verified.
     pub missing: Vec<String>,
     /// The disks that were full without a fault, each as a noun phrase.

@@ -5,7 +5,7 @@ use deposed_history::{Call, History, Position, ValueRef};
 /// Splits an event's value into its key, if the history has keys, and its payload.
 pub fn split(history: &History, position: Position) -> (Option<ValueRef<'_>>, ValueRef<'_>) {
     let value = history.op(position).value();
-    if history.header().keyed
+    if history.op(position).is_keyed()
         && let Some(pair) = value.as_list()
         && let (2, Some(key), Some(payload)) = (pair.len(), pair.get(0), pair.get(1))
     {

@@ -7,6 +7,7 @@ mod clock_error;
 mod cluster;
 mod endpoint;
 mod excerpt;
+mod fault_family;
 mod function;
 pub mod generator;
 mod input_error;
@@ -41,12 +42,13 @@ pub use endpoint::{
     SettingError,
 };
 pub use excerpt::{TRUNCATED, excerpt};
+pub use fault_family::FaultFamily;
 pub use function::{Answer, DAMAGED, Function, LOCKED, SUSPENSION_OPTION};
 pub use generator::{Context, Generator, Next, Thread};
 pub use input_error::InputError;
 pub use lane::{EventSender, Lane, NemesisEvent, NotRecorded, Stop, StopSender};
 pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
-pub use load_control::LoadControl;
+pub use load_control::{LoadControl, LoadOrder, ScenarioProgress};
 pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};
 pub use nemesis::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, Series, TargetBias,
@@ -64,10 +66,10 @@ pub use service::{
 pub use service::{ImageMount, ServiceImage};
 pub use shell::quote;
 pub use spelling::{check_anomaly_name, closest};
-pub use state::{StateDetail, StateProbe, sample_positions, sample_states};
+pub use state::{StateDetail, StateProbe, sample_states};
 pub use system::{
     CustomFault, FaultScripts, OpSet, Operation, RunDefaults, StoreBuild, System, SystemInfo,
     SystemSource,
 };
 pub use upgrade::{BuildChoice, Upgradable, UpgradePlan};
-pub use workload::{Generators, Workload, WorkloadOption, WorkloadOptions};
+pub use workload::{Generators, MixedWorkload, Workload, WorkloadOption, WorkloadOptions};

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -132,7 +133,8 @@ pub struct Protection {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct WorkloadPlan {
-    /// The name of a registered workload. Empty selects the system's default.
+    /// The name of a registered workload, several separated by commas, or `all`, which resolving
+    /// replaces by their names. Empty selects the system's default.
     pub name: String,
     /// The workload's options. Resolving adds the defaults.
     pub options: BTreeMap<String, u64>,
@@ -140,6 +142,19 @@ pub struct WorkloadPlan {
     pub tests_failover: bool,
     /// Derived: the guarantees that the workload exists to test.
     pub guarantees: Vec<Guarantee>,
+    /// Derived: the same for each workload of a mix, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub parts: BTreeMap<String, Vec<Guarantee>>,
+}
+
+impl WorkloadPlan {
+    /// The name that selects every workload that the system supports and that can be mixed.
+    pub const ALL: &'static str = "all";
+
+    /// Returns the guarantees of one workload of a mix, or else those of the whole run.
+    pub fn guarantees_of(&self, part: Option<&str>) -> &[Guarantee] {
+        part.and_then(|name| self.parts.get(name)).unwrap_or(&self.guarantees)
+    }
 }
 
 /// Lower bounds below which a run's verdict is `unknown`.
@@ -329,6 +344,10 @@ impl Plan {
         overrides: &[String],
     ) -> Vec<String> {
         self.workload.guarantees = workload.guarantees(&self.system.guarantees);
+        let of_part = |part: &Arc<dyn Workload>| {
+            (part.name().to_owned(), part.guarantees(&self.system.guarantees))
+        };
+        self.workload.parts = workload.parts().iter().map(of_part).collect();
         let refusal = |assignment: &String| {
             let setting = Guarantees::unchecked(assignment, &self.workload.guarantees)?;
             Some(format!(
@@ -362,7 +381,8 @@ impl Plan {
             None => self.fault_specs(),
         };
         // A trigger has spaces and wildcards, which would need quoting in a path.
-        let cell = [vec![self.workload.name.as_str()], faults].concat().join("+");
+        let workload = if self.workload.parts.is_empty() { &self.workload.name } else { "mixed" };
+        let cell = [vec![workload], faults].concat().join("+");
         match cell.contains(' ') {
             true => cell.replace(' ', "-").replace(['*', '?', '$'], "_"),
             false => cell,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use deposed_history::{Op, OpType, Value};
 
+use crate::generator::WITHHELD;
 use crate::{Answer, Function};
 
 /// The number of identical answers, besides enough time, that show a replica to be at rest.
@@ -52,7 +53,8 @@ impl<N: Ord> ServingNodes<N> {
     /// Notes the next event of a client of `node`.
     pub fn observe(&mut self, node: N, event: &Op) {
         let start = self.0.entry(node).or_default();
-        if event.kind == OpType::Invoke || start.serves.is_some() {
+        let is_withheld = event.error.as_str() == Some(WITHHELD);
+        if event.kind == OpType::Invoke || is_withheld || start.serves.is_some() {
             return;
         }
         let served = Answer::of_completion(event) != Answer::Unserved;

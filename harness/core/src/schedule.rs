@@ -44,7 +44,17 @@ pub struct FaultPlan {
 impl FaultPlan {
     /// Returns whether a fault specification, such as `upgrade:rollback`, is that of an upgrade.
     pub fn is_upgrade(spec: &str) -> bool {
-        spec.trim().split([':', '@', ' ']).next() == Some(deposed_history::UPGRADE_FAULT)
+        Self::name_in(spec) == deposed_history::UPGRADE_FAULT
+    }
+
+    /// Returns the name of the fault in a specification: `kill` for `kill:one after sync *`.
+    pub fn name_in(spec: &str) -> &str {
+        spec.trim().split([':', '@', ' ']).next().unwrap_or_default()
+    }
+
+    /// Returns whether the plan is a [walk](Scenario::walk).
+    pub fn is_walk(&self) -> bool {
+        self.scenario.as_ref().is_some_and(|scenario| scenario.walk)
     }
 
     /// Returns whether the plan injects no faults.

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use deposed_history::{Op, ReplicaState, StateQuery};
 use futures_util::future::join_all;
 
-use crate::{Cluster, EventSender, Remote, System};
+use crate::{EventSender, Remote};
 
 /// The amount of detail that a sample needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,14 +34,6 @@ pub trait StateProbe: Send + Sync {
         remote: &dyn Remote,
         detail: StateDetail,
     ) -> Option<(u64, Option<String>)>;
-}
-
-/// Records the position of every node that answers. Does nothing if the system has no probe.
-pub async fn sample_positions(system: &dyn System, cluster: &Cluster, events: &EventSender) {
-    if let Some(probe) = system.state_probe() {
-        let remotes = cluster.remotes().iter().map(|remote| &**remote).collect();
-        sample_states(probe, remotes, StateDetail::Position, events).await;
-    }
 }
 
 /// Asks nodes concurrently, records each answer as it arrives, and returns the answers.

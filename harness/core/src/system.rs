@@ -248,6 +248,8 @@ pub struct SystemInfo {
     pub stress: BTreeMap<String, String>,
     /// The time the store normally needs to replace a failed leader.
     pub failover_time: Option<Duration>,
+    /// The number of writes after which a replica that has missed them needs a snapshot.
+    pub snapshot_after: Option<usize>,
     /// Values, such as passwords, that must not appear in any output. None is empty.
     pub secrets: Vec<String>,
     /// Whether anyone who can reach the store's ports can use it.

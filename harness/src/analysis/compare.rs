@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
-use deposed_report::scorecard::{SCORECARD_FILE, Scorecard, ScorecardComparison};
+use deposed_report::scorecard::{SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard, ScorecardComparison};
 use deposed_report::{ComparedRun, Comparison, OutputFile};
 
 use super::offline::Analyzed;
@@ -60,10 +60,23 @@ fn compare_scorecards(
     [a, b]: [&Path; 2],
     out: Option<&Path>,
 ) -> Result<(String, PathBuf), Failure> {
-    let cards: [Scorecard; 2] = [read_json(a)?, read_json(b)?];
+    let cards = [read_scorecard(a)?, read_scorecard(b)?];
     let comparison = ScorecardComparison(cards.each_ref());
     let name = cards.each_ref().map(|card| card.started.format("%Y-%m-%dT%H-%M-%SZ").to_string());
     Ok((comparison.terminal(), write_pages(comparison.files(), results, &name.join("-"), out)?))
+}
+
+fn read_scorecard(path: &Path) -> Result<Scorecard, Failure> {
+    match read_json::<serde_json::Value>(path)?["schema"].as_u64() {
+        Some(schema) if schema != u64::from(SCORECARD_SCHEMA) => {
+            Err(Failure::usage(anyhow::anyhow!(
+                "{} has schema {schema}, and its cells do not mean the same as those of schema \
+             {SCORECARD_SCHEMA}; validate that store again with this version of deposed",
+                path.display()
+            )))
+        }
+        _ => read_json(path),
+    }
 }
 
 /// Writes pages to `out`, or under `name` below `results`. Returns the HTML page's path.

@@ -175,6 +175,15 @@ impl Analyzed {
         read.filter(|excerpt| !excerpt.lines.is_empty()).collect()
     }
 
+    /// Writes only `results.json`, from which `deposed report` can render the reports later.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn write_results(&self) -> Result<(), Failure> {
+        self.dir.write("results.json", self.report().results_json().as_bytes())?;
+        self.dir.set_status(Status::Analysed)
+    }
+
     /// Writes the results and reports into the run directory, and returns the terminal summary.
     ///
     /// # Errors

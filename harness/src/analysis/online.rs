@@ -1,117 +1,102 @@
-//! Checks retired keys while a run is in progress, for `--fail-fast`.
+//! Checks the history while a run is in progress, for `--fail-fast`.
 //!
 //! This only decides when to stop. The verdict always comes from the offline analysis.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use deposed_checkers::{Anomaly, Checker};
+use deposed_checkers::{Anomaly, Guarantee, Guarantees};
+use deposed_core::Workload;
 use deposed_core::plan::Limits;
-use deposed_history::{Header, History, Op, OpType, Value};
+use deposed_history::{Header, History, Op};
 
 use super::check::run_checker;
 use crate::event::Events;
 
-/// A key counts as retired once it has had no operation in flight for this long.
-const IDLE_NS: u64 = 2_000_000_000;
+/// The least time between two checks, in the time of the history.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// The pause after a check as a multiple of its duration, which leaves the cores to the store.
+const PAUSE_FACTOR: u32 = 20;
 
-/// The events of one key.
-#[derive(Default)]
-struct Key {
-    ops: Vec<Op>,
-    in_flight: i64,
-}
-
-/// Consumes the events of a keyed workload until a checker finds a violation on a retired key.
+/// Consumes the events of a run, and checks all of them now and then, until there is a violation.
 pub(crate) fn first_violation(
     events: impl IntoIterator<Item = Op>,
-    checkers: &[Box<dyn Checker>],
+    header: &Header,
+    workload: &Arc<dyn Workload>,
+    guarantees: &Guarantees,
 ) -> Option<Anomaly> {
-    // The checks share the machine with the clients, so they get a small budget.
+    let (mut ops, mut due) = (Vec::new(), INTERVAL);
+    for op in events {
+        let now = Duration::from_nanos(op.time);
+        ops.push(op);
+        if now < due {
+            continue;
+        }
+        let start = Instant::now();
+        let history = History::from_ops(header.clone(), &ops);
+        let found = match workload.parts() {
+            [] => violation(&history, &**workload, guarantees),
+            parts => {
+                parts.iter().find_map(|it| violation(&history.part(it.name()), &**it, guarantees))
+            }
+        };
+        if found.is_some() {
+            return found;
+        }
+        due = now + INTERVAL.max(start.elapsed() * PAUSE_FACTOR);
+    }
+    None
+}
+
+fn violation(history: &History, workload: &dyn Workload, settings: &Guarantees) -> Option<Anomaly> {
     let limits = Limits {
         check_time: Duration::from_secs(2),
         check_memory_bytes: 256 << 20,
         check_threads: Some(1),
         ..Limits::default()
     };
-    let (mut active, mut retired) = (BTreeMap::<String, Key>::new(), BTreeSet::new());
-    for op in events {
-        let (Some(_), Value::List(pair), now) = (op.process.client_id(), &op.value, op.time) else {
-            continue;
-        };
-        // Late events of a retired key, such as final reads, make no sense without its past.
-        let Some(name) = pair.first().map(Value::to_string).filter(|name| !retired.contains(name))
-        else {
-            continue;
-        };
-        let key = active.entry(name).or_default();
-        key.in_flight += if op.kind == OpType::Invoke { 1 } else { -1 };
-        key.ops.push(op);
-
-        let is_idle = |key: &Key| {
-            key.in_flight == 0 && key.ops.last().is_some_and(|last| last.time + IDLE_NS < now)
-        };
-        let Some(name) = active.iter().find(|(_, key)| is_idle(key)).map(|(name, _)| name.clone())
-        else {
-            continue;
-        };
-        let history = History::from_ops(
-            Header { keyed: true, ..Header::default() },
-            &active.remove(&name)?.ops,
-        );
-        retired.insert(name);
-        for checker in checkers {
-            let check = run_checker(&history, &**checker, &limits, &Events::new(drop));
-            if let Some(anomaly) = check.analysis.anomalies.into_iter().next() {
-                return Some(anomaly);
-            }
-        }
-    }
-    None
+    // Only the final reads show that a write is lost, unless no read at all may miss one.
+    let reads_are_fresh = workload.guarantees(settings).contains(&Guarantee::LinearizableReads)
+        && !settings.waives(Guarantee::LinearizableReads);
+    let checkers = workload.checkers(settings);
+    let checks = checkers.iter().map(|it| run_checker(history, &**it, &limits, &Events::new(drop)));
+    let mut anomalies = checks.flat_map(|check| check.analysis.anomalies);
+    anomalies.find(|anomaly| reads_are_fresh || !anomaly.kind.is_loss())
 }
 
 #[cfg(test)]
 mod tests {
-    use deposed_history::Process;
-    use serde_json::json;
+    use deposed_history::{OpType, Process};
+    use serde_json::{Value, json};
 
     use super::*;
 
-    /// Checks sequential operations, each given as `(second, f, key, value)`.
-    fn violates(operations: &[(u64, &str, &str, i64)]) -> bool {
-        let events = operations.iter().flat_map(|&(second, f, key, value)| {
-            [(OpType::Invoke, (f == "write").then_some(value)), (OpType::Ok, Some(value))].map(
-                |(kind, value)| Op {
-                    time: second * 1_000_000_000,
-                    ..Op::new(kind, Process::Client(0), f, json!([key, value]).into())
-                },
-            )
+    /// Checks sequential operations of a workload, one every 3 s, each as `(f, argument, result)`.
+    fn violates(workload: &str, operations: &[(&str, Value, Value)]) -> bool {
+        let events = (1..).zip(operations).flat_map(|(turn, (f, argument, result))| {
+            [(OpType::Invoke, argument, 0), (OpType::Ok, result, 3)].map(|(kind, value, took)| Op {
+                time: (turn * 3 + took) * 1_000_000_000,
+                ..Op::new(kind, Process::Client(0), f, value.clone().into())
+            })
         });
-        let register = crate::Registry::builtin().workload("register").unwrap();
-        first_violation(
-            events.zip(0..).map(|(op, index)| Op { index, ..op }),
-            &register.checkers(&Default::default()),
-        )
-        .is_some()
+        let workload = crate::Registry::builtin().workload(workload).unwrap();
+        let header = Header { keyed: workload.keyed(), ..Header::default() };
+        let events = events.zip(0..).map(|(op, index)| Op { index, ..op });
+        first_violation(events, &header, &workload, &Guarantees::default()).is_some()
     }
 
     #[test]
-    fn a_stale_read_is_found_when_its_key_retires() {
-        assert!(violates(&[
-            (0, "write", "a", 1),
-            (1, "write", "a", 2),
-            (2, "read", "a", 1),
-            (9, "write", "b", 3)
-        ]));
+    fn a_stale_read_stops_the_run() {
+        let write = |value| ("write", json!(["a", value]), json!(["a", value]));
+        let read = |value| ("read", json!(["a", null]), json!(["a", value]));
+        assert!(violates("register", &[write(1), write(2), read(1)]));
+        assert!(!violates("register", &[write(1), write(2), read(2)]));
     }
 
     #[test]
-    fn a_late_read_of_a_retired_key_is_no_violation() {
-        assert!(!violates(&[
-            (0, "write", "a", 1),
-            (5, "write", "b", 2),
-            (6, "read", "a", 1),
-            (9, "read", "b", 2)
-        ]));
+    fn an_element_that_is_still_queued_does_not() {
+        let enqueue = |value| ("enqueue", json!(value), json!(value));
+        let empty = ("dequeue", json!(null), json!(null));
+        assert!(!violates("queue", &[enqueue(1), enqueue(2), empty]));
     }
 }

@@ -118,11 +118,10 @@ fn systems(registry: &Registry) -> Result<Vec<Entry>, Failure> {
 fn workloads(registry: &Registry) -> Vec<Entry> {
     let entries = registry.workloads.values().map(|workload| {
         let checkers = workload.checkers(&Guarantees::default());
-        let online = if workload.retires_keys() { "; supports --fail-fast" } else { "" };
         let mut details = vec![
             format!("operations: {}", Vec::from_iter(workload.requires()).join(", ")),
             format!(
-                "checkers: {}{online}",
+                "checkers: {}",
                 checkers.iter().map(|checker| checker.name()).collect::<Vec<_>>().join(", ")
             ),
         ];

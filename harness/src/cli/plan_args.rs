@@ -33,7 +33,7 @@ pub(super) struct PlanArgs {
     #[arg(long, value_name = "BUILD", help_heading = "System")]
     upgrade_to: Option<String>,
 
-    /// The operations to perform: see `deposed list workloads` [default: the system's]
+    /// The operations to perform: names from `deposed list workloads`, separated by commas, or `all` [default: the system's]
     #[arg(long, help_heading = "Workload")]
     workload: Option<String>,
     /// Set an option of the workload
@@ -93,7 +93,7 @@ pub(super) struct PlanArgs {
     /// Also run a checker that this binary has added to the registry
     #[arg(long, value_name = "NAME")]
     checker: Vec<String>,
-    /// Check each key once the workload has finished with it, and stop at the first violation
+    /// Check the history during the run, and stop at the first violation
     #[arg(long)]
     fail_fast: bool,
     /// Time budget of each checker [default: 60s]

@@ -1,12 +1,14 @@
 //! The interpreter's event loop, which puts all events of a run into one total order.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use deposed_core::generator::Threads;
+use deposed_core::scenario::Load;
 use deposed_core::{
-    AcknowledgedWrite, Answer, ClientError, Function, Generator, Invocation, NemesisEvent, Next,
-    Node, NotRecorded, Thread,
+    AcknowledgedWrite, Answer, ClientError, Generator, Invocation, NemesisEvent, Next, Node,
+    NotRecorded, Thread,
 };
 use deposed_history::{
     FaultAction, FaultEvent, Header, History, Leadership, LogEvent, Op, OpType, PRECONDITION,
@@ -18,6 +20,7 @@ use rand_chacha::ChaCha8Rng;
 use super::clock::nanos;
 use super::inbox::{Completion, Message, Reply};
 use super::lanes::Lanes;
+use super::load::{Steered, writes};
 use super::resumption::Resumption;
 use super::stats::Stats;
 use super::takeover::{Release, Takeovers};
@@ -36,6 +39,9 @@ const PROGRESS_NS: u64 = 500_000_000;
 
 /// The shortest delay that is recorded as a stall.
 const STALL_NS_MIN: u64 = 1_000_000_000;
+
+/// The time for which a client waits for an answer during a burst.
+const BURST_PATIENCE_NS: u64 = 250_000_000;
 
 /// The state of one logical client thread.
 struct Slot {
@@ -77,6 +83,7 @@ pub(super) struct Interpreter {
     generator: Box<dyn Generator>,
     /// A failure of the generator or a client, after which nothing more is invoked.
     failure: Option<Ended>,
+    cut_short: Arc<AtomicBool>,
     final_generator: Option<Box<dyn Generator>>,
     recovery: Option<Recovery>,
     recovered: Recovered,
@@ -129,12 +136,13 @@ impl Interpreter {
                 in_flight: None,
             }
         });
+        let slots: Vec<Slot> = slots.collect();
+        let nodes = slots.iter().map(|slot| Arc::clone(&slot.node.name)).collect();
+        let load = lanes.load.clone().unwrap_or_default();
         Self {
-            slots: slots.collect(),
-            generator: match spec.rate {
-                Some(rate) => spec.generator.stagger(rate).boxed(),
-                None => spec.generator,
-            },
+            slots,
+            generator: Steered::new(spec.generator, spec.rate, load, nodes).boxed(),
+            cut_short: spec.cut_short,
             failure: None,
             final_generator: spec.final_generator,
             recovery: spec.recovery,
@@ -174,7 +182,7 @@ impl Interpreter {
         self.enter(Phase::Main);
         let ended = self.run_phase(Phase::Main, self.time_limit);
         self.enter(Phase::Heal);
-        if ended == Ended::TimeLimit && !self.lanes.has_scenario() {
+        if matches!(ended, Ended::TimeLimit | Ended::Scenario) {
             self.load_end = u64::MAX;
         }
         self.heal();
@@ -213,14 +221,12 @@ impl Interpreter {
             self.take_messages();
             self.expire();
             self.free_clients_of_former_leaders();
+            self.keep_up_burst();
             let scenario_ended = phase == Phase::Main && self.lanes.scenario_ended();
             let ended = self.reason_to_end(end).or(scenario_ended.then_some(Ended::Scenario));
-            let paused = phase == Phase::Main && self.lanes.clients_paused(self.threads.idle());
-            let answer = if ended.is_none() && !paused {
-                self.fill_free_threads()
-            } else {
-                Idle::Wait(None)
-            };
+            let is_cut_short = phase == Phase::Main && self.cut_short.load(Ordering::Relaxed);
+            let ended = ended.or(is_cut_short.then_some(Ended::CutShort));
+            let answer = if ended.is_none() { self.fill_free_threads() } else { Idle::Wait(None) };
             if let Err(NotRecorded { reason }) = self.commit() {
                 return Ended::NotRecorded { reason };
             }
@@ -542,6 +548,19 @@ impl Interpreter {
         self.abandon_where(is_stuck, [format!("when {successor} had taken over").as_str(); 2]);
     }
 
+    /// Gives up on the operations of a burst that are not answered at once, so that more can follow.
+    fn keep_up_burst(&mut self) {
+        let Some(order) = self.lanes.load.as_ref().map(|load| load.order()) else { return };
+        let (Load::Burst(_), Some(nodes)) = (order.load, order.nodes) else { return };
+        let (now, timeout) = (self.clock.now(), nanos(self.op_timeout));
+        let is_late = |slot: &Slot, flight: &InFlight| {
+            slot.has_client
+                && nodes.iter().any(|name| *name == *slot.node.name)
+                && flight.deadline.saturating_sub(timeout).saturating_add(BURST_PATIENCE_NS) <= now
+        };
+        self.abandon_where(is_late, ["soon enough for a burst"; 2]);
+    }
+
     /// Abandons the operations selected by `over` and replaces their workers. `limits` word the
     /// reason for a client that has not started, and for one that has.
     fn abandon_where(&mut self, over: impl Fn(&Slot, &InFlight) -> bool, limits: [&str; 2]) {
@@ -699,9 +718,4 @@ impl Interpreter {
         }
         written
     }
-}
-
-/// Whether an operation changes the store if it makes progress.
-fn writes(f: &str, argument: &Value) -> bool {
-    Function::named(f).is_some_and(|f| f.writes(argument))
 }

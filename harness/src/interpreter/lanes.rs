@@ -47,7 +47,7 @@ pub(super) struct Lanes {
     /// The clients' activity, as the lanes see it.
     pub(super) activity: Activity,
     /// The link to the lane that directs the run, if one does.
-    load: Option<LoadControl>,
+    pub(super) load: Option<LoadControl>,
     /// Aborts the monitor when dropped.
     _monitor: JoinSet<()>,
     /// Present until the monitor has ended.
@@ -116,19 +116,9 @@ impl Lanes {
         self.lanes.iter().all(|lane| lane.end.is_some())
     }
 
-    /// Whether a scenario directs the run.
-    pub(super) fn has_scenario(&self) -> bool {
-        self.load.is_some()
-    }
-
     /// Whether a scenario directs the run and has ended.
     pub(super) fn scenario_ended(&self) -> bool {
-        self.has_scenario() && self.ended()
-    }
-
-    /// Whether a scenario has paused the clients. `idle` tells it that no operation is in flight.
-    pub(super) fn clients_paused(&self, idle: bool) -> bool {
-        self.load.as_ref().is_some_and(|load| !load.may_invoke(idle))
+        self.load.is_some() && self.ended()
     }
 
     /// Stores the result of one lane.

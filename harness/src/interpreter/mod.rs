@@ -17,8 +17,7 @@
 //! # Healing
 //!
 //! The time limit stops the faults, but not the load. Clients go on while the faults heal and the
-//! store recovers, because a former leader is most dangerous when it returns. A scenario directs the
-//! clients itself, so its load ends with it.
+//! store recovers, because a former leader is most dangerous when it returns.
 //!
 //! # Termination
 //!
@@ -30,6 +29,7 @@ mod event;
 mod event_loop;
 mod inbox;
 mod lanes;
+mod load;
 mod recorder;
 mod resumption;
 mod stats;
@@ -39,6 +39,7 @@ mod tests;
 mod worker;
 
 use std::pin::Pin;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -96,6 +97,8 @@ pub struct RunSpec {
     pub resume_limit: Duration,
     /// Time limit for the final operations.
     pub final_limit: Duration,
+    /// Ends the main phase early once it is set. The other phases follow as usual.
+    pub cut_short: Arc<AtomicBool>,
     /// Random seed for the generators.
     pub seed: u64,
 }
@@ -121,6 +124,8 @@ pub enum Ended {
     TimeLimit,
     /// The run's scenario came to its end.
     Scenario,
+    /// [`RunSpec::cut_short`] was set.
+    CutShort,
     /// The [`Interrupt`] was raised.
     Interrupted,
     /// The history could not be recorded any further.

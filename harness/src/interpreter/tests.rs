@@ -156,6 +156,7 @@ fn spec(generator: Box<dyn Generator>, clients: Arc<dyn ClientFactory>) -> RunSp
         time_limit: Duration::from_secs(10),
         heal_limit: Duration::from_secs(2),
         resume_limit: Duration::from_secs(2),
+        cut_short: Default::default(),
         final_limit: Duration::from_secs(2),
         seed: 1,
     }

@@ -12,6 +12,6 @@ pub use dry_run::dry_run;
 pub(crate) use image::fetch_image;
 pub use packages::lab_requirements;
 pub(crate) use resolve::uploads_checksum;
-pub use resolve::{Consent, Test, embedded_lab, random_seed, resolve, validate};
+pub use resolve::{Consent, Reports, Test, embedded_lab, random_seed, resolve, validate};
 pub use trust::ensure_trusted;
 pub(crate) use trust::trust_build;

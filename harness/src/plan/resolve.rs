@@ -6,8 +6,10 @@ use std::sync::Arc;
 use anyhow::anyhow;
 use chrono::Utc;
 use deposed_checkers::{AnomalyKind, Guarantee, Guarantees};
-use deposed_core::plan::{ClusterPlan, PLAN_SCHEMA, Plan};
-use deposed_core::{BuildChoice, Node, RunDefaults, StoreBuild, System, Workload, WorkloadOptions};
+use deposed_core::plan::{ClusterPlan, PLAN_SCHEMA, Plan, WorkloadPlan};
+use deposed_core::{
+    BuildChoice, MixedWorkload, Node, RunDefaults, StoreBuild, System, Workload, WorkloadOptions,
+};
 use deposed_history::UPGRADE_FAULT;
 use deposed_lab::{LabSpec, MAX_NODES};
 use deposed_nemeses::AGENT_PROGRAM;
@@ -48,6 +50,17 @@ pub struct Test {
     pub registry: Registry,
     /// The matcher for the system's secrets.
     pub redactor: Redactor,
+    /// The runs of the test that get reports.
+    pub reports: Reports,
+}
+
+/// The condition under which a run's reports are rendered. It always gets `results.json`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reports {
+    /// Whatever the verdict is.
+    Always,
+    /// Only if the verdict is not `valid`.
+    UnlessValid,
 }
 
 /// Draws a seed that survives JSON readers which store numbers as doubles.
@@ -156,7 +169,9 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     let definition = find_system(&plan, registry)?;
     let summary = definition.summary()?;
     apply_defaults(&mut plan, &summary.info.defaults);
-    let workload = registry.workload(&plan.workload.name)?;
+    if plan.workload.name != WorkloadPlan::ALL {
+        registry.workload(&plan.workload.name)?;
+    }
     for name in &plan.extra_checkers {
         registry.checker(name)?;
     }
@@ -169,6 +184,18 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
         load_system(&mut plan, &definition, registry, consent)
             .map_err(|_| Failure::usage(anyhow!(error)))
     })?;
+    if plan.workload.name == WorkloadPlan::ALL {
+        let mut all = Vec::from_iter(registry.workloads.values());
+        all.retain(|workload| workload.mixes() && workload.requires().is_subset(system.supports()));
+        if all.is_empty() {
+            let name = system.name();
+            return Err(Failure::usage(anyhow!(
+                "--workload all: none of the workloads of {name} can run beside others; name one"
+            )));
+        }
+        plan.workload.name = Vec::from_iter(all.iter().map(|workload| workload.name())).join(",");
+    }
+    let workload = registry.workload(&plan.workload.name)?;
     plan.system.name = system.name().to_owned();
     plan.system.failover_time = system.info().failover_time;
     plan.system.shutdown_patterns.clone_from(&system.info().shutdown_patterns);
@@ -188,7 +215,8 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     if !errors.is_empty() {
         return Err(Failure::usage(anyhow!(redactor.text(&errors.join("\n  ")))));
     }
-    Ok(Test { plan: redactor.plan(&plan), system, workload, registry: registry.clone(), redactor })
+    let (plan, registry) = (redactor.plan(&plan), registry.clone());
+    Ok(Test { plan, system, workload, registry, redactor, reports: Reports::Always })
 }
 
 /// Finds the current definition of a plan's system, or else the copy stored in the plan.
@@ -329,7 +357,10 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
     if nodes == 0 {
         errors.push(format!("{} serves clients on none of the nodes", system.name()));
     }
-    if plan.load.concurrency == 0 {
+    if !workload.parts().is_empty() {
+        let parts = MixedWorkload::divide(workload.parts(), plan.load.concurrency, nodes);
+        plan.load.concurrency = parts.iter().map(|part| part.threads as usize).sum();
+    } else if plan.load.concurrency == 0 {
         plan.load.concurrency = CLIENTS_PER_NODE * nodes;
     }
     // A store that is ready may still need a few elections before it serves.

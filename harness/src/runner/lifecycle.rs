@@ -2,16 +2,18 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use deposed_analysis::Ending;
-use deposed_checkers::Verdict;
+use deposed_checkers::{Anomaly, Verdict};
 use deposed_core::plan::Plan;
 use deposed_core::recovery::FAILING_WRITES_TIME;
 use deposed_core::{
-    ClientFactory, Cluster, FaultContext, FaultError, Lane, SystemError, WorkloadOptions,
+    ClientFactory, Cluster, FaultContext, FaultError, Lane, MixedWorkload, SystemError,
+    WorkloadOptions,
 };
-use deposed_history::Header;
+use deposed_history::{Header, Process};
 use deposed_nemeses::heal_all;
 use deposed_nemeses::watch::Watcher;
 use deposed_report::{Line, counted};
@@ -35,7 +37,7 @@ use crate::plan::Test;
 use crate::run_dir::{RunDir, RunRecord, Status};
 use crate::{Failure, exit};
 
-/// The cause of the interrupt that the online checker raises.
+/// The cause of a run's early end when the online checker has found a violation.
 pub(crate) const FAIL_FAST: &str = "--fail-fast";
 
 /// The condition under which the system is left running after a run.
@@ -334,7 +336,7 @@ impl Runner<'_> {
         if !shutdown::adds_crash(self.test, self.dir, &RunRecord::default(), &self.record) {
             return Err(failure);
         }
-        self.recorder()?;
+        self.recorder(Arc::default())?;
         self.record.ending = Ending::CrashedInSetup;
         until(self.interrupt, InterruptLevel::HealOnly, self.analyze()).await?
     }
@@ -351,6 +353,7 @@ impl Runner<'_> {
             nodes: nodes.len(),
             limits: plan.limits,
             values: plan.workload.options.clone(),
+            first_number: 0,
             supports: self.test.system.supports().clone(),
             groups,
         });
@@ -384,6 +387,7 @@ impl Runner<'_> {
             heal_limit: RunSpec::HEAL_LIMIT + boot_time,
             resume_limit: plan.limits.recovery_time() + FAILING_WRITES_TIME,
             final_limit: RunSpec::FINAL_LIMIT + 4 * plan.limits.recovery_time(),
+            cut_short: Arc::default(),
             seed: plan.seed,
         };
         let load = lanes.iter().find_map(|lane| lane.load_control());
@@ -391,14 +395,17 @@ impl Runner<'_> {
         let events = self.events.clone();
         let sink = Box::new(move |run| events.emit(Event::Run { run }));
         self.pending.heal = true;
-        let recorder = self.recorder()?;
+        let recorder = self.recorder(Arc::clone(&spec.cut_short))?;
         self.follower.set_clock(recorder.clock());
         let outcome = interpreter::run(spec, lanes, recorder, sink, self.interrupt.clone()).await;
 
         self.record.ending = redacted(self.test, ending(&outcome, self.interrupt));
         self.record.events = outcome.events;
-        if self.record.ending == Ending::Normal {
-            let unfinished = load.and_then(|load| load.unfinished());
+        if let Some(progress) = load.map(|load| load.progress()) {
+            self.record.steps_taken = Some(progress.steps_taken);
+            let redacted = |(fault, why): (_, String)| (fault, self.test.redactor.text(&why));
+            self.record.unsupported = progress.unsupported.into_iter().map(redacted).collect();
+            let unfinished = progress.unfinished.filter(|_| self.record.ending == Ending::Normal);
             self.record.missing.extend(unfinished.map(|reason| self.test.redactor.text(&reason)));
         }
         for (node, error) in unready.try_recv().unwrap_or_default() {
@@ -422,39 +429,34 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Creates the history file, and starts the online checker for `--fail-fast`.
-    fn recorder(&self) -> Result<Recorder, Ending> {
+    /// Creates the history file. For `--fail-fast` it also starts the online checker, which sets
+    /// `violated` at the first violation.
+    fn recorder(&self, violated: Arc<AtomicBool>) -> Result<Recorder, Ending> {
         let Test { plan, workload, redactor, .. } = self.test.clone();
+        let (concurrency, nodes) = (plan.load.concurrency, plan.cluster.client_nodes.len());
         let header = Header {
             plan: Some(plan.id),
             system: Some(plan.system.name),
             workload: Some(plan.workload.name),
             keyed: workload.keyed(),
+            parts: MixedWorkload::divide(workload.parts(), concurrency, nodes),
             ..Header::default()
         };
-        let mut recorder = Recorder::create(self.dir.path(), header).map_err(infrastructure)?;
+        let mut recorder =
+            Recorder::create(self.dir.path(), header.clone()).map_err(infrastructure)?;
         recorder.redact(redactor);
-        if plan.fail_fast && workload.retires_keys() {
-            let (ops, events, interrupt) =
-                (recorder.subscribe(), self.events.clone(), self.interrupt.clone());
+        if plan.fail_fast {
+            let (ops, events) = (recorder.subscribe(), self.events.clone());
             spawn_blocking(move || {
-                let violation =
-                    online::first_violation(ops, &workload.checkers(&plan.system.guarantees));
-                if let Some(anomaly) =
-                    violation.filter(|_| interrupt.level() == InterruptLevel::None)
-                {
-                    events.warn(format!(
-                        "{FAIL_FAST}: stopping at {}: {}",
-                        anomaly.kind, anomaly.summary
-                    ));
-                    interrupt.raise(FAIL_FAST);
+                // From the final phase on there is nothing left to stop.
+                let ops = ops.into_iter().take_while(|op| op.process != Process::Log);
+                let guarantees = &plan.system.guarantees;
+                if let Some(found) = online::first_violation(ops, &header, &workload, guarantees) {
+                    let Anomaly { kind, summary, .. } = found;
+                    events.warn(format!("{FAIL_FAST}: stopping at {kind}: {summary}"));
+                    violated.store(true, Ordering::Relaxed);
                 }
             });
-        } else if plan.fail_fast {
-            self.events.warn(format!(
-                "{FAIL_FAST} has no effect: {} can only be checked at the end of the run",
-                workload.name()
-            ));
         }
         Ok(recorder)
     }
@@ -485,8 +487,7 @@ impl Runner<'_> {
     async fn collect(&mut self) {
         self.pending.collect = false;
         let done = self.events.step("collect");
-        let uninterrupted =
-            self.interrupt.level() == InterruptLevel::None && !self.test.plan.fail_fast;
+        let uninterrupted = self.interrupt.level() == InterruptLevel::None;
         let level = if uninterrupted { InterruptLevel::Stop } else { InterruptLevel::HealOnly };
         let Some(Observed { mut logs, deaths, missing }) =
             self.interrupt.unless(level, self.follower.collect()).await
@@ -572,6 +573,7 @@ fn ending(outcome: &Outcome, interrupt: &Interrupt) -> Ending {
         (Ended::NotRecorded { reason }, _) | (_, Some(reason)) => Ending::Infrastructure { reason },
         (Ended::ClientFailed { reason }, _) => Ending::Client { reason },
         _ if outcome.interrupts > 0 => interrupted(interrupt),
+        (Ended::CutShort, _) => Ending::Interrupted { by: FAIL_FAST.into() },
         _ => Ending::Normal,
     }
 }

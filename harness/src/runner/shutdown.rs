@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Seek, SeekFrom};
 
 use deposed_analysis::{Ending, RunRecord};
+use deposed_checkers::Verdict;
 use deposed_core::{Death, ExitStatus};
 use regex::bytes::RegexSet;
 use tokio::task::spawn_blocking;
@@ -14,7 +15,7 @@ use super::lifecycle::RunResult;
 use crate::Failure;
 use crate::analysis::analyze;
 use crate::event::Events;
-use crate::plan::Test;
+use crate::plan::{Reports, Test};
 use crate::run_dir::{RunDir, Status};
 
 /// A run that has been checked, to which the stop still belongs.
@@ -30,8 +31,14 @@ impl CheckedRun {
         let Self { test, dir } = self;
         dir.set_status(Status::Recorded)?;
         let analyzed = analyze(dir, dir.plan()?, &test.registry, &[], events)?;
-        let verdict = Some(analyzed.report().verdict());
-        Ok(RunResult { ending, verdict, summary: analyzed.write()?, ..RunResult::default() })
+        let verdict = analyzed.report().verdict();
+        let summary = match test.reports {
+            Reports::UnlessValid if verdict == Verdict::Valid => {
+                analyzed.write_results().map(|()| Vec::new())?
+            }
+            _ => analyzed.write()?,
+        };
+        Ok(RunResult { ending, verdict: Some(verdict), summary, ..RunResult::default() })
     }
 }
 

@@ -256,9 +256,9 @@ mod tests {
         let episode = |fault: &str| [Step::inject(fault), Step::Heal { name: fault.into() }];
         let scenario = Scenario {
             name: "three".into(),
-            about: String::new(),
             victim: Victim::Follower,
             steps: ["pause:victim", "kill:leader", "partition:victim"].map(episode).concat(),
+            ..Scenario::default()
         };
         let original = Candidate { scenario: Some(scenario), ..Candidate::default() };
         let mut search = Search::new(original, |candidate: &Candidate, _: &Candidate| {

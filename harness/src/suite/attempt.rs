@@ -86,17 +86,15 @@ fn summarize_scorecard(card: &Scorecard) -> RunSummary {
     let record = |finding: &scorecard::Finding| {
         let names = finding.faults.iter().filter_map(|spec| spec.split([':', '@', ' ']).next());
         FindingRecord {
-            signature: finding.signature.clone(),
-            severity: Severity::Violation,
-            count: 1,
             faults: BTreeSet::from_iter(names).into_iter().map(String::from).collect(),
+            ..FindingRecord::new(finding.signature.clone(), Severity::Violation)
         }
     };
     RunSummary {
         version: card.version.clone(),
         upgraded_to: card.upgrade_to.clone(),
         reason: card.title(),
-        complete: card.interrupted.is_none(),
+        complete: card.judgement.interrupted.as_ref().is_none_or(|by| by == FAIL_FAST),
         is_validation: true,
         gap: (card.verdict() == Verdict::Unknown).then(|| card.title()),
         findings: card.findings.iter().map(record).collect(),

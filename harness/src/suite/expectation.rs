@@ -258,12 +258,7 @@ mod tests {
             availability: Some(0.17),
             ..RunSummary::default()
         };
-        let found = |name, severity| FindingRecord {
-            signature: Signature::new("", name),
-            severity,
-            count: 1,
-            faults: Vec::new(),
-        };
+        let found = |name, severity| FindingRecord::new(Signature::new("", name), severity);
         let mut exit = Some(Exit::Code(0));
         for word in words.split('+') {
             match word {

@@ -123,6 +123,8 @@ impl Cell {
                 words.push(format!("--results={}", results.display()));
                 // The suite watches the disk, with the user's limit.
                 words.push("--min-free=1M".into());
+                // The suite has set aside one lab for the cell.
+                words.push("--jobs=1".into());
                 [words, own.into()].concat()
             }
             Task::Trials => [&["trials".into()], &self.args[..]].concat(),

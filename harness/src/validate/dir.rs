@@ -3,7 +3,6 @@
 //! Trial `N` has its run directory in `trials/N/` and its [`Record`] in `trials/N.json`. While it
 //! runs, its worker holds a lock on `trials/N.lock`, so the trials of a dead worker can be told.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,17 +10,21 @@ use std::time::Duration;
 use anyhow::anyhow;
 use chrono::{DateTime, Utc};
 use deposed_analysis::Ending;
+use deposed_analysis::validation::Injected;
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::{ReadOptions, episodes};
 use serde::{Deserialize, Serialize};
 
-use super::trial::{End, Outcome, Purpose, Record, Trial};
+use super::ledger::Ledger;
+use super::store::Store;
+use super::trial::{End, Outcome, Record, Trial};
 use crate::Failure;
 use crate::analysis::load_history;
 use crate::event::Events;
 use crate::run_dir::{RunDir, io_failure, link_latest, read_json};
-use crate::suite::dir::{try_lock, write_json};
+use crate::runner::FAIL_FAST;
+use crate::suite::dir::{try_lock, write, write_json};
 use crate::suite::manifest::slug;
 
 /// The directory below the results directory that holds all validations.
@@ -38,8 +41,8 @@ pub(crate) struct Manifest {
     pub(crate) budget: Duration,
     /// The end of the budget in the current execution.
     pub(crate) deadline: DateTime<Utc>,
-    /// The crash-point trials that earlier validations of the same store have run.
-    pub(crate) tried_earlier: BTreeSet<Purpose>,
+    /// The ledger of the earlier validations of the same store.
+    pub(crate) earlier: Ledger,
 }
 
 impl Manifest {
@@ -63,7 +66,7 @@ impl Manifest {
             let description = system.source.as_ref().map(|source| source.text.clone());
             (
                 description,
-                build,
+                (build, system.uploads_sha256.clone()),
                 system.set.clone(),
                 system.guarantees.clone(),
                 plan.cluster.nodes.len(),
@@ -98,17 +101,11 @@ impl ValidationDir {
         plan: Plan,
         budget: Duration,
     ) -> Result<Self, Failure> {
-        let mut tried_earlier = BTreeSet::new();
-        // An earlier validation that cannot be read only costs a repetition of its trials.
-        if let Some(mut earlier) = Self::latest(results, &plan)
-            && earlier.refresh().is_ok()
-        {
-            let swept = earlier.records.into_iter().filter(|record| record.verdict().is_some());
-            let purposes = swept.map(|record| record.trial.purpose);
-            tried_earlier
-                .extend(purposes.filter(|purpose| matches!(purpose, Purpose::Crash { .. })));
-            tried_earlier.extend(earlier.manifest.tried_earlier);
-        }
+        // An earlier validation that cannot be read only costs a repetition of its moves.
+        let earlier = Self::latest(results, &plan).and_then(|mut dir| {
+            dir.refresh().ok()?;
+            Some(dir.manifest.earlier.with(&dir.records))
+        });
         let parent = results.join(VALIDATIONS_DIR).join(slug(&plan.system.name));
         let name = format!("{}-{}", plan.created.format("%Y-%m-%dT%H-%M-%SZ"), plan.id);
         let path = exact_path.map_or_else(|| parent.join(&name), Path::to_owned);
@@ -116,7 +113,8 @@ impl ValidationDir {
             return Err(Failure::usage(anyhow!("{} is not empty", path.display())));
         }
         fs::create_dir_all(path.join("trials")).map_err(io_failure("create", &path))?;
-        let manifest = Manifest { plan, budget, deadline: Utc::now() + budget, tried_earlier };
+        let (deadline, earlier) = (Utc::now() + budget, earlier.unwrap_or_default());
+        let manifest = Manifest { plan, budget, deadline, earlier };
         write_json(&path.join(MANIFEST), &manifest)?;
         if exact_path.is_none() {
             link_latest(&parent, name.as_ref())?;
@@ -200,20 +198,33 @@ impl ValidationDir {
         Ok(Some(Claim { record, _lock: lock }))
     }
 
-    /// Records the end of a trial. `end` applies unless the run directory has a violation.
-    pub(super) fn finish(&self, claim: Claim, end: End, took: Duration) -> Result<Record, Failure> {
-        let record = self.write_outcome(claim.record, end, took)?;
-        let _ = fs::remove_file(self.run_path(record.number).with_extension("lock"));
-        Ok(record)
-    }
-
-    fn write_outcome(&self, record: Record, end: End, took: Duration) -> Result<Record, Failure> {
-        let path = self.run_path(record.number);
-        let checked = RunDir::open(&path).and_then(|run| read_outcome(&run, &end));
-        let outcome = checked.unwrap_or(Outcome { end, ..Outcome::default() });
+    /// Records the end of a trial, and the steps that it took as `played.toml` in its run directory.
+    /// `end` applies unless that has a verdict. Without a `store`, the faults get no families.
+    pub(super) fn finish(
+        &self,
+        claim: Claim,
+        end: End,
+        took: Duration,
+        store: Option<&Store>,
+    ) -> Result<Record, Failure> {
+        let path = self.run_path(claim.record.number);
+        let checked = RunDir::open(&path).and_then(|run| read_outcome(&run, &end, store));
+        let mut outcome = checked.unwrap_or(Outcome { end, ..Outcome::default() });
+        // Packages are known only once they run, and may have been upgraded since the first trial.
+        let mut builds = self.records.iter().filter(|record| record.verdict().is_some());
+        let first = builds.find_map(|record| record.outcome.as_ref()?.build.as_ref());
+        if first.zip(outcome.build.as_ref()).is_some_and(|(first, own)| first != own) {
+            outcome = Outcome { end: End::OtherBuild, ..Outcome::default() };
+        }
         let outcome = Some(Outcome { took, ended_after: self.manifest.elapsed(), ..outcome });
-        let record = Record { outcome, ..record };
-        write_json(&path.with_extension("json"), &record).map(|()| record)
+        let record = Record { outcome, ..claim.record };
+        if let Some(text) = record.as_played(0..usize::MAX).and_then(|it| toml::to_string(&it).ok())
+        {
+            write(&path.join("played.toml"), &text)?;
+        }
+        write_json(&path.with_extension("json"), &record)?;
+        let _ = fs::remove_file(path.with_extension("lock"));
+        Ok(record)
     }
 
     /// Waits until no other process is choosing a trial, and brings the records up to date. Trials
@@ -229,7 +240,7 @@ impl ValidationDir {
             // Its worker may have finished it since it was read.
             let record: Record = read_json(&path.with_extension("json"))?;
             if record.outcome.is_none() {
-                self.finish(Claim { record, _lock: lock }, End::CutOff, Duration::ZERO)?;
+                self.finish(Claim { record, _lock: lock }, End::CutOff, Duration::ZERO, None)?;
             }
         }
         self.refresh().map(|()| turn)
@@ -237,23 +248,31 @@ impl ValidationDir {
 }
 
 /// Summarizes a run directory that has results.
-fn read_outcome(run: &RunDir, end: &End) -> Option<Outcome> {
-    let results = run.results().ok()?;
+fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcome> {
+    let (results, record) = (run.results().ok()?, run.record().ok()?);
     let history = load_history(&run.history(), &ReadOptions::default(), &Events::new(drop)).ok()?;
     let injections = episodes(&history);
-    let listed = injections.iter().flat_map(|injection| injection.crash_points());
-    let hits = injections.iter().flat_map(|injection| injection.hits());
-    let counts = results.verdict == Verdict::Invalid || results.ending == Ending::Normal;
+    let seen = injections.iter().flat_map(|it| it.crash_points()).flat_map(|(_, points)| points);
+    let family = |fault: &str| store.map(|store| store.family_of(fault)).unwrap_or_default();
+    let ran_to_end = [Ending::Normal, Ending::Interrupted { by: FAIL_FAST.into() }];
+    let counts = results.verdict == Verdict::Invalid || ran_to_end.contains(&results.ending);
     Some(Outcome {
-        end: if counts { End::Checked { verdict: results.verdict } } else { end.clone() },
+        end: match end {
+            End::Unsupported { .. } => end.clone(),
+            _ if counts => End::Checked { verdict: results.verdict },
+            _ => end.clone(),
+        },
         version: results.run.version,
+        build: results.run.build.filter(|_| results.upgrade.is_none()),
         upgrade_version: results.upgrade.map(|upgrade| upgrade.to),
         title: results.title,
         guarantees: results.guarantees,
         findings: results.findings,
-        failed_recovery: results.recovery.first_problem().map(ToString::to_string),
-        points: listed.flat_map(|(_, points)| points).collect(),
-        fired: hits.map(|(_, hit)| hit.trigger()).collect(),
+        gaps: results.gaps,
+        injections: Injected::all(&injections, family),
+        steps_taken: record.steps_taken.unwrap_or(0),
+        crash_points: seen.map(|seen| seen.point).collect(),
+        unsupported: record.unsupported,
         ..Outcome::default()
     })
 }

@@ -2,17 +2,17 @@
 //!
 //! One defect shows in many trials, often under several names: a store that does not sync loses set
 //! elements in one workload and log entries in another. A violation therefore joins an earlier
-//! finding if it has that finding's *symptom* and occurred in that finding's *circumstances*. The
-//! same symptom elsewhere is a finding of its own: two holders of a lock after a clock jump, and
-//! after a pause, are two bugs.
+//! finding if it has that finding's *symptom*, and its trial had any of the faults that the finding is known
+//! to *need*. The same symptom without those is a finding of its own: two holders of a lock after a
+//! clock jump, and after a pause, are two bugs.
 
 use std::collections::BTreeSet;
 
 use deposed_analysis::FindingRecord;
+use deposed_analysis::validation::Column;
 use deposed_checkers::{AnomalyKind, Guarantee};
-use deposed_core::Trigger;
 
-use super::trial::{FindingKey, Purpose, Record, Window};
+use super::trial::{FindingKey, Purpose, Record};
 
 /// The violations that probably have one cause.
 #[derive(Debug, Clone)]
@@ -21,8 +21,8 @@ pub(crate) struct Finding<'a> {
     pub(crate) first: &'a Record,
     /// That trial's violations which no earlier finding explains, the worst first. Never empty.
     pub(crate) symptoms: Vec<&'a FindingRecord>,
-    /// The crash point of that trial, or of the one that it followed up.
-    pub(super) place: Option<(&'a Window, &'a Trigger)>,
+    /// The fewest families of faults with which a follow-up has shown it.
+    needs: Option<BTreeSet<Column>>,
     /// All trials that showed it, in the order in which they ended.
     pub(super) sightings: Vec<&'a Record>,
 }
@@ -37,34 +37,45 @@ impl Finding<'_> {
         record.violations().any(|violation| is_same_symptom(self.symptoms[0], violation))
     }
 
-    /// Whether a violation of a trial was counted for this finding.
-    pub(super) fn includes(&self, record: &Record, violation: &FindingRecord) -> bool {
+    pub(super) fn was_seen_in(&self, record: &Record) -> bool {
         self.sightings.iter().any(|sighting| sighting.number == record.number)
-            && self.symptoms.iter().any(|symptom| is_same_symptom(symptom, violation))
     }
 
-    /// Whether a trial with these faults contains all that the first sighting needed.
-    pub(super) fn is_covered_by(&self, faults: &BTreeSet<&str>) -> bool {
-        self.place.is_none() && self.first.trial.recipe.fault_names().is_subset(faults)
+    pub(super) fn has_symptom(&self, violation: &FindingRecord) -> bool {
+        self.symptoms.iter().any(|symptom| is_same_symptom(symptom, violation))
     }
 
-    fn explains(&self, violation: &FindingRecord, record: &Record, place: Place<'_>) -> bool {
-        let same_place = self.place.zip(place).is_some_and(|((window, at), (other, other_at))| {
-            window.episode == other.episode
-                || (at.call, &at.pattern) == (other_at.call, &other_at.pattern)
-        });
-        let follows_up = matches!(record.trial.purpose, Purpose::FollowUp { finding, .. } if finding == self.key());
+    /// The families of faults that it needs or, until that is known, those around its first sighting.
+    pub(super) fn suspects(&self) -> BTreeSet<Column> {
+        self.needs.clone().unwrap_or_else(|| {
+            let steps = self.first.steps_around(self.symptoms[0], 0);
+            let near = self.first.applied().filter(|injection| steps.contains(&injection.step));
+            near.map(|injection| injection.column()).collect()
+        })
+    }
+
+    /// Estimates the chance that a trial with the finding's faults would only show it again.
+    pub(super) fn frequency(&self) -> f64 {
+        let is_search = |it: &&&Record| !matches!(it.trial.purpose, Purpose::FollowUp { .. });
+        let sightings = self.sightings.iter().filter(is_search).count() as f64;
+        sightings / (sightings + 0.5)
+    }
+
+    fn is_followed_up_by(&self, record: &Record) -> bool {
+        matches!(record.trial.purpose, Purpose::FollowUp { finding } if finding == self.key())
+    }
+
+    fn explains(&self, violation: &FindingRecord, record: &Record) -> bool {
+        // Until its reduction is complete, a finding seems to need more than it does.
+        let has_any =
+            |needs: &BTreeSet<Column>| needs.is_empty() || !needs.is_disjoint(&record.columns());
         // A crash message names its cause wherever it appears.
-        let same_circumstances = violation.signature.message.is_some()
-            || same_place
-            || follows_up
-            || self.is_covered_by(&record.trial.recipe.fault_names());
-        same_circumstances
-            && self.symptoms.iter().any(|symptom| is_same_symptom(symptom, violation))
+        let could_be_cause = violation.signature.message.is_some()
+            || self.is_followed_up_by(record)
+            || self.needs.as_ref().is_none_or(has_any);
+        could_be_cause && self.has_symptom(violation)
     }
 }
-
-type Place<'a> = Option<(&'a Window, &'a Trigger)>;
 
 /// Crashes are compared by message, and other violations by the guarantee that they break.
 fn is_same_symptom(a: &FindingRecord, b: &FindingRecord) -> bool {
@@ -75,7 +86,7 @@ fn is_same_symptom(a: &FindingRecord, b: &FindingRecord) -> bool {
 }
 
 /// The guarantee that a violation breaks in the first place.
-pub(super) fn guarantee(violation: &FindingRecord) -> Guarantee {
+fn guarantee(violation: &FindingRecord) -> Guarantee {
     AnomalyKind::from(&*violation.signature.anomaly).guarantees()[0]
 }
 
@@ -87,24 +98,30 @@ pub(crate) fn group(records: &[Record]) -> Vec<Finding<'_>> {
     ended.sort_by_key(|record| record.outcome.as_ref().map(|outcome| outcome.ended_after));
     let mut findings: Vec<Finding<'_>> = Vec::new();
     for record in ended {
-        let place = match &record.trial.purpose {
-            Purpose::Crash { window, trigger, .. } => Some((window, trigger)),
-            Purpose::FollowUp { finding, .. } => {
-                findings.iter().find(|f| f.key() == *finding).and_then(|finding| finding.place)
-            }
-            _ => None,
-        };
-        // A fault that never struck is no part of the circumstances.
-        let place = place.filter(|_| record.outcome.as_ref().is_some_and(|o| !o.fired.is_empty()));
         let mut unexplained: Vec<&FindingRecord> = record.violations().collect();
-        for finding in &mut findings {
-            let before = unexplained.len();
-            unexplained.retain(|violation| !finding.explains(violation, record, place));
-            finding.sightings.extend((unexplained.len() < before).then_some(record));
+        // A follow-up's own finding has the first claim on what it shows.
+        let mut order = Vec::from_iter(&mut findings);
+        order.sort_by_key(|finding| !finding.is_followed_up_by(record));
+        for finding in order {
+            let explained = unexplained.extract_if(.., |it| finding.explains(it, record));
+            let explained = Vec::from_iter(explained);
+            if explained.is_empty() {
+                continue;
+            }
+            finding.sightings.push(record);
+            // Once data is wrong, each workload shows it in its own way.
+            if explained.iter().any(|it| it.signature.message.is_none()) {
+                unexplained.retain(|it| it.signature.message.is_some());
+            }
+            let columns = record.columns();
+            let is_fewer = finding.needs.as_ref().is_none_or(|it| columns.len() < it.len());
+            if finding.is_followed_up_by(record) && finding.recurs_in(record) && is_fewer {
+                finding.needs = Some(columns);
+            }
         }
         if !unexplained.is_empty() {
             let sightings = vec![record];
-            findings.push(Finding { first: record, symptoms: unexplained, place, sightings });
+            findings.push(Finding { first: record, symptoms: unexplained, needs: None, sightings });
         }
     }
     findings

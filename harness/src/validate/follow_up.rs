@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use deposed_core::FaultPlan;
+use deposed_core::scenario::{self, Condition};
 use deposed_report::HitRate;
 
 use super::findings::Finding;
@@ -17,6 +18,8 @@ const REPEATS: usize = 3;
 const ATTEMPTS: usize = 2;
 /// The duration of a trial whose scenario is taken away.
 const FAULTLESS_TIME: Duration = Duration::from_secs(10);
+/// The time before the first fault of a part of a walk.
+const WARM_UP: Duration = Duration::from_secs(1);
 
 /// The state of the search for a finding's cause.
 #[derive(Debug)]
@@ -37,7 +40,7 @@ pub(super) struct Investigation<'a> {
 
 /// Evaluates the follow-ups of a finding.
 pub(super) fn investigate<'a>(finding: &Finding<'a>, records: &'a [Record]) -> Investigation<'a> {
-    let is_own = |record: &&Record| matches!(record.trial.purpose, Purpose::FollowUp { finding: key, .. } if key == finding.key());
+    let is_own = |record: &&Record| matches!(record.trial.purpose, Purpose::FollowUp { finding: key } if key == finding.key());
     let own: Vec<&Record> = records.iter().filter(is_own).collect();
     let mut procedure =
         Procedure { finding, own: &own, steps: vec![finding.first], reduced: false };
@@ -58,10 +61,9 @@ pub(super) fn investigate<'a>(finding: &Finding<'a>, records: &'a [Record]) -> I
         with_defaults: procedure.rate(own.iter().copied().filter(has_defaults).collect()),
         reduced: procedure.reduced && procedure.last().number == simplest.number,
         trials: own.len(),
-        next: missing.filter(|_| idle).map(|recipe| Trial {
-            purpose: Purpose::FollowUp { finding: finding.key(), attempt: own.len() },
-            family: finding.first.trial.family,
-            recipe: *recipe,
+        next: missing.filter(|_| idle).map(|recipe| {
+            let estimate = estimate(&recipe, finding.first);
+            Trial::new(Purpose::FollowUp { finding: finding.key() }, *recipe, estimate)
         }),
     }
 }
@@ -80,32 +82,63 @@ struct Procedure<'a, 'b> {
 
 impl<'a> Procedure<'a, '_> {
     fn run(&mut self) -> Step<()> {
-        // The two answers that matter most come first, because the budget may end at any step.
-        self.confirm()?;
-        self.simplify(ATTEMPTS, |recipe| {
-            if recipe.faults.scenario.is_some() {
-                recipe.time = FAULTLESS_TIME;
+        // The answers that matter most come first, because the budget may end at any step.
+        self.simplify(1, |recipe| {
+            if recipe.faults.scenario.take().is_some() {
+                (recipe.faults, recipe.time) = (FaultPlan::default(), FAULTLESS_TIME);
             }
-            recipe.faults = FaultPlan::default();
         })?;
-        self.simplify(ATTEMPTS, |recipe| recipe.settings.clear())?;
-        let rate = self.repeat()?;
-        if rate.hits == 0 {
+        if self.recipe().faults.scenario.is_some() && !self.cut_walk()? {
             // A miss says nothing about a simplification of so rare a finding.
             return Ok(());
         }
+        self.confirm()?;
+        if let Some(workload) = &self.finding.symptoms[0].workload {
+            self.simplify(1, |recipe| recipe.workloads = vec![workload.clone()])?;
+        }
+        self.simplify(ATTEMPTS, |recipe| recipe.settings.clear())?;
+        let rate = self.repeat()?;
+        if rate.hits == 0 {
+            return Ok(());
+        }
         let attempts = if rate.hits == rate.runs { 1 } else { ATTEMPTS };
+        let (mut variants, mut position) = (simpler_faults(&self.recipe().faults), 0);
+        while let Some(faults) = variants.get(position).cloned() {
+            if self.simplify(attempts, |recipe| recipe.faults = faults)? {
+                // The variants before this one have failed in much the same form already.
+                variants = simpler_faults(&self.recipe().faults);
+                position = position.saturating_sub(1);
+            } else {
+                position += 1;
+            }
+        }
         for name in self.recipe().settings.clone().keys() {
             self.simplify(attempts, |recipe| drop(recipe.settings.remove(name)))?;
         }
-        self.confirm()?;
-        let mut position = 0;
-        while let Some(faults) = simpler_faults(&self.recipe().faults).into_iter().nth(position) {
-            // After a success the list is shorter, and its next entry is at the same position.
-            position += usize::from(!self.simplify(attempts, |recipe| recipe.faults = faults)?);
-        }
         self.reduced = true;
         self.repeat().map(drop)
+    }
+
+    /// Replays the moves around the first sighting, and ever more of those before them, until the
+    /// finding recurs. Returns whether it did.
+    fn cut_walk(&mut self) -> Step<bool> {
+        let Finding { first, symptoms, .. } = self.finding;
+        for (earlier, attempts) in [(0, REPEATS), (1, ATTEMPTS), (4, ATTEMPTS), (usize::MAX, 1)] {
+            let scenario = match earlier {
+                usize::MAX => first.as_played(0..usize::MAX),
+                _ => first.as_played(first.steps_around(symptoms[0], earlier)),
+            };
+            let Some(mut scenario) = scenario else { continue };
+            // The clients need a moment to write something that can be lost.
+            scenario.steps.insert(0, scenario::Step::wait(Condition::Time(WARM_UP)));
+            let faults = FaultPlan { scenario: Some(scenario), ..FaultPlan::default() };
+            // The time limit must not end a replay that goes a little slower.
+            let time = first.trial.recipe.time * 2;
+            if self.simplify(attempts, |recipe| (recipe.faults, recipe.time) = (faults, time))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Takes a simplification if the finding recurs with it within `attempts` trials.
@@ -173,16 +206,15 @@ impl<'a> Procedure<'a, '_> {
     }
 }
 
-/// Returns the plans that lack one fault or one part of the scenario.
+/// Returns the plans that lack one part of the scenario.
 fn simpler_faults(plan: &FaultPlan) -> Vec<FaultPlan> {
-    if let Some(scenario) = &plan.scenario {
-        let with = |scenario| FaultPlan { scenario: Some(scenario), ..plan.clone() };
-        return scenario.simpler().into_iter().map(with).collect();
-    }
-    let without = |index| {
-        let mut plan = plan.clone();
-        plan.faults.remove(index);
-        plan
-    };
-    (0..plan.faults.len()).filter(|_| plan.faults.len() > 1).map(without).collect()
+    let simpler = plan.scenario.iter().flat_map(|scenario| scenario.simpler());
+    simpler.map(|scenario| FaultPlan { scenario: Some(scenario), ..plan.clone() }).collect()
+}
+
+/// Estimates the duration of a follow-up's workload from the pace of the first sighting.
+fn estimate(recipe: &Recipe, first: &Record) -> Duration {
+    let Some(scenario) = &recipe.faults.scenario else { return recipe.time };
+    let taken = first.outcome.as_ref().map_or(1, |outcome| outcome.steps_taken.max(1));
+    first.cost().mul_f64(scenario.steps.len() as f64 / taken as f64).min(recipe.time)
 }

@@ -1,23 +1,24 @@
-//! Folds the trials of a validation into its scorecard.
+//! Gathers the parts of a validation's scorecard. Its table and its verdict are decided in
+//! [`deposed_analysis::validation`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
 use deposed_analysis::FindingRecord;
-use deposed_checkers::{Guarantee, Verdict};
-use deposed_core::quote;
-use deposed_report::scorecard::{
-    self, Cell, EpisodeSweep, GuaranteeTable, Omission, SCORECARD_SCHEMA, Scorecard,
-};
+use deposed_analysis::validation::{Column, Injected, Judgement, Scope, TrialResult};
+use deposed_checkers::Verdict;
+use deposed_core::{Effect, FaultFamily, quote};
+use deposed_nemeses::AT_CRASH_POINTS;
+use deposed_report::scorecard::{self, Depth, Omission, SCORECARD_SCHEMA, Scorecard};
 
 use super::dir::{Manifest, ValidationDir};
 use super::findings::{Finding, group};
 use super::follow_up::investigate;
-use super::search::window_of;
-use super::store::{Store, StoreWorkload};
-use super::trial::{End, Family, Outcome, Purpose, Record};
-use super::{survey, sweep};
+use super::ledger::Site;
+use super::store::Store;
+use super::trial::{End, Outcome, Purpose, Record};
+use super::walk::{Fault, situations};
 
 /// A validation, finished or not.
 pub(crate) struct Validation<'a> {
@@ -39,52 +40,62 @@ impl Validation<'_> {
             let namesakes = findings.iter().filter(|other| other.signature == finding.signature);
             findings.push(scorecard::Finding { namesakes: namesakes.count() as u32, ..finding });
         }
-        let outcomes = self.records.iter().filter_map(|record| record.outcome.as_ref());
+        let trials =
+            Vec::from_iter(self.records.iter().filter_map(|it| result(it, &groups, &findings)));
+        let outcomes = || self.checked().map(|(_, outcome)| outcome);
         Scorecard {
             schema: SCORECARD_SCHEMA,
             system: plan.system.name.clone(),
-            upgrade_to: (outcomes.clone().find_map(|o| o.upgrade_version.clone()))
+            upgrade_to: outcomes()
+                .find_map(|o| o.upgrade_version.clone())
                 .or(plan.upgrade_version()),
-            version: outcomes
-                .filter_map(|o| o.version.clone())
-                .next()
-                .or(plan.system.version.clone()),
+            version: outcomes().find_map(|o| o.version.clone()).or(plan.system.version.clone()),
             set: plan.system.set.clone(),
             deposed: plan.deposed.clone(),
             started: plan.created,
             budget_seconds: self.manifest.budget.as_secs(),
             elapsed_seconds: elapsed.as_secs(),
-            interrupted,
-            trials: self.records.iter().filter(|record| record.verdict().is_some()).count() as u64,
-            guarantees: self.table(&groups, &findings),
+            trials: trials.len() as u64,
+            judgement: Judgement::new(&self.scope(), &trials, interrupted),
             findings,
-            failed_recoveries: self.records.iter().filter_map(failed_recovery).collect(),
-            crash_points: self.sweeps(),
+            depth: self.depth(),
             left_out: self.left_out(),
         }
     }
 
     fn describe(&self, finding: &Finding<'_>) -> scorecard::Finding {
         let known = investigate(finding, self.records);
-        let (recipe, first) = (&known.simplest.trial.recipe, finding.first.outcome.as_ref());
-        let fired = known.simplest.outcome.iter().flat_map(|outcome| &outcome.fired);
-        let crash_point = fired.last().map(ToString::to_string);
-        let signature = finding.symptoms[0].signature.clone();
-        let run = ValidationDir::relative_run_path(known.simplest.number);
+        let (record, first) = (known.simplest, finding.first.outcome.as_ref());
+        // Of a whole walk, only the moves around the violation are worth naming.
+        let is_whole_walk = record.trial.purpose == Purpose::Walk;
+        let steps = match is_whole_walk {
+            true => record.steps_around(finding.symptoms[0], 0),
+            false => 0..usize::MAX,
+        };
+        let hits =
+            record.applied().filter(|it| steps.contains(&it.step)).filter_map(|it| it.hit.as_ref());
+        let crash_point = hits.last().map(ToString::to_string);
+        let played = record.as_played(steps.clone()).unwrap_or_default();
+        let mut faults = Vec::from_iter(played.faults().map(String::from));
+        let mut seen = BTreeSet::new();
+        faults.retain(|fault| seen.insert(fault.clone()));
+        let run = ValidationDir::relative_run_path(record.number);
         let plan = format!("--plan={}", self.path.join(&run).display());
         let flags = [&plan].into_iter().chain(self.run_flags).map(|flag| quote(flag));
+        let recipe = &record.trial.recipe;
         scorecard::Finding {
-            signature: if crash_point.is_some() {
-                signature
-            } else {
-                signature.without_crash_point()
-            },
+            // A walk passes many crash points, and an id must not change with the reduction.
+            signature: finding.symptoms[0].signature.clone().without_crash_point(),
             namesakes: 0,
-            title: known.simplest.outcome.iter().map(|outcome| outcome.title.clone()).collect(),
+            title: record.outcome.iter().map(|outcome| outcome.title.clone()).collect(),
             found_after_seconds: first.map_or(0, |outcome| outcome.ended_after.as_secs()),
-            workload: recipe.workload.clone(),
+            workload: finding.symptoms[0].workload.clone().unwrap_or(match &recipe.workloads[..] {
+                [only] => only.clone(),
+                _ => "mixed".into(),
+            }),
+            nodes: recipe.nodes,
             crash_point,
-            faults: recipe.fault_specs().into_iter().map(Into::into).collect(),
+            faults,
             settings: recipe.settings.clone(),
             reduced: known.reduced,
             repeats: known.repeats,
@@ -94,182 +105,158 @@ impl Validation<'_> {
         }
     }
 
-    fn table(&self, groups: &[Finding<'_>], findings: &[scorecard::Finding]) -> GuaranteeTable {
-        let has_column = |family: &Family| {
-            survey::applies(*family, self.store) || *family >= Family::CrashPoints
-        };
-        let families = Family::ALL.into_iter().filter(has_column).map(Family::title);
-        let mut table = GuaranteeTable::new(&Vec::from_iter(families));
-        for record in self.records.iter().filter(|record| record.verdict().is_some()) {
-            let Some(outcome) = &record.outcome else { continue };
-            // Follow-ups change their faults, and other trials of the sweep may have had none.
-            let is_in_family = match record.trial.purpose {
-                Purpose::Survey { .. } | Purpose::Random { .. } => true,
-                Purpose::Crash { .. } => !outcome.fired.is_empty(),
-                Purpose::List { .. } | Purpose::FollowUp { .. } => false,
-            };
-            if is_in_family || groups.iter().any(|finding| finding.key() == record.number) {
-                // A cell links to the finding that a violation was grouped into.
-                let id = |found: &FindingRecord| {
-                    let index = groups.iter().position(|group| group.includes(record, found));
-                    index.map_or_else(|| found.signature.id(), |index| findings[index].id())
-                };
-                table.add(record.trial.family.title(), &outcome.guarantees, &outcome.findings, id);
+    /// Returns what can be tested here. Only a `valid` trial can show that something cannot.
+    fn scope(&self) -> Scope {
+        let valid = || self.checked().filter(|(verdict, _)| *verdict == Verdict::Valid);
+        let works = |need: &String| valid().all(|(_, it)| !it.unsupported.contains_key(need));
+        let mut columns = BTreeSet::from([Column::NoFaults]);
+        for fault in &self.store.layouts[0].faults {
+            let has_moves = !fault.targets.is_empty() || fault.family == FaultFamily::Upgrade;
+            if has_moves && works(&fault.name) {
+                columns.insert(Column::Family(fault.family));
+            }
+            if fault.at_crash_points && works(&format!("{}{AT_CRASH_POINTS}", fault.name)) {
+                columns.insert(Column::CrashPoints);
             }
         }
-        // A validation that had no time for a family of faults is not valid.
-        let is_settled = |record: &&Record| {
-            matches!(record.end(), Some(End::Checked { .. } | End::Unsupported { .. }))
-        };
-        let settled: BTreeSet<_> =
-            self.records.iter().filter(is_settled).map(|r| r.trial.family).collect();
-        for family in Family::ALL.into_iter().filter(has_column) {
-            if family != Family::Combinations && !settled.contains(&family) {
-                let why = "no trial with these faults ran to its end; raise --budget".into();
-                table.record(
-                    Guarantee::Recovery,
-                    family.title(),
-                    Cell::NotTested { why, inconclusive: true },
-                );
-            }
+        if self.shows_no_crash_points() {
+            columns.remove(&Column::CrashPoints);
         }
-        // A guarantee that only an untried workload tests still gets its row.
-        for workload in self.untried_workloads() {
-            for &guarantee in &workload.guarantees {
-                let why = format!("the workload {} had no trial; raise --budget", workload.name);
-                let cell = Cell::NotTested { why, inconclusive: false };
-                table.record(guarantee, Family::Crashes.title(), cell);
-            }
+        let guarantees = self.store.workloads.iter().flat_map(|workload| &workload.guarantees);
+        let mut guarantees = BTreeSet::from_iter(guarantees.copied());
+        // A guarantee that needs a failover cannot be tested where none can be seen.
+        if !self.store.layouts[0].can_move_leader() {
+            guarantees.remove(&deposed_checkers::Guarantee::OneLeader);
         }
-        table
+        Scope { columns, guarantees }
     }
 
-    fn untried_workloads(&self) -> impl Iterator<Item = &StoreWorkload> {
-        let checked = self.records.iter().filter(|record| record.verdict().is_some());
-        let tried: BTreeSet<&String> =
-            checked.map(|record| &record.trial.recipe.workload).collect();
-        self.store.workloads.iter().filter(move |workload| !tried.contains(&workload.name))
+    /// Whether `valid` trials have played through situations without the store passing any point.
+    fn shows_no_crash_points(&self) -> bool {
+        let valid = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
+        let sweeps = super::ledger::Ledger::default().with(&Vec::from_iter(valid.cloned())).sweeps;
+        sweeps.len() > 1
+            && sweeps.iter().all(|sweep| {
+                sweep.hits.is_empty() && self.manifest.earlier.list(&sweep.site, 0).1.is_empty()
+            })
     }
 
-    /// Counts the crash points of each episode, including those of its recoveries.
-    fn sweeps(&self) -> Vec<EpisodeSweep> {
-        let mut sweeps: Vec<EpisodeSweep> = Vec::new();
-        for queue in sweep::queues(self.store, self.records) {
-            let episode = match queue.window.nodes {
-                nodes if nodes == self.store.nodes => queue.window.episode.clone(),
-                1 => format!("{} (1 node)", queue.window.episode),
-                nodes => format!("{} ({nodes} nodes)", queue.window.episode),
-            };
-            let (mut armed, mut fired, mut decided) =
-                (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-            for Record { trial, outcome, .. } in self.records {
-                if let Purpose::Crash { window, trigger, .. } = &trial.purpose
-                    && let Some(outcome @ Outcome { end: End::Checked { verdict }, .. }) = outcome
-                    && *window == queue.window
-                {
-                    // The kill that opens a recovery is not a trial of that recovery's points.
-                    let has_fired = outcome.fired.len() > usize::from(window.after.is_some());
-                    let point = (trigger.call, &trigger.pattern);
-                    armed.insert(point);
-                    fired.extend(has_fired.then_some(point));
-                    decided.extend((has_fired && *verdict != Verdict::Unknown).then_some(point));
-                }
-            }
-            if sweeps.iter().all(|sweep| sweep.episode != episode) {
-                sweeps.push(EpisodeSweep { episode: episode.clone(), ..EpisodeSweep::default() });
-            }
-            for sweep in sweeps.iter_mut().filter(|sweep| sweep.episode == episode) {
-                sweep.seen += queue.points.len() as u64;
-                sweep.tried += decided.len() as u64;
-                sweep.inconclusive += (fired.len() - decided.len()) as u64;
-                sweep.never_reached += (armed.len() - fired.len()) as u64;
-            }
+    fn depth(&self) -> Depth {
+        let ledger = self.manifest.earlier.clone().with(self.records);
+        let all = self.checked().flat_map(|(_, outcome)| &outcome.injections);
+        let proven = Vec::from_iter(all.filter(|injection| injection.effect == Effect::Proven));
+        let count =
+            |select: fn(&Injected) -> bool| proven.iter().filter(|it| select(it)).count() as u64;
+        let moves =
+            self.faults().flat_map(|it| it.targets.iter().map(|&target| it.move_name(target)));
+        let moves = BTreeSet::from_iter(moves);
+
+        let layout = &self.store.layouts[0];
+        let crash = layout.plain(FaultFamily::Crash).filter(|fault| fault.at_crash_points);
+        let is_open = |situation: &String| {
+            let site = |it: &Fault| Site { fault: it.name.clone(), situation: situation.clone() };
+            crash.is_some_and(|fault| ledger.round(&site(fault)) == 0)
+        };
+        let open_situations = situations(layout).into_iter().map(|it| it.name()).filter(is_open);
+        let sizes =
+            self.records.iter().filter(|it| it.verdict().is_some()).map(|it| it.trial.recipe.nodes);
+        Depth {
+            injections: proven.len() as u64,
+            disruptive: count(|injection| injection.family.is_disruptive()),
+            overlapping: count(|injection| injection.overlapped),
+            at_crash_points: count(|injection| injection.hit.is_some()),
+            moves_tried: ledger.moves.intersection(&moves).count() as u64,
+            moves: moves.len() as u64,
+            pairs_tried: ledger.pairs.len() as u64,
+            crash_points_tried: ledger.tested.len() as u64,
+            crash_points_seen: ledger.seen.union(&ledger.tested).count() as u64,
+            open_situations: open_situations.collect(),
+            cluster_sizes: BTreeSet::from_iter(sizes).into_iter().collect(),
+            continues_earlier: !self.manifest.earlier.moves.is_empty(),
         }
-        sweeps
     }
 
     fn left_out(&self) -> Vec<Omission> {
-        let omit = |what: String, why: &str| Omission { what, why: why.into() };
         let mut omissions = self.store.left_out.clone();
-
-        let untried = Vec::from_iter(self.untried_workloads().map(|workload| &*workload.name));
-        if !untried.is_empty() {
-            let what = format!("the workloads {}", untried.join(", "));
-            omissions.push(omit(what, "none of their trials ran to its end within the budget"));
+        let mut unsupported = BTreeMap::<&String, BTreeSet<String>>::new();
+        for (fault, reason) in self.checked().flat_map(|(_, outcome)| &outcome.unsupported) {
+            if unsupported.values().all(|faults| !faults.contains(fault)) {
+                unsupported.entry(reason).or_default().insert(fault.clone());
+            }
         }
-        if let Some(swept) = sweep::workload(self.store).filter(|_| self.store.workloads.len() > 1)
-        {
-            let what = format!("crash points under workloads other than {}", swept.name);
-            omissions.push(omit(what, "the sweep uses one workload"));
-        }
+        let valid = self.checked().filter(|(verdict, _)| *verdict == Verdict::Valid);
+        let injections = valid.flat_map(|(_, outcome)| &outcome.injections);
+        let proven = injections.filter(|it| it.effect == Effect::Proven).map(|it| it.fault.clone());
+        let accounted = BTreeSet::from_iter(proven.chain(unsupported.values().flatten().cloned()));
+        let untried = &BTreeSet::from_iter(self.faults().map(|it| it.name.clone())) - &accounted;
+        let valid = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
+        let run =
+            BTreeSet::from_iter(valid.flat_map(|record| record.trial.recipe.workloads.clone()));
+        let unrun =
+            &BTreeSet::from_iter(self.store.workloads.iter().map(|it| it.name.clone())) - &run;
 
-        let mut by_reason = BTreeMap::<(&str, bool), Vec<&Record>>::new();
+        let mut omit = |noun, names: BTreeSet<String>, why: &str| {
+            if !names.is_empty() {
+                let why = why.lines().next().unwrap_or_default().into();
+                omissions.push(Omission::of(noun, &Vec::from_iter(names), why));
+            }
+        };
+        unsupported.into_iter().for_each(|(reason, faults)| omit("fault", faults, reason));
+        omit("fault", untried, "never seen to take effect in a valid trial");
+        omit("workload", unrun, "in no valid trial");
+        let mut spoiled = BTreeMap::<String, BTreeSet<String>>::new();
         for record in self.records {
-            let key = match record.end() {
-                Some(End::Unsupported { reason }) => (&**reason, true),
-                Some(End::Failed { reason }) => (&**reason, false),
+            let reason = match (record.end(), &record.outcome) {
+                (Some(End::Unsupported { reason } | End::Failed { reason }), _) => reason.clone(),
+                (Some(End::Checked { verdict: Verdict::Unknown }), Some(outcome))
+                    if outcome
+                        .gaps
+                        .iter()
+                        .all(|gap| gap.cause != deposed_analysis::GapCause::Store) =>
+                {
+                    outcome.gaps.first().map_or(outcome.title.clone(), |gap| gap.reason.clone())
+                }
                 _ => continue,
             };
-            by_reason.entry(key).or_default().push(record);
+            spoiled.entry(reason).or_default().insert(record.number.to_string());
         }
-        for ((reason, unsupported), records) in by_reason {
-            let families: BTreeSet<_> = records.iter().map(|r| r.trial.family.title()).collect();
-            let families = Vec::from_iter(families).join(", ");
-            let what = match unsupported {
-                true => format!("trials of {families}"),
-                false => format!("{} of {families} that failed to run", trials(records.len())),
-            };
-            omissions.push(omit(what, reason.lines().next().unwrap_or(reason)));
+        spoiled.into_iter().for_each(|(reason, trials)| omit("trial", trials, &reason));
+        if self.shows_no_crash_points() {
+            let why = "the store showed none; writes through mmap or io_uring are invisible";
+            omissions.push(Omission { what: "crash points".into(), why: why.into() });
         }
-
-        let started: BTreeSet<_> =
-            self.records.iter().map(|record| &record.trial.purpose).collect();
-        let planned = survey::trials(self.store, self.manifest.budget);
-        let open = planned.iter().filter(|trial| !started.contains(&trial.purpose)).count();
-        if open > 0 {
-            let what =
-                format!("{open} of the survey's {} pairs of a workload and faults", planned.len());
-            omissions
-                .push(omit(what, "the budget did not hold them, or their faults cannot work here"));
-        }
-        let swept: BTreeSet<_> = started.iter().filter_map(|purpose| window_of(purpose)).collect();
-        let queues = sweep::queues(self.store, self.records);
-        let unlisted = queues.iter().filter(|q| q.window.after.is_none() && q.points.is_empty());
-        let (barren, unseen): (Vec<_>, Vec<_>) = unlisted.partition(|q| swept.contains(&q.window));
-        for (queues, why) in [
-            (barren, "none could be listed; writes through mmap or io_uring are invisible"),
-            (unseen, "the budget did not hold them, or their faults cannot work here"),
-        ] {
-            let names: BTreeSet<&str> = queues.iter().map(|queue| &*queue.window.episode).collect();
-            let what = format!("the crash points of {}", Vec::from_iter(names).join(", "));
-            omissions.extend((!queues.is_empty()).then(|| omit(what, why)));
-        }
-        omissions.push(match self.store.has_second_build {
-            true => omit(
-                "rollbacks".into(),
-                "few stores promise them; try `deposed run --upgrade-to BUILD --faults upgrade:rollback`",
-            ),
-            false => omit("rolling upgrades".into(), "they need a second build; pass --upgrade-to"),
-        });
-        omissions.push(omit(
-            "damaged and deleted files".into(),
-            "few stores promise to survive them; try `deposed run --faults corrupt,wipe`",
-        ));
         omissions
+    }
+
+    fn faults(&self) -> impl Iterator<Item = &Fault> {
+        self.store.layouts[0].faults.iter()
+    }
+
+    /// The trials that have a verdict.
+    fn checked(&self) -> impl Iterator<Item = (Verdict, &Outcome)> {
+        self.records.iter().filter_map(|record| Some((record.verdict()?, record.outcome.as_ref()?)))
     }
 }
 
-/// Describes a trial after which the store did not recover, unless a violation explains that.
-fn failed_recovery(record: &Record) -> Option<String> {
-    let outcome = record.outcome.as_ref().filter(|_| record.violations().next().is_none())?;
-    let faults = match outcome.fired.last() {
-        Some(trigger) => format!("a fault {trigger}"),
-        None => record.trial.family.title().to_owned(),
+/// Returns what the judgement needs of a trial that has a verdict. Each violation refers to the
+/// finding that it was counted for.
+fn result<'a>(
+    record: &'a Record,
+    groups: &[Finding<'_>],
+    findings: &[scorecard::Finding],
+) -> Option<TrialResult<'a>> {
+    let (verdict, outcome) = (record.verdict()?, record.outcome.as_ref()?);
+    let id = |found: &FindingRecord| {
+        let seen = groups.iter().zip(findings).filter(|(group, _)| group.was_seen_in(record));
+        let closest = seen.min_by_key(|(group, _)| !group.has_symptom(found));
+        closest.map_or_else(|| found.signature.id(), |(_, finding)| finding.id())
     };
-    let run = ValidationDir::relative_run_path(record.number);
-    Some(format!("In {run} ({faults}), {}.", outcome.failed_recovery.as_ref()?))
-}
-
-fn trials(count: usize) -> String {
-    format!("{count} trial{}", if count == 1 { "" } else { "s" })
+    Some(TrialResult {
+        number: record.number,
+        verdict,
+        guarantees: &outcome.guarantees,
+        findings: outcome.findings.iter().map(|found| (found, id(found))).collect(),
+        gaps: &outcome.gaps,
+        injections: &outcome.injections,
+    })
 }

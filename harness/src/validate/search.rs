@@ -1,35 +1,45 @@
 //! Chooses the next trial from the trials so far.
 //!
-//! The survey comes first, but gets only a share of the time before the first pass of the sweep.
-//! After that, the rest of the survey, the rest of the sweep and random combinations share the time
-//! equally. Follow-ups of findings run in between, within a share of their own, so that a frequent
-//! finding cannot use up the budget.
+//! Nearly all trials are walks. They differ in their cluster, workloads, settings and families of
+//! faults, since a test that leaves some features out reaches states that one with all of them does
+//! not (Groce et al., "Swarm testing", 2012). Trials without faults and the follow-ups of findings
+//! run in between, each within a share of the time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::findings::{Finding, group, guarantee};
-use super::follow_up::investigate;
-use super::store::{Store, StoreWorkload};
-use super::trial::{End, Purpose, Recipe, Record, Trial, Window};
-use super::{random, survey, sweep};
+use deposed_analysis::Standing;
+use deposed_analysis::validation::Column;
+use deposed_checkers::Verdict;
+use deposed_core::{ChaCha8Rng, FaultFamily};
+use deposed_nemeses::{AT_CRASH_POINTS, Usage};
+use rand::seq::IteratorRandom;
+use rand::{RngExt, SeedableRng};
 
-/// The part of the budget after which the survey gives way to the sweep.
-const SURVEY_UNTIL: f64 = 0.3;
-/// The same for a family of faults or a workload that has had no trial yet.
-const UNTRIED_UNTIL: f64 = 0.5;
+use super::findings::{Finding, group};
+use super::follow_up::investigate;
+use super::ledger::Ledger;
+use super::store::{Layout, Store, StoreWorkload};
+use super::trial::{End, Purpose, Recipe, Record, Trial};
+use super::walk::{self, Fault, Request, log_uniform};
+
 /// The part of the budget after which follow-ups come before everything else.
-const SEARCH_UNTIL: f64 = 0.85;
-/// The part of the time that follow-ups may take until then.
-const FOLLOW_UP_SHARE: f64 = 0.15;
-/// The number of sightings after which trials that would only show a finding again come last.
-const SIGHTINGS_MAX: usize = 3;
-/// The lead in time that a window may gain over others because it needs no new deployment.
-const DEPLOYMENT_BONUS: Duration = Duration::from_secs(20);
-/// The time that a trial needs beyond its workload.
-const OVERHEAD: Duration = Duration::from_secs(3);
-/// The number of random draws that may be unsuitable in a row.
-const DRAWS_MAX: u64 = 30;
+const SEARCH_UNTIL: f64 = 0.8;
+/// The parts of the time that follow-ups may take until then, and that trials without faults get.
+const FOLLOW_UP_SHARE: f64 = 0.3;
+const FAULTLESS_SHARE: f64 = 0.05;
+/// The time for the user's size of cluster, relative to that for each other size.
+const OWN_SIZE_WEIGHT: u32 = 4;
+/// The number of walks of the usual length that fit into the budget of one worker.
+const WALKS_PER_BUDGET: u32 = 12;
+/// The bounds of that length, unless the store needs longer for a few failovers.
+const WALK_TIME: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(180));
+/// The bounds of the length of a trial without faults. No trial is shorter.
+const FAULTLESS_TIME: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(15));
+/// The time that a trial needs besides its workload, until some have shown it.
+const OVERHEAD: Duration = Duration::from_secs(4);
+/// More moves than any store gets through in a second.
+const MOVES_PER_SECOND: f64 = 1.5;
 
 /// The inputs of a choice.
 pub(crate) struct Search<'a> {
@@ -37,168 +47,245 @@ pub(crate) struct Search<'a> {
     pub(crate) seed: u64,
     /// All trials of this validation, including running ones.
     pub(crate) records: &'a [Record],
-    /// The crash-point trials of earlier validations of the same store.
-    pub(crate) tried_earlier: &'a BTreeSet<Purpose>,
+    /// The ledger of the earlier validations of the same store.
+    pub(crate) earlier: &'a Ledger,
     pub(crate) budget: Duration,
     pub(crate) remaining: Duration,
-    /// The last recipe of the worker that asks, whose deployment it may still have.
-    pub(crate) deployed: Option<&'a Recipe>,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
     /// Returns the next trial, or `None` if none fits into the remaining time.
     pub(crate) fn next(&self) -> Option<Trial> {
         let findings = group(self.records);
-        let progress = self.progress();
-        let surveying = self.spent(|purpose| matches!(purpose, Purpose::Survey { .. }));
-        let sweeping = self.spent(|purpose| window_of(purpose).is_some());
-        let drawing = self.spent(|purpose| matches!(purpose, Purpose::Random { .. }));
-        let following = self.spent(|purpose| matches!(purpose, Purpose::FollowUp { .. }));
-
-        let may_follow_up =
-            progress > SEARCH_UNTIL || following < self.spent(|_| true).mul_f64(FOLLOW_UP_SHARE);
-        let urgent = (may_follow_up.then(|| self.follow_up(&findings)).flatten())
-            .or_else(|| {
-                let trial = (progress < UNTRIED_UNTIL).then(|| self.survey(&findings))??;
-                (progress < self.survey_until(&trial)).then_some(trial)
-            })
-            .or_else(|| self.sweep(&findings, true));
-        urgent.or_else(|| {
-            let mut rest: [(Duration, &dyn Fn() -> Option<Trial>); 3] = [
-                (surveying, &|| self.survey(&findings)),
-                (sweeping / 2, &|| self.sweep(&findings, false)),
-                (drawing * 2, &|| self.random(&findings)),
-            ];
-            rest.sort_by_key(|(spent, _)| *spent);
-            rest.iter().find_map(|(_, offer)| offer())
+        let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
+        rng.set_stream(self.records.len() as u64);
+        let has_share = |share, is_counted: fn(&Purpose) -> bool| {
+            self.spent(|trial| is_counted(&trial.purpose)) <= self.spent(|_| true).mul_f64(share)
+        };
+        let is_late = self.remaining < self.budget.mul_f64(1.0 - SEARCH_UNTIL);
+        if (is_late || has_share(FOLLOW_UP_SHARE, |it| matches!(it, Purpose::FollowUp { .. })))
+            && let Some(trial) = self.follow_up(&findings)
+        {
+            return Some(trial);
+        }
+        let time_left = self.remaining.checked_sub(self.overhead())?;
+        if time_left < FAULTLESS_TIME.0 {
+            return None;
+        }
+        Some(match has_share(FAULTLESS_SHARE, |it| *it == Purpose::Faultless) {
+            true => self.faultless(&findings, time_left, &mut rng),
+            false => self.walk(&findings, time_left, &mut rng),
         })
-    }
-
-    /// The part of the budget that is used, from 0 to 1.
-    fn progress(&self) -> f64 {
-        1.0 - self.remaining.div_duration_f64(self.budget)
-    }
-
-    /// The part of the budget up to which a trial of the survey comes before the sweep.
-    fn survey_until(&self, trial: &Trial) -> f64 {
-        let lacks = |has: &dyn Fn(&Trial) -> bool| !self.records.iter().any(|r| has(&r.trial));
-        let is_new = lacks(&|other| other.family == trial.family)
-            || lacks(&|other| other.recipe.workload == trial.recipe.workload);
-        if is_new { UNTRIED_UNTIL } else { SURVEY_UNTIL }
     }
 
     /// The next follow-up of the finding that has had the fewest.
     fn follow_up(&self, findings: &[Finding<'_>]) -> Option<Trial> {
         let open = findings.iter().map(|finding| investigate(finding, self.records));
-        let open = open.filter_map(|open| Some((open.trials, open.next.filter(|t| self.fits(t))?)));
-        open.min_by_key(|(trials, _)| *trials).map(|(_, trial)| trial)
+        let open = open.filter_map(|open| Some((open.trials, open.next?)));
+        let fitting = open.filter(|(_, trial)| trial.estimate + self.overhead() <= self.remaining);
+        fitting.min_by_key(|(trials, _)| *trials).map(|(_, trial)| trial)
     }
 
-    fn survey(&self, findings: &[Finding<'_>]) -> Option<Trial> {
-        let taken = self.taken();
-        let mut trials = survey::trials(self.store, self.budget);
-        trials.retain(|trial| !taken.contains(&trial.purpose) && self.can_run(trial));
-        // Once its own share is used, the survey first closes the gaps that it would leave.
-        let is_late = |trial: &Trial| self.progress() >= self.survey_until(trial);
-        trials.into_iter().min_by_key(|trial| (is_late(trial), self.would_repeat(trial, findings)))
-    }
-
-    /// The next trial of the window that has had the least time.
-    fn sweep(&self, findings: &[Finding<'_>], first_pass_only: bool) -> Option<Trial> {
-        let taken = self.taken();
-        let mut spent = BTreeMap::<&Window, Duration>::new();
-        let mut listing = BTreeSet::new();
-        for record in self.records {
-            let Some(window) = window_of(&record.trial.purpose) else { continue };
-            *spent.entry(window).or_default() += record.cost();
-            let is_list = matches!(record.trial.purpose, Purpose::List { .. });
-            listing.extend((is_list && record.outcome.is_none()).then_some(window));
-        }
-        let queues = sweep::queues(self.store, self.records);
-        let offers = queues.iter().filter_map(|queue| {
-            let open = queue.trials.iter().filter(|(purpose, _)| !taken.contains(purpose));
-            let (purpose, first_pass) = open.min_by_key(|(p, _)| self.tried_earlier.contains(p))?;
-            let (again, window) = (self.tried_earlier.contains(purpose), &queue.window);
-            let repeats =
-                findings.iter().any(|finding| sightings_in(finding, window) >= SIGHTINGS_MAX);
-            if listing.contains(window) || first_pass_only && (!first_pass || again || repeats) {
-                return None;
-            }
-            // The smallest cluster is quick to deploy, and its trials are the shortest.
-            let deployed = Some(window.nodes) == self.store.smallest
-                || self.deployed.is_some_and(|last| last.nodes == window.nodes);
-            let time = spent.get(window).copied().unwrap_or_default()
-                + if deployed { Duration::ZERO } else { DEPLOYMENT_BONUS };
-            Some(((repeats, again, window.after.is_some(), time), queue, purpose))
-        });
-        let mut offers = Vec::from_iter(offers);
-        offers.sort_by_key(|(rank, ..)| *rank);
-        let mut trials =
-            offers.into_iter().filter_map(|(_, queue, purpose)| queue.trial(self.store, purpose));
-        trials.find(|trial| self.can_run(trial))
-    }
-
-    fn random(&self, findings: &[Finding<'_>]) -> Option<Trial> {
-        let draws = self.records.iter().filter_map(|record| match record.trial.purpose {
-            Purpose::Random { draw } => Some(draw + 1),
-            _ => None,
-        });
-        let first = draws.max().unwrap_or(0);
-        let trials =
-            (first..first + DRAWS_MAX).filter_map(|d| random::trial(self.store, self.seed, d));
-        trials.filter(|t| self.can_run(t)).min_by_key(|trial| self.would_repeat(trial, findings))
-    }
-
-    /// Whether a trial has all the faults of a finding that has been seen often enough.
-    fn would_repeat(&self, trial: &Trial, findings: &[Finding<'_>]) -> bool {
-        let workload = self.store.workload(&trial.recipe.workload);
-        findings.iter().any(|finding| {
-            let tests_it =
-                |w: &StoreWorkload| w.guarantees.contains(&guarantee(finding.symptoms[0]));
-            finding.sightings.len() >= SIGHTINGS_MAX
-                && finding.is_covered_by(&trial.recipe.fault_names())
-                && workload.is_some_and(tests_it)
-        })
-    }
-
-    /// Whether a trial fits into the remaining time, and avoids the faults that cannot work here.
-    fn can_run(&self, trial: &Trial) -> bool {
-        let faults = trial.recipe.fault_names();
-        let refused_like = |record: &Record| {
-            matches!(record.end(), Some(End::Unsupported { .. }))
-                && record.trial.recipe.nodes >= trial.recipe.nodes
-                && record.trial.recipe.fault_names().is_subset(&faults)
+    /// A trial at the full rate: first of all workloads together, then of each on its own.
+    fn faultless(&self, findings: &[Finding<'_>], most: Duration, rng: &mut ChaCha8Rng) -> Trial {
+        let is_own = |trial: &Trial| trial.purpose == Purpose::Faultless;
+        let layout = &self.store.layouts[0];
+        let (workloads, concurrency) = match self.records.iter().any(|it| is_own(&it.trial)) {
+            false => (self.workloads(findings, rng), 0),
+            true => self.one_workload(is_own, layout, rng),
         };
-        self.fits(trial) && !self.records.iter().any(refused_like)
+        let time = (self.budget / 100).clamp(FAULTLESS_TIME.0, FAULTLESS_TIME.1).min(most);
+        let (settings, nodes) = (self.store.stress.clone(), layout.nodes);
+        let recipe = Recipe { workloads, concurrency, settings, nodes, time, ..Recipe::default() };
+        Trial::new(Purpose::Faultless, recipe, time)
     }
 
-    fn fits(&self, trial: &Trial) -> bool {
-        trial.recipe.estimate() + OVERHEAD <= self.remaining
+    fn walk(&self, findings: &[Finding<'_>], most: Duration, rng: &mut ChaCha8Rng) -> Trial {
+        let (layout, failover_time) = (self.layout(), self.store.failover_time);
+        let usual = (self.budget / WALKS_PER_BUDGET).clamp(WALK_TIME.0, WALK_TIME.1);
+        let time = usual.max(failover_time * 10).mul_f64(log_uniform(rng, 0.6, 1.7));
+        // No time is left that is too short for another walk.
+        let time = if time + WALK_TIME.0 / 2 > most { most } else { time };
+        let time = Duration::from_secs(time.as_secs());
+        let is_walk = |trial: &Trial| trial.purpose == Purpose::Walk;
+        let is_first = self.records.iter().filter(|it| is_walk(&it.trial)).count() < 2;
+
+        let columns = self.columns(layout, findings, is_first, rng);
+        let with_crash_points = columns.contains(&Column::CrashPoints);
+        let faults = self.usable(layout);
+        let mut faults = Vec::from_iter(faults.iter().cloned());
+        for fault in faults.iter_mut().filter(|it| !columns.contains(&Column::Family(it.family))) {
+            fault.targets.clear();
+            // A power loss at a crash point has the effects of any other.
+            fault.at_crash_points &= fault.family != FaultFamily::PowerLoss;
+        }
+        faults
+            .retain(|it| it.usage != Usage::Series || columns.contains(&Column::Family(it.family)));
+        let is_upgrade = faults.iter().any(|fault| fault.usage == Usage::Series);
+        let moves = match is_upgrade {
+            // An unfinished upgrade is inconclusive, so this walk ends with its moves.
+            true => (time.div_duration_f64(failover_time * 2) as usize).max(layout.replicas * 3),
+            false => (time.as_secs_f64() * MOVES_PER_SECOND) as usize,
+        };
+        let layout = &Layout { faults: self.usable(layout), ..layout.clone() };
+        let faults = faults.iter().collect();
+        let request = Request { layout, faults, with_crash_points, failover_time, moves };
+        let walk = walk::plan(&request, &self.earlier.clone().with(self.records), rng);
+
+        let (workloads, concurrency) = match is_first || rng.random_bool(0.85) {
+            true => (self.workloads(findings, rng), 0),
+            false => self.one_workload(is_walk, layout, rng),
+        };
+        let mut settings = self.store.stress.clone();
+        if !is_first && rng.random_bool(0.2) {
+            settings.retain(|_, _| rng.random());
+        }
+        let recipe = Recipe {
+            workloads,
+            settings,
+            nodes: layout.nodes,
+            faults: walk.faults,
+            concurrency,
+            rate: Some(log_uniform(rng, 80.0, 320.0).round()),
+            time: if is_upgrade { time * 3 } else { time },
+        };
+        Trial { entries: walk.entries, ..Trial::new(Purpose::Walk, recipe, time) }
     }
 
-    /// The purposes that need no further trial.
-    fn taken(&self) -> BTreeSet<&Purpose> {
-        let records = self.records.iter().filter(|record| record.end() != Some(&End::CutOff));
-        records.map(|record| &record.trial.purpose).collect()
+    /// The size of cluster that has had the least of its share of the time.
+    fn layout(&self) -> &'a Layout {
+        let own = &self.store.layouts[0];
+        let has_failed = |layout: &&Layout| {
+            let mut trials = self.records.iter().filter(|it| it.trial.recipe.nodes == layout.nodes);
+            trials.any(|it| matches!(it.end(), Some(End::Unsupported { .. } | End::Failed { .. })))
+        };
+        let used = |layout: &&Layout| {
+            let is_own = layout.nodes == own.nodes;
+            let time = self.spent(|trial| trial.recipe.nodes == layout.nodes);
+            // The other sizes begin once the user's has had a walk or two.
+            if is_own { time / OWN_SIZE_WEIGHT } else { time + WALK_TIME.0 }
+        };
+        let others = self.store.layouts[1..].iter().filter(|layout| !has_failed(layout));
+        [own].into_iter().chain(others).min_by_key(used).unwrap_or(own)
     }
 
-    fn spent(&self, on: impl Fn(&Purpose) -> bool) -> Duration {
-        self.records.iter().filter(|record| on(&record.trial.purpose)).map(Record::cost).sum()
+    /// The faults of a layout, without what an earlier walk has found not to work on these nodes.
+    fn usable(&self, layout: &Layout) -> Vec<Fault> {
+        let outcomes = self.records.iter().filter(|it| it.trial.recipe.nodes == layout.nodes);
+        let outcomes = outcomes.filter_map(|record| record.outcome.as_ref());
+        let unsupported = BTreeSet::from_iter(outcomes.flat_map(|it| it.unsupported.keys()));
+        let mut faults = layout.faults.clone();
+        faults.retain(|fault| !unsupported.contains(&fault.name));
+        for fault in &mut faults {
+            fault.at_crash_points &=
+                !unsupported.contains(&format!("{}{AT_CRASH_POINTS}", fault.name));
+        }
+        faults
     }
-}
 
-/// The window of a trial of the sweep.
-pub(super) fn window_of(purpose: &Purpose) -> Option<&Window> {
-    match purpose {
-        Purpose::List { window, .. } | Purpose::Crash { window, .. } => Some(window),
-        _ => None,
+    /// Draws the families of a walk's faults. A walk that ends at a known finding shows nothing new
+    /// and no guarantee to hold, so most leave out something that the finding seems to need.
+    fn columns(
+        &self,
+        layout: &Layout,
+        findings: &[Finding<'_>],
+        is_first: bool,
+        rng: &mut ChaCha8Rng,
+    ) -> BTreeSet<Column> {
+        let families = layout.faults.iter().map(|fault| Column::Family(fault.family));
+        let all = BTreeSet::from_iter(families.chain([Column::CrashPoints]));
+        let valid = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
+        let tested = BTreeSet::from_iter(valid.flat_map(Record::columns));
+        let (mut chosen, is_swarm) = (all.clone(), !is_first && rng.random_bool(0.5));
+        chosen.retain(|column| match column {
+            Column::Family(FaultFamily::Upgrade) => {
+                layout.nodes == self.store.layouts[0].nodes
+                    && rng.random_bool(if tested.contains(column) { 0.2 } else { 0.7 })
+            }
+            Column::Family(family) if family.is_disruptive() => !is_swarm || rng.random_bool(0.75),
+            _ => !is_swarm || !tested.contains(column) || rng.random_bool(0.4),
+        });
+        for finding in findings {
+            let suspects = finding.suspects();
+            if suspects.is_subset(&chosen) && rng.random_bool(finding.frequency()) {
+                suspects.iter().choose(rng).map(|suspect| chosen.remove(suspect));
+            }
+        }
+        if chosen.is_empty() { all } else { chosen }
     }
-}
 
-fn sightings_in(finding: &Finding<'_>, window: &Window) -> usize {
-    finding
-        .sightings
-        .iter()
-        .filter(|record| window_of(&record.trial.purpose) == Some(window))
-        .count()
+    /// The workloads that can run together, without most of those that spoil a trial.
+    fn workloads(&self, findings: &[Finding<'_>], rng: &mut ChaCha8Rng) -> Vec<String> {
+        let names = |select: &mut dyn FnMut(&StoreWorkload) -> bool| {
+            Vec::from_iter(
+                self.store.workloads.iter().filter(|it| select(it)).map(|it| it.name.clone()),
+            )
+        };
+        // One that cannot be mixed takes its turn like the mix of all others.
+        let solitary = self.store.workloads.iter().filter(|workload| !workload.mixes);
+        let mut groups = vec![names(&mut |workload| workload.mixes)];
+        groups.extend(solitary.map(|workload| vec![workload.name.clone()]));
+        groups.retain(|group| !group.is_empty());
+        let used = |group: &Vec<String>| {
+            self.spent(|trial| trial.recipe.workloads.iter().any(|it| group.contains(it)))
+                / group.len() as u32
+        };
+        let group = groups.into_iter().min_by_key(used).unwrap_or_default();
+        let mut spoils = |workload: &StoreWorkload| {
+            let shows = |it: &&Finding<'_>| {
+                it.suspects().is_empty() && it.symptoms[0].workload.as_ref() == Some(&workload.name)
+            };
+            findings.iter().filter(shows).any(|finding| rng.random_bool(finding.frequency()))
+                || self.was_inconclusive(workload) && rng.random_bool(0.7)
+        };
+        let kept = names(&mut |workload| group.contains(&workload.name) && !spoils(workload));
+        if kept.is_empty() { group } else { kept }
+    }
+
+    /// Whether the last trial with a workload lacked evidence for one of its guarantees alone.
+    fn was_inconclusive(&self, workload: &StoreWorkload) -> bool {
+        let with_it =
+            self.records.iter().filter(|it| it.trial.recipe.workloads.contains(&workload.name));
+        let Some(outcome) = with_it.filter_map(|it| it.outcome.as_ref()).next_back() else {
+            return false;
+        };
+        let is_held =
+            |it: &deposed_analysis::GuaranteeResult| matches!(it.standing, Standing::Held { .. });
+        let mut lacking =
+            outcome.guarantees.iter().filter(|it| it.standing.verdict() == Verdict::Unknown);
+        outcome.guarantees.iter().any(is_held)
+            && lacking.any(|it| workload.guarantees.contains(&it.guarantee))
+    }
+
+    /// Draws a workload that has run alone in the fewest of some trials, and a number of clients. On
+    /// its own it gets contention and batches that it lacks in a mix.
+    fn one_workload(
+        &self,
+        is_counted: impl Fn(&Trial) -> bool,
+        layout: &Layout,
+        rng: &mut ChaCha8Rng,
+    ) -> (Vec<String>, usize) {
+        let turns = |workload: &StoreWorkload| {
+            let alone = |trial: &Trial| trial.recipe.workloads == [&*workload.name];
+            self.records.iter().filter(|it| is_counted(&it.trial) && alone(&it.trial)).count()
+        };
+        let least = self.store.workloads.iter().map(turns).min();
+        let next = self.store.workloads.iter().filter(|it| Some(turns(it)) == least).choose(rng);
+        let clients = log_uniform(rng, 8.0, 48.0) as usize;
+        let workloads = Vec::from_iter(next.map(|workload| workload.name.clone()));
+        (workloads, clients.max(3 * layout.nodes).next_multiple_of(layout.nodes))
+    }
+
+    /// The median of the time that trials have needed besides their workload.
+    fn overhead(&self) -> Duration {
+        let whole = self.records.iter().filter(|it| it.verdict() == Some(Verdict::Valid));
+        let whole = whole.filter(|it| !matches!(it.trial.purpose, Purpose::FollowUp { .. }));
+        let mut times = Vec::from_iter(whole.map(|it| it.cost().saturating_sub(it.trial.estimate)));
+        times.sort_unstable();
+        times.get(times.len() / 2).copied().unwrap_or(OVERHEAD)
+    }
+
+    fn spent(&self, on: impl Fn(&Trial) -> bool) -> Duration {
+        self.records.iter().filter(|record| on(&record.trial)).map(Record::cost).sum()
+    }
 }

@@ -5,42 +5,33 @@ use std::time::Duration;
 
 use deposed_checkers::{Guarantee, Guarantees};
 use deposed_core::plan::{Plan, WorkloadPlan};
+use deposed_core::scenario::{Scenario, Step, Victim};
+use deposed_core::{FaultFamily, FaultPlan};
+use deposed_nemeses::{NemesisKind, Usage};
 use deposed_report::scorecard::Omission;
 
-use super::episodes::{Episode, episodes};
 use super::trial::Recipe;
-use crate::plan::Test;
+use super::walk::{Fault, Target};
+use crate::plan::{self, Consent, Test};
 
 /// The failover time of a system that declares none.
 const DEFAULT_FAILOVER_TIME: Duration = Duration::from_secs(4);
-/// A scenario waits for writes, so its clients must not wait long for a node that is gone.
-const SCENARIO_OP_TIMEOUT: Duration = Duration::from_secs(2);
-/// An unfinished upgrade is inconclusive, so its trial may go on for this multiple of its time.
-const UPGRADE_OVERTIME_FACTOR: u32 = 3;
-const CLIENTS_PER_NODE: usize = 3;
-/// Operations per second in trials that do not need a full load.
-const RATE: f64 = 200.0;
-const LOCK_RATE: f64 = 25.0;
+/// A walk waits for writes, so its clients must not wait long for a node that is gone.
+const WALK_OP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The sizes of the smallest clusters that survive the loss of one node, and of two.
+const USUAL_SIZES: [usize; 2] = [3, 5];
 
 /// A store on a given set of nodes, as its description presents it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Store {
-    /// The workloads that the client supports, the system's default first.
+    /// The workloads that the client supports.
     pub(super) workloads: Vec<StoreWorkload>,
     /// The stress values of the options that the user has not set.
     pub(super) stress: BTreeMap<String, String>,
-    pub(super) nodes: usize,
-    /// The size of the smallest cluster, if that is below `nodes`.
-    pub(super) smallest: Option<usize>,
-    pub(super) has_leader: bool,
-    /// Whether the user has named a build to upgrade to.
-    pub(super) has_second_build: bool,
+    /// The clusters to test, that of the user's size first.
+    pub(super) layouts: Vec<Layout>,
     pub(super) failover_time: Duration,
-    /// The names of the system's own faults, such as its administrative operations.
-    pub(super) operations: Vec<String>,
-    /// The episodes, each with the size of its cluster.
-    pub(super) episodes: Vec<(usize, Episode)>,
-    /// The workloads that cannot run.
+    /// The workloads and faults that cannot be used.
     pub(super) left_out: Vec<Omission>,
 }
 
@@ -50,8 +41,18 @@ pub(super) struct StoreWorkload {
     pub(super) name: String,
     /// The guarantees that it exists to test.
     pub(super) guarantees: Vec<Guarantee>,
-    /// Whether it can run many times on one deployment.
-    pub(super) repeatable: bool,
+    /// Whether it can run beside others.
+    pub(super) mixes: bool,
+}
+
+/// The store on a cluster of one size.
+#[derive(Debug, Clone)]
+pub(super) struct Layout {
+    pub(super) nodes: usize,
+    /// The number of nodes that run the store itself.
+    pub(super) replicas: usize,
+    pub(super) has_leader: bool,
+    pub(super) faults: Vec<Fault>,
 }
 
 impl StoreWorkload {
@@ -60,57 +61,144 @@ impl StoreWorkload {
     }
 }
 
-impl Store {
-    /// Describes the system of a test on the test's nodes.
-    pub(crate) fn new(Test { plan, system, registry, .. }: &Test) -> Self {
-        let (info, nodes) = (system.info(), plan.cluster.nodes.len());
-        let (mut workloads, mut left_out) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        for (&name, workload) in &registry.workloads {
-            if !workload.requires().is_subset(&info.supports) {
-                left_out
-                    .entry("the client does not support their operations")
-                    .or_default()
-                    .push(name);
-            } else if workload.needs_audit_log() && system.records().is_none() {
-                left_out
-                    .entry("the system has no resource with an audit log")
-                    .or_default()
-                    .push(name);
-            } else {
-                workloads.push(StoreWorkload {
-                    name: name.to_owned(),
-                    guarantees: workload.guarantees(&plan.system.guarantees),
-                    repeatable: true,
-                });
+impl Layout {
+    /// Finds the faults that a test's cluster allows. Each of the others gets an entry in `left_out`.
+    fn new(test: &Test, left_out: &mut BTreeMap<String, Vec<String>>) -> Self {
+        let Test { plan, system, registry, .. } = test;
+        let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
+        let has_leader = system.primaries().is_some();
+        let mut layout =
+            Self { nodes: plan.cluster.nodes.len(), replicas, has_leader, faults: Vec::new() };
+        for kind in registry.nemeses.kinds_for(&**system) {
+            match layout.describe(test, &kind) {
+                Ok(fault) => layout.faults.extend(fault),
+                Err(reason) => left_out.entry(reason).or_default().push(kind.name),
             }
         }
-        workloads
-            .sort_by_key(|workload| (workload.name != plan.workload.name, !workload.repeatable));
+        layout
+    }
 
+    /// Tries the specifications that a walk would use. The error is the reason why none is accepted.
+    fn describe(&self, test: &Test, kind: &NemesisKind) -> Result<Option<Fault>, String> {
+        let Test { plan, system, registry, .. } = test;
+        let check = |spec: &str, victim: Option<Victim>| {
+            let (steps, victim) = (vec![Step::inject(spec)], victim.unwrap_or_default());
+            let scenario = Some(Scenario { steps, victim, ..Scenario::default() });
+            let faults = FaultPlan { scenario, ..FaultPlan::default() };
+            let checked = registry.nemeses.validate(
+                &faults,
+                &plan.cluster.nodes,
+                &**system,
+                plan.limits.time,
+            );
+            checked.map(drop).map_err(|error| {
+                let message = &error.messages()[0];
+                message.strip_prefix(&format!("`{spec}`: ")).unwrap_or(message).to_owned()
+            })
+        };
+        let accepts = |target: &Target| check(&target.spec(&kind.name), target.victim());
+        let own = system.custom_faults().iter().find(|fault| fault.name == kind.name);
+        let mut targets = match own {
+            Some(own) if own.target.as_deref() == Some("primaries") && self.replicas == 1 => {
+                return Err("a lone node has nobody to hand its leadership to".into());
+            }
+            Some(own) if own.destructive && self.replicas == 1 => {
+                return Err("a lone node has the only copy of the data".into());
+            }
+            Some(own) if own.target.as_deref() == Some("primaries") => {
+                vec![Target::Node(Victim::Leader)]
+            }
+            Some(own) if own.scripts.len() < self.replicas => vec![Target::Default],
+            _ => Target::all_for(kind.usage, self.replicas),
+        };
+        let operation = own.and_then(|own| own.operation).filter(|_| kind.instantaneous);
+        if operation.is_some() && targets.contains(&Target::Node(Victim::Follower)) {
+            targets.push(Target::SameNode);
+        }
+        let at_crash_points = check(&format!("{}:victim after untried any", kind.name), None);
+        match kind.usage {
+            Usage::NoFault => return Ok(None),
+            Usage::LeftOut(reason) => return Err(reason.into()),
+            Usage::Series => check(&kind.name, None)?,
+            Usage::AtCrashPoints => at_crash_points.clone()?,
+            _ if targets.iter().any(|target| accepts(target).is_ok()) => {}
+            _ => targets.iter().rev().try_for_each(accepts)?,
+        }
+        targets.retain(|target| accepts(target).is_ok());
+        Ok(Some(Fault {
+            name: kind.name.clone(),
+            family: kind.family,
+            usage: kind.usage,
+            targets,
+            is_event: kind.instantaneous,
+            operation,
+            at_crash_points: at_crash_points.is_ok(),
+        }))
+    }
+
+    /// Returns the first fault of a family that can hit any one node.
+    pub(super) fn plain(&self, family: FaultFamily) -> Option<&Fault> {
+        let is_plain = |it: &&Fault| matches!(it.usage, Usage::AnyNodes | Usage::Links(_));
+        self.faults.iter().filter(is_plain).find(|fault| fault.family == family)
+    }
+
+    pub(super) const fn can_move_leader(&self) -> bool {
+        self.has_leader && self.replicas > 1
+    }
+}
+
+impl Store {
+    /// Describes the system of a test, which was resolved from `base`. If `may_grow`, the lab can
+    /// have more nodes than the test has.
+    pub(crate) fn new(test: &Test, base: &Plan, consent: Consent, may_grow: bool) -> Self {
+        let Test { plan, system, registry, .. } = test;
+        let (info, nodes) = (system.info(), plan.cluster.nodes.len());
+        let (mut workloads, mut no_workloads) = (Vec::new(), BTreeMap::<String, Vec<_>>::new());
+        for (&name, workload) in &registry.workloads {
+            let obstacle = if !workload.requires().is_subset(&info.supports) {
+                "the client does not support their operations"
+            } else if workload.needs_audit_log() && system.records().is_none() {
+                "the system has no resource with an audit log"
+            } else {
+                let guarantees = workload.guarantees(&plan.system.guarantees);
+                workloads.push(StoreWorkload {
+                    name: name.into(),
+                    guarantees,
+                    mixes: workload.mixes(),
+                });
+                continue;
+            };
+            no_workloads.entry(obstacle.into()).or_default().push(name.to_owned());
+        }
+
+        let mut no_faults = BTreeMap::new();
+        let mut layouts = vec![Layout::new(test, &mut no_faults)];
+        // Only a cluster of equal nodes is sure to work at another of the usual sizes.
+        let is_uniform = layouts[0].replicas == nodes && USUAL_SIZES.contains(&nodes);
+        let usual =
+            USUAL_SIZES.into_iter().filter(|&size| is_uniform && (may_grow || size < nodes));
         // An attached store has the size and the configuration that its owner gave it.
-        let smallest = info.min_nodes.filter(|&smallest| smallest < nodes && !info.attached);
+        for size in usual.chain(info.min_nodes).filter(|_| !info.attached) {
+            if layouts.iter().all(|layout| layout.nodes != size)
+                && let Ok(test) = plan::validate(resized(base, size), registry, consent)
+            {
+                layouts.push(Layout::new(&test, &mut BTreeMap::new()));
+            }
+        }
         let mut stress = info.stress.clone();
         stress.retain(|name, _| !plan.system.set.contains_key(name) && !info.attached);
-        let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
-        let of_size = |size: usize| {
-            episodes(&**system, size.min(replicas)).into_iter().map(move |episode| (size, episode))
-        };
-        let omission = |(why, names): (&str, Vec<&str>)| Omission {
-            what: format!("the workloads {}", names.join(", ")),
-            why: why.to_owned(),
-        };
-        Self {
-            workloads,
-            stress,
-            nodes,
-            smallest,
-            has_leader: system.primaries().is_some(),
-            has_second_build: system.upgradable().is_some(),
-            failover_time: info.failover_time.unwrap_or(DEFAULT_FAILOVER_TIME),
-            operations: system.custom_faults().iter().map(|fault| fault.name.clone()).collect(),
-            episodes: smallest.into_iter().chain([nodes]).flat_map(of_size).collect(),
-            left_out: left_out.into_iter().map(omission).collect(),
+        let mut left_out = Vec::new();
+        for (noun, reasons) in [("workload", no_workloads), ("fault", no_faults)] {
+            left_out
+                .extend(reasons.into_iter().map(|(why, names)| Omission::of(noun, &names, why)));
         }
+        let failover_time = info.failover_time.unwrap_or(DEFAULT_FAILOVER_TIME);
+        Self { workloads, stress, layouts, failover_time, left_out }
+    }
+
+    /// The number of nodes that the trials need.
+    pub(crate) fn nodes_max(&self) -> usize {
+        self.layouts.iter().map(|layout| layout.nodes).max().unwrap_or(0)
     }
 
     /// Returns whether some workload checks what a `--guarantee NAME=VALUE` asks for.
@@ -120,54 +208,39 @@ impl Store {
 
     /// Applies a recipe to the plan that holds the user's choices. The result is not yet resolved.
     pub(crate) fn plan(&self, recipe: &Recipe, base: &Plan, seed: u64) -> Plan {
-        let mut plan = Plan { seed, faults: recipe.faults.clone(), ..base.clone() };
-        if plan.faults.is_empty() {
+        let mut plan = Plan { seed, faults: recipe.faults.clone(), ..resized(base, recipe.nodes) };
+        if plan.faults.scenario.is_none() {
             plan.faults.faults = vec!["none".into()];
-        }
-        if plan.has_upgrade() {
-            plan.faults.overtime = Some(recipe.time * UPGRADE_OVERTIME_FACTOR);
         } else {
+            plan.limits.op_timeout = WALK_OP_TIMEOUT;
+        }
+        if !plan.has_upgrade() {
             plan.system.upgrade = None;
         }
         plan.system.set.extend(recipe.settings.clone());
-        plan.workload = WorkloadPlan {
-            name: recipe.workload.clone(),
-            options: recipe.workload_options.clone(),
-            ..WorkloadPlan::default()
-        };
-        let workload = self.workload(&recipe.workload);
-        plan.system.guarantee_overrides.retain(|one| workload.is_some_and(|w| w.can_check(one)));
-        plan.cluster.nodes.truncate(recipe.nodes);
+        plan.workload =
+            WorkloadPlan { name: recipe.workloads.join(","), ..WorkloadPlan::default() };
+        let workloads = || self.workloads.iter().filter(|it| recipe.workloads.contains(&it.name));
+        plan.system.guarantee_overrides.retain(|one| workloads().any(|it| it.can_check(one)));
         (plan.load.concurrency, plan.load.rate) = (recipe.concurrency, recipe.rate);
-        plan.limits.time = recipe.time;
-        if recipe.faults.scenario.is_some() {
-            plan.limits.op_timeout = SCENARIO_OP_TIMEOUT;
-        }
+        (plan.limits.time, plan.fail_fast) = (recipe.time, true);
         // Many trials have faults that cause no failover. The scorecard shows which ones did.
         plan.required.failovers = Some(0);
         plan
     }
 
-    pub(super) fn workload(&self, name: &str) -> Option<&StoreWorkload> {
-        self.workloads.iter().find(|workload| workload.name == name)
+    pub(super) fn family_of(&self, fault: &str) -> FaultFamily {
+        let mut faults = self.layouts.iter().flat_map(|layout| &layout.faults);
+        faults.find(|it| it.name == fault).map_or(FaultFamily::Other, |it| it.family)
     }
+}
 
-    /// Returns a recipe without faults or duration: a moderate load on all nodes, with the stress
-    /// values of all options.
-    pub(super) fn recipe(&self, workload: &StoreWorkload) -> Recipe {
-        // A fault can only break a lock that is held. Small groups at a slow pace hold many for long.
-        let has_locks = workload.name == "lock";
-        Recipe {
-            workload: workload.name.clone(),
-            workload_options: has_locks
-                .then(|| ("clients-per-key".into(), 2))
-                .into_iter()
-                .collect(),
-            settings: self.stress.clone(),
-            nodes: self.nodes,
-            concurrency: CLIENTS_PER_NODE * self.nodes.max(2),
-            rate: Some(if has_locks { LOCK_RATE } else { RATE }),
-            ..Recipe::default()
-        }
+/// Returns a plan with this many nodes: a lab of that size, or the first nodes of a cluster.
+fn resized(base: &Plan, nodes: usize) -> Plan {
+    let mut plan = base.clone();
+    match u8::try_from(nodes) {
+        Ok(nodes) if plan.cluster.is_embedded() => plan.cluster = plan::embedded_lab(nodes),
+        _ => plan.cluster.nodes.truncate(nodes),
     }
+    plan
 }

@@ -3,20 +3,21 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use deposed_analysis::validation::{Cell, Column, Injected};
 use deposed_analysis::{FindingRecord, GuaranteeResult, Severity, Signature, Standing};
 use deposed_checkers::{Guarantee, Verdict};
-use deposed_core::{CrashPoint, PointCall, When};
-use deposed_history::SeenPoint;
-use deposed_report::scorecard::{Cell, Scorecard};
+use deposed_core::scenario::Step;
+use deposed_core::{CrashPoint, Effect, FaultFamily, PointCall, When};
+use deposed_report::scorecard::Scorecard;
 
 use super::dir::Manifest;
 use super::findings::group;
 use super::follow_up::investigate;
+use super::ledger::Ledger;
 use super::scorecard::Validation;
 use super::search::Search;
 use super::store::Store;
-use super::trial::{End, Family, Outcome, Purpose, Record, Trial};
-use super::{random, survey};
+use super::trial::{End, Outcome, Purpose, Recipe, Record, Trial};
 use crate::Registry;
 use crate::plan::{self, Consent, Plan, Test};
 
@@ -45,104 +46,113 @@ fn test_of(system: &str) -> Test {
     plan::validate(plan, &registry, Consent::default()).unwrap()
 }
 
-fn violation(anomaly: &str) -> FindingRecord {
-    FindingRecord {
-        signature: Signature::new("toy", anomaly),
-        severity: Severity::Violation,
-        count: 1,
-        faults: Vec::new(),
+fn store_of(system: &str) -> Store {
+    let test = test_of(system);
+    let base = Plan { cluster: test.plan.cluster.clone(), ..Plan::new(system, 1) };
+    Store::new(&test, &base, Consent::default(), true)
+}
+
+/// The number of steps that a simulated trial gets through, at one a second.
+const STEPS_MAX: usize = 250;
+/// The files that the simulated store syncs in every situation.
+const FILES: usize = 12;
+
+/// Plays a recipe on a store on which every fault works.
+fn play(store: &Store, Recipe { faults, .. }: &Recipe) -> Outcome {
+    let steps = faults.scenario.iter().flat_map(|scenario| &scenario.steps).take(STEPS_MAX);
+    let points = (0..FILES).map(|n| CrashPoint { call: PointCall::Sync, subject: format!("f{n}") });
+    let (mut tried, mut injections) = (faults.tried.clone(), Vec::new());
+    for (step, taken) in steps.clone().enumerate() {
+        let Step::Inject { fault: spec, .. } = taken else { continue };
+        let (mut effect, mut hit) = (Effect::Proven, None);
+        if let Some((_, list)) = spec.split_once(" untried ") {
+            let list = tried.entry(list.into()).or_default();
+            match points.clone().find(|point| list.insert(point.clone())) {
+                Some(point) => hit = Some(point.trigger(When::After, 1)),
+                None => effect = Effect::Skipped,
+            }
+        } else if let Some((_, trigger)) = spec.split_once(' ') {
+            hit = Some(trigger.parse().unwrap());
+        }
+        let fault = spec.split([':', ' ']).next().unwrap().to_owned();
+        let (family, begin_ms) = (store.family_of(&fault), step as u64 * 1000);
+        let (overlapped, overhead_ms) = (false, 100);
+        injections.push(Injected {
+            step,
+            fault,
+            family,
+            effect,
+            hit,
+            overlapped,
+            begin_ms,
+            overhead_ms,
+        });
     }
+    let (end, crash_points) = (End::Checked { verdict: Verdict::Valid }, points.collect());
+    Outcome { end, injections, steps_taken: steps.count(), crash_points, ..Outcome::default() }
 }
 
-fn lost_write() -> FindingRecord {
-    violation("lost-element")
+/// Gives a trial a violation at the first injection that `is_cause` selects, if there is one.
+fn violate(outcome: &mut Outcome, anomaly: &str, is_cause: impl Fn(&Injected) -> bool) {
+    let proven = |it: &Injected| it.effect == Effect::Proven;
+    let Some(at) = outcome.injections.iter().position(|it| proven(it) && is_cause(it)) else {
+        return;
+    };
+    outcome.injections.truncate(at + 1);
+    let first_ms = Some(outcome.injections[at].begin_ms);
+    let found = FindingRecord::new(Signature::new("toy", anomaly), Severity::Violation);
+    outcome.findings = vec![FindingRecord { first_ms, ..found }];
+    let standing = Standing::Violated { anomalies: vec![anomaly.into()] };
+    let guarantee = deposed_checkers::AnomalyKind::from(anomaly).guarantees()[0];
+    outcome.guarantees = vec![GuaranteeResult { guarantee, standing }];
+    outcome.end = End::Checked { verdict: Verdict::Invalid };
 }
 
-/// Runs a validation of [`TOY`] on one worker. `react` fills in each trial's outcome.
-fn simulate(
+/// Runs a validation on one worker. `react` may change each trial's outcome.
+fn simulate_with(
+    store: &Store,
     budget: Duration,
-    tried_earlier: &BTreeSet<Purpose>,
+    earlier: &Ledger,
     react: impl Fn(&Trial, &mut Outcome),
 ) -> Vec<Record> {
-    let (store, mut records, mut now) = (&Store::new(&test_of("toy")), Vec::new(), Duration::ZERO);
+    let (mut records, mut now) = (Vec::new(), Duration::ZERO);
     loop {
-        let deployed = records.last().map(|record: &Record| &record.trial.recipe);
         let remaining = budget.saturating_sub(now);
-        let search = Search {
-            store,
-            seed: 1,
-            records: &records,
-            tried_earlier,
-            budget,
-            remaining,
-            deployed,
-        };
+        let search = Search { store, seed: 1, records: &records, earlier, budget, remaining };
         let Some(trial) = search.next() else { return records };
-        let took = trial.recipe.estimate();
+        let took = trial.estimate + Duration::from_secs(2);
         now += took;
-        let end = End::Checked { verdict: Verdict::Valid };
-        let mut outcome = Outcome { end, took, ended_after: now, ..Outcome::default() };
-        if let Purpose::List { .. } = trial.purpose {
-            let points = [
-                (PointCall::Log, "saved", 1),
-                (PointCall::Sync, "wal", 90),
-                (PointCall::Rename, "state", 2),
-            ];
-            outcome.points.extend(points.map(|(call, subject, count)| SeenPoint {
-                point: CrashPoint { call, subject: subject.into() },
-                count,
-                first_ms: 0,
-            }));
-        }
-        let triggers =
-            trial.recipe.fault_specs().into_iter().filter_map(|spec| spec.split_once(' '));
-        outcome.fired.extend(triggers.map(|(_, trigger)| trigger.parse().unwrap()));
+        let mut outcome = Outcome { took, ended_after: now, ..play(store, &trial.recipe) };
         react(&trial, &mut outcome);
         records.push(Record { number: records.len() + 1, trial, outcome: Some(outcome) });
     }
 }
 
+/// Runs a first validation of [`TOY`] with the default budget.
+fn simulate(react: impl Fn(&Trial, &mut Outcome)) -> Vec<Record> {
+    simulate_with(&store_of("toy"), 20 * MINUTE, &Ledger::default(), react)
+}
+
 fn scorecard(records: &[Record]) -> Scorecard {
-    let test = test_of("toy");
-    let store = &Store::new(&test);
-    let (deadline, tried_earlier) = (test.plan.created, BTreeSet::new());
-    let manifest = &Manifest { plan: test.plan, budget: MINUTE, deadline, tried_earlier };
+    let (plan, store) = (test_of("toy").plan, &store_of("toy"));
+    let (deadline, earlier) = (plan.created, Ledger::default());
+    let manifest = &Manifest { plan, budget: MINUTE, deadline, earlier };
     Validation { store, manifest, records, path: "".as_ref(), run_flags: &[] }
         .scorecard(MINUTE, None)
 }
 
-fn purposes(records: &[Record]) -> impl Iterator<Item = &Purpose> {
-    records.iter().map(|record| &record.trial.purpose)
+fn is_follow_up(record: &&Record) -> bool {
+    matches!(record.trial.purpose, Purpose::FollowUp { .. })
 }
 
 #[test]
-fn only_the_trials_of_upgrades_get_the_second_build() {
-    let (registry, consent) = (Registry::builtin(), Consent::default());
-    let mut base = Plan { cluster: plan::embedded_lab(3), ..Plan::new("etcd", 1) };
-    base.system.upgrade = Some(deposed_core::BuildChoice::Version("3.5".into()).into());
-    let store = Store::new(&plan::validate(base.clone(), &registry, consent).unwrap());
-    let trials = survey::trials(&store, MINUTE * 20);
-    assert!(trials.iter().any(|trial| trial.family == Family::Upgrades));
-    for Trial { family, recipe, .. } in &trials[..20] {
-        let plan = plan::validate(store.plan(recipe, &base, 1), &registry, consent).unwrap().plan;
-        let upgrades = *family == Family::Upgrades;
-        assert_eq!(
-            [plan.has_upgrade(), plan.faults.overtime.is_some()],
-            [upgrades; 2],
-            "{family:?}"
-        );
-    }
-}
-
-#[test]
-fn every_trial_of_every_bundled_store_has_a_valid_plan() {
+fn every_trial_for_every_bundled_store_has_a_valid_plan() {
     let registry = Registry::builtin();
     for name in registry.systems.keys() {
-        let test = test_of(name);
-        let (store, base) =
-            (Store::new(&test), Plan { cluster: test.plan.cluster, ..Plan::new(name, 1) });
-        let draws = (0..10).filter_map(|draw| random::trial(&store, 1, draw));
-        for trial in survey::trials(&store, 20 * MINUTE).into_iter().chain(draws) {
+        let base = Plan { cluster: test_of(name).plan.cluster, ..Plan::new(name, 1) };
+        let store = store_of(name);
+        for Record { trial, .. } in simulate_with(&store, 8 * MINUTE, &Ledger::default(), |_, _| {})
+        {
             let plan = store.plan(&trial.recipe, &base, 1);
             if let Err(error) = plan::validate(plan, &registry, Consent::default()) {
                 panic!("{name}, {:?}: {error}", trial.purpose);
@@ -152,133 +162,123 @@ fn every_trial_of_every_bundled_store_has_a_valid_plan() {
 }
 
 #[test]
-fn the_survey_pairs_every_workload_with_every_family_and_tries_each_family_early() {
-    let store = Store::new(&test_of("toy"));
-    let trials = survey::trials(&store, 20 * MINUTE);
-    let pairs: BTreeSet<_> = trials.iter().map(|t| (t.family, &t.recipe.workload)).collect();
-    assert_eq!(pairs.len(), 10 * store.workloads.len());
-    assert_eq!(BTreeSet::from_iter(trials[..10].iter().map(|trial| trial.family)).len(), 10);
-}
-
-#[test]
-fn a_validation_surveys_then_sweeps_then_draws_and_never_repeats_itself() {
-    let records = simulate(30 * MINUTE, &BTreeSet::new(), |_, _| {});
-    assert_eq!(BTreeSet::from_iter(purposes(&records)).len(), records.len());
-    let first = |family| records.iter().position(|record| record.trial.family == family).unwrap();
-    assert!(first(Family::Operations) < first(Family::CrashPoints));
-    assert!(first(Family::CrashPoints) < first(Family::Combinations));
-
-    let steady = purposes(&records).filter_map(|purpose| match purpose {
-        Purpose::Crash { window, trigger, variant: 0 }
-            if window.episode == "steady" && window.nodes == 3 =>
-        {
-            Some((trigger.when, trigger.call))
-        }
-        _ => None,
-    });
-    let rare_first =
-        [PointCall::Rename, PointCall::Log, PointCall::Sync].map(|call| (When::After, call));
-    assert_eq!(steady.take(3).collect::<Vec<_>>(), rare_first);
-}
-
-#[test]
-fn a_later_validation_continues_with_the_points_not_yet_tried() {
-    let crashes = |records: &[Record]| -> BTreeSet<Purpose> {
-        purposes(records).filter(|p| matches!(p, Purpose::Crash { .. })).cloned().collect()
-    };
-    let first = crashes(&simulate(10 * MINUTE, &BTreeSet::new(), |_, _| {}));
-    let second = crashes(&simulate(10 * MINUTE, &first, |_, _| {}));
-    assert!(first.len() > 10 && second.len() > 10 && first.is_disjoint(&second));
-}
-
-#[test]
-fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
-    let records = simulate(20 * MINUTE, &BTreeSet::new(), |trial, outcome| {
-        let faults = trial.recipe.fault_names();
-        outcome.findings.extend(faults.contains("kill").then(lost_write));
-        let is_rare =
-            faults.contains("vacuum") && outcome.fired.iter().any(|at| at.pattern == "state");
-        outcome.findings.extend(is_rare.then(|| violation("replica-divergence")));
-    });
-    let findings = group(&records);
-    let names: Vec<_> =
-        findings.iter().map(|finding| &*finding.symptoms[0].signature.anomaly).collect();
-    assert_eq!(names, ["lost-element", "replica-divergence"]);
-    let follow_ups = purposes(&records).filter(|p| matches!(p, Purpose::FollowUp { .. })).count();
-    assert!(follow_ups < records.len() / 3, "{follow_ups} of {}", records.len());
-}
-
-#[test]
-fn one_symptom_under_unrelated_faults_is_two_findings() {
-    let records = simulate(15 * MINUTE, &BTreeSet::new(), |trial, outcome| {
-        let faults = trial.recipe.fault_names();
-        let overlaps = faults.contains("clock") || faults.contains("pause");
-        outcome.findings.extend(overlaps.then(|| violation("lease-overlap")));
-        let standing = Standing::Violated { anomalies: vec!["lease-overlap".into()] };
-        let result = GuaranteeResult { guarantee: Guarantee::MutualExclusion, standing };
-        outcome.guarantees.extend(overlaps.then_some(result));
-    });
-    let families = Vec::from_iter(group(&records).iter().map(|finding| finding.first.trial.family));
-    assert_eq!(families, [Family::Pauses, Family::ClockJumps]);
-
-    let (card, id) = (scorecard(&records), violation("lease-overlap").signature.id());
-    let ids = Vec::from_iter(card.findings.iter().map(|finding| finding.id()));
-    assert_eq!(ids, [id.clone(), format!("{id}-2")]);
-    for (family, id) in families.into_iter().zip(ids) {
-        let cell = card.guarantees.cell(Guarantee::MutualExclusion, family.title());
-        assert!(
-            matches!(cell, Some(Cell::Violated { findings, .. }) if *findings == [id]),
-            "{cell:?}"
-        );
+fn only_the_trials_with_an_upgrade_get_the_second_build() {
+    let (registry, consent) = (Registry::builtin(), Consent::default());
+    let mut base = Plan { cluster: plan::embedded_lab(3), ..Plan::new("etcd", 1) };
+    base.system.upgrade = Some(deposed_core::BuildChoice::Version("3.5".into()).into());
+    let test = plan::validate(base.clone(), &registry, consent).unwrap();
+    let (store, mut seen) = (Store::new(&test, &base, consent, true), BTreeSet::new());
+    for record in simulate_with(&store, 10 * MINUTE, &Ledger::default(), |_, _| {}) {
+        let plan = store.plan(&record.trial.recipe, &base, 1);
+        let plan = plan::validate(plan, &registry, consent).unwrap().plan;
+        assert_eq!(plan.system.upgrade.is_some(), plan.has_upgrade());
+        seen.insert(plan.has_upgrade());
     }
+    assert_eq!(seen.len(), 2);
+}
+
+#[test]
+fn a_validation_tries_every_family_size_and_crash_point() {
+    let card = scorecard(&simulate(|_, _| {}));
+    assert_eq!(card.judgement.untested_families, [""; 0]);
+    assert_eq!(card.depth.cluster_sizes, [1, 3, 5]);
+    assert_eq!((card.depth.crash_points_tried, card.depth.crash_points_seen), (12, 12));
+    assert!(card.depth.moves_tried * 4 > card.depth.moves * 3, "{:?}", card.depth);
+}
+
+#[test]
+fn each_crash_point_is_tried_before_any_is_repeated_even_across_validations() {
+    let (store, mut ledger, mut hits) = (store_of("toy"), Ledger::default(), Vec::new());
+    while hits.len() <= FILES {
+        let records = simulate_with(&store, MINUTE, &ledger, |_, _| {});
+        let kills = records.iter().flat_map(Record::applied).filter(|it| it.fault == "kill");
+        hits.extend(kills.filter_map(Injected::point));
+        ledger = ledger.with(&records);
+    }
+    assert_eq!(BTreeSet::from_iter(&hits[..FILES]).len(), FILES);
 }
 
 #[test]
 fn a_crash_point_whose_trials_were_inconclusive_does_not_count_as_tried() {
-    let records = simulate(30 * MINUTE, &BTreeSet::new(), |_, outcome| {
-        if outcome.fired.iter().any(|trigger| trigger.call == PointCall::Rename) {
+    let records = simulate(|_, outcome| {
+        if outcome.injections.iter().filter_map(Injected::point).any(|it| it.subject == "f0") {
             outcome.end = End::Checked { verdict: Verdict::Unknown };
         }
     });
-    let sweeps = scorecard(&records).crash_points;
-    let steady = sweeps.iter().find(|sweep| sweep.episode == "steady").unwrap();
-    assert_eq!((steady.seen, steady.tried, steady.inconclusive), (3, 2, 1));
+    let depth = scorecard(&records).depth;
+    assert!(depth.crash_points_tried < depth.crash_points_seen, "{depth:?}");
 }
 
 #[test]
-fn a_finding_is_reduced_to_the_settings_that_it_needs() {
-    let needed = Store::new(&test_of("toy")).stress.into_keys().next_back().unwrap();
-    let records = simulate(20 * MINUTE, &BTreeSet::new(), |trial, outcome| {
-        let hit = trial.recipe.fault_names().contains("partition")
-            && trial.recipe.settings.contains_key(&needed);
-        outcome.findings.extend(hit.then(lost_write));
+fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
+    let records = simulate(|_, outcome| {
+        violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
+        violate(outcome, "replica-divergence", |it| {
+            it.point().is_some_and(|it| it.subject == "f9")
+        });
+    });
+    let findings = group(&records);
+    let names = BTreeSet::from_iter(findings.iter().map(|it| &*it.symptoms[0].signature.anomaly));
+    assert_eq!(names, ["lost-element", "replica-divergence"].into());
+    let spent: Duration = records.iter().filter(is_follow_up).map(Record::cost).sum();
+    assert!(spent < 10 * MINUTE, "{spent:?}");
+}
+
+#[test]
+fn one_symptom_under_unrelated_faults_is_two_findings() {
+    let families = [FaultFamily::Pause, FaultFamily::Clock];
+    let card = scorecard(&simulate(|_, outcome| {
+        violate(outcome, "lease-overlap", |it| it.hit.is_none() && families.contains(&it.family));
+    }));
+    let id = Signature::new("toy", "lease-overlap").id();
+    let ids = Vec::from_iter(card.findings.iter().map(|finding| finding.id()));
+    assert_eq!(ids, [id.clone(), format!("{id}-2")]);
+    let blamed = families.map(|family| {
+        let title = Column::Family(family).title();
+        match card.judgement.guarantees.cell(Guarantee::MutualExclusion, title) {
+            Some(Cell::Violated { findings }) => findings.iter().cloned().collect::<String>(),
+            other => panic!("{title}: {other:?}"),
+        }
+    });
+    assert_eq!(BTreeSet::from(blamed), BTreeSet::from_iter(ids));
+}
+
+#[test]
+fn a_finding_is_reduced_to_the_fault_and_the_settings_that_it_needs() {
+    let records = simulate(|trial, outcome| {
+        if trial.recipe.settings.contains_key("segment") {
+            violate(outcome, "lost-element", |it| it.fault == "vacuum");
+        }
     });
     let [finding] = &group(&records)[..] else { panic!("expected one finding") };
     let known = investigate(finding, &records);
     assert!(known.reduced && known.next.is_none());
-    assert_eq!(Vec::from_iter(known.simplest.trial.recipe.settings.keys()), [&needed]);
+    assert_eq!(Vec::from_iter(known.simplest.trial.recipe.settings.keys()), ["segment"]);
+    assert_eq!(Vec::from_iter(known.simplest.applied().map(|it| &it.fault)), ["vacuum"]);
     assert_eq!((known.repeats.hits, known.repeats.runs), (3, 3));
-    assert_eq!((known.with_defaults.hits, known.with_defaults.runs), (0, 2));
+    assert!(known.with_defaults.hits == 0 && known.with_defaults.runs >= 2);
 }
 
 #[test]
 fn a_simplification_that_recurred_only_once_is_not_offered() {
     let lucky = std::cell::Cell::new(true);
-    let records = simulate(20 * MINUTE, &BTreeSet::new(), |trial, outcome| {
-        let hit = trial.recipe.fault_names().contains("partition")
-            && (!trial.recipe.settings.is_empty() || lucky.take());
-        outcome.findings.extend(hit.then(lost_write));
+    let records = simulate(|trial, outcome| {
+        if !trial.recipe.settings.is_empty() || lucky.take() {
+            violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
+        }
     });
     let known = investigate(&group(&records)[0], &records);
     assert!(!known.simplest.trial.recipe.settings.is_empty() && known.repeats.hits > 0);
 }
 
 #[test]
-fn a_fault_that_cannot_work_is_tried_only_once() {
-    let records = simulate(20 * MINUTE, &BTreeSet::new(), |trial, outcome| {
-        if trial.recipe.fault_names().contains("clock") {
-            outcome.end = End::Unsupported { reason: "no vDSO".into() };
+fn a_fault_that_cannot_work_is_planned_only_once_for_each_cluster() {
+    let records = simulate(|_, outcome| {
+        if outcome.injections.extract_if(.., |it| it.fault == "clock").count() > 0 {
+            outcome.unsupported.insert("clock".into(), "no vDSO".into());
         }
     });
-    assert_eq!(records.iter().filter(|record| record.verdict().is_none()).count(), 1);
+    let outcomes = records.iter().filter_map(|record| record.outcome.as_ref());
+    assert!((1..=3).contains(&outcomes.filter(|it| !it.unsupported.is_empty()).count()));
+    assert!(scorecard(&records).left_out.iter().any(|omission| omission.why == "no vDSO"));
 }

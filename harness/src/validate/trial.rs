@@ -1,149 +1,68 @@
 //! One trial of a validation: why it is run, with which settings, and what came of it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
-use deposed_analysis::{FindingRecord, GuaranteeResult};
+use deposed_analysis::validation::{Column, Injected};
+use deposed_analysis::{FindingRecord, Gap, GuaranteeResult};
 use deposed_checkers::Verdict;
-use deposed_core::{FaultPlan, Trigger};
-use deposed_history::SeenPoint;
+use deposed_core::scenario::{Scenario, Step};
+use deposed_core::{CrashPoint, Effect, FaultPlan};
 use serde::{Deserialize, Serialize};
 
-/// The time that a scenario usually takes. Its own time limit is only an upper bound.
-const SCENARIO_ESTIMATE: Duration = Duration::from_secs(8);
+use super::ledger::Entry;
 
 /// A trial that the search has chosen.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Trial {
     pub(crate) purpose: Purpose,
-    pub(crate) family: Family,
     pub(crate) recipe: Recipe,
+    /// The expected duration of its workload.
+    #[serde(with = "humantime_serde")]
+    pub(crate) estimate: Duration,
+    /// The ledger's entries for the steps of a walk, by position.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) entries: BTreeMap<usize, Entry>,
 }
 
-/// The question that a trial answers. No two trials of a validation have the same purpose.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+impl Trial {
+    pub(super) const fn new(purpose: Purpose, recipe: Recipe, estimate: Duration) -> Self {
+        Self { purpose, recipe, estimate, entries: BTreeMap::new() }
+    }
+}
+
+/// The question that a trial answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Purpose {
-    /// Does a workload survive a family of faults?
-    Survey { family: Family, workload: String, variant: usize },
-    /// Which crash points does the store pass in an episode?
-    List { window: Window, attempt: u32 },
-    /// Does the store survive a fault at one crash point? `variant` selects what follows it.
-    Crash { window: Window, trigger: Trigger, variant: usize },
-    /// Does the store survive a random combination of settings and faults?
-    Random { draw: u64 },
-    /// Does a finding recur with this trial's recipe? `attempt` counts the finding's follow-ups.
-    FollowUp { finding: FindingKey, attempt: usize },
-}
-
-/// The stretch of time in which crash points are listed and tried.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Window {
-    pub(crate) episode: String,
-    /// The size of the cluster.
-    pub(crate) nodes: usize,
-    /// If set, the window is not the episode itself but the recovery from a kill at this point.
-    pub(crate) after: Option<Trigger>,
+    /// Does the store keep its guarantees under a full load alone?
+    Faultless,
+    /// Does it keep them through many faults?
+    Walk,
+    /// Does a finding recur with this trial's recipe?
+    FollowUp { finding: FindingKey },
 }
 
 /// The number of the trial that first showed a finding. A trial starts at most one.
 pub(crate) type FindingKey = usize;
 
-/// A group of faults: one column of the scorecard.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Family {
-    NoFaults,
-    Partitions,
-    Crashes,
-    Upgrades,
-    Pauses,
-    PowerLoss,
-    ClockJumps,
-    SmallestCluster,
-    SlowNetwork,
-    DiskErrors,
-    Operations,
-    CrashPoints,
-    Combinations,
-}
-
-impl Family {
-    pub(crate) const ALL: [Self; 13] = [
-        Self::NoFaults,
-        Self::Partitions,
-        Self::Crashes,
-        Self::Upgrades,
-        Self::Pauses,
-        Self::PowerLoss,
-        Self::ClockJumps,
-        Self::SmallestCluster,
-        Self::SlowNetwork,
-        Self::DiskErrors,
-        Self::Operations,
-        Self::CrashPoints,
-        Self::Combinations,
-    ];
-
-    pub(crate) const fn title(self) -> &'static str {
-        match self {
-            Self::NoFaults => "no faults",
-            Self::Partitions => "partitions",
-            Self::Crashes => "crashes",
-            Self::Upgrades => "upgrades",
-            Self::Pauses => "long pauses",
-            Self::PowerLoss => "power loss",
-            Self::ClockJumps => "clock jumps",
-            Self::SmallestCluster => "smallest cluster",
-            Self::SlowNetwork => "slow network",
-            Self::DiskErrors => "disk errors",
-            Self::Operations => "admin operations",
-            Self::CrashPoints => "crash points",
-            Self::Combinations => "random mixes",
-        }
-    }
-}
-
 /// The parts of a plan that differ between the trials of a validation.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Recipe {
-    pub(crate) workload: String,
-    /// The workload's options that differ from its defaults.
-    pub(crate) workload_options: BTreeMap<String, u64>,
+    pub(crate) workloads: Vec<String>,
     /// The system options that differ from the user's.
     pub(crate) settings: BTreeMap<String, String>,
     /// The size of the cluster. A smaller cluster uses the first nodes.
     pub(crate) nodes: usize,
+    /// A scenario, or no faults at all.
     pub(crate) faults: FaultPlan,
+    /// The number of clients, or 0 for as many as the workloads need.
     pub(crate) concurrency: usize,
     /// Operations per second, or `None` for as many as possible.
     pub(crate) rate: Option<f64>,
     #[serde(with = "humantime_serde")]
     pub(crate) time: Duration,
-}
-
-impl Recipe {
-    /// The expected duration of the workload.
-    pub(crate) fn estimate(&self) -> Duration {
-        if self.faults.scenario.is_some() { SCENARIO_ESTIMATE } else { self.time }
-    }
-
-    /// The fault specifications, such as `pause:primaries`.
-    pub(crate) fn fault_specs(&self) -> Vec<&str> {
-        match &self.faults.scenario {
-            Some(scenario) => scenario.faults().collect(),
-            None if self.faults.is_empty() => Vec::new(),
-            None => self.faults.faults.iter().map(String::as_str).collect(),
-        }
-    }
-
-    /// The names of the faults, such as `pause`.
-    pub(crate) fn fault_names(&self) -> BTreeSet<&str> {
-        self.fault_specs()
-            .into_iter()
-            .filter_map(|spec| spec.split([':', '@', ' ']).next())
-            .collect()
-    }
 }
 
 /// The file `trials/NUMBER.json`, which is written when a trial starts and again when it ends.
@@ -159,7 +78,8 @@ pub(crate) struct Record {
 impl Record {
     /// The violations that the trial found, the worst first.
     pub(crate) fn violations(&self) -> impl Iterator<Item = &FindingRecord> {
-        let findings = self.outcome.iter().flat_map(|outcome| &outcome.findings);
+        let checked = self.outcome.iter().filter(|_| self.verdict().is_some());
+        let findings = checked.flat_map(|outcome| &outcome.findings);
         findings.filter(|finding| finding.is_violation())
     }
 
@@ -178,7 +98,53 @@ impl Record {
 
     /// The time that the trial took, or is expected to take.
     pub(crate) fn cost(&self) -> Duration {
-        self.outcome.as_ref().map_or_else(|| self.trial.recipe.estimate(), |outcome| outcome.took)
+        self.outcome.as_ref().map_or(self.trial.estimate, |outcome| outcome.took)
+    }
+
+    /// The injections that may have changed something.
+    pub(crate) fn applied(&self) -> impl Iterator<Item = &Injected> {
+        let injections = self.outcome.iter().flat_map(|outcome| &outcome.injections);
+        injections.filter(|injection| injection.effect != Effect::Skipped)
+    }
+
+    /// The families of those.
+    pub(super) fn columns(&self) -> BTreeSet<Column> {
+        self.applied().map(Injected::column).collect()
+    }
+
+    /// Returns the positions of the steps around a violation: the stretch of the scenario in which it
+    /// occurred, and `earlier` stretches before that. A lost write is dated by its acknowledgement, so
+    /// for it the next stretch is included too.
+    pub(super) fn steps_around(&self, violation: &FindingRecord, earlier: usize) -> Range<usize> {
+        let Some(scenario) = &self.trial.recipe.faults.scenario else { return 0..0 };
+        let before = |it: &&Injected| violation.first_ms.is_none_or(|time| it.begin_ms <= time);
+        let step = self.applied().filter(before).map(|it| it.step).max().unwrap_or(0);
+        let stretches = scenario.stretches();
+        let own = stretches.iter().position(|stretch| stretch.contains(&step)).unwrap_or(0);
+        let is_loss = deposed_checkers::AnomalyKind::from(&*violation.signature.anomaly).is_loss();
+        let last = (own + usize::from(is_loss)).min(stretches.len() - 1);
+        stretches[own.saturating_sub(earlier)].start..stretches[last].end
+    }
+
+    /// Returns the trial's scenario as it was played, within some positions: without the steps that
+    /// were skipped or never reached, and with the crash points at which its triggers fired.
+    pub(super) fn as_played(&self, positions: Range<usize>) -> Option<Scenario> {
+        let (mut scenario, outcome) =
+            (self.trial.recipe.faults.scenario.clone()?, self.outcome.as_ref()?);
+        for injection in self.applied() {
+            if let (Some(Step::Inject { fault, .. }), Some(hit)) =
+                (scenario.steps.get_mut(injection.step), &injection.hit)
+            {
+                *fault = format!("{} {hit}", fault.split(' ').next().unwrap_or_default());
+            }
+        }
+        let applied = BTreeSet::from_iter(self.applied().map(|injection| injection.step));
+        let was_taken = |at: usize| match scenario.steps[at] {
+            Step::Inject { .. } => applied.contains(&at),
+            _ => at < outcome.steps_taken,
+        };
+        let played = scenario.keeping(|at| positions.contains(&at) && was_taken(at));
+        (!played.steps.is_empty()).then_some(played)
     }
 }
 
@@ -195,18 +161,23 @@ pub(crate) struct Outcome {
     pub(crate) ended_after: Duration,
     /// The version of the store.
     pub(crate) version: Option<String>,
+    /// The id of the store's build, which also tells two packages of one version apart.
+    pub(crate) build: Option<String>,
     /// The version that the trial upgraded the store to.
     pub(crate) upgrade_version: Option<String>,
     /// The title of the trial's report.
     pub(crate) title: String,
     pub(crate) guarantees: Vec<GuaranteeResult>,
     pub(crate) findings: Vec<FindingRecord>,
-    /// The way in which the store failed to recover, if it did.
-    pub(crate) failed_recovery: Option<String>,
-    /// The crash points that the trial listed.
-    pub(crate) points: Vec<SeenPoint>,
-    /// The triggers that fired.
-    pub(crate) fired: Vec<Trigger>,
+    /// The reasons why it is not `valid`.
+    pub(crate) gaps: Vec<Gap>,
+    pub(crate) injections: Vec<Injected>,
+    /// The number of its scenario's steps that were begun.
+    pub(crate) steps_taken: usize,
+    /// The crash points that the store passed while it was traced.
+    pub(crate) crash_points: BTreeSet<CrashPoint>,
+    /// The faults that cannot work on its nodes, with the reasons.
+    pub(crate) unsupported: BTreeMap<String, String>,
 }
 
 /// The way in which a trial ended.
@@ -215,10 +186,12 @@ pub(crate) struct Outcome {
 pub(crate) enum End {
     /// It ran to its end, or found a violation before it stopped.
     Checked { verdict: Verdict },
-    /// One of its faults cannot work with this system or on these nodes.
+    /// Its plan cannot work with this system or on these nodes.
     Unsupported { reason: String },
     /// The lab, a node or a client failed.
     Failed { reason: String },
+    /// It found another build of the store than the earlier trials, and does not count.
+    OtherBuild,
     /// It was interrupted, or its worker died. It may be chosen again.
     #[default]
     CutOff,

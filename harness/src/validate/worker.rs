@@ -9,11 +9,11 @@ use deposed_core::plan::Plan;
 use super::dir::ValidationDir;
 use super::search::Search;
 use super::store::Store;
-use super::trial::{End, Recipe, Record};
+use super::trial::{End, Record};
 use crate::cluster::inventory::NodeSpec;
 use crate::event::Events;
 use crate::interrupt::{Interrupt, InterruptLevel};
-use crate::plan::{self, Consent, Test};
+use crate::plan::{self, Consent, Reports, Test};
 use crate::run_dir::RunDir;
 use crate::runner::{Keep, run};
 use crate::{Failure, Registry};
@@ -43,17 +43,16 @@ impl Worker<'_> {
         dir: &mut ValidationDir,
         nodes: &[NodeSpec],
     ) -> Result<(), Failure> {
-        let (mut last, mut failures) = (None::<Recipe>, 0);
+        let mut failures = 0;
         while self.interrupt.level() == InterruptLevel::None {
             let claim = dir.claim(|ValidationDir { manifest, records, .. }| {
                 let search = Search {
                     store: self.store,
                     seed: manifest.plan.seed,
                     records,
-                    tried_earlier: &manifest.tried_earlier,
+                    earlier: &manifest.earlier,
                     budget: manifest.budget,
                     remaining: manifest.remaining(),
-                    deployed: last.as_ref(),
                 };
                 search.next()
             })?;
@@ -66,16 +65,23 @@ impl Worker<'_> {
             };
             let start = Instant::now();
             let end = self.run(dir, &claim.record, nodes).await?;
-            let record = dir.finish(claim, end, start.elapsed())?;
+            let record = dir.finish(claim, end, start.elapsed(), Some(self.store))?;
             match record.end() {
-                Some(End::Failed { reason }) if failures + 1 == FAILURES_MAX => {
+                Some(End::OtherBuild) => {
+                    return Err(Failure::usage(anyhow!(
+                        "the nodes now run another build of the store than the earlier trials did; \
+                         start a new validation, without --resume"
+                    )));
+                }
+                Some(End::Failed { reason } | End::Unsupported { reason })
+                    if failures + 1 == FAILURES_MAX =>
+                {
                     return Err(Failure::infrastructure(anyhow!("{reason}")));
                 }
-                Some(End::Failed { .. }) => failures += 1,
+                Some(End::Failed { .. } | End::Unsupported { .. }) => failures += 1,
                 Some(End::Checked { .. }) => failures = 0,
                 _ => {}
             }
-            last = Some(record.trial.recipe);
         }
         Ok(())
     }
@@ -90,13 +96,18 @@ impl Worker<'_> {
         let seed = dir.manifest.plan.seed.wrapping_add(*number as u64);
         let plan = self.store.plan(&trial.recipe, self.base, seed);
         let test: Test = match plan::validate(plan, self.registry, self.consent) {
-            Ok(test) => test,
+            Ok(test) => Test { reports: Reports::UnlessValid, ..test },
             Err(refusal) => return Ok(End::Unsupported { reason: refusal.to_string() }),
         };
         let run_dir = RunDir::create_at(&dir.run_path(*number))?;
         (self.on_start)(&run_dir);
         let result = run(&test, nodes, &run_dir, Keep::Never, self.events, self.interrupt).await;
+        let is_own_size = trial.recipe.nodes == self.store.layouts[0].nodes;
         Ok(match result.ending {
+            // A description may be written for one size of cluster without saying so.
+            Ending::CrashedInSetup if !is_own_size => End::Unsupported {
+                reason: format!("the store did not start on {} nodes", trial.recipe.nodes),
+            },
             Ending::Infrastructure { reason } if result.unsupported => End::Unsupported { reason },
             Ending::Infrastructure { reason }
             | Ending::Client { reason }

@@ -68,6 +68,7 @@ async fn record(dir: &Path, seen: &Path, lanes: Vec<Box<dyn Lane>>) -> Outcome {
         time_limit: Duration::from_secs(20),
         heal_limit: RunSpec::HEAL_LIMIT,
         resume_limit: Duration::ZERO,
+        cut_short: Default::default(),
         final_limit: RunSpec::FINAL_LIMIT,
         seed: 1,
     };

@@ -21,7 +21,8 @@ fn a_former_leader_is_killed_while_it_starts_and_the_run_ends_with_the_scenario(
           { inject = "kill:victim", name = "away" },
           { wait = "failover" },
           { wait = "writes:10" },
-          { clients = "pause" },
+          { load = "idle" },
+          { wait = "drained" },
           { inject = "load:leader" },
           { wait = "done:load:leader" },
           { inject = "kill:victim after sync *", name = "crash" },
@@ -29,7 +30,7 @@ fn a_former_leader_is_killed_while_it_starts_and_the_run_ends_with_the_scenario(
           { wait = "fired:crash" },
           { heal = "crash" },
           { wait = "ready:victim" },
-          { clients = "resume" },
+          { load = "normal" },
           { wait = "writes:10" },
         ]"#;
     sandbox.write("crash.toml", scenario);
@@ -54,6 +55,27 @@ fn a_scenario_that_ends_early_is_healed_and_not_valid() {
     let run = sandbox.run(&format!("run standby --scenario {}", json!({ "steps": steps })));
     run.exits(2).prints(&["scenario ended at step 3 of 4", "200ms"]);
     sandbox.assert_proven_and_healed(&["pause"]);
+}
+
+#[test]
+fn several_workloads_share_a_history_and_each_is_checked_on_its_own() {
+    let sandbox = Sandbox::new();
+    let steps = json!([
+        { "wait": "writes:50" },
+        { "victim": "follower" },
+        { "inject": "partition:victim" },
+        { "wait": "writes:50" },
+        { "load": "reads" },
+        { "wait": "2s" },
+        { "heal": "partition:victim" },
+    ]);
+    let run = format!("run etcd --workload register,set --scenario {}", json!({ "steps": steps }));
+    let run = format!("{run} --lab-nodes 3 --op-timeout 1s");
+    sandbox.run(&run).exits(0).prints(&["register: ", "set: "]);
+    sandbox.run(&format!("{run} --set read=serializable")).exits(1);
+    let findings = sandbox.json("results.json")["findings"].clone();
+    assert!(findings.as_array().unwrap().iter().any(|it| it["workload"] == "register"));
+    sandbox.run("check latest").exits(1);
 }
 
 #[test]

@@ -53,6 +53,8 @@ pub(super) fn wipe(args: &FaultArgs<'_>) -> Built {
     let nemesis = adapt(damage, args, args.argument)?;
     match Target::parse(args.argument.unwrap_or("one"), &args.node_names())? {
         Target::One | Target::Minority if max_nodes > 0 => Ok(nemesis),
+        // The nodes of a role are known only later, and are then held to the limit.
+        Target::Role(_) if max_nodes > 0 => Ok(nemesis),
         Target::Nodes(names) if names.len() <= max_nodes => Ok(nemesis),
         _ => Err(format!(
             "a majority must keep its data: at most {max_nodes} of {count} nodes can be wiped"

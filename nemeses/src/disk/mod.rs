@@ -6,14 +6,18 @@ mod io;
 mod power_loss;
 mod triggered_power_loss;
 
+use deposed_core::FaultFamily;
 use deposed_history::FaultImpact;
 
-use crate::kind::NemesisKind as Kind;
+use crate::kind::{NemesisKind as Kind, Usage};
 use crate::node_fault::adapt;
 use crate::target::Target;
 
+const DAMAGE: Usage = Usage::LeftOut("few stores promise to survive damaged or deleted files");
+
 pub(crate) fn kinds() -> Vec<Kind> {
-    let wipe = Kind::new("wipe", "delete the data of a minority of nodes", damage::wipe);
+    let wipe = Kind::new("wipe", "delete the data of a minority of nodes", damage::wipe)
+        .used_as(FaultFamily::Disk, DAMAGE);
     let kinds = [
         (
             FaultImpact::Stops,
@@ -25,6 +29,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
                     None => adapt(power_loss::PowerLoss, args, args.argument),
                 },
             )
+            .used_as(FaultFamily::PowerLoss, Usage::AnyNodes)
             .taking_trigger(),
         ),
         (
@@ -50,9 +55,15 @@ pub(crate) fn kinds() -> Vec<Kind> {
         (
             FaultImpact::CorruptsData,
             Kind::new("corrupt", "flip a bit in a data file, or truncate one", damage::corrupt)
-                .with_options(&damage::OPTIONS),
+                .with_options(&damage::OPTIONS)
+                .used_as(FaultFamily::Disk, DAMAGE),
         ),
         (FaultImpact::FailsDisk, Kind { arguments: Target::KEYWORDS[..2].to_vec(), ..wipe }),
     ];
-    kinds.map(|(impact, kind)| kind.destructive().with_impact(impact)).into()
+    let declare = |(impact, kind): (FaultImpact, Kind)| {
+        let family =
+            if kind.family == FaultFamily::Other { FaultFamily::Disk } else { kind.family };
+        Kind { family, ..kind.destructive().with_impact(impact) }
+    };
+    kinds.map(declare).into()
 }

@@ -7,13 +7,19 @@ mod partition;
 pub(crate) mod sockets;
 mod topology;
 
+use deposed_core::FaultFamily;
 use firewall::Mode;
 
-use crate::kind::{Exclusion, NemesisKind};
+use crate::kind::{Exclusion, NemesisKind, Usage};
+
+/// The partitions that do not merely cut off one node or one link.
+const SHAPES: &[&str] = &["halves", "bridge", "majorities-ring", "one-way"];
 
 pub(crate) fn kinds() -> Vec<NemesisKind> {
     let partition = |name, about, mode| NemesisKind {
         arguments: grudge::Shape::KEYWORDS.to_vec(),
+        family: FaultFamily::Partition,
+        usage: Usage::Links(if mode == Mode::Drop { SHAPES } else { &[] }),
         exclusion: Exclusion::Cluster("firewall"),
         ..NemesisKind::new(name, about, move |args| partition::build(mode, args))
     };
@@ -31,6 +37,8 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
         partition("reject", "reset connections between nodes", Mode::Reject),
         partition("flap", "cut and restore links about once a second", Mode::Flap),
         NemesisKind {
+            family: FaultFamily::Packets,
+            usage: Usage::Links(&[]),
             exclusion: Exclusion::Cluster("queues"),
             ..packets.with_options(&packets::OPTIONS)
         },

@@ -24,7 +24,7 @@ use crate::Result;
 use crate::agents::Agents;
 use crate::evidence::{combine, ensure, on_nodes, sh};
 use crate::kind::{Built, FaultArgs};
-use crate::syntax::{Keyword, TIME_UNITS, node_list, option_index, quantity, split};
+use crate::syntax::{Keyword, TIME_UNITS, log_uniform, node_list, option_index, quantity, split};
 use crate::target::Target;
 
 pub(super) const OPTIONS: [Keyword; 7] = [
@@ -50,6 +50,10 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
         return Err("this fault acts on whole links and cannot target a service or port".into());
     }
     let (option, target) = args.option_and_target(&OPTIONS);
+    let (target, peers) = match target.and_then(|text| text.split_once('/')) {
+        Some((one, other)) => (Some(one), Some(Target::parse(other, &nodes)?)),
+        None => (target, None),
+    };
     let (links, target) = match target {
         Some(text) if text.contains("..") => (Some(parse_links(text, &nodes)?), None),
         text => (None, text.map(|text| Target::parse(text, &nodes)).transpose()?),
@@ -59,6 +63,7 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
         shape,
         links,
         target,
+        peers,
         agents: args.shared.agents.clone(),
         topology: Topology::default(),
         shaping_nodes: Vec::new(),
@@ -107,9 +112,11 @@ fn parse_shape(text: &str) -> Result<Shape, String> {
 fn draw_shape(rng: &mut ChaCha8Rng) -> Shape {
     let mut shape = Shape::default();
     for _ in 0..rng.random_range(1..=2) {
-        let (field, default, _) =
-            setting(&mut shape, OPTIONS[rng.random_range(0..OPTIONS.len())].0);
-        *field = default * rng.random_range(0.2..2.0);
+        let option = OPTIONS[rng.random_range(0..OPTIONS.len())].0;
+        let (field, default, _) = setting(&mut shape, option);
+        // Only a long delay lets a message arrive after the events that have made it obsolete.
+        let most = if option == "delay" { 20.0 } else { 2.0 };
+        *field = default * log_uniform(0.2..most, rng);
     }
     with_implied_delay(shape)
 }
@@ -142,6 +149,8 @@ struct Packets {
     shape: Option<Shape>,
     links: Option<Links>,
     target: Option<Target>,
+    /// The other ends of the target's links, if not all of them are meant.
+    peers: Option<Target>,
     agents: Agents,
     topology: Topology,
     /// The nodes that shape traffic for the current injection.
@@ -243,10 +252,9 @@ impl Nemesis for Packets {
         let bias = if self.target.is_some() { TargetBias::Any } else { view.bias };
         let view = &ClusterView { bias, ..view.clone() };
         let target = self.target.clone().unwrap_or_else(|| Target::draw(view, rng));
-        let links = self
-            .links
-            .clone()
-            .unwrap_or_else(|| links_of(&target.select(view, rng), &view.available));
+        let peers = self.peers.as_ref().map_or(view.available.clone(), |it| it.select(view, rng));
+        let links =
+            self.links.clone().unwrap_or_else(|| links_of(&target.select(view, rng), &peers));
         if links.is_empty() {
             return Err(FaultError::NoTarget(format!("no available link matches `{target}`")));
         }

@@ -11,9 +11,10 @@ pub(crate) mod trace;
 pub(crate) mod tried;
 mod upgrade;
 
+use deposed_core::FaultFamily::{Crash, Other, Pause, Upgrade};
 use deposed_history::{FaultImpact, UPGRADE_FAULT};
 
-use crate::kind::{Exclusion, NemesisKind as Kind};
+use crate::kind::{Exclusion, NemesisKind as Kind, Usage};
 use crate::node_fault::adapt;
 
 pub(crate) fn kinds() -> Vec<Kind> {
@@ -24,15 +25,18 @@ pub(crate) fn kinds() -> Vec<Kind> {
                 None => adapt(kill::Kill, args, args.argument),
             }
         })
+        .used_as(Crash, Usage::AnyNodes)
         .taking_trigger()
         .restarting(),
         Kind::new("restart", "kill and restart the store in a tight loop", |args| {
             adapt(kill::CrashLoop, args, args.argument)
         })
+        .used_as(Crash, Usage::OneNode)
         .restarting(),
         Kind::new("stop", "stop the store gracefully, then restart it", |args| {
             adapt(stop::GracefulStop, args, args.argument)
         })
+        .used_as(Crash, Usage::OneNode)
         .restarting(),
         Kind {
             instantaneous: true,
@@ -42,36 +46,45 @@ pub(crate) fn kinds() -> Vec<Kind> {
                 upgrade::build,
             )
             .with_options(&upgrade::OPTIONS)
+            .used_as(Upgrade, Usage::Series)
             .restarting()
         },
         Kind::new("pause", "suspend the store with SIGSTOP", |args| {
             adapt(pause::PauseMethod::Signal, args, args.argument)
-        }),
+        })
+        .used_as(Pause, Usage::AnyNodes),
         Kind::new("freeze", "suspend the store with the cgroup freezer", |args| {
             adapt(pause::PauseMethod::Freezer, args, args.argument)
-        }),
+        })
+        .used_as(Pause, Usage::OneNode),
         Kind::new("hold", "stop one thread of the store at a file operation", trace::hold)
+            .used_as(Pause, Usage::AtCrashPoints)
             .taking_trigger()
             .excluding(Exclusion::Tracer),
         Kind::new("trace", "list the store's crash points, for use with --at", |args| {
             adapt(trace::List(args.shared.tried.clone()), args, args.argument)
         })
+        .used_as(Other, Usage::NoFault)
         .excluding(Exclusion::Tracer),
         Kind::new("slow", "let the store run only a tenth of the time", |args| {
             adapt(slow::Slow, args, args.argument)
-        }),
+        })
+        .used_as(Pause, Usage::OneNode),
         Kind::new(
             "supervisor",
             "kill or pause only the store's supervisor process",
             supervisor::build,
         )
         .with_options(&supervisor::OPTIONS)
+        .used_as(Pause, Usage::OneNode)
         .restarting(),
         Kind::new("memory", "limit the store's memory", limit::memory)
             .with_options(&[("64M", "the limit; by default, half of the current usage")])
+            .used_as(Other, Usage::LeftOut("a store may rightly fail without the memory it needs"))
             .restarting(),
         Kind::new("cpu", "limit the store's CPU time", limit::cpu)
             .with_options(&[("5%", "the limit, as a share of one CPU")])
+            .used_as(Other, Usage::LeftOut("`slow` has the same effect, and is quicker to prove"))
             .restarting()
             .with_impact(FaultImpact::None),
     ]

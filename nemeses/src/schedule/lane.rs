@@ -30,7 +30,7 @@ use super::rotation::Rotation;
 use super::timing::{QUICK_RESTART, Timing};
 use crate::Result;
 use crate::agents::Agents;
-use crate::kind::NemesisKind;
+use crate::kind::{AT_CRASH_POINTS, NemesisKind};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 pub(super) const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -59,6 +59,12 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
+    /// Names what the fault needs of the nodes: its kind, and whether it traces the store.
+    pub(super) fn need(&self) -> String {
+        let suffix = if self.spec.contains(' ') { AT_CRASH_POINTS } else { "" };
+        format!("{}{suffix}", self.kind.name)
+    }
+
     /// Checks the nodes before the system is set up.
     pub(crate) async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
         self.nemesis.prepare(cx).await.map_err(|error| self.qualify(error))
@@ -167,8 +173,8 @@ impl Lane for FaultLane {
     }
 
     async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<()> {
-        let Self { fault, run, index, seed } = *self;
-        let mut driver = Driver::new(fault, &run, index, seed, events, stop);
+        let Self { mut fault, run, index, seed } = *self;
+        let mut driver = Driver::new(&mut fault, &run, index, seed, events, stop);
         driver.record_plan().await;
         driver.prolong();
         match &run.replay {
@@ -185,13 +191,15 @@ impl Lane for FaultLane {
 
 /// One fault while its lane runs.
 pub(super) struct Driver<'a> {
-    pub(super) fault: Fault,
+    pub(super) fault: &'a mut Fault,
     pub(super) run: &'a Coordinator,
     pub(super) index: u32,
     pub(super) rng: ChaCha8Rng,
     events: EventSender,
     stop: Stop,
     pub(super) start: Instant,
+    /// The position of the step in a scenario that the injection belongs to.
+    pub(super) step: Option<usize>,
     history_closed: bool,
     /// The primaries of all groups at the time of the last view.
     primaries: Vec<Primary>,
@@ -217,7 +225,7 @@ pub(super) struct Planned {
 
 impl<'a> Driver<'a> {
     pub(super) fn new(
-        fault: Fault,
+        fault: &'a mut Fault,
         run: &'a Coordinator,
         index: u32,
         seed: u64,
@@ -233,6 +241,7 @@ impl<'a> Driver<'a> {
             events,
             stop,
             start,
+            step: None,
             history_closed: false,
             primaries: Vec::new(),
             injections: 0,
@@ -485,6 +494,9 @@ impl<'a> Driver<'a> {
         let mut parameters = choice.parameters.clone();
         if let Some(deviation) = &planned.deviation {
             set_field(&mut parameters, "deviation", deviation.as_str());
+        }
+        if let Some(step) = self.step {
+            set_field(&mut parameters, "step", step);
         }
         let event = self.event(id, &choice.nodes, parameters);
         self.sample_positions(&choice.nodes).await;

@@ -92,6 +92,11 @@ impl TargetLocks {
         true
     }
 
+    /// Returns whether no fault is active, and no restart after one is under way.
+    pub(super) fn is_empty(&self) -> bool {
+        self.state().by_lane.is_empty()
+    }
+
     /// Counts the faults that were nested within that of `lane`, on any of its nodes.
     pub(super) fn nested_within(&self, lane: u32) -> u32 {
         self.state().by_lane.get(&lane).map_or(0, |lock| lock.nested)

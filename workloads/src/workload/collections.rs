@@ -1,5 +1,8 @@
 //! The `set`, `queue` and `counter` workloads, each on a single object shared by all clients.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use deposed_checkers::{
     Checker, CounterBounds, Guarantee, Guarantees, Linearizable, ModelKind, QueueOrder, SetFull,
     TotalQueue,
@@ -86,17 +89,18 @@ fn is_linearizable(settings: &Guarantees) -> bool {
 }
 
 fn set(options: &WorkloadOptions) -> Generators {
-    let (reads, mut size, elements) = (options.get(SET_READS), 0_usize, Sequence::default());
+    let (reads, elements) = (options.get(SET_READS), Sequence::default());
+    let (size, added) =
+        (Arc::new(AtomicUsize::new(0)), |op: &Op| op.kind == OpType::Ok && &*op.f == "add");
+    let known_size = Arc::clone(&size);
     let read = || Invocation::new("set-read", Value::Nil).recorded_as("read");
     let add = move || Invocation::new("set-add", (elements.next() + 1).into()).recorded_as("add");
     let script = single(add.clone());
     let main = from_fn(move |_, rng| {
-        if rng.random_range(..100 * size.max(SMALL_SET)) < reads * SMALL_SET {
-            return Some(read());
-        }
-        size += 1;
-        Some(add())
-    });
+        let size = known_size.load(Ordering::Relaxed).max(SMALL_SET);
+        Some(if rng.random_range(..100 * size) < reads * SMALL_SET { read() } else { add() })
+    })
+    .inspect(move |event| _ = size.fetch_add(added(event).into(), Ordering::Relaxed));
     with_final_phase(options, main, script, Some(ReadBack::new(track_elements, move |_| read())))
 }
 

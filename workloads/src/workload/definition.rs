@@ -19,12 +19,12 @@ pub(super) struct Definition {
     pub(super) checkers: fn(&Guarantees) -> Vec<Box<dyn Checker>>,
 }
 
-/// The boolean methods of [`Workload`].
+/// The methods of [`Workload`] whose answers differ from the usual ones.
 #[derive(PartialEq)]
 pub(super) enum Property {
     Keyed,
     TestsFailover,
-    RetiresKeys,
+    TwoClientsPerNode,
     NeedsAuditLog,
 }
 
@@ -53,12 +53,17 @@ impl Workload for Definition {
         self.properties.contains(&Property::TestsFailover)
     }
 
-    fn retires_keys(&self) -> bool {
-        self.properties.contains(&Property::RetiresKeys)
+    fn clients_per_node(&self) -> usize {
+        if self.properties.contains(&Property::TwoClientsPerNode) { 2 } else { 1 }
     }
 
     fn needs_audit_log(&self) -> bool {
         self.properties.contains(&Property::NeedsAuditLog)
+    }
+
+    fn mixes(&self) -> bool {
+        // An audit log does not say for which workload a write was made.
+        !self.needs_audit_log()
     }
 
     fn generators(&self, options: &WorkloadOptions) -> Generators {
@@ -105,6 +110,10 @@ pub(super) fn numbered_keys(prefix: &'static str) -> impl Iterator<Item = Value>
 pub(super) struct Sequence(Arc<AtomicI64>);
 
 impl Sequence {
+    pub(super) fn starting_at(first: i64) -> Self {
+        Self(Arc::new(first.into()))
+    }
+
     pub(super) fn next(&self) -> i64 {
         self.0.fetch_add(1, Ordering::Relaxed)
     }

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::definition::Property::{Keyed, TestsFailover};
 use super::definition::{
-    Definition, Sequence, key_and_payload, numbered_keys, ops_per_key, option, read, read_percent,
+    Definition, Sequence, key_and_payload, ops_per_key, option, read, read_percent,
 };
 use super::final_phase::{Expected, ReadBack, with_final_phase};
 use crate::client::LOG_PREFIX;
@@ -63,17 +63,18 @@ fn generators(
     ops_per_log: usize,
     reads: usize,
 ) -> Generators {
-    let ids = Sequence::default();
+    let ids = Sequence::starting_at(options.first_number);
     let entry = move || {
         let n = ids.next();
         Value::from(json!({ "id": format!("a{n}"), "value": n }))
     };
-    let (final_entry, mut logs) = (entry.clone(), numbered_keys("log-final-"));
+    let final_entry = entry.clone();
+    let mut logs = (options.first_number..).map(|n| Value::from(format!("{LOG_PREFIX}final-{n}")));
     let script = move |done: &[Op]| match done {
         [] => Some(Invocation::new("append", Value::pair(logs.next()?, final_entry()))),
         _ => None,
     };
-    let numbers = Sequence::default();
+    let numbers = Sequence::starting_at(options.first_number);
     // All threads share each log, so that the clients of all nodes meet on it.
     let one_log_after_another = |_| {
         let (entry, numbers) = (entry.clone(), numbers.clone());

@@ -4,7 +4,9 @@
 //! until it is gone.
 
 use deposed_checkers::{Guarantee, LeaseExpiry};
-use deposed_core::{Generators, Invocation, WorkloadOption, WorkloadOptions};
+use deposed_core::{
+    Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
+};
 use deposed_history::{Op, OpType, Value};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
@@ -41,7 +43,36 @@ fn generators(options: &WorkloadOptions) -> Generators {
         [put] => Some(read(key_and_payload(put).0)),
         _ => None,
     };
-    with_final_phase(options, PerThread::new(Leases { lease_ms, last_key: 0 }), script, None)
+    let leases = |prefix| PerThread::new(Leases { prefix, lease_ms, last_key: 0 });
+    let Generators { main, final_phase } =
+        with_final_phase(options, leases("leased-"), script, None);
+    let patience_ns = u64::from(lease_ms) * MS + 2 * MAX_LATE_NS;
+    let last = UntilOneExpires { leases: leases("leased-last-"), patience_ns, end: None };
+    Generators { main, final_phase: final_phase.then(last).boxed() }
+}
+
+/// Takes leases until one has expired. Every fault may extend all leases, so in a run with one fault
+/// after another, only a lease that is taken after the last shows whether they expire at all.
+struct UntilOneExpires {
+    leases: PerThread<Leases>,
+    patience_ns: u64,
+    end: Option<u64>,
+}
+
+impl Generator for UntilOneExpires {
+    fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        match cx.time < *self.end.get_or_insert(cx.time + self.patience_ns) {
+            true => self.leases.next(cx, rng),
+            false => Next::Done,
+        }
+    }
+
+    fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
+        if event.kind == OpType::Ok && &*event.f == "read" && key_and_payload(event).1.is_nil() {
+            self.end = self.end.map(|_| cx.time);
+        }
+        self.leases.update(cx, thread, event);
+    }
 }
 
 fn put(key: Value, lease_ms: u32) -> Invocation {
@@ -49,6 +80,7 @@ fn put(key: Value, lease_ms: u32) -> Invocation {
 }
 
 struct Leases {
+    prefix: &'static str,
     lease_ms: u32,
     last_key: u64,
 }
@@ -62,7 +94,7 @@ impl Script for Leases {
             return read(key);
         }
         self.last_key += 1;
-        put(format!("leased-{}", self.last_key).into(), self.lease_ms)
+        put(format!("{}{}", self.prefix, self.last_key).into(), self.lease_ms)
     }
 
     fn complete(&mut self, state: &mut Self::State, time: u64, event: &Op) -> u64 {

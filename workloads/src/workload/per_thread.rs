@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use deposed_core::generator::WITHHELD;
 use deposed_core::{Context, Generator, Invocation, Next, Thread};
 use deposed_history::{Op, OpType};
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
+
+const WITHHELD_PAUSE_NS: u64 = 50_000_000;
 
 /// The behaviour of the threads of a [`PerThread`] generator. Times are in nanoseconds.
 pub(super) trait Script: Send {
@@ -47,7 +50,12 @@ impl<S: Script> Generator for PerThread<S> {
         if event.kind != OpType::Invoke
             && let Some((state, until)) = self.threads.get_mut(&thread)
         {
-            *until = cx.time.saturating_add(self.script.complete(state, cx.time, event));
+            // The client has done nothing, and so has learned nothing.
+            let pause = match event.error.as_str() {
+                Some(WITHHELD) => WITHHELD_PAUSE_NS,
+                _ => self.script.complete(state, cx.time, event),
+            };
+            *until = cx.time.saturating_add(pause);
         }
     }
 }

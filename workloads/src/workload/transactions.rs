@@ -98,7 +98,7 @@ fn steps(event: &Op) -> impl Iterator<Item = (&Value, &Value, bool)> {
 }
 
 fn generators(options: &WorkloadOptions, objects: Objects) -> Generators {
-    let keys = Sequence::default();
+    let keys = Sequence::starting_at(options.first_number);
     let pool = (0..options.get(KEYS)).map(|_| PoolKey::fresh(&keys)).collect();
     let main = Transactions { options: options.clone(), objects, keys: keys.clone(), pool };
     let script = single(move || objects.txn(vec![step(objects.write, keys.next(), 1)]));

@@ -15,7 +15,7 @@ use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
-use super::definition::Property::Keyed;
+use super::definition::Property::{Keyed, TwoClientsPerNode};
 use super::definition::{Definition, int_field, key_and_payload, option};
 
 const WATCHERS: WorkloadOption = option("watchers-per-node", 1, 1, "Watching clients on each node");
@@ -28,7 +28,7 @@ pub(super) const WATCH: Definition = Definition {
     about: "change events must be ordered, complete and not duplicated",
     options: &[WATCHERS],
     requires: &["write", "watch"],
-    properties: &[Keyed],
+    properties: &[Keyed, TwoClientsPerNode],
     generators,
     guarantees: |_| vec![Guarantee::ChangeEvents],
     checkers: |_| vec![Box::new(Watch)],

@@ -256,6 +256,11 @@ impl Episode {
         self.choice.get("deviation")?.as_str()
     }
 
+    /// Returns the position of the scenario's step that made the injection, from 0.
+    pub fn step(&self) -> Option<usize> {
+        self.choice.get("step")?.as_int()?.try_into().ok()
+    }
+
     /// Returns whether the fault took effect. Without evidence, that is indeterminate.
     pub fn effect(&self) -> Effect {
         self.evidence.as_ref().map_or(Effect::Indeterminate, |evidence| evidence.effect)

@@ -114,7 +114,14 @@ fn final_calls(history: &History) -> &[Call] {
 }
 
 fn observation(history: &History, call: &Call) -> Option<Observation> {
-    Observation::of(&history.op(call.completion()?).to_op())
+    let op = history.op(call.completion()?);
+    let mut found = Observation::of(&op.to_op())?;
+    // Objects without a name are told apart by their workloads.
+    if let Some(workload) = op.workload().filter(|_| !op.is_keyed()) {
+        let key = label(&found.key).map(|key| format!(" {key}")).unwrap_or_default();
+        found.key = format!("{workload}{key}").into();
+    }
+    Some(found)
 }
 
 fn node(history: &History, position: Position) -> &str {
@@ -136,7 +143,7 @@ fn final_answers(history: &History) -> (BTreeMap<Value, BTreeMap<&str, Replica>>
     let mut key_of = BTreeMap::new();
     for call in final_calls(history) {
         let (op, node) = (history.op(call.invocation()), node(history, call.invocation()));
-        let request = (op.f(), op.value().to_value());
+        let request = (op.workload(), op.f(), op.value().to_value());
         if call.outcome() != Outcome::Ok {
             let replica = key_of.get(&request).and_then(|key| keys.get_mut(key)?.get_mut(node));
             replica.into_iter().for_each(|replica| replica.is_withdrawn = true);

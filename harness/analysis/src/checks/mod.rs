@@ -30,6 +30,7 @@ pub fn checkers<'a>(
         Box::new(Stats {
             required: plan.required.faults.clone(),
             excused: refused_actions(plan, history),
+            faults_are_optional: plan.faults.is_walk(),
         }),
         Box::new(crashes),
         Box::new(convergence::Convergence { limit, guarantees, nodes: plan.cluster.nodes.len() }),

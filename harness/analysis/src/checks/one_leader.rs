@@ -94,7 +94,7 @@ fn comparable_writes(history: &History) -> BTreeMap<Option<String>, Vec<Write<'_
         let function = Function::of(history, &write.call);
         if let Some(epoch) = write.primary.and_then(|primary| primary.epoch)
             && !matches!(function, Some(Function::Append | Function::FencedWrite))
-            && (history.header().keyed || is_unsharded)
+            && (history.op(write.call.invocation()).is_keyed() || is_unsharded)
         {
             objects.entry(write.key(history)).or_default().push(Write { write, epoch });
         }

@@ -349,7 +349,7 @@ impl Judge<'_> {
 
     fn doubt(&mut self, node: &str, gap: Gap) {
         if self.doubted.insert(node.into()) {
-            self.result.gaps.push(gap);
+            self.result.gaps.push(gap.by_store());
         }
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
                 .advice("check that the store keeps its term across restarts, and that [primaries] prints it")
         });
         let doubts = two_writers(&assessment.timeline.double_claims).into_iter().chain(regression);
-        gaps.extend(doubts.map(|gap| gap.of(Guarantee::OneLeader)));
+        gaps.extend(doubts.map(|gap| gap.of(Guarantee::OneLeader).by_store()));
     }
     gaps
 }

@@ -29,12 +29,33 @@ pub struct Gap {
     pub advice: Option<String>,
     /// The one guarantee that is left untested. `None` means all of them.
     pub guarantee: Option<Guarantee>,
+    /// Whether the test fell short, or the store did something suspicious.
+    #[serde(default)]
+    pub cause: GapCause,
+}
+
+/// The origin of a [`Gap`]. It decides whether other runs can make up for the gap.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum GapCause {
+    /// The run did not do or see enough. Another run can supply the evidence.
+    #[default]
+    Test,
+    /// The store did something that may be a defect, which no other run can take back.
+    Store,
 }
 
 impl Gap {
     /// Creates a gap. A reason of several lines is shortened to one.
     pub fn new(reason: impl AsRef<str>) -> Self {
-        Self { reason: one_line(reason.as_ref()), advice: None, guarantee: None }
+        let reason = one_line(reason.as_ref());
+        Self { reason, advice: None, guarantee: None, cause: GapCause::Test }
+    }
+
+    /// Declares that the store's behaviour is the cause.
+    #[must_use]
+    pub fn by_store(self) -> Self {
+        Self { cause: GapCause::Store, ..self }
     }
 
     /// Declares that the gap leaves only this guarantee untested.

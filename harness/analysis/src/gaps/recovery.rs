@@ -14,7 +14,11 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     if !recovery.results.iter().any(leaves_data_unchecked) {
         gap = gap.of(Guarantee::Recovery);
     }
-    let advice = match problem.failure().and_then(|failure| failure.doubt) {
+    let doubt = problem.failure().and_then(|failure| failure.doubt);
+    if problem.failure().is_some() && !matches!(doubt, Some(Doubt::Harness | Doubt::DiskFault)) {
+        gap = gap.by_store();
+    }
+    let advice = match doubt {
         Some(Doubt::Brief | Doubt::Partial) => "if it only needs longer, raise --recovery-time",
         Some(Doubt::BusyMachine) => {
             "a busy machine may have slowed the store down, so repeat the run on an idle one"

@@ -48,7 +48,7 @@ pub(crate) fn epoch_regressions(
     }
     // The first completion in each epoch, by node and key.
     let mut replied: BTreeMap<_, BTreeMap<u64, u64>> = BTreeMap::new();
-    for write in writes.iter().filter(|_| history.header().keyed) {
+    for write in writes.iter().filter(|write| history.op(write.call.invocation()).is_keyed()) {
         let Some(to) = write.primary.and_then(|primary| primary.epoch) else { continue };
         let epochs = replied.entry((write.node, write.key(history))).or_default();
         let mut later = epochs.iter().rev().take_while(|(epoch, _)| **epoch > to);

@@ -7,10 +7,9 @@ use crate::{FindingRecord, Severity, Signature};
 
 fn found(anomaly: &str, count: u64, faults: &[&str]) -> FindingRecord {
     FindingRecord {
-        signature: Signature::new("toy", anomaly),
-        severity: Severity::Violation,
         count,
         faults: faults.iter().map(|&fault| fault.into()).collect(),
+        ..FindingRecord::new(Signature::new("toy", anomaly), Severity::Violation)
     }
 }
 

@@ -106,12 +106,13 @@ impl<'a> Calls<'a> {
 
     /// Returns whether a write to one of the keys, or to the single object, was acknowledged.
     fn has_acknowledged(&self, keys: &[String]) -> bool {
-        let is_keyed = self.history.header().keyed && !keys.is_empty();
+        let is_keyed =
+            |call: &Call| !keys.is_empty() && self.history.op(call.invocation()).is_keyed();
         let is_to_keys = |call: &Call| self.key(call).is_some_and(|key| keys.contains(&key));
         self.history.calls().iter().any(|call| {
             is_progress(self.history, call)
                 && is_write(self.history, call)
-                && (!is_keyed || is_to_keys(call))
+                && (!is_keyed(call) || is_to_keys(call))
         })
     }
 

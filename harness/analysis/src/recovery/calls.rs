@@ -83,9 +83,10 @@ impl<'a> Calls<'a> {
         self.finals.first().is_some_and(|first| first.invocation() <= call.invocation())
     }
 
-    /// Returns the function of a call, and whether it writes.
-    pub(super) fn kind(&self, call: &Call) -> (&'a str, bool) {
-        (self.history.op(call.invocation()).f(), is_write(self.history, call))
+    /// Returns the function of a call, whether it writes, and its workload if there are several.
+    pub(super) fn kind(&self, call: &Call) -> (&'a str, bool, Option<&'a str>) {
+        let op = self.history.op(call.invocation());
+        (op.f(), is_write(self.history, call), op.workload())
     }
 
     /// Returns the key of a call or of a transaction's only step. `None` for a single object.

@@ -53,7 +53,7 @@ pub enum Subject {
     Store,
     /// One kind of operation through any node.
     Operation {
-        /// The function, such as `cas`.
+        /// The function, such as `cas`, or `cas of register` in a run with several workloads.
         f: String,
         /// Whether it writes, which tells two kinds of transaction apart.
         writes: bool,

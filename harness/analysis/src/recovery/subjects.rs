@@ -49,9 +49,10 @@ impl<'a> Calls<'a> {
         let kinds: BTreeSet<_> =
             self.load.iter().filter(|call| is_ok(call)).map(|call| self.kind(call)).collect();
         let mut results = Vec::new();
-        for kind @ (f, writes) in kinds {
+        for kind @ (f, writes, workload) in kinds {
             let calls = self.after_faults.iter().filter(|call| self.kind(call) == kind);
-            results.push(self.awaited(Subject::Operation { f: f.into(), writes }, calls, is_ok));
+            let f = workload.map_or(f.into(), |workload| format!("{f} of {workload}"));
+            results.push(self.awaited(Subject::Operation { f, writes }, calls, is_ok));
         }
         // A kind that was not attempted depends on one that failed, as a release does on an acquire.
         results.sort_by_key(|result| result.failure().is_none());

@@ -34,6 +34,7 @@ mod mix;
 mod pace;
 mod phases;
 mod reserve;
+mod side_by_side;
 mod simulator;
 mod source;
 #[cfg(test)]
@@ -53,9 +54,14 @@ pub use mix::{Mix, mix};
 pub use pace::{Sleep, Stagger, sleep};
 pub use phases::{Phases, phases};
 pub use reserve::{Reserve, reserve};
+pub use side_by_side::{SideBySide, side_by_side};
 pub use simulator::{Reply, Simulation, simulate};
 pub use source::{FromFn, from_fn, from_iter, once};
 pub use threads::Threads;
+
+/// The error of an operation that was never invoked, because a scenario allowed no such operation at
+/// the time. Its generator sees it fail, and the history does not have it.
+pub const WITHHELD: &str = "withheld";
 
 /// The index of a worker thread. A thread runs one logical process at a time.
 pub type Thread = usize;
@@ -108,8 +114,8 @@ pub enum Next {
 
 /// A source of operations.
 pub trait Generator: Send {
-    /// Polls for the next operation. A returned [`Next::Op`] is always performed, so a combinator
-    /// must not discard one.
+    /// Polls for the next operation. A returned [`Next::Op`] is performed or [withheld](WITHHELD), so
+    /// a combinator must not discard one.
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next;
 
     /// Notifies the generator of an invocation or completion on one of its threads.

@@ -27,6 +27,11 @@ impl<G: Generator> Stagger<G> {
         assert!(rate > 0.0, "a rate of {rate} operations a second");
         Self { inner, mean_ns: 1e9 / rate, due: None }
     }
+
+    /// Returns the generator itself, which can be polled without regard to the rate.
+    pub const fn unpaced(&mut self) -> &mut G {
+        &mut self.inner
+    }
 }
 
 impl<G: Generator> Generator for Stagger<G> {

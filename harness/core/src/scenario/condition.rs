@@ -16,8 +16,13 @@ pub enum Condition {
     Time(Duration),
     /// `writes:N`: this many writes were invoked and acknowledged since the step began.
     Writes(usize),
-    /// `failover`: a node leads that did not lead when the scenario began, or when this condition
-    /// was last met.
+    /// `snapshot`: as many writes were acknowledged since the step began as it takes for a replica
+    /// that has missed them to need a snapshot.
+    Snapshot,
+    /// `drained`: an idle load has no operation in flight, or a `writes:N` load has had its writes.
+    Drained,
+    /// `failover`: a node leads that did not lead when the scenario began, when its victim was last
+    /// chosen, or when this condition was last met.
     Failover,
     /// `ready:ROLE`: all services on the nodes of a role are ready.
     Ready(Role),
@@ -47,12 +52,14 @@ impl FromStr for Condition {
             Some(("fired", name)) => Some(Self::Fired(name.to_owned())),
             Some(("done", name)) => Some(Self::Done(name.to_owned())),
             None if text == "failover" => Some(Self::Failover),
+            None if text == "snapshot" => Some(Self::Snapshot),
+            None if text == "drained" => Some(Self::Drained),
             _ => parse_duration(text).ok().map(Self::Time),
         };
         parsed.ok_or_else(|| {
             format!(
-                "unknown condition `{text}`; expected failover, writes:N, ready:ROLE, fired:NAME, \
-                 done:NAME or a duration such as 2s"
+                "unknown condition `{text}`; expected failover, writes:N, snapshot, drained, \
+                 ready:ROLE, fired:NAME, done:NAME or a duration such as 2s"
             )
             .into()
         })
@@ -64,6 +71,8 @@ impl fmt::Display for Condition {
         match self {
             Self::Time(time) => format_duration(*time).fmt(f),
             Self::Writes(count) => write!(f, "writes:{count}"),
+            Self::Snapshot => f.write_str("snapshot"),
+            Self::Drained => f.write_str("drained"),
             Self::Failover => f.write_str("failover"),
             Self::Ready(role) => write!(f, "ready:{role}"),
             Self::Fired(name) => write!(f, "fired:{name}"),

@@ -2,6 +2,8 @@
 //! waits for conditions in between. The user's reference is `harness/docs/scenarios.md`.
 
 mod condition;
+mod load;
+mod parts;
 mod role;
 mod simplify;
 mod step;
@@ -9,6 +11,7 @@ mod step;
 use serde::{Deserialize, Serialize};
 
 pub use condition::Condition;
+pub use load::Load;
 pub use role::{Role, Roles, Victim};
 pub use step::Step;
 
@@ -23,9 +26,13 @@ pub struct Scenario {
     /// A one-line description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub about: String,
-    /// The rule that selects the node of [`Role::Victim`].
+    /// The rule that selects the node of [`Role::Victim`], until a [`Step::Victim`] selects another.
     #[serde(default)]
     pub victim: Victim,
+    /// Whether this is a walk, which explores rather than tests one thing. It skips the steps that
+    /// cannot be taken, goes on when a wait runs out, and may end at the run's time limit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub walk: bool,
     /// The steps in order.
     pub steps: Vec<Step>,
 }
@@ -48,8 +55,10 @@ impl Scenario {
     /// Returns one message for each step that cannot work in its place. Fault specifications are
     /// not checked, because they depend on the system.
     pub fn errors(&self) -> Vec<String> {
-        let (mut errors, mut active, mut paused) = (Vec::new(), Vec::new(), false);
-        errors.extend(self.steps.is_empty().then(|| "the scenario has no steps".to_owned()));
+        let (mut errors, mut active, mut load) = (Vec::new(), Vec::new(), Load::Normal);
+        if self.steps.is_empty() {
+            errors.push("the scenario has no steps".to_owned());
+        }
         for (number, step) in (1..).zip(&self.steps) {
             let mut report = |error| errors.push(format!("step {number} ({step}): {error}"));
             let inactive = |name: &str, active: &[&str]| {
@@ -68,15 +77,22 @@ impl Scenario {
                             {
                                 report(inactive(name, &active));
                             }
-                            Condition::Writes(_) if paused => {
-                                report("the clients are paused; resume them first".into());
+                            // A walk goes on when such a wait runs out.
+                            _ if self.walk => {}
+                            Condition::Writes(_) | Condition::Snapshot
+                                if matches!(load, Load::Idle | Load::Reads | Load::Writes(_)) =>
+                            {
+                                report(format!("the load is `{load}`; make it `normal` first"));
+                            }
+                            Condition::Drained if !matches!(load, Load::Idle | Load::Writes(_)) => {
+                                report("only an `idle` or `writes:N` load is ever drained".into());
                             }
                             _ => {}
                         }
                     }
                 }
-                Step::PauseClients => paused = true,
-                Step::ResumeClients => paused = false,
+                Step::Load(new) => load = *new,
+                Step::Victim(_) | Step::Lead { .. } => {}
             }
         }
         errors
@@ -101,9 +117,12 @@ mod tests {
             { "heal": "kill:victim" },
             { "wait": ["fired:crash", "ready:others", "failover"], "within": "3s" },
             { "wait": "writes:20" },
-            { "clients": "pause" },
-            { "wait": "1s 500ms" },
-            { "clients": "resume" },
+            { "load": "writes:1" },
+            { "wait": ["drained", "1s 500ms"] },
+            { "victim": "furthest-behind" },
+            { "lead": "victim", "within": "5s" },
+            { "load": "burst:former-leader" },
+            { "wait": "snapshot" },
         ]);
         let scenario = scenario(steps.clone());
         assert_eq!(scenario.errors(), [""; 0]);
@@ -120,6 +139,7 @@ mod tests {
             (json!({ "wait": [] }), "at least one condition"),
             (json!({ "wait": "ready:n1" }), "victim, leader"),
             (json!({ "wait": "election" }), "writes:N"),
+            (json!({ "load": "heavy" }), "burst:ROLE"),
         ] {
             let error = serde_json::from_value::<Step>(step).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
@@ -133,7 +153,7 @@ mod tests {
             { "inject": "kill:victim" },
             { "wait": "done:compact" },
             { "wait": "fired:crash" },
-            { "clients": "pause" },
+            { "load": "idle" },
             { "wait": "writes:1" },
         ]))
         .errors();

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::InputError;
 
-/// A group of nodes in a scenario. A role gets its nodes when a step first names it, and keeps
-/// them whoever leads later.
+/// A group of nodes in a scenario. The first five get their nodes when a step first names them,
+/// and keep them until a new victim is chosen. The others [follow events](Role::follows_events).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// The one node that the scenario is about; see [`Victim`].
@@ -25,12 +25,35 @@ pub enum Role {
     Partners,
     /// The nodes outside that majority.
     Spares,
+    /// The node that leads now, among those that no fault holds.
+    Successor,
+    /// The leader that a fault holds, or else the node that led before the present one. In a walk it
+    /// is never one that a fault holds.
+    FormerLeader,
+    /// The node with the lowest position, or else the one that returned last.
+    FurthestBehind,
+    /// A node of the fault that was healed last.
+    Returned,
 }
 
 impl Role {
     /// Every role.
-    pub const ALL: [Self; 5] =
-        [Self::Victim, Self::Leader, Self::Others, Self::Partners, Self::Spares];
+    pub const ALL: [Self; 9] = [
+        Self::Victim,
+        Self::Leader,
+        Self::Others,
+        Self::Partners,
+        Self::Spares,
+        Self::Successor,
+        Self::FormerLeader,
+        Self::FurthestBehind,
+        Self::Returned,
+    ];
+
+    /// Returns whether the role gets its node anew each time that a step names it.
+    pub const fn follows_events(self) -> bool {
+        matches!(self, Self::Successor | Self::FormerLeader | Self::FurthestBehind | Self::Returned)
+    }
 
     /// Returns the word for the role in fault specifications and conditions.
     pub const fn keyword(self) -> &'static str {
@@ -40,14 +63,18 @@ impl Role {
             Self::Others => "others",
             Self::Partners => "partners",
             Self::Spares => "spares",
+            Self::Successor => "successor",
+            Self::FormerLeader => "former-leader",
+            Self::FurthestBehind => "furthest-behind",
+            Self::Returned => "returned",
         }
     }
 
     /// Returns the size of the smallest cluster in which the role has a node.
     pub const fn min_nodes(self) -> usize {
         match self {
-            Self::Victim | Self::Leader => 1,
-            Self::Others | Self::Partners => 2,
+            Self::Victim | Self::Leader | Self::Successor | Self::Returned => 1,
+            Self::Others | Self::Partners | Self::FormerLeader | Self::FurthestBehind => 2,
             Self::Spares => 3,
         }
     }
@@ -74,11 +101,17 @@ impl FromStr for Role {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Victim {
-    /// A random node that does not lead, or the only node.
+    /// A random node that does not lead and that no fault holds, or the only node.
     #[default]
     Follower,
-    /// The node that leads.
+    /// As for [`Role::Successor`].
     Leader,
+    /// As for [`Role::FormerLeader`].
+    FormerLeader,
+    /// As for [`Role::FurthestBehind`].
+    FurthestBehind,
+    /// As for [`Role::Returned`].
+    Returned,
 }
 
 /// The nodes of the roles that a scenario has named so far.
@@ -91,43 +124,21 @@ impl Roles {
         self.0.get(&role).map_or(&[], Vec::as_slice)
     }
 
-    /// Gives `role` its share of `nodes`, unless it has one. Roles that depend on each other are
-    /// assigned together. A role that needs a `leader` stays unassigned without one.
-    pub fn assign(
-        &mut self,
-        role: Role,
-        victim: Victim,
-        nodes: &[String],
-        leader: Option<&String>,
-        rng: &mut ChaCha8Rng,
-    ) {
-        if self.0.contains_key(&role) {
-            return;
-        }
-        if !matches!(role, Role::Victim | Role::Leader) {
-            self.assign(Role::Victim, victim, nodes, leader, rng);
-        }
+    /// Gives a role its nodes.
+    pub fn set(&mut self, role: Role, mut nodes: Vec<String>) {
+        nodes.sort();
+        self.0.insert(role, nodes);
+    }
+
+    /// Divides the `nodes` other than the victim into partners and spares. The `preferred` nodes
+    /// become partners first, in their order.
+    pub fn divide(&mut self, nodes: &[String], preferred: &[String], rng: &mut ChaCha8Rng) {
         let mut others = nodes.to_vec();
         others.retain(|node| !self.nodes(Role::Victim).contains(node));
         others.shuffle(rng);
-        others.sort_by_key(|node| Some(node) != leader);
-        match (role, victim) {
-            (Role::Leader, _) | (Role::Victim, Victim::Leader) => {
-                self.0.extend(leader.map(|leader| (role, vec![leader.clone()])));
-            }
-            (Role::Victim, Victim::Follower) => self.set(role, Vec::from_iter(others.pop())),
-            _ if !self.0.contains_key(&Role::Victim) => {}
-            (Role::Others, _) => self.set(role, others),
-            (Role::Partners | Role::Spares, _) => {
-                self.set(Role::Spares, others.split_off(nodes.len() / 2));
-                self.set(Role::Partners, others);
-            }
-        }
-    }
-
-    fn set(&mut self, role: Role, mut nodes: Vec<String>) {
-        nodes.sort();
-        self.0.insert(role, nodes);
+        others.sort_by_key(|node| preferred.iter().position(|it| it == node).unwrap_or(usize::MAX));
+        self.set(Role::Spares, others.split_off(nodes.len() / 2));
+        self.set(Role::Partners, others);
     }
 }
 
@@ -137,39 +148,22 @@ mod tests {
 
     use super::*;
 
-    fn cluster(size: usize) -> Vec<String> {
-        (1..=size).map(|index| format!("n{index}")).collect()
-    }
-
     #[test]
     fn the_victim_and_its_partners_are_a_bare_majority_with_the_leader() {
         let rng = &mut ChaCha8Rng::seed_from_u64(1);
-        for (size, victim) in (1..=7).flat_map(|n| [(n, Victim::Follower), (n, Victim::Leader)]) {
-            let (nodes, mut roles) = (cluster(size), Roles::default());
-            for role in Role::ALL.into_iter().rev() {
-                roles.assign(role, victim, &nodes, nodes.first(), rng);
+        for (size, victim) in (1..=7).flat_map(|size| [(size, 0), (size, size - 1)]) {
+            let nodes = Vec::from_iter((1..=size).map(|index| format!("n{index}")));
+            let mut roles = Roles::default();
+            roles.set(Role::Victim, vec![nodes[victim].clone()]);
+            roles.divide(&nodes, &nodes[..1], rng);
+            for role in [Role::Partners, Role::Spares] {
                 assert_eq!(roles.nodes(role).is_empty(), size < role.min_nodes());
             }
             let majority = [roles.nodes(Role::Victim), roles.nodes(Role::Partners)].concat();
             assert!(majority.len() == size / 2 + 1 && majority.contains(&nodes[0]));
-            assert_eq!(majority[0] == nodes[0], victim == Victim::Leader || size == 1);
             let mut all = [&majority, roles.nodes(Role::Spares)].concat();
             all.sort();
             assert_eq!(all, nodes);
         }
-    }
-
-    #[test]
-    fn a_role_keeps_its_nodes_and_a_later_one_follows_the_new_leader() {
-        let (nodes, rng) = (cluster(3), &mut ChaCha8Rng::seed_from_u64(1));
-        let mut roles = Roles::default();
-        roles.assign(Role::Others, Victim::Leader, &nodes, None, rng);
-        assert!(roles.nodes(Role::Others).is_empty());
-        roles.assign(Role::Victim, Victim::Leader, &nodes, Some(&nodes[0]), rng);
-        for role in Role::ALL {
-            roles.assign(role, Victim::Leader, &nodes, Some(&nodes[2]), rng);
-        }
-        let assigned = Role::ALL.map(|role| roles.nodes(role).join(" "));
-        assert_eq!(assigned, ["n1", "n3", "n2 n3", "n3", "n2"]);
     }
 }

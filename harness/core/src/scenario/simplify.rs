@@ -11,37 +11,35 @@ const MIN_WRITES: usize = 20;
 
 impl Scenario {
     /// Returns the scenarios that are one simplification away, the largest simplifications first:
-    /// without one fault, without one trigger, without pausing the clients, and with one wait
-    /// halved. None has [errors](Self::errors) unless this one has, and repeating it ends.
+    /// without the earlier or the later half of its [stretches](Self::stretches), without one
+    /// stretch, without one fault, without one trigger, under an even load, and with one wait
+    /// halved. None has [errors](Self::errors), and repeating it ends.
     pub fn simpler(&self) -> Vec<Self> {
-        let positions = || 0..self.steps.len();
-        let mut variants = Vec::from_iter(positions().filter_map(|at| self.without_fault(at)));
+        let (positions, stretches) = (|| 0..self.steps.len(), self.stretches());
+        let middle = stretches[stretches.len() / 2].start;
+        let halves = [0..middle, middle..self.steps.len()].into_iter();
+        let is_fault =
+            |at: &usize| matches!(self.steps[*at], Step::Inject { .. } | Step::Lead { .. });
+        let parts =
+            halves.chain(stretches).chain(positions().filter(is_fault).map(|at| at..at + 1));
+        let mut variants = Vec::new();
+        for part in parts {
+            variants.push(self.keeping(|at| !part.contains(&at)).steps);
+        }
         variants.extend(positions().filter_map(|at| self.replacing(at, untriggered)));
-        let mut unpaused = self.steps.clone();
-        unpaused.retain(|step| !matches!(step, Step::PauseClients | Step::ResumeClients));
-        variants.push(unpaused);
-        variants.extend(positions().filter_map(|at| self.replacing(at, halved)));
-        variants.retain(|steps| !steps.is_empty() && *steps != self.steps);
-        variants.into_iter().map(|steps| Self { steps, ..self.clone() }).collect()
-    }
-
-    /// Removes the injection at `position`, the step that heals it and the waits for it.
-    fn without_fault(&self, position: usize) -> Option<Vec<Step>> {
-        let Step::Inject { .. } = self.steps[position] else { return None };
-        let keep = |(at, step): (usize, &Step)| {
-            let is_removed = |name: &str| self.injection(name, at) == Some(position);
-            match step {
-                _ if at == position => None,
-                Step::Heal { name } if is_removed(name) => None,
-                Step::Wait { any, within } => {
-                    let mut any = any.clone();
-                    any.retain(|condition| !condition.injection().is_some_and(is_removed));
-                    (!any.is_empty()).then_some(Step::Wait { any, within: *within })
-                }
-                _ => Some(step.clone()),
-            }
+        let changes_load = |step: &Step| match step {
+            Step::Wait { any, .. } => any.contains(&Condition::Drained),
+            step => matches!(step, Step::Load(_)),
         };
-        Some(self.steps.iter().enumerate().filter_map(keep).collect())
+        variants.push(self.keeping(|at| !changes_load(&self.steps[at])).steps);
+        variants.extend(positions().filter_map(|at| self.replacing(at, halved)));
+        let mut distinct: Vec<Self> = Vec::new();
+        for variant in variants.into_iter().map(|steps| Self { steps, ..self.clone() }) {
+            if variant != *self && variant.errors().is_empty() && !distinct.contains(&variant) {
+                distinct.push(variant);
+            }
+        }
+        distinct
     }
 
     fn replacing(&self, position: usize, change: fn(&Step) -> Option<Step>) -> Option<Vec<Step>> {
@@ -99,9 +97,9 @@ mod tests {
         let mut pending = vec![scenario(json!([
             { "inject": "hold:victim after sync a", "name": "held" },
             { "wait": ["fired:held", "2s"] },
-            { "clients": "pause" },
+            { "load": "idle" },
             { "inject": "kill:others before rename b" },
-            { "clients": "resume" },
+            { "load": "normal" },
             { "heal": "held" },
             { "wait": "writes:50" },
         ]))];

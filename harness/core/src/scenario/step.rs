@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Condition;
+use super::{Condition, Load, Role, Victim};
 use crate::InputError;
 
 /// One step of a [`Scenario`](super::Scenario). A step begins when the one before it is complete.
@@ -15,7 +15,7 @@ pub enum Step {
     /// Injects a fault, which stays active until it is healed. A fault with a trigger is only
     /// armed, and an administrative operation is only started.
     Inject {
-        /// The specification, as for `--faults`. Its target may be a [`Role`](super::Role).
+        /// The specification, as for `--faults`. Its target may be a [`Role`].
         fault: String,
         /// The name by which later steps refer to the injection, until another takes that name.
         name: String,
@@ -32,10 +32,18 @@ pub enum Step {
         /// The time limit. By default it is the end of the run.
         within: Option<Duration>,
     },
-    /// Stops invoking client operations, and waits for those in flight.
-    PauseClients,
-    /// Invokes client operations again.
-    ResumeClients,
+    /// Changes the operations that clients invoke.
+    Load(Load),
+    /// Chooses a new victim, and forgets the nodes of all other roles.
+    Victim(Victim),
+    /// Tries to make a node lead, by pausing whichever other node does until it has a successor.
+    /// The scenario goes on whether or not that succeeds.
+    Lead {
+        /// The role of the node.
+        role: Role,
+        /// The time limit of each election. By default it follows from the failover time.
+        within: Option<Duration>,
+    },
 }
 
 impl Step {
@@ -70,8 +78,9 @@ impl fmt::Display for Step {
                 let conditions = Vec::from_iter(any.iter().map(Condition::to_string));
                 write!(f, "wait for {}", conditions.join(" or "))
             }
-            Self::PauseClients => f.write_str("pause the clients"),
-            Self::ResumeClients => f.write_str("resume the clients"),
+            Self::Load(load) => write!(f, "set the load to {load}"),
+            Self::Victim(_) => f.write_str("choose a victim"),
+            Self::Lead { role, .. } => write!(f, "try to make the {role} lead"),
         }
     }
 }
@@ -91,7 +100,21 @@ struct Written {
     #[serde(with = "humantime_serde", skip_serializing_if = "Option::is_none")]
     within: Option<Duration>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    load: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    victim: Option<Victim>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lead: Option<String>,
+    /// The former spelling of two loads, which recorded plans still have.
+    #[serde(skip_serializing)]
     clients: Option<Clients>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Clients {
+    Pause,
+    Resume,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -101,44 +124,47 @@ enum Conditions {
     Any(Vec<String>),
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum Clients {
-    Pause,
-    Resume,
-}
-
 impl TryFrom<Written> for Step {
     type Error = InputError;
 
     fn try_from(written: Written) -> Result<Self, InputError> {
-        let Written { inject, name, heal, wait, within, clients } = written;
+        let Written { inject, name, heal, wait, within, load, victim, lead, clients } = written;
         if name.is_some() && inject.is_none() {
             return Err("`name` belongs to `inject`".into());
         }
-        if within.is_some() && wait.is_none() {
-            return Err("`within` belongs to `wait`".into());
+        if within.is_some() && wait.is_none() && lead.is_none() {
+            return Err("`within` belongs to `wait` or `lead`".into());
         }
-        Ok(match (inject, heal, wait, clients) {
-            (Some(fault), None, None, None) => match name {
-                Some(name) => Self::Inject { fault, name },
-                None => Self::inject(fault),
-            },
-            (None, Some(name), None, None) => Self::Heal { name },
-            (None, None, Some(conditions), None) => {
-                let texts = match conditions {
-                    Conditions::One(text) => vec![text],
-                    Conditions::Any(texts) => texts,
-                };
-                if texts.is_empty() {
-                    return Err("`wait` needs at least one condition".into());
-                }
-                let any = texts.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
-                Self::Wait { any, within }
+        let mut steps = Vec::new();
+        steps.extend(inject.map(|fault| match name {
+            Some(name) => Self::Inject { fault, name },
+            None => Self::inject(fault),
+        }));
+        steps.extend(heal.map(Self::heal));
+        steps.extend(victim.map(Self::Victim));
+        if let Some(conditions) = wait {
+            let texts = match conditions {
+                Conditions::One(text) => vec![text],
+                Conditions::Any(texts) => texts,
+            };
+            if texts.is_empty() {
+                return Err("`wait` needs at least one condition".into());
             }
-            (None, None, None, Some(Clients::Pause)) => Self::PauseClients,
-            (None, None, None, Some(Clients::Resume)) => Self::ResumeClients,
-            _ => return Err("a step has exactly one of `inject`, `heal`, `wait`, `clients`".into()),
+            let any = texts.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
+            steps.push(Self::Wait { any, within });
+        }
+        if let Some(load) = load {
+            steps.push(Self::Load(load.parse()?));
+        }
+        steps.extend(clients.map(|clients| match clients {
+            Clients::Pause => Self::Load(Load::Idle),
+            Clients::Resume => Self::Load(Load::Normal),
+        }));
+        if let Some(role) = lead {
+            steps.push(Self::Lead { role: role.parse()?, within });
+        }
+        steps.pop().filter(|_| steps.is_empty()).ok_or_else(|| {
+            "a step has exactly one of `inject`, `heal`, `wait`, `load`, `victim`, `lead`".into()
         })
     }
 }
@@ -159,8 +185,9 @@ impl From<Step> for Written {
                 };
                 Self { wait: Some(conditions), within, ..empty }
             }
-            Step::PauseClients => Self { clients: Some(Clients::Pause), ..empty },
-            Step::ResumeClients => Self { clients: Some(Clients::Resume), ..empty },
+            Step::Load(load) => Self { load: Some(load.to_string()), ..empty },
+            Step::Victim(victim) => Self { victim: Some(victim), ..empty },
+            Step::Lead { role, within } => Self { lead: Some(role.to_string()), within, ..empty },
         }
     }
 }

@@ -10,12 +10,7 @@ use super::*;
 fn a_notification_names_and_links_a_finding_only_while_it_is_news() {
     let signature = Signature::new("toy", "crash").with_message("data corrupt", &[]);
     let id = signature.id();
-    let found = FindingRecord {
-        signature,
-        severity: Severity::Violation,
-        count: 1,
-        faults: Default::default(),
-    };
+    let found = FindingRecord::new(signature, Severity::Violation);
     let nights = ["0", "1"].map(|day| {
         let cell = CellResult {
             status: Status::Failed,

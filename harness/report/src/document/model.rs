@@ -76,8 +76,6 @@ pub(crate) enum Style {
     Colored(Verdict),
     /// A link to an anchor (`#name`), or to a file relative to the document.
     Link(String),
-    /// A number, shown next to a bar that is filled to this fraction.
-    Meter(f64),
 }
 
 impl Text {

@@ -1,10 +1,11 @@
 //! The page of a scorecard, and the page that compares two.
 
+use deposed_analysis::validation::Cell;
 use deposed_checkers::Verdict;
 
 use super::model::{Block, Document, Entry, Style, Text, Tile};
-use crate::scorecard::wording::clock_time;
-use crate::scorecard::{Cell, EpisodeSweep, Finding, Scorecard, ScorecardComparison};
+use crate::scorecard::wording::{clock_time, is_thin};
+use crate::scorecard::{Finding, Scorecard, ScorecardComparison};
 use crate::text::{self, count, counted};
 
 /// Builds the page: the table of guarantees, the findings, and the limits of the search.
@@ -16,7 +17,7 @@ pub(crate) fn document(card: &Scorecard) -> Document {
     blocks.extend([
         Block::Section("Guarantees under each family of faults".into(), guarantees(card)),
         Block::Section("Findings".into(), findings.collect()),
-        Block::Section("Crash points".into(), crash_points(&card.crash_points)),
+        Block::Section("What was tried".into(), depth(card)),
         Block::Section("Left out".into(), vec![Block::table(["What", "Why"], left_out)]),
     ]);
     let byline = format!("Scorecard · {} · deposed {}", text::date(&card.started), card.deposed);
@@ -24,7 +25,7 @@ pub(crate) fn document(card: &Scorecard) -> Document {
 }
 
 fn badge(card: &Scorecard) -> (Verdict, &'static str) {
-    let mut cells = card.guarantees.cells();
+    let mut cells = card.judgement.guarantees.cells();
     match card.verdict() {
         Verdict::Invalid => (Verdict::Invalid, "Invalid"),
         Verdict::Unknown => (Verdict::Unknown, "Unknown"),
@@ -42,21 +43,26 @@ fn tiles(card: &Scorecard) -> Vec<Tile> {
     let discovery = first.map(|seconds| format!("the first after {}", clock_time(seconds)));
     let findings =
         tile("Findings", count(card.findings.len() as u64), discovery.unwrap_or_default());
-    let cells = |label| card.guarantees.cells().filter(move |(.., c)| c.label() == label).count();
+    let cells =
+        |label| card.judgement.guarantees.cells().filter(move |(.., c)| c.label() == label).count();
     let (held, violated) = (cells("held"), cells("violated"));
-    let (tried, seen) = card.crash_point_totals();
+    let (tried, seen) = (card.depth.crash_points_tried, card.depth.crash_points_seen);
     let budget = format!("of a budget of {}", clock_time(card.budget_seconds));
     vec![
         Tile { alarming: first.is_some(), ..findings },
         tile("Cells that held", held.to_string(), format!("of {} tested", held + violated)),
-        tile("Trials", count(card.trials), "each checked on its own".into()),
+        tile(
+            "Faults",
+            count(card.depth.injections),
+            format!("in {}", counted(card.trials, "trial")),
+        ),
         tile("Crash points tried", count(tried), format!("of {} seen", count(seen))),
         tile("Time", clock_time(card.elapsed_seconds), budget),
     ]
 }
 
 fn guarantees(card: &Scorecard) -> Vec<Block> {
-    let table = &card.guarantees;
+    let table = &card.judgement.guarantees;
     let rows = table.rows.iter().map(|row| {
         (
             Text::from(row.guarantee.title()),
@@ -65,22 +71,34 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
     });
     let mut untested: Vec<(&str, &str, Vec<&str>)> = Vec::new();
     for (guarantee, family, cell) in table.cells() {
-        let Cell::NotTested { why, .. } = cell else { continue };
+        let Cell::NotTested { why } = cell else { continue };
+        let why = why.as_deref().unwrap_or("no valid trial tested it under these faults");
         let guarantee = guarantee.title();
         match untested.iter_mut().find(|group| (group.0, group.1) == (guarantee, why)) {
             Some((.., families)) => families.push(family),
             None => untested.push((guarantee, why, vec![family])),
         }
     }
+    let held = table.cells().filter_map(|(guarantee, family, cell)| {
+        let Cell::Held { trials, operations, injections } = cell else { return None };
+        let faults = Vec::from_iter(injections.iter().map(|(fault, n)| format!("{n} {fault}")));
+        let [guarantee, family] = [guarantee.title(), family].map(String::from);
+        Some([guarantee, family, count(*trials), count(*operations), faults.join(", ")])
+    });
     let reasons = untested
         .into_iter()
         .map(|(guarantee, why, families)| [guarantee.into(), families.join(", "), why.to_owned()]);
     vec![
         Block::Matrix(table.families.clone(), rows.collect()),
         Block::Note(
-            "Held: no violation in the trials and operations shown, which is evidence and not \
-             proof. Waived: the system's description does not promise the guarantee."
+            "Held: no violation in the valid trials that had these faults, which is evidence and not \
+             proof; it is gray if there were fewer than ten. In doubt: the store did something that \
+             may have broken it. Waived: the system's description does not promise the guarantee."
                 .into(),
+        ),
+        Block::Collapsed(
+            "The faults behind each cell that held".into(),
+            vec![Block::table(["Guarantee", "Family", "Trials", "Operations", "Injections"], held)],
         ),
         Block::Collapsed(
             "Why cells were not tested".into(),
@@ -91,10 +109,16 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
 
 fn entry(card: &Scorecard, cell: &Cell) -> Entry {
     let (color, detail) = match cell {
-        Cell::Held { trials, operations } => {
-            // A line may break only between the two figures.
-            let figures = [counted(*trials, "trial") + ",", short_count(*operations) + " ops"];
-            (Some(Verdict::Valid), figures.map(|one| one.replace(' ', "\u{a0}")).join(" ").into())
+        Cell::Held { injections, operations, .. } => {
+            let detail = match injections.values().sum() {
+                0 => short_count(*operations) + "\u{a0}ops",
+                total => counted(total, "fault").replace(' ', "\u{a0}"),
+            };
+            ((!is_thin(cell)).then_some(Verdict::Valid), detail.into())
+        }
+        Cell::InDoubt { trials } => {
+            let numbers = Vec::from_iter(trials.iter().map(ToString::to_string));
+            (Some(Verdict::Unknown), format!("trial {}", numbers.join(", ")).into())
         }
         Cell::Violated { findings, .. } => {
             let mut numbers = Vec::from_iter(findings.iter().filter_map(|id| card.number_of(id)));
@@ -108,7 +132,6 @@ fn entry(card: &Scorecard, cell: &Cell) -> Entry {
         }
         Cell::Waived { anomalies: 0, .. } => (None, "not seen broken".into()),
         Cell::Waived { .. } => (Some(Verdict::Unknown), "and broken".into()),
-        Cell::NotTested { inconclusive: true, .. } => (None, "inconclusive".into()),
         Cell::NotTested { .. } => (None, Text::default()),
     };
     Entry { color, label: cell.label(), detail }
@@ -146,34 +169,11 @@ fn finding(number: usize, finding: &Finding) -> Block {
     )
 }
 
-fn crash_points(sweeps: &[EpisodeSweep]) -> Vec<Block> {
-    let row = |sweep: &EpisodeSweep| {
-        let &EpisodeSweep { ref episode, seen, tried, inconclusive, never_reached } = sweep;
-        let meter = Style::Meter((tried as f64 / seen.max(1) as f64).min(1.0));
-        let remaining = seen.saturating_sub(tried + inconclusive + never_reached);
-        let [seen, inconclusive, never_reached, remaining] =
-            [seen, inconclusive, never_reached, remaining].map(|number| count(number).into());
-        [
-            episode.into(),
-            seen,
-            Text::new(meter, count(tried)),
-            inconclusive,
-            never_reached,
-            remaining,
-        ]
-    };
-    vec![
-        Block::table(
-            ["Episode", "Seen", "Tried", "Inconclusive", "Never reached", "To do"],
-            sweeps.iter().map(row),
-        ),
-        Block::Note(
-            "A crash point is a file operation or log line at which the store can be stopped. At \
-             an inconclusive one the fault struck, but no trial reached a verdict. One that was \
-             never reached was seen once, but did not occur again when it was armed."
-                .into(),
-        ),
-    ]
+fn depth(card: &Scorecard) -> Vec<Block> {
+    let facts = card.depth_lines().map(|(label, text)| (label, text.into()));
+    let note = "A crash point is a file operation or log line at which the store can be stopped. The \
+                next validation of this build begins with what this one has not tried.";
+    vec![Block::Facts(facts.into()), Block::Note(note.into())]
 }
 
 /// Builds the page that shows which findings and cells differ between two scorecards.
@@ -187,8 +187,7 @@ pub(crate) fn comparison(comparison: &ScorecardComparison<'_>) -> Document {
         row("Findings", |card| card.findings.len().to_string()),
         row("Trials", |card| count(card.trials)),
         row("Crash points tried", |card| {
-            let (tried, seen) = card.crash_point_totals();
-            format!("{tried} of {seen}")
+            format!("{} of {}", card.depth.crash_points_tried, card.depth.crash_points_seen)
         }),
         row("Time", |card| clock_time(card.elapsed_seconds)),
     ];

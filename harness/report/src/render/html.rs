@@ -141,9 +141,6 @@ fn styled(text: &Text) -> Markup {
                 Style::Soft | Style::Source => span.soft { (text) },
                 Style::Colored(verdict) => b class=(verdict) { (text) },
                 Style::Link(target) => a href=(local_link(target)) { (text) },
-                Style::Meter(fraction) => {
-                    span.meter { span style={ "width:" ((fraction * 100.0).round()) "%" } {} } (text)
-                },
             }
         }
     }

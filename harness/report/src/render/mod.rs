@@ -58,7 +58,7 @@ impl Scorecard {
         // Readers of the file should not have to derive these.
         value["verdict"] = self.verdict().as_str().into();
         for (index, finding) in self.findings.iter().enumerate() {
-            value["findings"][index]["id"] = finding.signature.id().into();
+            value["findings"][index]["id"] = finding.id().into();
         }
         let json = OutputFile { name: SCORECARD_FILE.into(), text: format!("{value:#}\n") };
         [vec![json], pages(&document::scorecard::document(self), "scorecard")].concat()

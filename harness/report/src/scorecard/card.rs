@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
 use deposed_analysis::Signature;
+use deposed_analysis::validation::Judgement;
 use deposed_checkers::Verdict;
 use serde::{Deserialize, Serialize};
 
-use super::table::GuaranteeTable;
 use crate::HitRate;
 
 /// The name of the file that holds a [`Scorecard`].
 pub const SCORECARD_FILE: &str = "scorecard.json";
 /// The schema version of `scorecard.json` that this build writes.
-pub const SCORECARD_SCHEMA: u32 = 1;
+pub const SCORECARD_SCHEMA: u32 = 2;
 
 /// The result of `deposed validate` for one version of one store.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -37,20 +37,15 @@ pub struct Scorecard {
     pub budget_seconds: u64,
     /// The time that it took, in seconds.
     pub elapsed_seconds: u64,
-    /// The reason why it ended before its plan or its budget did, such as `SIGINT`.
-    pub interrupted: Option<String>,
     /// The number of trials that were checked, including repetitions of findings.
     pub trials: u64,
-    /// The outcome for each guarantee under each family of faults.
-    pub guarantees: GuaranteeTable,
+    /// The table of guarantees, and all else from which the verdict follows.
+    #[serde(flatten)]
+    pub judgement: Judgement,
     /// The violations, one for each cause, in the order of their discovery.
     pub findings: Vec<Finding>,
-    /// One sentence for each trial after which the store did not recover, without a violation to
-    /// show why. A store that is merely slow looks the same, so these are not findings.
-    #[serde(default)]
-    pub failed_recoveries: Vec<String>,
-    /// The progress of the crash-point sweep, for each episode.
-    pub crash_points: Vec<EpisodeSweep>,
+    /// The amount that was tried.
+    pub depth: Depth,
     /// The parts of the search that were not carried out.
     pub left_out: Vec<Omission>,
 }
@@ -69,6 +64,8 @@ pub struct Finding {
     pub found_after_seconds: u64,
     /// The workload that shows it.
     pub workload: String,
+    /// The size of the cluster on which it shows.
+    pub nodes: usize,
     /// The crash point that it needs, such as `after rename version-N/currentEpoch`.
     pub crash_point: Option<String>,
     /// The faults or the scenario that it needs. Empty if it occurs without faults.
@@ -76,7 +73,7 @@ pub struct Finding {
     /// The system options that it needs, beyond those that the user set.
     pub settings: BTreeMap<String, String>,
     /// Whether `faults` and `settings` were reduced to those needed. Otherwise they are merely
-    /// those of the first sighting.
+    /// those around its simplest sighting so far.
     pub reduced: bool,
     /// The repetitions of `command`. The first sighting is not one, as it would bias the rate.
     pub repeats: HitRate,
@@ -99,19 +96,33 @@ impl Finding {
     }
 }
 
-/// The crash points of one episode. Those in none of the last three counts are still to do.
+/// The amount that a validation has tried. Injections are its own and proven; the rest is its ledger.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EpisodeSweep {
-    /// The episode's name, such as `catch-up`.
-    pub episode: String,
-    /// The number of distinct crash points that were listed in it.
-    pub seen: u64,
-    /// The number of those at which a fault was injected in a trial that reached a verdict.
-    pub tried: u64,
-    /// The number of those at which a fault was injected, but whose trials all ended `unknown`.
-    pub inconclusive: u64,
-    /// The number of those that were armed, but that the store did not reach again.
-    pub never_reached: u64,
+pub struct Depth {
+    /// All injections.
+    pub injections: u64,
+    /// The partitions, crashes, pauses and power losses among them.
+    pub disruptive: u64,
+    /// The injections that were in effect together with another.
+    pub overlapping: u64,
+    /// The injections that struck at a crash point.
+    pub at_crash_points: u64,
+    /// The combinations of a fault and a target that are possible.
+    pub moves: u64,
+    /// The number of those that were tried.
+    pub moves_tried: u64,
+    /// The distinct pairs of consecutive moves that were tried.
+    pub pairs_tried: u64,
+    /// The distinct crash points that the store was seen to pass.
+    pub crash_points_seen: u64,
+    /// The number of those at which a fault struck in a trial that was not `unknown`.
+    pub crash_points_tried: u64,
+    /// The situations, such as `catch-up`, that may have crash points which nobody has seen yet.
+    pub open_situations: Vec<String>,
+    /// The numbers of nodes that trials had.
+    pub cluster_sizes: Vec<usize>,
+    /// Whether the ledger includes that of earlier validations.
+    pub continues_earlier: bool,
 }
 
 /// Something that a validation did not test.
@@ -123,17 +134,17 @@ pub struct Omission {
     pub why: String,
 }
 
+impl Omission {
+    /// Creates the omission of some things of one kind: `the faults corrupt, wipe`.
+    pub fn of(noun: &str, names: &[String], why: String) -> Self {
+        let plural = if names.len() == 1 { "" } else { "s" };
+        Self { what: format!("the {noun}{plural} {}", names.join(", ")), why }
+    }
+}
+
 impl Scorecard {
-    /// Returns `invalid` if there is a finding or a violated guarantee. Otherwise it is `valid` if
-    /// the validation ran to its end, the store always recovered, some guarantee held, and no family of faults had only
-    /// inconclusive trials.
+    /// Returns the verdict of the [`Judgement`].
     pub fn verdict(&self) -> Verdict {
-        if !self.findings.is_empty() {
-            Verdict::Invalid
-        } else if self.interrupted.is_some() || !self.failed_recoveries.is_empty() {
-            self.guarantees.verdict().max(Verdict::Unknown)
-        } else {
-            self.guarantees.verdict()
-        }
+        self.judgement.verdict()
     }
 }

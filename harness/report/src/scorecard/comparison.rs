@@ -50,12 +50,15 @@ impl<'a> ScorecardComparison<'a> {
             return format!("found; {}", own.rate_phrase());
         }
         let id = finding.id();
-        let violated = (self.0[1 - side].guarantees.cells()).filter(
+        let violated = (self.0[1 - side].judgement.guarantees.cells()).filter(
             |(.., cell)| matches!(cell, Cell::Violated { findings, .. } if findings.contains(&id)),
         );
-        let trials = |(guarantee, family, _)| match self.0[side].guarantees.cell(guarantee, family)
+        let trials = |(guarantee, family, _)| match self.0[side]
+            .judgement
+            .guarantees
+            .cell(guarantee, family)
         {
-            Some(Cell::Held { trials, .. } | Cell::Violated { trials, .. }) => *trials,
+            Some(Cell::Held { trials, .. }) => *trials,
             _ => 0,
         };
         match violated.map(trials).reduce(|a, b| a + b) {
@@ -68,8 +71,10 @@ impl<'a> ScorecardComparison<'a> {
     /// Returns the cells whose outcomes differ.
     pub(crate) fn changes(&self) -> Vec<Change<'a>> {
         let mut changes: Vec<Change<'_>> = Vec::new();
-        for (guarantee, family, _) in self.0.iter().flat_map(|card| card.guarantees.cells()) {
-            let cells = self.0.map(|card| card.guarantees.cell(guarantee, family));
+        for (guarantee, family, _) in
+            self.0.iter().flat_map(|card| card.judgement.guarantees.cells())
+        {
+            let cells = self.0.map(|card| card.judgement.guarantees.cell(guarantee, family));
             let change = Change { guarantee, family, cells };
             let [a, b] = change.labels();
             if a != b && !changes.iter().any(|c| (c.guarantee, c.family) == (guarantee, family)) {

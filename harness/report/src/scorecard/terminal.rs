@@ -1,8 +1,8 @@
 //! The short form of a scorecard, and of a comparison of two, for a terminal of 80 columns.
 
-use super::wording::clock_time;
+use super::wording::is_thin;
 use super::{Cell, Scorecard, ScorecardComparison};
-use crate::text::{COLUMNS, clean, counted, cut, with_full_stop, wrap};
+use crate::text::{COLUMNS, clean, cut, with_full_stop, wrap};
 
 /// The width of the column of labels.
 const LABEL: usize = 10;
@@ -32,24 +32,16 @@ impl Scorecard {
         for omission in &self.left_out {
             text += &paragraph("left out", &format!("{}: {}", omission.what, omission.why));
         }
-        let mut effort =
-            format!("{} in {}", counted(self.trials, "trial"), clock_time(self.elapsed_seconds));
-        if let (tried, seen @ 1..) = self.crash_point_totals() {
-            effort += &format!("; {tried} of {}", counted(seen, "crash point"));
+        for (line, label) in self.depth_lines().iter().zip(["tried", "", "", ""]) {
+            text += &paragraph(label, &line.1);
         }
-        if let inconclusive @ 1.. =
-            self.crash_points.iter().map(|sweep| sweep.inconclusive).sum::<u64>()
-        {
-            effort += &format!(", and {inconclusive} more without a verdict");
-        }
-        text += &paragraph("tried", &effort);
         let sentences = [vec![with_full_stop(&self.title())], self.caveats()].concat();
         text + &paragraph(crate::render::terminal::label(self.verdict()), &sentences.join(" "))
     }
 
     /// Draws one mark for each cell. The names of the columns form a staircase above them.
     fn table(&self) -> String {
-        let table = &self.guarantees;
+        let table = &self.judgement.guarantees;
         if table.rows.is_empty() {
             return String::new();
         }
@@ -59,7 +51,9 @@ impl Scorecard {
             text += &(cut(&line, COLUMNS) + "\n");
         }
         let mark = |cell: &Cell| match cell {
+            cell if is_thin(cell) => " o",
             Cell::Held { .. } => " +",
+            Cell::InDoubt { .. } => " ?",
             Cell::Violated { .. } => " X",
             Cell::Waived { .. } => " w",
             Cell::NotTested { .. } => " .",
@@ -68,7 +62,7 @@ impl Scorecard {
             let marks = String::from_iter(row.cells.iter().map(mark));
             text += &format!(" {:GUARANTEE$}{marks}\n", cut(row.guarantee.title(), GUARANTEE));
         }
-        text + " (+ held, X violated, w waived, . not tested)\n\n"
+        text + " (+ held, o held under fewer than ten injections, X violated, ? in doubt,\n  w waived, . not tested)\n\n"
     }
 }
 

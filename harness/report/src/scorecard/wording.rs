@@ -1,11 +1,14 @@
 //! The phrases that the scorecard's page and its terminal form share.
 
+use deposed_analysis::validation::{Column, Doubt, Judgement};
 use deposed_checkers::Verdict;
 
-use super::{Cell, Finding, Scorecard};
-use crate::text::{counted, list};
+use super::{Cell, Depth, Finding, Scorecard};
+use crate::text::{count, counted, list};
 
-const FAILED_RECOVERIES_SHOWN: usize = 3;
+const DOUBTS_SHOWN: usize = 3;
+/// The number of injections below which a cell is marked.
+const THIN_BELOW: u64 = 10;
 
 impl Scorecard {
     /// Names the store with its version and the user's options: `nats 2.15.1 (sync=always)`.
@@ -24,7 +27,8 @@ impl Scorecard {
     pub fn title(&self) -> String {
         let (store, trials) = (self.store(), counted(self.trials, "trial"));
         let rows = |test: fn(&Cell) -> bool| {
-            self.guarantees.rows.iter().filter(|row| row.cells.iter().any(test)).count() as u64
+            self.judgement.guarantees.rows.iter().filter(|row| row.cells.iter().any(test)).count()
+                as u64
         };
         let violated = rows(|cell| matches!(cell, Cell::Violated { .. }));
         let tested = rows(|cell| matches!(cell, Cell::Violated { .. } | Cell::Held { .. }));
@@ -40,7 +44,12 @@ impl Scorecard {
                     counted(self.findings.len() as u64, "finding")
                 )
             }
-            Verdict::Unknown => format!("{store} was not tested enough for a verdict"),
+            Verdict::Unknown => match self.judgement.doubts.first() {
+                Some(Doubt { trial, reason }) => {
+                    format!("{store} is in doubt: in trial {trial}, {reason}")
+                }
+                None => format!("{store} was not tested enough for a verdict"),
+            },
             Verdict::Valid if broken == 0 => format!("{store} kept {guarantees} in {trials}"),
             Verdict::Valid => {
                 format!("{store} kept {guarantees}, but not {broken} that it waives")
@@ -50,36 +59,89 @@ impl Scorecard {
 
     /// Explains why the search is incomplete, in whole sentences.
     pub(crate) fn caveats(&self) -> Vec<String> {
-        let stopped = self.interrupted.iter().map(|by| format!("The search was stopped by {by}."));
-        let families = self.guarantees.inconclusive_families();
-        let inconclusive = (!families.is_empty())
-            .then(|| format!("No trial was conclusive under: {}.", families.join(", ")));
-        let failed = self.failed_recoveries.iter().take(FAILED_RECOVERIES_SHOWN).cloned();
-        let more = self.failed_recoveries.len().saturating_sub(FAILED_RECOVERIES_SHOWN);
-        let more = (more > 0).then(|| format!("scorecard.json lists {more} more of that kind."));
-        stopped.chain(inconclusive).chain(failed).chain(more).collect()
+        let Judgement { interrupted, untested_families, untested_guarantees, doubts, .. } =
+            &self.judgement;
+        let mut sentences =
+            Vec::from_iter(interrupted.iter().map(|by| format!("The search was stopped by {by}.")));
+        if !untested_families.is_empty() {
+            sentences.push(format!("No valid trial had: {}.", untested_families.join(", ")));
+        }
+        if !untested_guarantees.is_empty() {
+            let titles =
+                Vec::from_iter(untested_guarantees.iter().map(|it| it.title().to_lowercase()));
+            sentences.push(format!("No valid trial tested: {}.", titles.join("; ")));
+        }
+        // The title of an `unknown` validation names the first.
+        let named = usize::from(self.verdict() == Verdict::Unknown);
+        for Doubt { trial, reason } in doubts.iter().take(DOUBTS_SHOWN).skip(named) {
+            sentences.push(format!("In trial {trial}, {reason}."));
+        }
+        if let more @ 1.. = doubts.len().saturating_sub(DOUBTS_SHOWN) {
+            sentences.push(format!("scorecard.json lists {more} more such trials."));
+        }
+        let is_mixed = |(_, family, cell): (_, &str, &Cell)| {
+            family == Column::Mixes.title()
+                && matches!(cell, Cell::Violated { .. } | Cell::InDoubt { .. })
+        };
+        if self.judgement.guarantees.cells().any(is_mixed) {
+            sentences.push(
+                "What happened under random mixes may need only one of the families of faults, even \
+                 one under which the guarantee held in other trials."
+                    .into(),
+            );
+        }
+        sentences
+    }
+
+    /// Sums up the ledger in a few lines, each with a label.
+    pub(crate) fn depth_lines(&self) -> [(&'static str, String); 4] {
+        let Depth { injections, disruptive, overlapping, moves, moves_tried, .. } = self.depth;
+        let sizes = Vec::from_iter(self.depth.cluster_sizes.iter().map(ToString::to_string));
+        let mut trials =
+            format!("{} in {}", counted(self.trials, "trial"), clock_time(self.elapsed_seconds));
+        if !sizes.is_empty() {
+            trials +=
+                &format!(", on {} node{}", list(&sizes), if sizes == ["1"] { "" } else { "s" });
+        }
+        let earlier =
+            if self.depth.continues_earlier { ", counting earlier validations" } else { "" };
+        let mut points = format!(
+            "{} of {} seen{earlier}",
+            count(self.depth.crash_points_tried),
+            counted(self.depth.crash_points_seen, "crash point")
+        );
+        if !self.depth.open_situations.is_empty() {
+            points += &format!("; there may be more in {}", list(&self.depth.open_situations));
+        }
+        let faults = format!(
+            "{}: {} disruptive, {} overlapping another, {} at a crash point",
+            counted(injections, "proven injection"),
+            count(disruptive),
+            count(overlapping),
+            count(self.depth.at_crash_points)
+        );
+        let moves = format!(
+            "{moves_tried} of {moves} combinations of a fault and a target, and {} of them{earlier}",
+            counted(self.depth.pairs_tried, "pair")
+        );
+        [("Trials", trials), ("Faults", faults), ("Moves", moves), ("Crash points", points)]
     }
 
     /// Returns the number by which the page refers to the finding with an id, from 1.
     pub(crate) fn number_of(&self, id: &str) -> Option<usize> {
         Some(self.findings.iter().position(|finding| finding.id() == id)? + 1)
     }
-
-    /// Returns the numbers of crash points that were tried and seen in all episodes.
-    pub(crate) fn crash_point_totals(&self) -> (u64, u64) {
-        let sweeps = self.crash_points.iter();
-        sweeps.fold((0, 0), |(tried, seen), sweep| (tried + sweep.tried, seen + sweep.seen))
-    }
 }
 
 impl Finding {
-    /// Lists the workload, faults and crash point: `set workload; kill, after rename log.N`.
+    /// Lists the workload, faults and crash point: `set workload on 3 nodes; kill, after rename log.N`.
     pub(crate) fn conditions(&self) -> String {
         let faults: String =
             if self.faults.is_empty() { "no fault".into() } else { list(&self.faults) };
         let unnamed = self.crash_point.iter().filter(|point| !faults.contains(point.as_str()));
         let point = unnamed.map(|point| format!(", {point}"));
-        format!("{} workload; {faults}{}", self.workload, String::from_iter(point))
+        let nodes = counted(self.nodes as u64, "node");
+        format!("{} workload on {nodes}; {faults}{}", self.workload, String::from_iter(point))
     }
 
     /// Says which settings the finding had, and whether it occurs without them.
@@ -107,16 +169,9 @@ impl Finding {
     }
 }
 
-impl Cell {
-    /// Returns `held`, `violated`, `waived` or `not tested`.
-    pub const fn label(&self) -> &'static str {
-        match self {
-            Self::Held { .. } => "held",
-            Self::Violated { .. } => "violated",
-            Self::Waived { .. } => "waived",
-            Self::NotTested { .. } => "not tested",
-        }
-    }
+/// Returns whether a guarantee held under too few injections to say much.
+pub(crate) fn is_thin(cell: &Cell) -> bool {
+    matches!(cell, Cell::Held { injections, .. } if (1..THIN_BELOW).contains(&injections.values().sum()))
 }
 
 /// Formats seconds as `45 s`, `3 min 20 s` or `2 h 5 min`.

@@ -53,6 +53,7 @@ impl Report<'_> {
     pub(crate) fn impact(&self, finding: &Finding<'_>) -> String {
         let nearby = finding.nearby_faults(&self.faults);
         let mut impact = phrase(finding);
+        impact.extend(finding.workload.map(|name| format!(" in the {name} workload")));
         if self.faults.is_empty() {
             impact += " without any fault";
         } else if finding.precedes(&self.faults) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use deposed_core::FaultPlan;
 use deposed_core::plan::Plan;
 
 use crate::text;
@@ -83,7 +84,13 @@ pub(crate) fn all(plan: &Plan) -> BTreeMap<String, String> {
 }
 
 fn faults(plan: &Plan) -> String {
-    let specs = plan.fault_specs();
+    let mut specs = plan.fault_specs();
+    if plan.faults.is_walk() {
+        // A walk has dozens, which differ only in their targets.
+        specs.iter_mut().for_each(|spec| *spec = FaultPlan::name_in(spec));
+        specs.sort_unstable();
+        specs.dedup();
+    }
     if specs.is_empty() { "none".into() } else { specs.join(", ") }
 }
 

@@ -16,11 +16,11 @@ fn cell(name: &str, status: Status, anomaly: Option<&str>) -> CellResult {
         version: Some(HOSTILE.into()),
         reason: HOSTILE.into(),
         complete: true,
-        findings: Vec::from_iter(anomaly.map(|anomaly| FindingRecord {
-            signature: Signature::new(name, anomaly).with_message(HOSTILE, &[]),
-            severity: Severity::Violation,
-            count: 1,
-            faults: Vec::new(),
+        findings: Vec::from_iter(anomaly.map(|anomaly| {
+            FindingRecord::new(
+                Signature::new(name, anomaly).with_message(HOSTILE, &[]),
+                Severity::Violation,
+            )
         })),
         availability: Some(0.75),
         ..RunSummary::default()

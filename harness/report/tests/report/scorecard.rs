@@ -1,36 +1,35 @@
 //! The scorecard: its table, its formats, and the comparison of two.
 
-use deposed_analysis::{FindingRecord, GuaranteeResult, Severity, Signature, Standing};
+use deposed_analysis::Signature;
+use deposed_analysis::validation::{Cell, Column, GuaranteeTable, Judgement};
 use deposed_checkers::Guarantee::{self, Durability, Fencing};
-use deposed_checkers::Verdict;
-use deposed_report::scorecard::{
-    Cell, EpisodeSweep, Finding, GuaranteeTable, Omission, Scorecard, ScorecardComparison,
-};
+use deposed_core::FaultFamily;
+use deposed_report::scorecard::{Depth, Finding, Omission, Scorecard, ScorecardComparison};
 use deposed_report::{HitRate, OutputFile};
 
 use crate::chromium::Chromium;
 
 const HOSTILE: &str = "\"'></script></title>|<img src=http://x.invalid onerror=alert(1)>";
+const PARTITIONS: Column = Column::Family(FaultFamily::Partition);
+const POWER_LOSS: Column = Column::Family(FaultFamily::PowerLoss);
 
 fn held(operations: u64) -> Cell {
-    Cell::Held { trials: 1, operations }
+    Cell::Held { trials: 1, operations, injections: [("fault".into(), 20)].into() }
 }
 
 fn violated(finding: &Finding) -> Cell {
-    Cell::Violated { trials: 1, findings: vec![finding.id()] }
+    Cell::Violated { findings: [finding.id()].into() }
 }
 
-fn inconclusive() -> Cell {
-    Cell::NotTested { why: "the leader never changed".into(), inconclusive: true }
-}
-
-fn card(cells: &[(Guarantee, &str, Cell)], findings: &[Finding]) -> Scorecard {
-    let mut guarantees = GuaranteeTable::new(&["no faults", "partition", "power loss"]);
-    for (guarantee, family, cell) in cells {
-        guarantees.record(*guarantee, family, cell.clone());
+fn card(cells: &[(Guarantee, Column, Cell)], findings: &[Finding]) -> Scorecard {
+    let mut guarantees = GuaranteeTable::new([Column::NoFaults, PARTITIONS, POWER_LOSS]);
+    for (guarantee, column, cell) in cells {
+        guarantees.record(*guarantee, *column, cell.clone());
     }
+    let invalid_trials = findings.len() as u64;
+    let judgement = Judgement { guarantees, invalid_trials, ..Judgement::default() };
     let (system, trials) = ("toy".into(), cells.len() as u64);
-    Scorecard { system, trials, guarantees, findings: findings.into(), ..Scorecard::default() }
+    Scorecard { system, trials, judgement, findings: findings.into(), ..Scorecard::default() }
 }
 
 fn loss() -> Finding {
@@ -53,83 +52,26 @@ fn file(files: &[OutputFile], name: &str) -> String {
 }
 
 #[test]
-fn a_cell_shows_the_same_outcome_in_whichever_order_its_trials_end() {
-    let (broken, id) = (Cell::Waived { anomalies: 2 }, vec![loss().signature.id()]);
-    for (mut outcomes, expected) in [
-        ([held(5), inconclusive(), held(7)], Cell::Held { trials: 2, operations: 12 }),
-        (
-            [violated(&loss()), held(5), violated(&loss())],
-            Cell::Violated { trials: 3, findings: id },
-        ),
-        ([held(5), broken.clone(), Cell::Waived { anomalies: 0 }], broken.clone()),
-    ] {
-        for _ in 0..3 {
-            outcomes.rotate_left(1);
-            let card = card(&outcomes.clone().map(|cell| (Durability, "kill", cell)), &[]);
-            assert_eq!(card.guarantees.cell(Durability, "kill"), Some(&expected));
-            assert_eq!(
-                card.guarantees.cell(Durability, "partition").unwrap().label(),
-                "not tested"
-            );
-        }
-    }
-}
-
-#[test]
-fn a_violated_cell_refers_only_to_the_findings_that_break_its_guarantee() {
-    let found = |anomaly| FindingRecord {
-        signature: Signature::new("toy", anomaly),
-        severity: Severity::Violation,
-        count: 1,
-        faults: Vec::new(),
-    };
-    let standing = Standing::Violated { anomalies: vec!["lost-acked-write".into()] };
-    let mut table = GuaranteeTable::default();
-    let results = [GuaranteeResult { guarantee: Durability, standing }];
-    table.add("kill", &results, &["crash", "lost-acked-write"].map(found), |found| {
-        found.signature.id()
-    });
-    assert_eq!(table.cell(Durability, "kill"), Some(&violated(&loss())));
-}
-
-#[test]
-fn a_scorecard_is_valid_only_with_evidence_from_a_search_that_ended() {
-    let good = (Durability, "no faults", held(5));
-    let valid = card(std::slice::from_ref(&good), &[]);
-    for (card, verdict) in [
-        (card(&[], &[]), Verdict::Unknown),
-        (card(&[good.clone(), (Durability, "partition", inconclusive())], &[]), Verdict::Unknown),
-        (card(&[good], &[loss()]), Verdict::Invalid),
-        (Scorecard { interrupted: Some("SIGINT".into()), ..valid.clone() }, Verdict::Unknown),
-        (Scorecard { failed_recoveries: vec!["Down.".into()], ..valid.clone() }, Verdict::Unknown),
-        (valid, Verdict::Valid),
-    ] {
-        assert_eq!(card.verdict(), verdict, "{}", card.title());
-    }
-}
-
-#[test]
 fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_text() {
     let cells = [
-        (Durability, "no faults", held(12_345)),
-        (Durability, "power loss", violated(&loss())),
-        (Fencing, "partition", held(5)),
+        (Durability, Column::NoFaults, held(12_345)),
+        (Durability, POWER_LOSS, violated(&loss())),
+        (Fencing, PARTITIONS, held(5)),
     ];
     let card = Scorecard {
-        crash_points: vec![EpisodeSweep {
-            episode: HOSTILE.into(),
-            seen: 9,
-            tried: 4,
-            inconclusive: 1,
-            never_reached: 2,
-        }],
+        depth: Depth {
+            crash_points_seen: 9,
+            crash_points_tried: 4,
+            open_situations: vec![HOSTILE.into()],
+            ..Depth::default()
+        },
         left_out: vec![Omission { what: "bank".into(), why: HOSTILE.repeat(3) }],
         ..card(&cells, &[loss()])
     };
     let (files, terminal) = (card.files(), card.terminal());
     assert_eq!(serde_json::from_str::<Scorecard>(&file(&files, "scorecard.json")).unwrap(), card);
     assert!(terminal.lines().all(|line| line.chars().count() <= 80), "{terminal}");
-    assert!(terminal.contains("4 of 9 crash points, and 1 more"), "{terminal}");
+    assert!(terminal.contains("4 of 9 crash points"), "{terminal}");
     for text in [terminal, file(&files, "scorecard.md")] {
         let text = Vec::from_iter(text.split_whitespace()).join(" ");
         let id = loss().signature.id();
@@ -150,10 +92,10 @@ fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_tex
 
 #[test]
 fn a_comparison_does_not_call_a_finding_absent_where_nobody_looked() {
-    let old = card(&[(Durability, "power loss", violated(&loss()))], &[loss()]);
+    let old = card(&[(Durability, POWER_LOSS, violated(&loss()))], &[loss()]);
     for (family, sighting, change) in [
-        ("power loss", "B: not found in 1 trial", "violated → held"),
-        ("partition", "B: not tested", "violated → not tested"),
+        (POWER_LOSS, "B: not found in 1 trial", "violated → held"),
+        (PARTITIONS, "B: not tested", "violated → not tested"),
     ] {
         let new = card(&[(Durability, family, held(5))], &[]);
         let comparison = ScorecardComparison([&old, &new]);

@@ -22,7 +22,7 @@ enum Executor {
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct ExecutorArgs {
-    /// Number of runs at a time [default: one per cluster; otherwise 1, or for a suite on Slurm no limit]
+    /// Number of runs at a time [default: one per cluster; in labs, one per core for a validation and 1 for a suite; for a suite on Slurm no limit]
     #[arg(long, short, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Where runs take place
@@ -78,7 +78,15 @@ impl ExecutorArgs {
 
     /// Runs the pending cells and waits for them.
     pub(in crate::cli) fn execute(&self, worker: &Worker<'_>) -> Result<(), Failure> {
-        let jobs = self.jobs(worker.settings.clusters.len());
+        self.execute_with(worker, self.jobs(worker.settings.clusters.len()))
+    }
+
+    /// Runs the pending cells, `jobs` at a time, and waits for them.
+    pub(in crate::cli) fn execute_with(
+        &self,
+        worker: &Worker<'_>,
+        jobs: Option<usize>,
+    ) -> Result<(), Failure> {
         match self.executor {
             Executor::Slurm => slurm::run(worker, jobs, &self.sbatch_arg),
             Executor::Local => {

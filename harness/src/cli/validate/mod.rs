@@ -29,15 +29,19 @@ use crate::{Failure, Registry, exit, runner};
 const DEFAULT_BUDGET: Duration = Duration::from_secs(20 * 60);
 /// The time by which the last trials may overrun the budget before they are stopped.
 const OVERRUN: Duration = Duration::from_secs(30);
+/// The memory that a lab of five nodes may need, with its checkers.
+const KIB_PER_JOB: usize = 3 << 20;
+/// The labs of one machine share its disk and its kernel's limits, so more are started only on request.
+const DEFAULT_JOBS_MAX: usize = 8;
 
 /// Search for a store's bugs, knowing nothing but its description.
 ///
-/// Runs every workload against every family of faults, kills the store at each of its crash
-/// points, and tries random combinations. Findings are repeated and reduced, and the result is
-/// a scorecard on one page.
+/// Runs all workloads at once through long walks of faults: alone, in quick succession,
+/// overlapping, and at the store's crash points. Findings are repeated and reduced, and the
+/// result is a scorecard on one page.
 ///
 ///   deposed validate etcd
-///   deposed validate etcd --store-version 3.4.16 --jobs 2 --budget 1h
+///   deposed validate etcd --store-version 3.4.16 --budget 1h
 ///   deposed validate mystore/system.toml --cluster cluster.toml
 ///
 /// Press Ctrl-C to stop early and get the scorecard so far; --resume continues from there.
@@ -52,6 +56,9 @@ pub(super) struct Args {
     /// Continue the latest validation of the same build and settings
     #[arg(long, conflicts_with = "run_dir")]
     resume: bool,
+    /// Stop at the first finding, without reducing it
+    #[arg(long)]
+    fail_fast: bool,
     /// Random seed for operations and faults [default: random]
     #[arg(long)]
     seed: Option<u64>,
@@ -72,15 +79,16 @@ pub(super) struct Args {
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     args.executor.check(&args.cluster)?;
-    let test = args.resolve(registry)?;
+    let (test, store) = args.resolve(registry)?;
     if args.executor.uses_local_labs(&args.cluster) {
         lab::ensure(&runner::lab_requirements(test.system.info()), args.executor.no_install)?;
     }
     let mut dir = args.open(&test)?;
     let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
     dir.start_clock(args.budget.unwrap_or(dir.manifest.budget))?;
-    let (store, interrupt) = (&Store::new(&test), &Interrupt::new());
-    let workers = &args.plan_workers(&dir)?;
+    let (store, interrupt) = (&store, &Interrupt::new());
+    let jobs = args.executor.jobs(args.cluster.len()).unwrap_or_else(|| args.default_jobs());
+    let workers = &args.plan_workers(&dir, jobs)?;
     let (path, run_flags) = (&relative(&dir.path), &args.run_flags());
     let publish = |dir: &ValidationDir, interrupted: Option<String>| {
         let ValidationDir { manifest, records, .. } = dir;
@@ -98,8 +106,14 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let executed = progress.show_while(
         &mut dir,
         // If this process is killed, the last scorecard must not pass for a complete one.
-        |dir| publish(dir, Some("an unknown cause, unless it is still running".into())),
-        || args.executor.execute(&worker),
+        |dir| {
+            let card = publish(dir, Some("an unknown cause, unless it is still running".into()))?;
+            if args.fail_fast && !card.findings.is_empty() && interrupt.by().is_none() {
+                interrupt.raise(runner::FAIL_FAST);
+            }
+            Ok(card)
+        },
+        || args.executor.execute_with(&worker, Some(jobs)),
     );
 
     drop(dir.take_turn()?);
@@ -116,26 +130,26 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         (Verdict::Invalid, _) => exit::INVALID,
         (_, Some("SIGINT")) => exit::INTERRUPTED,
         (_, Some("SIGTERM" | "SIGHUP")) => exit::TERMINATED,
-        _ if card.interrupted.is_some() => exit::INFRASTRUCTURE,
+        _ if card.judgement.interrupted.is_some() => exit::INFRASTRUCTURE,
         (verdict, _) => exit::of(verdict),
     })
 }
 
 impl Args {
     /// Checks the user's choices against every cluster, and fetches the store.
-    fn resolve(&self, registry: &Registry) -> Result<Test, Failure> {
+    fn resolve(&self, registry: &Registry) -> Result<(Test, Store), Failure> {
         let consent =
             Consent { install: !self.executor.no_install, data_loss: self.allow_data_loss };
         let on = |file: Option<&PathBuf>| {
             let cluster = ClusterArgs { cluster: file.cloned(), ..ClusterArgs::default() };
-            let Target { test, nodes, .. } =
+            let Target { test, store, nodes, .. } =
                 self.target.resolve(&cluster, registry, consent, None)?;
             nodes.and_then(|nodes| test.exposure_warning(&nodes)).inspect(|warning| note(warning));
-            Ok::<_, Failure>(test)
+            Ok::<_, Failure>((test, store))
         };
-        let mut test = on(self.cluster.first())?;
+        let (mut test, store) = on(self.cluster.first())?;
         for file in self.cluster.iter().skip(1) {
-            if on(Some(file))?.plan.cluster.nodes.len() != test.plan.cluster.nodes.len() {
+            if on(Some(file))?.0.plan.cluster.nodes.len() != test.plan.cluster.nodes.len() {
                 return Err(Failure::usage(anyhow!(
                     "{} and {} differ in size, but any trial may run on either: pass clusters of equal size",
                     self.cluster[0].display(),
@@ -145,7 +159,7 @@ impl Args {
         }
         self.target.refuse_literal_secrets(&test)?;
         test.plan.seed = self.seed.unwrap_or(test.plan.seed);
-        Ok(test)
+        Ok((test, store))
     }
 
     /// Starts a new validation, or finds the one to resume.
@@ -164,13 +178,25 @@ impl Args {
         })
     }
 
+    /// Returns the number of labs that this machine can carry. A walk needs most of a core, and
+    /// without that to spare its store would be too slow to judge.
+    fn default_jobs(&self) -> usize {
+        if !self.executor.uses_local_labs(&self.cluster) {
+            return 1;
+        }
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
+        let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
+        let kib = available.and_then(|it| it.split_whitespace().next()?.parse::<usize>().ok());
+        cores.min(kib.unwrap_or(0) / KIB_PER_JOB).clamp(1, DEFAULT_JOBS_MAX)
+    }
+
     /// Writes a suite with one cell for each worker.
-    fn plan_workers(&self, dir: &ValidationDir) -> Result<SuiteDir, Failure> {
+    fn plan_workers(&self, dir: &ValidationDir, jobs: usize) -> Result<SuiteDir, Failure> {
         let mut args = self.target.words()?;
         args.push(format!("--dir={}", dir.path.display()));
         let time = dir.manifest.remaining() + OVERRUN;
-        let numbers = 1..=self.executor.jobs(self.cluster.len()).unwrap_or(1);
-        let cells = numbers.map(|number| Cell::trials(number, args.clone(), time)).collect();
+        let cells = (1..=jobs).map(|number| Cell::trials(number, args.clone(), time)).collect();
         // With the same id, Slurm finds the workers of an execution whose coordinator was killed.
         let manifest =
             Manifest { id: dir.manifest.plan.id.clone(), cells, ..Manifest::new("workers") };

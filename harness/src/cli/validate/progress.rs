@@ -4,6 +4,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use deposed_report::counted;
 use deposed_report::scorecard::Scorecard;
 use indicatif::{ProgressBar, ProgressStyle};
 
@@ -80,23 +81,20 @@ impl Progress {
     }
 }
 
-/// The time, the number of trials, and the latest trial that is running.
+/// The time, the numbers of trials and faults, and the latest trial that is running.
 fn status(dir: &ValidationDir) -> String {
     let ended = dir.records.iter().filter(|record| record.verdict().is_some()).count();
+    let faults: usize = dir.records.iter().map(|record| record.applied().count()).sum();
     let running = dir.records.iter().rfind(|record| record.outcome.is_none());
     let running = running.map(|record| describe(&record.trial)).unwrap_or_default();
-    format!("{} trials: {ended}  {running}", clock(dir.manifest.elapsed()))
+    format!("{} trials: {ended}  faults: {faults}  {running}", clock(dir.manifest.elapsed()))
 }
 
-fn describe(Trial { purpose, family, recipe }: &Trial) -> String {
+fn describe(Trial { purpose, recipe, .. }: &Trial) -> String {
     match purpose {
-        Purpose::Survey { workload, .. } => format!("survey: {workload}, {}", family.title()),
-        Purpose::List { window, .. } => format!("listing the crash points of {}", window.episode),
-        Purpose::Crash { window, trigger, .. } => format!("{}: {trigger}", window.episode),
-        Purpose::Random { .. } => {
-            format!("random mix: {}, {}", recipe.workload, recipe.fault_specs().join(", "))
-        }
-        Purpose::FollowUp { finding, .. } => format!("following up trial {finding}"),
+        Purpose::Faultless => "full load without faults".into(),
+        Purpose::Walk => format!("walk on {}", counted(recipe.nodes as u64, "node")),
+        Purpose::FollowUp { finding } => format!("following up trial {finding}"),
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) struct TargetArgs {
     upgrade_to: Option<String>,
     #[command(flatten)]
     guarantees: GuaranteeArgs,
-    /// Number of nodes in each temporary lab [default: the system's, or 3]
+    /// Number of nodes in each temporary lab [default: the system's or 3, and also 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
     lab_nodes: Option<u8>,
 }
@@ -98,7 +98,7 @@ impl TargetArgs {
         for one in &base.system.guarantee_overrides {
             test.plan.system.guarantees.apply(one).map_err(|why| refuse(one, &why.to_string()))?;
         }
-        let store = Store::new(&test);
+        let store = Store::new(&test, &base, consent, nodes.is_none() && self.lab_nodes.is_none());
         match base.system.guarantee_overrides.iter().find(|one| !store.can_check(one)) {
             Some(one) => {
                 Err(refuse(one, "none of the workloads that the client supports checks it"))

@@ -1,34 +1,85 @@
 //! The Slurm executor, on a real controller with two workers.
 
-use std::process::Stdio;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
 
 use super::{CANARY, install};
 use crate::processes::signal;
 use crate::sandbox::{Finished, Sandbox};
-use crate::waiting::until;
+use crate::waiting::{until, within};
+
+/// The daemons of `slurm.sh`, which end when this is dropped.
+struct Slurm<'a> {
+    sandbox: &'a Sandbox,
+    script: Child,
+}
+
+impl<'a> Slurm<'a> {
+    fn start(sandbox: &'a Sandbox) -> Self {
+        install(&[
+            ("slurmctld", "slurmctld"),
+            ("slurmd", "slurmd"),
+            ("sbatch", "slurm-client"),
+            ("munged", "munge"),
+        ]);
+        sandbox.write("slurm.sh", include_str!("slurm.sh"));
+        let mut unshare =
+            sandbox.command("unshare".as_ref(), "--net --pid --fork --mount-proc sh slurm.sh");
+        let slurm = Self { sandbox, script: unshare.stdin(Stdio::piped()).spawn().unwrap() };
+        until("the start of Slurm", || sandbox.dir.path().join("ready").exists());
+        slurm
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let words = format!("--net --target {} {words}", self.script.id());
+        let mut command = self.sandbox.command("nsenter".as_ref(), &words);
+        command.env("SLURM_CONF", self.sandbox.dir.path().join("slurm.conf"));
+        command
+    }
+
+    fn run(&self, words: &str) -> Finished {
+        Finished::of(self.command(words).output().unwrap())
+    }
+}
+
+impl Drop for Slurm<'_> {
+    fn drop(&mut self) {
+        // Waiting closes the script's input, which ends its PID namespace.
+        let _ = self.script.wait();
+    }
+}
+
+#[test]
+fn a_validation_goes_on_when_one_of_its_two_workers_is_lost() {
+    let sandbox = Sandbox::new();
+    let slurm = Slurm::start(&sandbox);
+    let words = "validate etcd --executor slurm --jobs 2 --budget 80s --run-dir v";
+    let mut validate = slurm.command(&format!("{} {words}", env!("CARGO_BIN_EXE_deposed")));
+    let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let file = |name: &str| sandbox.dir.path().join(name);
+    within(Duration::from_secs(75), "two trials", || file("v/trials/0002/history.jsonl").exists());
+    slurm.run("scontrol update nodename=w1 state=down reason=lost").exits(0);
+    let finished = Finished::of(child.wait_with_output().unwrap());
+
+    let json = |path| serde_json::from_slice::<Value>(&std::fs::read(path).unwrap()).unwrap();
+    let records = (1..).map(|number| file(&format!("v/trials/{number:04}.json")));
+    let records = records.take_while(|path| path.exists()).map(json);
+    let ends = Vec::from_iter(records.map(|record| record["outcome"]["end"]["how"].clone()));
+    let lost = ends.iter().position(|how| how == "cut-off").expect(&finished.text);
+    assert!(ends[lost..].iter().any(|how| how == "checked"), "{ends:?}\n{}", finished.text);
+    let card = json(file("v/scorecard.json"));
+    assert_eq!(card["trials"], ends.iter().filter(|how| *how == "checked").count());
+    assert!(card["interrupted"].is_null(), "{}", finished.text);
+    assert_eq!(slurm.run("squeue --noheader").exits(0).text, "");
+}
 
 #[test]
 fn cells_run_as_array_tasks_and_an_interrupt_cancels_them() {
-    install(&[
-        ("slurmctld", "slurmctld"),
-        ("slurmd", "slurmd"),
-        ("sbatch", "slurm-client"),
-        ("munged", "munge"),
-    ]);
     let sandbox = Sandbox::new();
-    let file = |name| sandbox.dir.path().join(name);
-    sandbox.write("slurm.sh", include_str!("slurm.sh"));
-    let mut unshare =
-        sandbox.command("unshare".as_ref(), "--net --pid --fork --mount-proc sh slurm.sh");
-    let mut slurm = unshare.stdin(Stdio::piped()).spawn().unwrap();
-    until("the start of Slurm", || file("ready").exists());
-    let inside = |words: &str| {
-        let mut command =
-            sandbox.command("nsenter".as_ref(), &format!("--net --target {} {words}", slurm.id()));
-        command.env("SLURM_CONF", file("slurm.conf"));
-        command
-    };
-    let run = |words: &str| Finished::of(inside(words).output().unwrap());
+    let slurm = Slurm::start(&sandbox);
+    let (file, run) = (|name| sandbox.dir.path().join(name), |words: &str| slurm.run(words));
     let suite = format!("{} suite run s.toml --executor slurm", env!("CARGO_BIN_EXE_deposed"));
 
     sandbox.write_suite(&format!("cells = [{{ seeds = 2 }}, {CANARY}]"));
@@ -40,12 +91,10 @@ fn cells_run_as_array_tasks_and_an_interrupt_cancels_them() {
     assert!(jobs.contains("NodeList=w1") && jobs.contains("NodeList=w2"), "{jobs}");
 
     sandbox.write_suite("cells = [{ name = 'long', time = '5m' }, { name = 'queued' }]");
-    let coordinator = sandbox.start_until(inside(&format!("{suite} --jobs 1")), "001-long");
+    let coordinator = sandbox.start_until(slurm.command(&format!("{suite} --jobs 1")), "001-long");
     signal(&coordinator, "INT");
     Finished::of(coordinator.wait_with_output().unwrap()).exits(130).prints(&["--resume"]);
     assert_eq!(sandbox.cells(), ["long not-run 1", "queued not-run 0"]);
     assert!(sandbox.night("cells/001-long/1/report.html").exists());
     assert_eq!(run("squeue --noheader").exits(0).text, "");
-    // Waiting closes the script's input, which ends its PID namespace.
-    slurm.wait().unwrap();
 }

@@ -3,105 +3,198 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_core::scenario::{Condition, Role, Roles, Scenario, Step, Victim};
-use deposed_core::{ClusterView, EventSender, LoadControl, Primary, Stop, sample_positions};
+use deposed_core::scenario::{Condition, Load, Role, Scenario, Step};
+use deposed_core::{ClusterView, EventSender, LoadControl, StateDetail, Stop, sample_states};
+use deposed_history::OpType;
 use futures_util::future::{join_all, select_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use rand_chacha::ChaCha8Rng;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
+use super::cast::{Cast, POLL_INTERVAL, POSITION_TIMEOUT};
 use super::injection::{Handle, Stage};
-use super::members;
-use crate::schedule::groups::{names, targeted};
 use crate::schedule::lane::Coordinator;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The function of the event that records a change of the load.
+const LOAD_EVENT: &str = "client-load";
+/// The writes that force a snapshot in a store that does not say how many do.
+const DEFAULT_SNAPSHOT_AFTER: usize = 10_000;
+
+/// The reason why a step was not completed.
+enum Obstacle {
+    /// The step could not be taken. A walk goes on with the next.
+    Skipped(String),
+    /// The cluster is in no state to go on.
+    Fatal(String),
+}
 
 /// The state of a scenario while it runs.
 pub(super) struct Director<'a> {
     scenario: &'a Scenario,
     run: &'a Coordinator,
-    /// The injections, by the position of their step.
-    injections: BTreeMap<usize, Handle>,
+    /// The injections of each step that has any, by its position.
+    injections: BTreeMap<usize, Vec<Handle>>,
     events: EventSender,
     load: LoadControl,
-    rng: ChaCha8Rng,
-    roles: Roles,
-    /// The leaders that a failover has to replace.
-    incumbents: Vec<Primary>,
+    cast: Cast<'a>,
+    /// The leader that a failover has to replace.
+    incumbent: Option<String>,
 }
 
 impl<'a> Director<'a> {
     pub(super) fn new(
         scenario: &'a Scenario,
         run: &'a Coordinator,
-        injections: BTreeMap<usize, Handle>,
+        injections: BTreeMap<usize, Vec<Handle>>,
         events: EventSender,
         load: LoadControl,
         rng: ChaCha8Rng,
     ) -> Self {
-        let (roles, incumbents) = Default::default();
-        Self { scenario, run, injections, events, load, rng, roles, incumbents }
+        let cast = Cast::new(run, events.clone(), rng, scenario.victim, scenario.walk);
+        Self { scenario, run, injections, events, load, cast, incumbent: None }
     }
 
     /// Takes all steps, or as many as it can, and then has the remaining faults healed.
     pub(super) async fn direct(mut self, mut stop: Stop) {
-        let steps = &self.scenario.steps;
-        self.incumbents = self.leaders().await;
+        let Scenario { steps, walk, name, .. } = self.scenario;
+        self.incumbent = self.cast.await_leaders(&[]).await.into_iter().next();
         for (position, step) in steps.iter().enumerate() {
-            tracing::info!(scenario = self.scenario.name, "step {}: {step}", position + 1);
+            let (number, count) = (position + 1, steps.len());
+            tracing::info!(scenario = name, "step {number}: {step}");
+            self.load.report(|progress| progress.steps_taken = number);
             let outcome = tokio::select! {
                 biased;
-                () = stop.wait() => Err("the run ended first; raise --time".to_owned()),
+                () = stop.wait() => match walk {
+                    true => break,
+                    false => Err(Obstacle::Fatal("the run ended first; raise --time".into())),
+                },
                 outcome = self.take(position) => outcome,
             };
-            if let Err(reason) = outcome {
-                let (number, count) = (position + 1, steps.len());
-                self.load.give_up(format!(
-                    "the scenario ended at step {number} of {count} ({step}): {reason}"
-                ));
-                break;
+            match outcome {
+                Ok(()) => {}
+                Err(Obstacle::Skipped(reason)) if *walk => tracing::info!("skipped: {reason}"),
+                Err(Obstacle::Skipped(reason) | Obstacle::Fatal(reason)) => {
+                    let reason = format!(
+                        "the scenario ended at step {number} of {count} ({step}): {reason}"
+                    );
+                    self.load.report(|progress| progress.unfinished = Some(reason));
+                    break;
+                }
             }
         }
-        for injection in self.injections.values().rev() {
+        // An operation ends by itself, but perhaps only once the faults around it have been healed.
+        let (operations, faults): (Vec<_>, Vec<_>) = self.handles().partition(|it| it.is_operation);
+        for injection in faults.into_iter().rev().chain(operations) {
             injection.end().await;
         }
-        self.load.resume();
-    }
-
-    /// Takes one step. The error is the reason why the scenario cannot go on.
-    async fn take(&mut self, position: usize) -> Result<(), String> {
-        match &self.scenario.steps[position] {
-            Step::Inject { .. } => self.inject(position).await?,
-            Step::Heal { name } => self.named(name, position).end().await,
-            Step::Wait { any, within } => self.wait(any, *within, position).await?,
-            Step::PauseClients => self.load.pause().await,
-            Step::ResumeClients => {
-                // New writes would soon carry a position that has gone back past its old value.
-                let cx = &self.run.cx;
-                sample_positions(&*cx.system, &cx.cluster, &self.events).await;
-                self.load.resume();
-            }
+        if self.load.order().load != Load::Normal {
+            let _ = self.set_load(Load::Normal).await;
         }
-        let failure = |injection: &Handle| injection.progress.borrow().failure.clone();
-        self.injections.values().find_map(failure).map_or(Ok(()), Err)
     }
 
-    async fn inject(&mut self, position: usize) -> Result<(), String> {
-        let Handle { roles, names_primaries, .. } = &self.injections[&position];
-        let (roles, names_primaries) = (roles.clone(), *names_primaries);
-        self.assign(&roles).await?;
-        // Asking a cluster with faults for its leader can take seconds.
-        let primaries = match roles.is_empty() || names_primaries {
-            true => names(&self.leaders().await),
+    async fn take(&mut self, position: usize) -> Result<(), Obstacle> {
+        let taken = match &self.scenario.steps[position] {
+            Step::Inject { .. } => self.inject(position, 0).await,
+            Step::Heal { name } => {
+                let injection = self.scenario.injection(name, position);
+                self.heal(injection.expect("the scenario was validated"), 0).await;
+                Ok(())
+            }
+            Step::Wait { any, within } => self.wait(any, *within, position).await,
+            Step::Load(load) => self.set_load(*load).await,
+            Step::Victim(rule) => {
+                let chosen = self.cast.recast(*rule, &self.holding()).await;
+                self.incumbent = self.cast.last_leader().cloned();
+                chosen.map_err(Obstacle::Skipped)
+            }
+            Step::Lead { role, within } => self.lead(*role, *within, position).await,
+        };
+        let failure = self.handles().find_map(|it| it.progress.borrow().failure.clone());
+        failure.map_or(taken, |reason| Err(Obstacle::Fatal(reason)))
+    }
+
+    /// Begins one of the injections of a step.
+    async fn inject(&mut self, position: usize, index: usize) -> Result<(), Obstacle> {
+        let Handle { roles, names_primaries, .. } = &self.injections[&position][index];
+        let (roles, names_primaries, holding) = (roles.clone(), *names_primaries, self.holding());
+        for &role in &roles {
+            self.cast.assign(role, &holding).await.map_err(Obstacle::Skipped)?;
+        }
+        let primaries = match roles.is_empty() && !self.scenario.walk || names_primaries {
+            true => self.cast.await_leaders(&holding).await,
             false => Vec::new(),
         };
+        let injection = &self.injections[&position][index];
+        if self.handles().any(|other| other.blocks(injection)) {
+            return Err(Obstacle::Skipped("it conflicts with an active fault".into()));
+        }
         let nodes = self.run.cx.node_names();
-        let (available, roles) = (nodes.clone(), self.roles.clone());
+        let (available, roles) = (nodes.clone(), self.cast.roles.clone());
         let view = ClusterView { nodes, available, primaries, roles, ..ClusterView::default() };
-        let injection = &self.injections[&position];
         injection.orders.send_modify(|orders| orders.begin = Some(view));
         injection.reached(Stage::Pending).await;
+        Ok(())
+    }
+
+    async fn heal(&mut self, position: usize, index: usize) {
+        let injection = &self.injections[&position][index];
+        let held = injection.holding();
+        injection.end().await;
+        if !held.is_empty() {
+            self.cast.returned = held;
+        }
+    }
+
+    /// Removes one leader after another, until the node of `role` leads or the step's injections
+    /// are used up.
+    async fn lead(
+        &mut self,
+        role: Role,
+        within: Option<Duration>,
+        position: usize,
+    ) -> Result<(), Obstacle> {
+        self.cast.assign(role, &self.holding()).await.map_err(Obstacle::Skipped)?;
+        let wanted = self.cast.roles.nodes(role).to_vec();
+        let within = within.unwrap_or(self.run.timing.failover_limit);
+        for round in 0..self.injections[&position].len() {
+            self.incumbent = self.cast.await_leaders(&self.holding()).await.into_iter().next();
+            if self.incumbent.as_ref().is_none_or(|leader| wanted.contains(leader)) {
+                break;
+            }
+            self.inject(position, round).await?;
+            let elected = self.wait(&[Condition::Failover], Some(within), position).await;
+            self.injections[&position][round].end().await;
+            match elected {
+                Err(Obstacle::Skipped(_)) => break,
+                other => other?,
+            }
+        }
+        tracing::info!(leader = self.incumbent, ?wanted, "stopped trying to move the leadership");
+        Ok(())
+    }
+
+    async fn set_load(&mut self, load: Load) -> Result<(), Obstacle> {
+        let holding = self.holding();
+        let free = self.cast.free_remotes(&holding);
+        let nodes = match load {
+            Load::Burst(role) => {
+                self.cast.assign(role, &holding).await.map_err(Obstacle::Skipped)?;
+                Some(self.cast.roles.nodes(role).to_vec())
+            }
+            Load::Writes(_) => Some(free.iter().map(|it| it.node().name.to_string()).collect()),
+            _ => None,
+        };
+        // New writes would soon carry a position that has gone back past its old value.
+        if matches!(self.load.order().load, Load::Idle | Load::Reads | Load::Writes(_))
+            && let Some(probe) = self.run.cx.system.state_probe()
+        {
+            let sampling = sample_states(probe, free, StateDetail::Position, &self.events);
+            let patience = if self.scenario.walk { POSITION_TIMEOUT } else { Duration::MAX };
+            let _ = timeout(patience, sampling).await;
+        }
+        self.load.set(load, nodes);
+        // The event also wakes the interpreter, which ends the run itself if it cannot record.
+        let _ = self.events.record_nemesis(LOAD_EVENT, OpType::Info, load.to_string().into()).await;
         Ok(())
     }
 
@@ -110,97 +203,92 @@ impl<'a> Director<'a> {
         any: &[Condition],
         within: Option<Duration>,
         position: usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), Obstacle> {
         for condition in any {
             if let Condition::Ready(role) = condition {
-                self.assign(&[*role]).await?;
+                self.cast.assign(*role, &self.holding()).await.map_err(Obstacle::Skipped)?;
             }
         }
         let conditions = any.iter().map(|condition| Box::pin(self.until(condition, position)));
         let first = timeout(within.unwrap_or(Duration::MAX), select_all(conditions));
-        let mut failures: FuturesUnordered<_> =
-            self.injections.values().map(Handle::failure).collect();
+        let begun = self.handles().filter(|injection| injection.has_begun());
+        let mut failures: FuturesUnordered<_> = begun.map(Handle::failure).collect();
         let successor = tokio::select! {
-            met = first => met.map(|(successor, ..)| successor).map_err(|_| {
-                format!("that did not happen within {:?}", within.unwrap_or_default())
-            })?,
-            Some(reason) = failures.next() => return Err(reason),
+            met = first => met.map_err(|_| {
+                Obstacle::Skipped(format!("that did not happen within {:?}", within.unwrap_or_default()))
+            })?.0?,
+            Some(reason) = failures.next() => return Err(Obstacle::Fatal(reason)),
         };
         drop(failures);
         if let Some(successor) = successor {
-            self.incumbents = vec![successor];
+            self.cast.note_leader(&successor);
+            self.incumbent = Some(successor);
         }
         Ok(())
     }
 
     /// Waits until a condition is met. For a failover, returns the new leader.
-    async fn until(&self, condition: &Condition, position: usize) -> Option<Primary> {
+    async fn until(
+        &self,
+        condition: &Condition,
+        position: usize,
+    ) -> Result<Option<String>, Obstacle> {
+        let writes = |count| self.events.activity().writes_through(None, &[], count);
         match condition {
             Condition::Time(time) => sleep(*time).await,
-            Condition::Writes(count) => {
-                self.events.activity().writes_through(None, &[], *count).await;
+            Condition::Writes(count) => writes(*count).await,
+            Condition::Snapshot => {
+                let declared = self.run.cx.system.info().snapshot_after;
+                writes(declared.unwrap_or(DEFAULT_SNAPSHOT_AFTER)).await;
             }
-            Condition::Failover => {
-                let cx = &self.run.cx;
-                let source = cx.system.primaries()?;
-                return Some(source.await_successor(&cx.cluster, &self.incumbents).await);
-            }
+            Condition::Drained => self.load.drained().await,
+            Condition::Failover => loop {
+                let mut leaders = self.cast.leaders(&self.holding()).await.into_iter();
+                match leaders.next().filter(|leader| self.incumbent.as_ref() != Some(leader)) {
+                    None => sleep(POLL_INTERVAL).await,
+                    successor => return Ok(successor),
+                }
+            },
             Condition::Ready(role) => {
-                let cx = &self.run.cx;
-                let nodes = self.roles.nodes(*role).iter();
-                let remotes = nodes.filter_map(|node| cx.cluster.remote(node));
-                let waiting = Vec::from_iter(remotes.map(|remote| async move {
-                    while cx.system.ready(&**remote).await.is_err() {
-                        sleep(POLL_INTERVAL).await;
-                    }
-                }));
-                join_all(waiting).await;
+                let nodes = self.cast.roles.nodes(*role).iter();
+                let waiting = Vec::from_iter(nodes.map(|node| self.until_ready(node)));
+                join_all(waiting).await.into_iter().collect::<Result<(), _>>()?;
             }
             Condition::Fired(name) => self.named(name, position).reached(Stage::Active).await,
             Condition::Done(name) => self.named(name, position).reached(Stage::Removed).await,
         }
-        None
+        Ok(None)
     }
 
-    /// Gives nodes to those of `roles` that have none.
-    async fn assign(&mut self, roles: &[Role]) -> Result<(), String> {
-        let (cx, victim) = (&self.run.cx, self.scenario.victim);
-        for &role in roles {
-            if !self.roles.nodes(role).is_empty() {
-                continue;
-            }
-            let has_victim = !self.roles.nodes(Role::Victim).is_empty();
-            let leaders = match role {
-                Role::Others if has_victim => Vec::new(),
-                _ => names(&self.leaders().await),
-            };
-            let nodes = members(cx.cluster.nodes(), &*cx.system);
-            self.roles.assign(role, victim, &nodes, leaders.first(), &mut self.rng);
-            if self.roles.nodes(role).is_empty() {
-                let leader = if victim == Victim::Leader { "the victim" } else { "`leader`" };
-                return Err(format!("no node leads, so none can be {leader}"));
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the leaders of the group that clients use, highest epoch first. If the store has
-    /// leaders but none at the moment, waits for as long as an election may take.
-    async fn leaders(&self) -> Vec<Primary> {
-        let deadline = Instant::now() + self.run.timing.failover_limit;
+    async fn until_ready(&self, node: &str) -> Result<(), Obstacle> {
+        let Coordinator { cx, locks, .. } = self.run;
+        let Some(remote) = cx.cluster.remote(node) else { return Ok(()) };
         loop {
-            let leaders = self.run.primaries().await;
-            let may_come = self.run.cx.system.primaries().is_some() && Instant::now() < deadline;
-            if !leaders.is_empty() || !may_come {
-                let in_use = self.events.activity().last_primary();
-                return targeted(&leaders, in_use.as_deref(), 0).to_vec();
+            let was_undisturbed = locks.is_empty();
+            match cx.system.ready(&**remote).await {
+                Ok(()) => return Ok(()),
+                // No fault will restart it, and further moves would only bury the cause.
+                Err(deposed_core::SystemError::NotReady { .. })
+                    if was_undisturbed && self.scenario.walk =>
+                {
+                    return Err(Obstacle::Fatal(format!("{node} is down without a fault")));
+                }
+                Err(_) => sleep(POLL_INTERVAL).await,
             }
-            sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns the nodes that active faults have taken out of service.
+    fn holding(&self) -> Vec<String> {
+        self.handles().flat_map(Handle::holding).collect()
+    }
+
+    fn handles(&self) -> impl Iterator<Item = &Handle> {
+        self.injections.values().flatten()
     }
 
     fn named(&self, name: &str, position: usize) -> &Handle {
         let injection = self.scenario.injection(name, position);
-        &self.injections[&injection.expect("the names in the scenario were validated")]
+        &self.injections[&injection.expect("the scenario was validated")][0]
     }
 }

@@ -1,17 +1,18 @@
-//! The task that carries out one `inject` step of a scenario, from choosing nodes to restarting
+//! The task that carries out one injection of a scenario, from choosing nodes to restarting
 //! them, and the handle by which the director controls it.
 
 use std::time::Duration;
 
 use deposed_core::scenario::Role;
-use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultError};
+use deposed_core::{Choice, ClusterView, Effect, EventSender, Evidence, FaultError, Stop};
 use deposed_history::{FaultAction, FaultEvent};
 use serde_json::Value;
-use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep};
 
 use crate::Result;
-use crate::schedule::lane::{Driver, Fault, Planned, TRIGGER_POLL_INTERVAL, conclude};
+use crate::kind::Exclusion;
+use crate::schedule::lane::{Coordinator, Driver, Fault, Planned, TRIGGER_POLL_INTERVAL, conclude};
 
 /// The stages of an injection, in order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,7 +31,8 @@ pub(super) enum Stage {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Progress {
     pub(super) stage: Stage,
-    pub(super) nodes: Vec<String>,
+    /// The nodes that the fault takes out of service while it is active.
+    pub(super) disabled: Vec<String>,
     /// The reason why the scenario cannot go on.
     pub(super) failure: Option<String>,
 }
@@ -50,6 +52,9 @@ pub(super) struct Handle {
     pub(super) roles: Vec<Role>,
     /// Whether the fault's nodes depend on who leads at the moment.
     pub(super) names_primaries: bool,
+    /// Whether the fault is a single event, which ends by itself.
+    pub(super) is_operation: bool,
+    exclusion: Exclusion,
     pub(super) orders: watch::Sender<Orders>,
     pub(super) progress: watch::Receiver<Progress>,
 }
@@ -66,6 +71,8 @@ impl Handle {
         let handle = Self {
             roles: fault.roles.clone(),
             names_primaries: fault.names_primaries,
+            is_operation: fault.kind.instantaneous,
+            exclusion: fault.kind.exclusion,
             progress: progress.subscribe(),
             orders,
         };
@@ -73,9 +80,29 @@ impl Handle {
         (handle, link)
     }
 
-    /// Waits until the injection is at `stage` or beyond, or its task has ended.
+    /// Waits until the injection is at `stage` or beyond, or its task has ended. Does not wait
+    /// for one whose step was skipped.
     pub(super) async fn reached(&self, stage: Stage) {
-        let _ = self.progress.clone().wait_for(|progress| progress.stage >= stage).await;
+        if self.has_begun() {
+            let _ = self.progress.clone().wait_for(|progress| progress.stage >= stage).await;
+        }
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.orders.borrow().begin.is_some()
+    }
+
+    /// Returns the nodes that the fault keeps out of service at the moment.
+    pub(super) fn holding(&self) -> Vec<String> {
+        let progress = self.progress.borrow();
+        if progress.stage == Stage::Active { progress.disabled.clone() } else { Vec::new() }
+    }
+
+    /// Returns whether the fault has a cluster-wide resource that `other` needs.
+    pub(super) fn blocks(&self, other: &Self) -> bool {
+        matches!(self.exclusion, Exclusion::Cluster(_))
+            && self.exclusion == other.exclusion
+            && self.progress.borrow().stage == Stage::Active
     }
 
     /// Waits for a reason why the scenario cannot go on, which may never come.
@@ -110,34 +137,66 @@ impl Link {
     }
 }
 
-/// Injects the driver's fault when ordered to, and heals it when ordered to.
-pub(super) async fn perform(mut driver: Driver<'_>, mut link: Link) -> Result<()> {
-    driver.record_plan().await;
-    let orders = link.orders.wait_for(|orders| orders.begin.is_some() || orders.end).await;
-    let Some(view) = orders.ok().and_then(|orders| orders.begin.clone()) else {
-        driver.record_skipped(Value::Null, "the scenario ended before this step".into()).await;
-        return Ok(());
-    };
-    let planned = match choose(&mut driver, view) {
-        Ok(planned) => planned,
-        Err(error) => {
-            link.fail(format!("{} was not injected: {error}", driver.fault.spec));
-            driver.record_skipped(Value::Null, error.to_string()).await;
-            return Ok(());
-        }
-    };
-    link.progress.send_modify(|progress| progress.nodes.clone_from(&planned.choice.nodes));
-    let (event, name) = driver.announce(&planned).await;
-    let mut injection = Injection { driver, link, planned, event, name };
-    let effect = match injection.driver.fault.kind.instantaneous {
-        true => injection.operate().await,
-        false => injection.hold().await,
-    };
-    injection.heal(effect).await
+/// The inputs of the task of one injection.
+pub(super) struct Task<'a> {
+    /// The fault, which injections that are never active together may share.
+    pub(super) fault: &'a Mutex<Fault>,
+    pub(super) run: &'a Coordinator,
+    /// The number that identifies the injection's lock and its random numbers.
+    pub(super) index: u32,
+    pub(super) seed: u64,
+    pub(super) events: EventSender,
+    pub(super) stop: Stop,
+    /// The start of the scenario.
+    pub(super) start: Instant,
+    /// The position of the injection's step.
+    pub(super) step: usize,
+    /// Whether the scenario can do without the injection.
+    pub(super) is_optional: bool,
 }
 
-fn choose(driver: &mut Driver<'_>, view: ClusterView) -> Result<Planned> {
-    let choice = driver.fault.nemesis.choose(&view, &mut driver.rng)?;
+impl Task<'_> {
+    /// Injects the fault when ordered to, and heals it when ordered to.
+    pub(super) async fn perform(self, mut link: Link) -> Result<()> {
+        let orders = link.orders.wait_for(|orders| orders.begin.is_some() || orders.end).await;
+        let view = orders.ok().and_then(|orders| orders.begin.clone());
+        if view.is_none() && self.is_optional {
+            return Ok(());
+        }
+        let Self { fault, run, index, seed, events, stop, start, step, is_optional } = self;
+        let mut fault = fault.lock().await;
+        let mut driver = Driver::new(&mut fault, run, index, seed, events, stop);
+        (driver.start, driver.step) = (start, Some(step));
+        if !is_optional {
+            driver.record_plan().await;
+        }
+        let Some(view) = view else {
+            driver.record_skipped(Value::Null, "the scenario ended before this step".into()).await;
+            return Ok(());
+        };
+        let planned = match choose(&mut driver, &view) {
+            Ok(planned) => planned,
+            Err(_) if is_optional => return Ok(()),
+            Err(error) => {
+                link.fail(format!("{} was not injected: {error}", driver.fault.spec));
+                driver.record_skipped(Value::Null, error.to_string()).await;
+                return Ok(());
+            }
+        };
+        let disabled = driver.fault.nemesis.disabled_nodes(&view, &planned.choice);
+        link.progress.send_modify(|progress| progress.disabled = disabled);
+        let (event, name) = driver.announce(&planned).await;
+        let mut injection = Injection { driver, link, planned, event, name, is_optional };
+        let effect = match injection.driver.fault.kind.instantaneous {
+            true => injection.operate().await,
+            false => injection.hold().await,
+        };
+        injection.heal(effect).await
+    }
+}
+
+fn choose(driver: &mut Driver<'_>, view: &ClusterView) -> Result<Planned> {
+    let choice = driver.fault.nemesis.choose(view, &mut driver.rng)?;
     if !driver.run.locks.try_nest(driver.index, &driver.fault.kind, &choice.nodes) {
         let nodes = choice.nodes.join(" ");
         return Err(FaultError::NoTarget(format!("it conflicts with an active fault on {nodes}")));
@@ -146,7 +205,7 @@ fn choose(driver: &mut Driver<'_>, view: ClusterView) -> Result<Planned> {
         at: driver.start.elapsed(),
         duration: Duration::ZERO,
         choice,
-        primaries: view.primaries,
+        primaries: view.primaries.clone(),
         deposes: Vec::new(),
         deviation: None,
     })
@@ -159,12 +218,13 @@ struct Injection<'a> {
     planned: Planned,
     event: FaultEvent,
     name: String,
+    is_optional: bool,
 }
 
 impl Injection<'_> {
     /// Runs an administrative operation, or another fault that is a single event.
     async fn operate(&mut self) -> Effect {
-        let Self { driver, link, planned, event, name } = self;
+        let Self { driver, link, planned, event, name, .. } = self;
         let (run, choice) = (driver.run, &planned.choice);
         let stops = run.locks.stops(&choice.nodes);
         link.enter(Stage::Pending);
@@ -216,10 +276,11 @@ impl Injection<'_> {
             Ok(()) => self.await_effect().await,
             Err(error) => not_applied(error),
         };
-        let Self { driver, link, planned, event, name } = self;
+        let Self { driver, link, planned, event, name, is_optional } = self;
         let (run, choice, effect) = (driver.run, &planned.choice, evidence.effect);
         let (since, nested) = (driver.start.elapsed(), run.locks.nested_within(driver.index));
-        if applied.is_err() || effect == Effect::Skipped && !driver.fault.is_exploring {
+        let was_missed = effect == Effect::Skipped && !driver.fault.is_exploring;
+        if !*is_optional && (applied.is_err() || was_missed) {
             link.fail(format!("{} was not injected: {}", driver.fault.spec, evidence.summary));
         }
         driver.record(event, FaultAction::Inject, Some(evidence)).await;
@@ -260,7 +321,7 @@ impl Injection<'_> {
     }
 
     async fn heal(self, effect: Effect) -> Result<()> {
-        let Self { mut driver, link, planned, event, name } = self;
+        let Self { mut driver, link, planned, event, name, .. } = self;
         let choice: &Choice = &planned.choice;
         let result = if effect == Effect::Skipped {
             let removed = driver.remove(choice, &name).await.map(drop);

@@ -1,9 +1,10 @@
 //! The lane that runs a [`Scenario`].
 //!
-//! Each `inject` step has a task of its own (`injection`), which collects evidence and waits for
+//! Each injection has a task of its own (`injection`), which collects evidence and waits for
 //! restarts in the background. The `director` takes the steps in order and tells these tasks when
-//! to begin and when to heal.
+//! to begin and when to heal. The `cast` finds the nodes of the roles.
 
+mod cast;
 mod director;
 mod injection;
 
@@ -11,33 +12,103 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use deposed_core::scenario::{Condition, Role, Scenario, Step, Victim};
-use deposed_core::{EventSender, Lane, LoadControl, Node, Stop, System};
-use futures_util::future::{join, join_all, try_join_all};
+use deposed_core::scenario::{Condition, Load, Role, Scenario, Step, Victim};
+use deposed_core::{EventSender, FaultError, Lane, LoadControl, Node, Stop, System};
+use futures_util::future::{join, join_all};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use self::director::Director;
-use self::injection::Handle;
-use super::lane::{Coordinator, Driver, Fault, stream};
+use self::injection::{Handle, Task};
+use super::lane::{Coordinator, Fault, stream};
 use crate::Result;
+use crate::kind::Exclusion;
+use crate::memo::memoized;
+
+/// The fault with which a `lead` step removes a leader. It needs no restart and no firewall.
+const LEAD_FAULT: &str = "pause:successor";
+/// The elections that a `lead` step may cause. Among three nodes, it then fails one time in eight.
+const LEAD_ROUNDS: usize = 3;
+
+/// Returns the specification of every injection that a scenario may make, with its step's position.
+pub(crate) fn injections(scenario: &Scenario) -> Vec<(usize, &str)> {
+    let mut all = Vec::new();
+    for (position, step) in scenario.steps.iter().enumerate() {
+        match step {
+            Step::Inject { fault, .. } => all.push((position, fault.as_str())),
+            Step::Lead { .. } => all.extend([(position, LEAD_FAULT); LEAD_ROUNDS]),
+            _ => {}
+        }
+    }
+    all
+}
 
 /// The [`Lane`] of a scenario.
 pub(crate) struct ScenarioLane {
     scenario: Scenario,
-    /// One fault for each `inject` step, in order.
     faults: Vec<Fault>,
+    /// For each of the [`injections`], its place in `faults`.
+    places: Vec<usize>,
     run: Arc<Coordinator>,
     seed: u64,
     load: LoadControl,
 }
 
+/// The two inspections of the nodes that precede a run's first fault.
+#[derive(Clone, Copy)]
+enum Inspection {
+    Prepare,
+    Baseline,
+}
+
 impl ScenarioLane {
-    pub(crate) fn new(
+    /// Creates the lane from one fault for each of the [`injections`], and prepares those.
+    ///
+    /// A walk has hundreds. Equal faults that are never active together therefore share one nemesis,
+    /// and so one inspection of the nodes.
+    pub(crate) async fn new(
         scenario: Scenario,
-        faults: Vec<Fault>,
+        all: Vec<Fault>,
         run: Arc<Coordinator>,
         seed: u64,
-    ) -> Self {
-        Self { scenario, faults, run, seed, load: LoadControl::default() }
+    ) -> Result<Self> {
+        let (mut faults, mut places) = (Vec::<Fault>::new(), Vec::new());
+        for fault in all {
+            let is_exclusive = matches!(fault.kind.exclusion, Exclusion::Cluster(_));
+            let shared = faults.iter().position(|other| is_exclusive && other.spec == fault.spec);
+            places.push(shared.unwrap_or(faults.len()));
+            if shared.is_none() {
+                faults.push(fault);
+            }
+        }
+        let mut lane = Self { scenario, faults, places, run, seed, load: LoadControl::default() };
+        lane.inspect(Inspection::Prepare).await.map(|()| lane)
+    }
+
+    /// Lets the faults inspect the nodes. A walk goes without those that cannot work there.
+    async fn inspect(&mut self, inspection: Inspection) -> Result<()> {
+        let (cx, unsupported) = (&memoized(&self.run.cx), self.load.progress().unsupported);
+        let mut inspecting = Vec::new();
+        for fault in self.faults.iter_mut().filter(|it| !unsupported.contains_key(&it.need())) {
+            inspecting.push(async move {
+                let result = match inspection {
+                    Inspection::Prepare => fault.prepare(cx).await,
+                    Inspection::Baseline => fault.baseline(cx).await,
+                };
+                (fault.need(), result)
+            });
+        }
+        for (need, result) in join_all(inspecting).await {
+            match result {
+                Err(error @ (FaultError::Unsupported(_) | FaultError::TracingForbidden { .. }))
+                    if self.scenario.walk =>
+                {
+                    self.load.report(|it| drop(it.unsupported.insert(need, error.to_string())));
+                }
+                other => other?,
+            }
+        }
+        Ok(())
     }
 }
 
@@ -52,25 +123,33 @@ impl Lane for ScenarioLane {
     }
 
     async fn baseline(&mut self) -> Result<()> {
-        let cx = crate::memo::memoized(&self.run.cx);
-        let measuring = Vec::from_iter(self.faults.iter_mut().map(|f| f.baseline(&cx)));
-        try_join_all(measuring).await.map(drop)
+        self.inspect(Inspection::Baseline).await
     }
 
     async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<()> {
-        let Self { scenario, faults, run, seed, load } = *self;
-        let steps = scenario.steps.iter().enumerate();
-        let positions = steps.filter(|(_, step)| matches!(step, Step::Inject { .. }));
-        let (mut handles, mut injections) = (BTreeMap::new(), Vec::new());
-        for ((index, fault), (position, _)) in (0..).zip(faults).zip(positions) {
-            let (handle, link) = Handle::new(&fault);
-            let driver = Driver::new(fault, &run, index, seed, events.clone(), stop.clone());
-            handles.insert(position, handle);
-            injections.push(injection::perform(driver, link));
+        let Self { scenario, faults, places, run, seed, load } = *self;
+        let (unsupported, start) = (load.progress().unsupported, Instant::now());
+        let (mut handles, mut links) = (BTreeMap::<usize, Vec<Handle>>::new(), Vec::new());
+        for (&place, (step, _)) in places.iter().zip(injections(&scenario)) {
+            let (handle, link) = Handle::new(&faults[place]);
+            handles.entry(step).or_default().push(handle);
+            // The task of a fault that is not supported has ended at once, so nothing waits for it.
+            if !unsupported.contains_key(&faults[place].need()) {
+                links.push((place, step, link));
+            }
         }
-        let rng = stream(seed, injections.len() as u32);
+        let faults = Vec::from_iter(faults.into_iter().map(Mutex::new));
+        let mut tasks = Vec::new();
+        for (index, (place, step, link)) in (0..).zip(links) {
+            let is_optional = scenario.walk || matches!(scenario.steps[step], Step::Lead { .. });
+            let (fault, events, stop) = (&faults[place], events.clone(), stop.clone());
+            let task =
+                Task { fault, run: &run, index, seed, events, stop, start, step, is_optional };
+            tasks.push(task.perform(link));
+        }
+        let rng = stream(seed, tasks.len() as u32);
         let director = Director::new(&scenario, &run, handles, events, load, rng);
-        let ((), results) = join(director.direct(stop), join_all(injections)).await;
+        let ((), results) = join(director.direct(stop), join_all(tasks)).await;
         results.into_iter().collect()
     }
 }
@@ -85,29 +164,33 @@ fn members<'a>(nodes: impl IntoIterator<Item = &'a Node>, system: &dyn System) -
 }
 
 /// Returns one message for each part of a scenario that this cluster and system cannot provide.
-/// `faults` are those of its `inject` steps.
+/// `faults` are those of its [`injections`].
 pub(crate) fn errors(
     scenario: &Scenario,
     faults: &[Fault],
     nodes: &[Node],
     system: &dyn System,
 ) -> Vec<String> {
-    let conditions = scenario.steps.iter().flat_map(|step| match step {
-        Step::Wait { any, .. } => &any[..],
-        _ => &[],
-    });
     let mut roles = Vec::from_iter(faults.iter().flat_map(|fault| fault.roles.clone()));
-    let mut needs_leader = scenario.victim == Victim::Leader;
-    for condition in conditions {
-        match condition {
-            Condition::Ready(role) => roles.push(*role),
-            Condition::Failover => needs_leader = true,
+    let is_about_leader = |rule| matches!(rule, Victim::Leader | Victim::FormerLeader);
+    let mut needs_leader = is_about_leader(scenario.victim);
+    for step in &scenario.steps {
+        match step {
+            Step::Wait { any, .. } => {
+                needs_leader |= any.contains(&Condition::Failover);
+                roles.extend(any.iter().filter_map(|condition| match condition {
+                    Condition::Ready(role) => Some(*role),
+                    _ => None,
+                }));
+            }
+            Step::Load(Load::Burst(role)) | Step::Lead { role, .. } => roles.push(*role),
+            Step::Victim(rule) => needs_leader |= is_about_leader(*rule),
             _ => {}
         }
     }
     let (mut errors, size) = (scenario.errors(), members(nodes, system).len());
     for role in Role::ALL.into_iter().filter(|role| roles.contains(role)) {
-        needs_leader |= role == Role::Leader;
+        needs_leader |= matches!(role, Role::Leader | Role::Successor | Role::FormerLeader);
         if size < role.min_nodes() {
             let needed = role.min_nodes();
             errors.push(format!("the role `{role}` needs at least {needed} replicas, not {size}"));

@@ -169,6 +169,7 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         min_nodes: file.min_nodes,
         stress: options::stress(file),
         failover_time: None,
+        snapshot_after: None,
         secrets: options::secrets(file, &options.set, &[]),
         unauthenticated: file.unauthenticated,
         attached: file.is_attached(),
@@ -210,6 +211,11 @@ fn render_shared(
         let time = humantime::parse_duration(&text)
             .map_err(|_| format!("`{text}` is not a duration such as 10s"));
         info.failover_time = r.check("failover_time", template, time);
+    }
+    if let Some(template) = &file.snapshot_after {
+        let text = r.text("snapshot_after", template);
+        let count = text.trim().parse().map_err(|_| format!("`{text}` is not a number of writes"));
+        info.snapshot_after = r.check("snapshot_after", template, count);
     }
     for (name, value) in &file.guarantees {
         let field = format!("guarantees.{name}");

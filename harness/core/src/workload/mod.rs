@@ -1,9 +1,13 @@
 //! The [`Workload`] trait: the operations of a test and the checkers for its history.
 
+mod mixed;
+
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use deposed_checkers::{Checker, Guarantee, Guarantees};
 
+pub use self::mixed::MixedWorkload;
 use crate::plan::Limits;
 use crate::{Generator, InputError, OpSet};
 
@@ -38,10 +42,20 @@ pub trait Workload: Send + Sync {
         vec![Guarantee::Other]
     }
 
-    /// Whether each key is written for a limited time and can then be checked on its own, while
-    /// the run continues.
-    fn retires_keys(&self) -> bool {
+    /// The number of clients that the workload needs on each node when it runs beside others.
+    fn clients_per_node(&self) -> usize {
+        1
+    }
+
+    /// Whether the workload can run beside others, in one history and on one store. Its keys must
+    /// then differ from theirs, by their names or by [`WorkloadOptions::first_number`].
+    fn mixes(&self) -> bool {
         false
+    }
+
+    /// The workloads that this one consists of, if it is a [`MixedWorkload`].
+    fn parts(&self) -> &[Arc<dyn Workload>] {
+        &[]
     }
 
     /// Whether the history is judged by the audit log of a resource, which the system must supply
@@ -92,6 +106,9 @@ pub struct WorkloadOptions {
     pub limits: Limits,
     /// The values of the workload's own options, by name.
     pub values: BTreeMap<String, u64>,
+    /// The number from which to count keys and ids that have no name of their own, so that they
+    /// differ from those of the other workloads in a mix.
+    pub first_number: i64,
     /// The operations that the system's client supports, for workloads that have optional ones.
     pub supports: OpSet,
     /// The number of shards or replication groups that had a primary after setup. It is 0 if the
@@ -110,11 +127,15 @@ impl WorkloadOptions {
         nodes: usize,
         given: &BTreeMap<String, u64>,
     ) -> Result<Self, InputError> {
-        let declared = workload.options();
+        let own = workload.options().iter();
         let mut values: BTreeMap<_, _> =
-            declared.iter().map(|option| (option.name.to_owned(), option.default)).collect();
+            own.clone().map(|option| (option.name.to_owned(), option.default)).collect();
+        // The parts of a mix may have different defaults for one name, so those are not filled in.
+        let declared =
+            Vec::from_iter(own.chain(workload.parts().iter().flat_map(|it| it.options())));
         for (name, &value) in given {
-            let Some(option) = declared.iter().find(|option| option.name == name) else {
+            let mut named = declared.iter().filter(|option| option.name == name).peekable();
+            if named.peek().is_none() {
                 let names: Vec<_> = declared.iter().map(|option| option.name).collect();
                 let names = if names.is_empty() { "none".into() } else { names.join(", ") };
                 let workload = workload.name();
@@ -123,8 +144,9 @@ impl WorkloadOptions {
                      the system, use --set)"
                 )
                 .into());
-            };
-            let (min, max) = option.range;
+            }
+            let ranges = named.map(|option| option.range);
+            let (min, max) = ranges.fold((0, u64::MAX), |a, b| (a.0.max(b.0), a.1.min(b.1)));
             if !(min..=max).contains(&value) {
                 return Err(format!(
                     "workload option `{name}` must be {min} to {max}, not {value}"

@@ -1,0 +1,76 @@
+//! The summary of one injection that a validation keeps after its trial.
+
+use deposed_core::FaultFamily;
+use deposed_history::{CrashPoint, Effect, Episode, Trigger};
+use serde::{Deserialize, Serialize};
+
+use super::Column;
+
+const NS_PER_MS: u64 = 1_000_000;
+
+/// One injection of a trial.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Injected {
+    /// The position of its step in the trial's scenario.
+    pub step: usize,
+    /// The name of the fault, such as `kill`.
+    pub fault: String,
+    /// The family of the fault.
+    pub family: FaultFamily,
+    /// Whether it took effect.
+    pub effect: Effect,
+    /// The crash point at which it struck, if it waited for one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hit: Option<Trigger>,
+    /// Whether it was proven, and in effect at the same time as another that was.
+    pub overlapped: bool,
+    /// Its start, in milliseconds since the start of the trial's workload.
+    pub begin_ms: u64,
+    /// The time that it took to apply and to heal, in milliseconds.
+    pub overhead_ms: u64,
+}
+
+impl Injected {
+    /// Summarizes the injections of a scenario. `family` looks up a fault by its name.
+    pub fn all(episodes: &[Episode], family: impl Fn(&str) -> FaultFamily) -> Vec<Self> {
+        let proven = episodes.iter().filter(|episode| episode.effect() == Effect::Proven);
+        let spans = Vec::from_iter(proven.map(|episode| (episode.id, span(episode))));
+        let summarize = |episode: &Episode| {
+            let (effect, (from, to)) = (episode.effect(), span(episode));
+            let overlaps = |&(id, (start, end))| id != episode.id && start < to && from < end;
+            let applying = episode.applied.map_or(0, |applied| applied.time.saturating_sub(from));
+            let healing = episode.heal.zip(episode.healed).map_or(0, |(a, b)| b.time - a.time);
+            Some(Self {
+                step: episode.step()?,
+                fault: episode.fault.clone(),
+                family: family(&episode.fault),
+                effect,
+                hit: episode.hits().pop().map(|(_, hit)| hit.trigger()),
+                overlapped: effect == Effect::Proven && spans.iter().any(overlaps),
+                begin_ms: episode.begin.time / NS_PER_MS,
+                overhead_ms: (applying + healing) / NS_PER_MS,
+            })
+        };
+        episodes.iter().filter_map(summarize).collect()
+    }
+
+    /// Returns the crash point at which the fault struck, on whichever side.
+    pub fn point(&self) -> Option<CrashPoint> {
+        self.hit.as_ref().map(|hit| CrashPoint { call: hit.call, subject: hit.pattern.clone() })
+    }
+
+    /// Returns the column of a scorecard that counts the injection.
+    pub const fn column(&self) -> Column {
+        match self.hit {
+            Some(_) => Column::CrashPoints,
+            None => Column::Family(self.family),
+        }
+    }
+}
+
+/// Returns the times between which a fault was in effect. One that waited for a crash point was
+/// merely armed until it was recorded as applied.
+fn span(episode: &Episode) -> (u64, u64) {
+    let from = episode.applied.filter(|_| !episode.hits().is_empty()).unwrap_or(episode.begin);
+    (from.time, episode.heal.map_or(u64::MAX, |heal| heal.time))
+}

@@ -1,0 +1,14 @@
+//! The verdict of a validation, which follows from the results of its trials.
+//!
+//! Only a `valid` trial is evidence that a guarantee holds. Any other can only make a cell or the
+//! verdict worse, so no number of good trials outweighs a bad one.
+
+mod injected;
+mod judgement;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use injected::Injected;
+pub use judgement::{Doubt, Judgement, Scope, TrialResult};
+pub use table::{Cell, Column, GuaranteeTable, Row};

@@ -1,0 +1,174 @@
+//! The table of guarantees by families of faults.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use deposed_checkers::Guarantee;
+use deposed_core::FaultFamily;
+use serde::{Deserialize, Serialize};
+
+/// The faults that one column of the table stands for, in the order of the columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Column {
+    /// None at all.
+    NoFaults,
+    /// Those of one family, unless they struck at a crash point.
+    Family(FaultFamily),
+    /// Those that struck at a crash point.
+    CrashPoints,
+    /// Several together. A guarantee holds here under the injections that overlapped another, and
+    /// is violated here by a trial whose faults belong to more than one column.
+    Mixes,
+}
+
+impl Column {
+    /// Returns the column's heading.
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::NoFaults => "no faults",
+            Self::Family(family) => family.title(),
+            Self::CrashPoints => "crash points",
+            Self::Mixes => "random mixes",
+        }
+    }
+}
+
+/// The outcome for each guarantee under each family of faults.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GuaranteeTable {
+    /// The headings of the columns, such as `no faults` and `partitions`.
+    pub families: Vec<String>,
+    /// One row for each guarantee, in the order of [`Guarantee`].
+    pub rows: Vec<Row>,
+}
+
+/// The outcomes for one guarantee.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Row {
+    /// The guarantee.
+    pub guarantee: Guarantee,
+    /// One cell for each of the table's families.
+    pub cells: Vec<Cell>,
+}
+
+/// The outcome for one guarantee under one family of faults.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "outcome", rename_all = "kebab-case")]
+pub enum Cell {
+    /// Some `valid` trials attacked the guarantee, and it survived.
+    Held {
+        /// The number of those trials.
+        trials: u64,
+        /// The operations that tested it in them.
+        operations: u64,
+        /// The proven injections in them, by fault. Empty in the column without faults.
+        injections: BTreeMap<String, u64>,
+    },
+    /// A trial broke the guarantee.
+    Violated {
+        /// The ids of the findings.
+        findings: BTreeSet<String>,
+    },
+    /// The store did something that may have broken the guarantee, but nothing proves it.
+    InDoubt {
+        /// The numbers of the trials.
+        trials: BTreeSet<usize>,
+    },
+    /// The system does not give the guarantee.
+    Waived {
+        /// The number of anomalies that would otherwise have been violations.
+        anomalies: u64,
+    },
+    /// No trial says anything about the guarantee.
+    NotTested {
+        /// The reason, if a trial gave one.
+        why: Option<String>,
+    },
+}
+
+impl Cell {
+    /// Orders outcomes so that the greater one is shown: bad news, then good news, then none.
+    const fn rank(&self) -> u8 {
+        match self {
+            Self::NotTested { why: None } => 0,
+            Self::NotTested { .. } => 1,
+            Self::Waived { anomalies: 0 } => 2,
+            Self::Held { .. } => 3,
+            Self::Waived { .. } => 4,
+            Self::InDoubt { .. } => 5,
+            Self::Violated { .. } => 6,
+        }
+    }
+
+    fn merge(&mut self, mut other: Self) {
+        if other.rank() > self.rank() {
+            std::mem::swap(self, &mut other);
+        }
+        match (self, other) {
+            (
+                Self::Held { trials, operations, injections },
+                Self::Held { trials: more, operations: checked, injections: further },
+            ) => {
+                *trials += more;
+                *operations += checked;
+                for (fault, count) in further {
+                    *injections.entry(fault).or_default() += count;
+                }
+            }
+            (Self::Violated { findings }, Self::Violated { findings: more }) => {
+                findings.extend(more);
+            }
+            (Self::InDoubt { trials }, Self::InDoubt { trials: more }) => trials.extend(more),
+            (Self::Waived { anomalies }, Self::Waived { anomalies: more }) => *anomalies += more,
+            _ => {}
+        }
+    }
+
+    /// Returns `held`, `violated`, `in doubt`, `waived` or `not tested`.
+    pub const fn label(&self) -> &'static str {
+        match self {
+            Self::Held { .. } => "held",
+            Self::Violated { .. } => "violated",
+            Self::InDoubt { .. } => "in doubt",
+            Self::Waived { .. } => "waived",
+            Self::NotTested { .. } => "not tested",
+        }
+    }
+}
+
+impl GuaranteeTable {
+    /// Creates a table with these columns, in which nothing has been tested.
+    pub fn new(columns: impl IntoIterator<Item = Column>) -> Self {
+        let families = columns.into_iter().map(|column| column.title().into()).collect();
+        Self { families, rows: Vec::new() }
+    }
+
+    /// Merges an outcome into its cell, adding the row and the column if they are new.
+    pub fn record(&mut self, guarantee: Guarantee, column: Column, outcome: Cell) {
+        let known = self.families.iter().position(|title| title == column.title());
+        let column = known.unwrap_or_else(|| {
+            self.families.push(column.title().into());
+            self.families.len() - 1
+        });
+        let row = self.rows.partition_point(|row| row.guarantee < guarantee);
+        if self.rows.get(row).is_none_or(|row| row.guarantee != guarantee) {
+            self.rows.insert(row, Row { guarantee, cells: Vec::new() });
+        }
+        for row in &mut self.rows {
+            row.cells.resize(self.families.len(), Cell::NotTested { why: None });
+        }
+        self.rows[row].cells[column].merge(outcome);
+    }
+
+    /// Returns every cell with its guarantee and its column's heading, row by row.
+    pub fn cells(&self) -> impl Iterator<Item = (Guarantee, &str, &Cell)> {
+        self.rows.iter().flat_map(|row| {
+            let cells = self.families.iter().zip(&row.cells);
+            cells.map(|(family, cell)| (row.guarantee, family.as_str(), cell))
+        })
+    }
+
+    /// Returns the cell of a guarantee under a heading, if the table has both.
+    pub fn cell(&self, guarantee: Guarantee, family: &str) -> Option<&Cell> {
+        self.cells().find(|cell| (cell.0, cell.1) == (guarantee, family)).map(|cell| cell.2)
+    }
+}

@@ -1,0 +1,196 @@
+//! Tests of the verdict on made-up trials.
+
+use deposed_checkers::Guarantee::{self, Durability, Fencing, OneLeader};
+use deposed_checkers::Verdict;
+use deposed_core::FaultFamily::{self, Crash, Partition};
+use deposed_history::Effect;
+use proptest::prelude::*;
+
+use super::*;
+use crate::{FindingRecord, Gap, GapCause, GuaranteeResult, Severity, Signature, Standing};
+
+/// The result of a trial for its one guarantee.
+#[derive(Debug, Clone, Copy)]
+enum News {
+    Held,
+    NotTested,
+    WaivedAndBroken,
+    /// It held, but the trial is `unknown` for this cause.
+    Unknown(GapCause),
+    Violated,
+}
+
+/// The owner of everything that a [`TrialResult`] refers to.
+#[derive(Debug, Clone)]
+struct Trial {
+    verdict: Verdict,
+    guarantees: Vec<GuaranteeResult>,
+    finding: FindingRecord,
+    gaps: Vec<Gap>,
+    injections: Vec<Injected>,
+}
+
+fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
+    let anomalies = vec!["lost-element".into()];
+    let held = Standing::Held { operations: 9, under_fault: 1, faults: Default::default() };
+    let (verdict, standing) = match news {
+        News::Held => (Verdict::Valid, held.clone()),
+        News::NotTested => (Verdict::Valid, Standing::not_tested(Gap::new("no need"), false)),
+        News::WaivedAndBroken => (Verdict::Valid, Standing::Waived { anomalies }),
+        News::Unknown(_) => (Verdict::Unknown, held.clone()),
+        News::Violated => (Verdict::Invalid, Standing::Violated { anomalies }),
+    };
+    let mut gaps = Vec::new();
+    if let News::Unknown(cause) = news {
+        gaps.push(Gap { cause, guarantee: Some(guarantee), ..Gap::new("two nodes led") });
+    }
+    let inject = |(step, &family): (usize, &FaultFamily)| Injected {
+        step,
+        fault: format!("{family:?}").to_lowercase(),
+        family,
+        effect: Effect::Proven,
+        hit: None,
+        overlapped: false,
+        begin_ms: 0,
+        overhead_ms: 0,
+    };
+    let signature = Signature::new("toy", "lost-element");
+    Trial {
+        verdict,
+        guarantees: vec![
+            GuaranteeResult { guarantee, standing },
+            GuaranteeResult { guarantee: Guarantee::NoCrash, standing: held },
+        ],
+        finding: FindingRecord::new(signature, Severity::Violation),
+        gaps,
+        injections: families.iter().enumerate().map(inject).collect(),
+    }
+}
+
+fn judge(trials: &[Trial]) -> Judgement {
+    let columns = [Column::NoFaults, Column::Family(Partition), Column::Family(Crash)];
+    let scope = Scope { columns: columns.into(), guarantees: [Durability].into() };
+    let results = trials.iter().zip(1..).map(|(trial, number)| TrialResult {
+        number,
+        verdict: trial.verdict,
+        guarantees: &trial.guarantees,
+        findings: vec![(&trial.finding, "id".into())],
+        gaps: &trial.gaps,
+        injections: &trial.injections,
+    });
+    Judgement::new(&scope, &Vec::from_iter(results), None)
+}
+
+fn complete() -> Vec<Trial> {
+    vec![
+        trial(Durability, News::Held, &[]),
+        trial(Durability, News::Held, &[Partition, Crash, Crash]),
+    ]
+}
+
+fn label(judgement: &Judgement, guarantee: Guarantee, family: &str) -> &'static str {
+    judgement.guarantees.cell(guarantee, family).map_or("not tested", Cell::label)
+}
+
+#[test]
+fn a_cell_names_its_faults_and_counts_their_injections() {
+    let judgement = judge(&[complete(), complete()].concat());
+    let expected =
+        Cell::Held { trials: 2, operations: 18, injections: [("crash".into(), 4)].into() };
+    assert_eq!(judgement.guarantees.cell(Durability, "crashes"), Some(&expected));
+    assert_eq!(judgement.verdict(), Verdict::Valid);
+    let interrupted = Judgement { interrupted: Some("SIGINT".into()), ..judgement };
+    assert_eq!(interrupted.verdict(), Verdict::Unknown);
+}
+
+#[test]
+fn every_family_and_every_guarantee_needs_a_valid_trial() {
+    let mut trials = complete();
+    trials[1].injections[0].effect = Effect::Indeterminate;
+    trials.push(trial(Durability, News::Unknown(GapCause::Test), &[Partition]));
+    let judgement = judge(&trials);
+    assert_eq!(judgement.untested_families, ["partitions"]);
+    assert_eq!(judgement.verdict(), Verdict::Unknown);
+
+    let others = [&[][..], &[Partition, Crash]].map(|faults| trial(Fencing, News::Held, faults));
+    assert_eq!(judge(&others).untested_guarantees, [Durability]);
+    assert_eq!(judge(&others).verdict(), Verdict::Unknown);
+}
+
+#[test]
+fn only_an_unknown_trial_that_the_store_caused_prevents_valid() {
+    for (cause, verdict, cell) in
+        [(GapCause::Store, Verdict::Unknown, "in doubt"), (GapCause::Test, Verdict::Valid, "held")]
+    {
+        let further =
+            [News::Held, News::Unknown(cause)].map(|it| trial(OneLeader, it, &[Partition]));
+        let judgement = judge(&[complete(), further.into()].concat());
+        assert_eq!(
+            (judgement.verdict(), label(&judgement, OneLeader, "partitions")),
+            (verdict, cell)
+        );
+    }
+}
+
+#[test]
+fn a_violation_outranks_held_in_the_column_of_the_faults_that_its_trial_had() {
+    for (faults, column) in [
+        (&[][..], "no faults"),
+        (&[Crash, Crash], "crashes"),
+        (&[Crash, Partition], "random mixes"),
+    ] {
+        let judgement =
+            judge(&[vec![trial(Durability, News::Violated, faults)], complete()].concat());
+        assert_eq!(label(&judgement, Durability, column), "violated");
+        assert_eq!(label(&judgement, Durability, "partitions"), "held");
+        assert_eq!(judgement.verdict(), Verdict::Invalid);
+    }
+}
+
+/// Orders cells from worst to best, and those that held by their evidence.
+fn merit(cell: Option<&Cell>) -> u64 {
+    match cell {
+        Some(Cell::Violated { .. }) => 0,
+        Some(Cell::InDoubt { .. }) => 1,
+        Some(Cell::Waived { anomalies: 1.. }) => 2,
+        Some(Cell::Waived { .. } | Cell::NotTested { .. }) | None => 3,
+        Some(Cell::Held { trials, injections, .. }) => {
+            3 + trials + injections.values().sum::<u64>()
+        }
+    }
+}
+
+fn any_trial(news: &'static [News]) -> impl Strategy<Value = Trial> {
+    use proptest::sample::select;
+    let families = proptest::collection::vec(select(&[Partition, Crash][..]), 0..3);
+    (select(&[Durability, Fencing][..]), select(news), families)
+        .prop_map(|(guarantee, news, families)| trial(guarantee, news, &families))
+}
+
+const NEWS: [News; 6] = [
+    News::Held,
+    News::NotTested,
+    News::WaivedAndBroken,
+    News::Unknown(GapCause::Test),
+    News::Unknown(GapCause::Store),
+    News::Violated,
+];
+
+proptest! {
+    #[test]
+    fn a_trial_that_is_not_valid_never_makes_the_verdict_or_a_cell_better(
+        good in proptest::collection::vec(any_trial(&NEWS[..3]), 0..6),
+        any in proptest::collection::vec(any_trial(&NEWS), 0..3),
+        added in any_trial(&NEWS[3..]),
+        position: proptest::sample::Index,
+    ) {
+        let mut trials = [good, any].concat();
+        let before = judge(&trials);
+        trials.insert(position.index(trials.len() + 1), added);
+        let after = judge(&trials);
+        prop_assert!(after.verdict() >= before.verdict());
+        for (guarantee, family, cell) in after.guarantees.cells() {
+            prop_assert!(merit(Some(cell)) <= merit(before.guarantees.cell(guarantee, family)));
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! The kinds of client load that a scenario can switch between.
+
+use std::fmt;
+use std::str::FromStr;
+
+use super::Role;
+use crate::InputError;
+
+/// The operations that clients invoke from a [`Step::Load`](super::Step::Load) until the next one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Load {
+    /// `normal`: the workload at the plan's rate.
+    #[default]
+    Normal,
+    /// `full`: the workload without a rate limit.
+    Full,
+    /// `idle`: none.
+    Idle,
+    /// `reads`: only the workload's reads.
+    Reads,
+    /// `writes:N`: one write at a time, through nodes that no fault holds, until this many have been
+    /// acknowledged. Then none.
+    Writes(usize),
+    /// `burst:ROLE`: only writes, only through the nodes of a role, and without a rate limit. A
+    /// client does not wait long for an answer, so a node that is cut off gets many too.
+    Burst(Role),
+}
+
+impl FromStr for Load {
+    type Err = InputError;
+
+    fn from_str(text: &str) -> Result<Self, InputError> {
+        let simple = [Self::Normal, Self::Full, Self::Idle, Self::Reads];
+        let parsed = match text.split_once(':') {
+            Some(("writes", count)) => count.parse().ok().map(Self::Writes),
+            Some(("burst", role)) => Some(Self::Burst(role.parse()?)),
+            _ => simple.into_iter().find(|load| load.to_string() == text),
+        };
+        parsed.ok_or_else(|| {
+            format!(
+                "unknown load `{text}`; expected normal, full, idle, reads, writes:N or burst:ROLE"
+            )
+            .into()
+        })
+    }
+}
+
+impl fmt::Display for Load {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Normal => f.write_str("normal"),
+            Self::Full => f.write_str("full"),
+            Self::Idle => f.write_str("idle"),
+            Self::Reads => f.write_str("reads"),
+            Self::Writes(count) => write!(f, "writes:{count}"),
+            Self::Burst(role) => write!(f, "burst:{role}"),
+        }
+    }
+}

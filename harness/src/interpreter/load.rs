@@ -1,0 +1,172 @@
+//! The generator of the main phase, at the plan's rate and under the load that a scenario has set.
+
+use std::sync::Arc;
+
+use deposed_core::generator::{Stagger, WITHHELD};
+use deposed_core::scenario::Load;
+use deposed_core::{
+    Answer, ChaCha8Rng, Context, Function, Generator, Invocation, LoadControl, LoadOrder, Next,
+    Thread,
+};
+use deposed_history::{Op, OpType, Process, Value};
+
+/// The operations that one poll may withhold before it gives the generator a rest.
+const WITHHELD_MAX: usize = 8;
+/// The length of that rest, in nanoseconds.
+const REST_NS: u64 = 10_000_000;
+
+/// Passes on the operations of a workload that the current [`Load`] allows, and paces them.
+pub(super) struct Steered(Stagger<Filtered>);
+
+struct Filtered {
+    workload: Box<dyn Generator>,
+    control: LoadControl,
+    /// The node of each thread.
+    nodes: Vec<Arc<str>>,
+    order: LoadOrder,
+    /// For [`Load::Writes`]: the thread of the write in flight, and the writes acknowledged so far.
+    writer: Option<Thread>,
+    written: usize,
+}
+
+impl Steered {
+    /// Without a `rate` in operations per second, the normal load is the full one.
+    pub(super) fn new(
+        workload: Box<dyn Generator>,
+        rate: Option<f64>,
+        control: LoadControl,
+        nodes: Vec<Arc<str>>,
+    ) -> Self {
+        let (order, writer, written) = Default::default();
+        let filtered = Filtered { workload, control, nodes, order, writer, written };
+        Self(filtered.stagger(rate.unwrap_or(f64::INFINITY)))
+    }
+}
+
+impl Generator for Steered {
+    fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        let filtered = self.0.unpaced();
+        let order = filtered.control.order();
+        if order.number != filtered.order.number {
+            (filtered.order, filtered.writer, filtered.written) = (order, None, 0);
+        }
+        match filtered.order.load {
+            Load::Full | Load::Burst(_) | Load::Idle => filtered.next(cx, rng),
+            Load::Normal | Load::Reads | Load::Writes(_) => self.0.next(cx, rng),
+        }
+    }
+
+    fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
+        self.0.update(cx, thread, event);
+    }
+}
+
+impl Filtered {
+    fn allows(&self, op: &Invocation) -> bool {
+        match self.order.load {
+            Load::Normal | Load::Full => true,
+            Load::Idle => false,
+            Load::Reads => !writes(&op.f, &op.value),
+            Load::Writes(_) | Load::Burst(_) => writes(&op.f, &op.value),
+        }
+    }
+
+    /// Tells the workload that an operation has failed, since it cannot take one back.
+    fn withhold(&mut self, cx: &Context<'_>, thread: Thread, op: Invocation) {
+        let process = Process::Client(cx.processes[thread]);
+        let invocation = Op { time: cx.time, ..Op::new(OpType::Invoke, process, &op.f, op.value) };
+        self.workload.update(cx, thread, &invocation);
+        let failure = Op { kind: OpType::Fail, error: WITHHELD.into(), ..invocation };
+        self.workload.update(cx, thread, &failure);
+    }
+}
+
+impl Generator for Filtered {
+    fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        let (is_waiting, is_drained) = match self.order.load {
+            Load::Idle => (true, cx.free.len() == cx.threads.len()),
+            Load::Writes(count) => (self.writer.is_some(), self.written >= count),
+            _ => (false, false),
+        };
+        if is_drained {
+            self.control.confirm(self.order.number);
+        }
+        let mut free = cx.free.to_vec();
+        if let Some(nodes) = &self.order.nodes {
+            free.retain(|&thread| nodes.iter().any(|node| **node == *self.nodes[thread]));
+        }
+        if is_waiting || is_drained || free.is_empty() {
+            return Next::Pending { until: None };
+        }
+        let cx = &Context { free: &free, ..*cx };
+        for _ in 0..WITHHELD_MAX {
+            match self.workload.next(cx, rng) {
+                Next::Op { op, thread } if !self.allows(&op) => self.withhold(cx, thread, op),
+                Next::Op { op, thread } => {
+                    self.writer = Some(thread);
+                    return Next::Op { op, thread };
+                }
+                other => return other,
+            }
+        }
+        Next::Pending { until: Some(cx.time + REST_NS) }
+    }
+
+    fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
+        if event.kind != OpType::Invoke && self.writer.take_if(|it| *it == thread).is_some() {
+            self.written += usize::from(Answer::of_completion(event) == Answer::Progress);
+        }
+        self.workload.update(cx, thread, event);
+    }
+}
+
+/// Whether an operation changes the store if it makes progress.
+pub(super) fn writes(f: &str, argument: &Value) -> bool {
+    Function::named(f).is_some_and(|f| f.writes(argument))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use deposed_core::generator::{Reply, Simulation, from_fn, simulate};
+    use deposed_core::scenario::Role;
+    use rand::RngExt;
+
+    use super::*;
+
+    /// Returns the function and the node of each operation in one second of a load on two nodes.
+    fn invoked(load: Load, nodes: Option<&str>) -> Vec<(String, u32)> {
+        let control = LoadControl::default();
+        control.set(load, nodes.map(|node| vec![node.into()]));
+        let workload = from_fn(|_, rng| {
+            Some(Invocation::new(if rng.random() { "read" } else { "write" }, Value::Nil))
+        });
+        let nodes = ["n0", "n1", "n0", "n1"].map(Into::into).into();
+        let steered = Steered::new(workload.boxed(), Some(20.0), control, nodes);
+        let simulation = Simulation { threads: 4, seed: 1, ops_max: 1000 };
+        let ops =
+            simulate(&mut steered.time_limit(Duration::from_secs(1)), simulation, |op, _, _| {
+                Reply {
+                    after: Duration::from_millis(10),
+                    kind: OpType::Ok,
+                    value: op.value.clone(),
+                }
+            });
+        let invocations = ops.iter().filter(|op| op.kind == OpType::Invoke);
+        invocations.map(|op| (op.f.to_string(), op.process.client_id().unwrap().0 % 2)).collect()
+    }
+
+    #[test]
+    fn each_load_selects_its_operations_its_nodes_and_its_pace() {
+        let write = ("write".to_owned(), 1);
+        assert!(invoked(Load::Idle, None).is_empty());
+        assert!((10..40).contains(&invoked(Load::Normal, None).len()));
+        assert_eq!(invoked(Load::Full, None).len(), 400);
+        let reads = invoked(Load::Reads, None);
+        assert!(reads.len() > 10 && reads.iter().all(|(f, _)| f == "read"));
+        assert_eq!(invoked(Load::Writes(3), Some("n1")), vec![write.clone(); 3]);
+        let burst = invoked(Load::Burst(Role::Victim), Some("n1"));
+        assert!(burst.len() > 150 && burst.iter().all(|op| *op == write));
+    }
+}

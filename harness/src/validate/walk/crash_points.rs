@@ -1,0 +1,243 @@
+//! The moves that strike at a crash point.
+//!
+//! Most of a store's file operations are rare, and happen only in some situation, such as catching
+//! up. A move arms a trigger for the first point that the ledger lacks, and then brings a situation
+//! about. So the points need not be known in advance. Once the trigger has fired, the walk goes on as
+//! after any other fault.
+
+use deposed_core::scenario::{Condition, Load, Role, Step, Victim};
+use deposed_core::{FaultFamily, Operation};
+use deposed_nemeses::Usage;
+use rand::seq::IndexedRandom;
+
+use super::dwell::Approach;
+use super::{Fault, Made, Planner, Target};
+use crate::validate::ledger::{Entry, Site};
+use crate::validate::store::Layout;
+
+/// A period in the life of one node, the victim, in which it does something that it rarely does.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::validate) enum Situation<'a> {
+    /// It does its background work under a full load.
+    Serving(Victim),
+    /// It starts after a short absence.
+    Restart,
+    /// It starts after so long an absence that it needs a snapshot.
+    CatchUp,
+    /// It needs a snapshot after a partition. Unlike one that starts, it takes commands meanwhile.
+    Reconnect,
+    /// It follows while the leader is replaced.
+    Election,
+    /// It leads, is cut off, and learns of its successor.
+    StepDown,
+    /// It runs an administrative operation. On an idle store, no later write covers up a loss.
+    Operation { fault: &'a Fault, idle: bool },
+}
+
+/// Returns the situations that can be brought about on a cluster.
+pub(in crate::validate) fn situations(layout: &Layout) -> Vec<Situation<'_>> {
+    let [can_kill, can_cut] =
+        [FaultFamily::Crash, FaultFamily::Partition].map(|family| layout.plain(family).is_some());
+    let (is_replicated, can_elect) = (layout.replicas > 1, layout.can_move_leader());
+    let possible = [
+        (Situation::Serving(Victim::Follower), true),
+        (Situation::Serving(Victim::Leader), can_elect),
+        (Situation::Restart, can_kill),
+        (Situation::CatchUp, can_kill && is_replicated),
+        (Situation::Reconnect, can_cut && is_replicated),
+        (Situation::Election, can_kill && can_elect && layout.replicas > 2),
+        (Situation::StepDown, can_cut && can_elect),
+    ];
+    let mut all = Vec::from_iter(possible.into_iter().filter(|it| it.1).map(|it| it.0));
+    for fault in &layout.faults {
+        if fault.operation.is_some() && fault.is_event && fault.targets != [Target::Default] {
+            all.extend([false, true].map(|idle| Situation::Operation { fault, idle }));
+        }
+    }
+    all
+}
+
+impl Situation<'_> {
+    pub(in crate::validate) fn name(self) -> String {
+        match self {
+            Self::Serving(Victim::Leader) => "leading".into(),
+            Self::Serving(_) => "serving".into(),
+            Self::Restart => "restart".into(),
+            Self::CatchUp => "catch-up".into(),
+            Self::Reconnect => "reconnect".into(),
+            Self::Election => "election".into(),
+            Self::StepDown => "step-down".into(),
+            Self::Operation { fault, idle: false } => fault.name.clone(),
+            Self::Operation { fault, idle: true } => format!("{}-idle", fault.name),
+        }
+    }
+}
+
+impl<'a> Planner<'a> {
+    /// Perhaps makes a move at a crash point, and returns whether it did. That is likelier while
+    /// some situation may still have a point that was never tried.
+    pub(super) fn try_crash_point(&mut self) -> bool {
+        let mut options = Vec::new();
+        for &fault in self.request.faults.iter().filter(|fault| fault.at_crash_points) {
+            for situation in situations(self.request.layout) {
+                let site = Site { fault: fault.name.clone(), situation: situation.name() };
+                // A plain crash at every point comes before anything else at any.
+                let urgency = if fault.family == FaultFamily::Crash { 6.0 } else { 1.0 };
+                let round = self.ledger.round(&site);
+                options.push((fault, situation, round, urgency / f64::from(round + 1).powi(3)));
+            }
+        }
+        let has_new = options.iter().any(|it| it.0.family == FaultFamily::Crash && it.2 == 0);
+        let has_other_moves = self.request.faults.iter().any(|fault| !fault.targets.is_empty());
+        if has_other_moves && !self.chance(if has_new { 0.7 } else { 0.3 }) {
+            return false;
+        }
+        let Ok(&(fault, situation, round, _)) = options.choose_weighted(self.rng, |it| it.3) else {
+            return false;
+        };
+        let mut made = self.provoke(fault, situation);
+        // Recovery has crash points too, and each costs only one more start.
+        let is_start = matches!(situation, Situation::Restart | Situation::CatchUp);
+        if fault.family == FaultFamily::Crash && (is_start || self.chance(0.2)) {
+            for _ in 1..self.count(1, if round == 0 { 12 } else { 5 }) {
+                let next = self.arm(fault, Situation::Restart, false);
+                self.bring_back(&made, &next);
+                made = next;
+            }
+        }
+        if self.chance(0.5) {
+            self.dwell(&made, Approach::Usual);
+        }
+        true
+    }
+
+    /// Arms `fault` on a victim and takes that through a situation, or until the fault strikes.
+    fn provoke(&mut self, fault: &'a Fault, situation: Situation<'a>) -> Made<'a> {
+        let layout = self.request.layout;
+        let victim = match situation {
+            Situation::Serving(victim) => victim,
+            Situation::StepDown => Victim::Leader,
+            Situation::Election => Victim::Follower,
+            Situation::Operation { fault, .. } => match fault.targets[..] {
+                [Target::Node(only)] => only,
+                _ => Victim::Follower,
+            },
+            _ if layout.can_move_leader() && self.chance(0.3) => Victim::Leader,
+            _ => Victim::Follower,
+        };
+        self.steps.push(Step::Victim(victim));
+        let plain = |family| layout.plain(family).expect("the situation is possible");
+        let target = Target::Node(victim);
+        match situation {
+            Situation::Serving(_) => {
+                let made = self.arm(fault, situation, true);
+                self.set_load(Load::Full);
+                let count = self.count(200, 2000);
+                self.unless_fired(&made, Condition::Writes(count));
+                made
+            }
+            Situation::Restart | Situation::CatchUp | Situation::Reconnect => {
+                let absence = match situation {
+                    Situation::Reconnect => self.any_partition(),
+                    _ => plain(FaultFamily::Crash),
+                };
+                let absence = self.inject(absence, target, "", None);
+                match situation {
+                    Situation::Restart if layout.replicas == 1 => {}
+                    Situation::Restart => self.await_writes(1, 30),
+                    _ => self.outrun_log(),
+                }
+                self.set_load(Load::Normal);
+                // With the spares down, a later swap makes the victim's own data decide.
+                if layout.replicas > 2
+                    && layout.plain(FaultFamily::Crash).is_some()
+                    && self.chance(0.3)
+                {
+                    self.kill_role(Role::Spares);
+                }
+                let made = self.arm(fault, situation, true);
+                self.bring_back(&absence, &made);
+                made
+            }
+            Situation::Election => {
+                let made = self.arm(fault, situation, true);
+                self.kill_role(Role::Successor);
+                self.unless_fired(&made, Condition::Failover);
+                self.settle(&made)
+            }
+            Situation::StepDown => {
+                let made = self.arm(fault, situation, true);
+                let cut = self.inject(plain(FaultFamily::Partition), target, "", None);
+                self.unless_fired(&made, Condition::Failover);
+                self.heal_where(|it| it.name == cut.name);
+                self.settle(&made)
+            }
+            Situation::Operation { fault: operation, idle } => {
+                if idle {
+                    self.set_load(Load::Idle);
+                    self.wait([Condition::Drained], self.failovers(1));
+                }
+                // The operation needs something to work on.
+                for earlier in [Operation::Load, Operation::Delete] {
+                    if Some(earlier) < operation.operation && (idle || self.chance(0.5)) {
+                        self.run_operations(earlier, Role::Victim);
+                    }
+                }
+                let made = self.arm(fault, situation, true);
+                let running = self.inject(operation, target, "", None);
+                self.unless_fired(&made, Condition::Done(running.name));
+                self.settle(&made)
+            }
+        }
+    }
+
+    fn arm(&mut self, fault: &'a Fault, situation: Situation<'_>, is_first: bool) -> Made<'a> {
+        let site = Site { fault: fault.name.clone(), situation: situation.name() };
+        let round = self.ledger.round(&site);
+        let (list, points) = self.ledger.list(&site, round);
+        // A crash before a call is much like one after the call before it, so that side comes later.
+        let side = if round > 0 && round.is_multiple_of(2) { "before" } else { "after" };
+        let trigger = format!(" {side} untried {list}");
+        self.tried.insert(list, points);
+        let entry = Entry::CrashPoint { site, round, is_first };
+        self.inject(fault, Target::Node(Victim::Follower), &trigger, Some(entry))
+    }
+
+    /// Ends the victim's absence, and waits until it serves or the armed fault strikes.
+    fn bring_back(&mut self, absence: &Made<'a>, armed: &Made<'a>) {
+        self.heal_where(|it| it.name == absence.name);
+        let fired = Condition::Fired(armed.name.clone());
+        self.wait([fired, Condition::Ready(Role::Victim)], self.patience());
+        self.settle(armed);
+    }
+
+    /// Leaves time for the work that a store does after it has answered.
+    fn settle(&mut self, armed: &Made<'a>) -> Made<'a> {
+        let time = self.time(0.1, 0.5);
+        self.wait([Condition::Fired(armed.name.clone())], time);
+        self.last = Some(armed.clone());
+        armed.clone()
+    }
+
+    fn unless_fired(&mut self, armed: &Made<'a>, condition: Condition) {
+        self.wait([Condition::Fired(armed.name.clone()), condition], self.failovers(3));
+    }
+
+    fn kill_role(&mut self, role: Role) {
+        let fault = self.request.layout.plain(FaultFamily::Crash).expect("the store can be killed");
+        let name = format!("{}-{}", fault.name, self.steps.len() + 1);
+        self.steps
+            .push(Step::Inject { fault: format!("{}:{role}", fault.name), name: name.clone() });
+        // The planner has no way to know that the victim stays up, so this does not count as away.
+        self.active.push(Made { fault, target: Target::SameNode, name });
+    }
+
+    /// Connections that merely stall deliver what a node has missed, and those that are reset do not.
+    fn any_partition(&mut self) -> &'a Fault {
+        let mut cuts = Vec::from_iter(&self.request.layout.faults);
+        cuts.retain(|it| {
+            it.family == FaultFamily::Partition && matches!(it.usage, Usage::Links(_))
+        });
+        cuts.choose(self.rng).expect("the situation is possible")
+    }
+}
