@@ -1,4 +1,4 @@
-//! `deposed validate`, on the store of the tutorial.
+//! `deposed validate`, on the store of the tutorial and on that of the benchmark.
 //!
 //! Tests start in the order of their names. This is the longest, so it must not be among the last.
 
@@ -26,9 +26,11 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
         let text = std::fs::read(dir.join("scorecard.json")).unwrap_or_default();
         serde_json::from_slice(&text).unwrap_or_default()
     };
-    let mut validate = sandbox.deposed("validate journalkv --budget 5m");
+    let mut validate = sandbox.deposed("validate journalkv --budget 5m --jobs 1");
     let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    within(Duration::from_secs(330), "a finding", || scorecard()["findings"][0].is_object());
+    within(Duration::from_secs(330), "a finding that recurs", || {
+        scorecard()["findings"][0]["repeats"]["hits"].as_u64() > Some(0)
+    });
     signal(&child, "INT");
     Finished::of(child.wait_with_output().unwrap()).exits(1).prints(&["FOUND", "scorecard.html"]);
 
@@ -41,8 +43,17 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
     sandbox.run(command.strip_prefix("deposed ").unwrap()).exits(1).prints(&["removing journal"]);
 
     let budget = first["elapsed_seconds"].as_u64().unwrap() + 25;
-    sandbox.run(&format!("validate journalkv --resume --budget {budget}s")).exits(1);
+    sandbox.run(&format!("validate journalkv --resume --jobs 1 --budget {budget}s")).exits(1);
     let resumed = scorecard();
     assert!(resumed["trials"].as_u64() > first["trials"].as_u64(), "{resumed:#}");
     assert!(resumed["interrupted"].is_null(), "{resumed:#}");
+}
+
+#[test]
+fn the_benchmark_finds_a_planted_defect_and_stops_there() {
+    let sandbox = Sandbox::new();
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv/run");
+    let mut benchmark = sandbox.command(script.as_ref(), "replay-twice");
+    benchmark.env("DEPOSED", env!("CARGO_BIN_EXE_deposed")).env("SEEDS", "1").env("JOBS", "1");
+    Finished::of(benchmark.output().unwrap()).exits(0).prints(&["replay-twice", "found after"]);
 }
