@@ -3,60 +3,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use deposed_core::FaultFamily;
 use deposed_core::plan::Plan;
 use deposed_history::{Call, Effect, Episode, History, Server, Value, episodes};
 
 use crate::service::{is_progress, is_write};
 use crate::{Assessment, Interval};
 
-/// A family of built-in faults.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FaultFamily {
-    /// Links that are cut.
-    Partition,
-    /// Processes that die.
-    Crash,
-    /// Processes that stand still.
-    Pause,
-    /// Unsynced writes that are lost.
-    PowerLoss,
-    /// Clocks that jump or drift.
-    Clock,
-    /// Disks that are full, slow, failing or corrupt.
-    Disk,
-    /// Packets that are lost or late.
-    Packets,
-}
+/// The families that any store can be given, with the built-in faults that have their effect.
+const FAMILIES: [(FaultFamily, &[&str]); 7] = [
+    (FaultFamily::Partition, &["partition", "reject", "flap"]),
+    (FaultFamily::Crash, &["kill", "restart", "disk-power-loss", "power-off"]),
+    (FaultFamily::Pause, &["pause", "freeze", "node-freeze"]),
+    (FaultFamily::PowerLoss, &["disk-power-loss", "power-off"]),
+    (FaultFamily::Clock, &["clock"]),
+    (FaultFamily::Disk, &["disk-full", "disk-error", "slow-disk", "corrupt", "wipe"]),
+    (FaultFamily::Packets, &["packets"]),
+];
 
-impl FaultFamily {
-    /// All families.
-    pub const ALL: [Self; 7] = [
-        Self::Partition,
-        Self::Crash,
-        Self::Pause,
-        Self::PowerLoss,
-        Self::Clock,
-        Self::Disk,
-        Self::Packets,
-    ];
-
-    /// Returns the names of the family's faults. A power loss is also a crash.
-    pub const fn faults(self) -> &'static [&'static str] {
-        match self {
-            Self::Partition => &["partition", "reject", "flap"],
-            Self::Crash => &["kill", "restart", "disk-power-loss", "power-off"],
-            Self::Pause => &["pause", "freeze", "node-freeze"],
-            Self::PowerLoss => &["disk-power-loss", "power-off"],
-            Self::Clock => &["clock"],
-            Self::Disk => &["disk-full", "disk-error", "slow-disk", "corrupt", "wipe"],
-            Self::Packets => &["packets"],
-        }
-    }
-
-    /// Returns whether an injection is of this family.
-    pub fn contains(self, episode: &Episode) -> bool {
-        self.faults().contains(&&*episode.fault)
-    }
+/// Returns whether a recorded injection has the effect of a family. A power loss is also a crash.
+pub fn acts_as(episode: &Episode, family: FaultFamily) -> bool {
+    FAMILIES.iter().any(|(own, faults)| *own == family && faults.contains(&&*episode.fault))
 }
 
 /// Something that is known to reveal bugs, and that a run did not do.
@@ -168,7 +135,7 @@ impl Assessment<'_> {
             return Vec::new();
         }
         let proven = || self.proven_faults();
-        let of = |family: FaultFamily| proven().filter(move |episode| family.contains(episode));
+        let of = |family: FaultFamily| proven().filter(move |episode| acts_as(episode, family));
         let had = |family| of(family).next().is_some();
         let mut untried = Vec::from_iter(self.unreached_failover_time().map(Untried::LongFault));
         if nodes > 1 {
@@ -193,7 +160,7 @@ impl Assessment<'_> {
         let possible = |family: &FaultFamily| {
             nodes > 1 || !matches!(family, FaultFamily::Partition | FaultFamily::Packets)
         };
-        let families = FaultFamily::ALL.into_iter().filter(possible);
+        let families = FAMILIES.into_iter().map(|(family, _)| family).filter(possible);
         untried.extend(families.filter(|family| !had(*family)).map(Untried::Family));
         untried.extend(proven().all(|e| e.hits().is_empty()).then_some(Untried::CrashPoints));
         untried.extend(plan.load.rate.map(|_| Untried::FullRate));
@@ -205,7 +172,7 @@ impl Assessment<'_> {
     pub(crate) fn unreached_failover_time(&self) -> Option<Duration> {
         let time = self.run.plan.system.failover_time?;
         let families = [FaultFamily::Partition, FaultFamily::Crash, FaultFamily::Pause];
-        let outages = self.proven_faults().filter(|e| families.iter().any(|f| f.contains(e)));
+        let outages = self.proven_faults().filter(|e| families.iter().any(|&f| acts_as(e, f)));
         let longest =
             outages.filter_map(|e| Some(e.heal?.time.saturating_sub(e.begin.time))).max()?;
         let replicated = self.run.plan.cluster.nodes.len() > 1;

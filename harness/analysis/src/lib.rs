@@ -44,7 +44,7 @@ pub use caveats::Caveat;
 pub use checks::checkers;
 pub use counts::{Counts, Tally};
 pub use crashes::{Crash, Crashes};
-pub use exposure::{FailedInjections, FaultFamily, Untried};
+pub use exposure::{FailedInjections, Untried, acts_as};
 pub use finding_record::{FindingRecord, Severity};
 pub use findings::{Finding, NEARBY, Status};
 pub use gaps::{Gap, GapCause};

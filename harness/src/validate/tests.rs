@@ -48,7 +48,8 @@ fn test_of(system: &str) -> Test {
 
 fn store_of(system: &str) -> Store {
     let test = test_of(system);
-    let base = Plan { cluster: test.plan.cluster.clone(), ..Plan::new(system, 1) };
+    let mut base = Plan { cluster: test.plan.cluster.clone(), ..Plan::new(system, 1) };
+    base.faults.faults = vec!["none".into()];
     Store::new(&test, &base, Consent::default(), true)
 }
 
@@ -227,9 +228,10 @@ fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
 #[test]
 fn one_symptom_under_unrelated_faults_is_two_findings() {
     let families = [FaultFamily::Pause, FaultFamily::Clock];
-    let card = scorecard(&simulate(|_, outcome| {
+    let records = simulate(|_, outcome| {
         violate(outcome, "lease-overlap", |it| it.hit.is_none() && families.contains(&it.family));
-    }));
+    });
+    let card = scorecard(&records);
     let id = Signature::new("toy", "lease-overlap").id();
     let ids = Vec::from_iter(card.findings.iter().map(|finding| finding.id()));
     assert_eq!(ids, [id.clone(), format!("{id}-2")]);

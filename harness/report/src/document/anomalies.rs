@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::{Crash, FaultFamily, Finding, Interval, Status};
+use deposed_analysis::{Crash, Finding, Interval, Status, acts_as};
 use deposed_checkers::Verdict;
+use deposed_core::FaultFamily;
 use deposed_history::Episode;
 
 use super::model::{Block, Style, Text};
@@ -102,7 +103,7 @@ pub(super) fn crash_time(report: &Report<'_>, crash: &Crash) -> Option<String> {
     let named = |fault: &Episode| format!("#{} {}", fault.id, text::fault::name(fault));
     let active = || begun().filter(|fault| Interval::of_fault(fault).to >= time);
     let is_restarting = |fault: &&Episode| {
-        FaultFamily::Crash.contains(fault)
+        acts_as(fault, FaultFamily::Crash)
             && fault.nodes.contains(&crash.node)
             && fault.heal.is_some_and(|heal| heal.time <= time)
     };

@@ -1,7 +1,8 @@
 //! The vendor's position on a finding, and what prevents it.
 
-use deposed_analysis::{FaultFamily, Finding, Standing};
+use deposed_analysis::{Finding, Standing, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee};
+use deposed_core::FaultFamily;
 use deposed_core::plan::{Claim, Plan, Protection};
 
 use super::{Report, glossary};
@@ -36,7 +37,7 @@ impl Report<'_> {
         // Without a failover, or once the power was cut, no deposed leader is to blame for a loss.
         let nearby = finding.nearby_faults(&self.faults);
         let all_of = |family: FaultFamily| {
-            !nearby.is_empty() && nearby.iter().all(|fault| family.contains(fault))
+            !nearby.is_empty() && nearby.iter().all(|fault| acts_as(fault, family))
         };
         if finding.is_loss()
             && (all_of(FaultFamily::PowerLoss)

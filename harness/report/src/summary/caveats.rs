@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::{Caveat, FailedInjections, FaultFamily, Untried};
+use deposed_analysis::{Caveat, FailedInjections, Untried};
 use deposed_checkers::Verdict;
+use deposed_core::FaultFamily;
 use deposed_core::Termination;
 use deposed_history::Episode;
 
@@ -107,13 +108,9 @@ fn phrase(untried: Untried) -> String {
         Untried::Followers => "faults on followers only",
         Untried::MajorityCrash => "a crash of a majority",
         Untried::PartialPartition => "bridged or one-way partitions",
-        Untried::Family(FaultFamily::Partition) => "partitions",
-        Untried::Family(FaultFamily::Crash) => "crashes",
-        Untried::Family(FaultFamily::Pause) => "pauses",
-        Untried::Family(FaultFamily::PowerLoss) => "power loss",
-        Untried::Family(FaultFamily::Clock) => "clock jumps",
         Untried::Family(FaultFamily::Disk) => "disk faults",
         Untried::Family(FaultFamily::Packets) => "lossy or slow links",
+        Untried::Family(other) => other.title(),
         Untried::CrashPoints => "crash points",
         Untried::FullRate => "full load",
     }

@@ -1,7 +1,8 @@
 //! The one-line statements of a run's result.
 
-use deposed_analysis::{Ending, FaultFamily, Finding, Grade, Status};
+use deposed_analysis::{Ending, Finding, Grade, Status, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
+use deposed_core::FaultFamily;
 
 use super::Report;
 use super::{glossary, settings};
@@ -61,7 +62,7 @@ impl Report<'_> {
         } else if !nearby.is_empty() {
             // A node does not crash while it is down, but when it starts again.
             let is_restart = finding.guarantees == [Guarantee::NoCrash]
-                && nearby.iter().all(|fault| FaultFamily::Crash.contains(fault));
+                && nearby.iter().all(|fault| acts_as(fault, FaultFamily::Crash));
             let overlaps = nearby.iter().any(|fault| finding.overlaps(fault));
             let active = finding.is_loss() || overlaps && !is_restart;
             impact += &format!(" {}", text::fault::circumstance(&nearby, active));
