@@ -74,7 +74,9 @@ impl Validation<'_> {
         };
         let hits =
             record.applied().filter(|it| steps.contains(&it.step)).filter_map(|it| it.hit.as_ref());
-        let crash_point = hits.last().map(ToString::to_string);
+        // Which of several points is to blame, only the reduction can tell.
+        let mut hits = BTreeSet::from_iter(hits.map(ToString::to_string));
+        let crash_point = hits.pop_first().filter(|_| hits.is_empty());
         let played = record.as_played(steps.clone()).unwrap_or_default();
         let mut faults = Vec::from_iter(played.faults().map(String::from));
         let mut seen = BTreeSet::new();

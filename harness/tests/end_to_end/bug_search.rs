@@ -26,9 +26,9 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
         let text = std::fs::read(dir.join("scorecard.json")).unwrap_or_default();
         serde_json::from_slice(&text).unwrap_or_default()
     };
-    let mut validate = sandbox.deposed("validate journalkv --budget 5m --jobs 1");
+    let mut validate = sandbox.deposed("validate journalkv --budget 10m --jobs 1");
     let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    within(Duration::from_secs(330), "a finding that recurs", || {
+    within(Duration::from_secs(630), "a finding that recurs", || {
         scorecard()["findings"][0]["repeats"]["hits"].as_u64() > Some(0)
     });
     signal(&child, "INT");
@@ -36,13 +36,13 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
 
     let first = scorecard();
     let finding = &first["findings"][0];
-    assert_eq!(finding["crash_point"], "after unlink journal", "{first:#}");
+    assert!(finding["faults"].to_string().contains("after unlink journal"), "{first:#}");
     assert_eq!(first["interrupted"], "SIGINT");
     assert!(dir.join(finding["report"].as_str().unwrap()).is_file());
     let command = finding["command"].as_str().unwrap().replace('\'', "");
     sandbox.run(command.strip_prefix("deposed ").unwrap()).exits(1).prints(&["removing journal"]);
 
-    let budget = first["elapsed_seconds"].as_u64().unwrap() + 25;
+    let budget = first["elapsed_seconds"].as_u64().unwrap() + 30;
     sandbox.run(&format!("validate journalkv --resume --jobs 1 --budget {budget}s")).exits(1);
     let resumed = scorecard();
     assert!(resumed["trials"].as_u64() > first["trials"].as_u64(), "{resumed:#}");

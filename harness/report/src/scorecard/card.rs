@@ -66,7 +66,8 @@ pub struct Finding {
     pub workload: String,
     /// The size of the cluster on which it shows.
     pub nodes: usize,
-    /// The crash point that it needs, such as `after rename version-N/currentEpoch`.
+    /// The crash point that it needs, such as `after rename version-N/currentEpoch`, if `faults`
+    /// has exactly one.
     pub crash_point: Option<String>,
     /// The faults or the scenario that it needs. Empty if it occurs without faults.
     pub faults: Vec<String>,

@@ -61,8 +61,9 @@ impl Report<'_> {
             impact += ", starting before the first fault";
         } else if !nearby.is_empty() {
             // A node does not crash while it is down, but when it starts again.
-            let is_restart = finding.guarantees == [Guarantee::NoCrash]
-                && nearby.iter().all(|fault| acts_as(fault, FaultFamily::Crash));
+            let is_restart = *finding.kind == AnomalyKind::CannotRestart
+                || finding.guarantees == [Guarantee::NoCrash]
+                    && nearby.iter().all(|fault| acts_as(fault, FaultFamily::Crash));
             let overlaps = nearby.iter().any(|fault| finding.overlaps(fault));
             let active = finding.is_loss() || overlaps && !is_restart;
             impact += &format!(" {}", text::fault::circumstance(&nearby, active));

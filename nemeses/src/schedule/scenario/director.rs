@@ -128,6 +128,13 @@ impl<'a> Director<'a> {
         if self.handles().any(|other| other.blocks(injection)) {
             return Err(Obstacle::Skipped("it conflicts with an active fault".into()));
         }
+        // A link of a chain follows a crash. Without one, the store still has its tracer.
+        if self.scenario.walk
+            && injection.is_exploring
+            && self.handles().any(Handle::is_still_armed)
+        {
+            return Err(Obstacle::Skipped("the trigger before it has not fired".into()));
+        }
         let nodes = self.run.cx.node_names();
         let (available, roles) = (nodes.clone(), self.cast.roles.clone());
         let view = ClusterView { nodes, available, primaries, roles, ..ClusterView::default() };

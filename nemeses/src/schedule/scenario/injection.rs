@@ -54,6 +54,7 @@ pub(super) struct Handle {
     pub(super) names_primaries: bool,
     /// Whether the fault is a single event, which ends by itself.
     pub(super) is_operation: bool,
+    pub(super) is_exploring: bool,
     exclusion: Exclusion,
     pub(super) orders: watch::Sender<Orders>,
     pub(super) progress: watch::Receiver<Progress>,
@@ -72,6 +73,7 @@ impl Handle {
             roles: fault.roles.clone(),
             names_primaries: fault.names_primaries,
             is_operation: fault.kind.instantaneous,
+            is_exploring: fault.is_exploring,
             exclusion: fault.kind.exclusion,
             progress: progress.subscribe(),
             orders,
@@ -103,6 +105,11 @@ impl Handle {
         matches!(self.exclusion, Exclusion::Cluster(_))
             && self.exclusion == other.exclusion
             && self.progress.borrow().stage == Stage::Active
+    }
+
+    /// Returns whether the fault is still waiting for an untried crash point.
+    pub(super) fn is_still_armed(&self) -> bool {
+        self.is_exploring && self.progress.borrow().stage == Stage::Pending
     }
 
     /// Waits for a reason why the scenario cannot go on, which may never come.
