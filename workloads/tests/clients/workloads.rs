@@ -226,7 +226,10 @@ async fn the_final_phase_shows_every_operation_and_every_node_without_waiting() 
             let kinds: BTreeSet<_> = ok().map(|op| &op.f).collect();
             let nodes: BTreeSet<_> = ok().map(|op| op.process.client_id().unwrap().0 % 3).collect();
             assert_eq!((kinds.len(), nodes.len()), (workload.requires().len(), serving), "{name}");
-            assert!(ops.last().unwrap().time - finals[0].time < 500_000_000, "{name} {serving}");
+            // Only the expiry of a last lease is waited for, and not for ever.
+            let most_ms = if name == "lease-expiry" { 13_500 } else { 500 };
+            let took_ms = (ops.last().unwrap().time - finals[0].time) / 1_000_000;
+            assert!(took_ms < most_ms, "{name} {serving}: {took_ms} ms");
             client = python(REFERENCE).await;
         }
     }

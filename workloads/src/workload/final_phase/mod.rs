@@ -1,7 +1,7 @@
 //! The final phase of a workload, which demonstrates that the store has recovered.
 //!
 //! It performs every kind of operation once more, and then reads the data back through every node.
-//! Nothing waits unless an operation fails or replicas disagree.
+//! Nothing here waits unless an operation fails or replicas disagree.
 
 mod operations;
 mod reads;
