@@ -35,6 +35,10 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
 
 struct MachineFault(Hold);
 
+/// A signal, such as the alarm of `timeout`, wakes a frozen process in the kernel. That is one context
+/// switch, although it runs none of its own code.
+const SIGNALS_MAX: u64 = 2;
+
 #[derive(Default)]
 struct Outage {
     /// The task that renews the hold. Dropping it lets the hold expire.
@@ -85,7 +89,8 @@ impl NodeFault for MachineFault {
             ensure!(count > 0, "the machine has no processes");
             let before = outage.switches.get_or_insert_with(|| machine.processes.clone());
             for (pid, switches) in &machine.processes {
-                ensure!(before.get(pid) == Some(switches), "host pid {pid} ran during the freeze");
+                let is_still = before.get(pid).is_some_and(|it| *switches <= it + SIGNALS_MAX);
+                ensure!(is_still, "host pid {pid} ran during the freeze");
             }
             return Ok(observed(
                 format!("{count} processes frozen, no answer over SSH"),
