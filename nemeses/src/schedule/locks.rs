@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use deposed_core::FaultFamily;
+
 use crate::kind::{Exclusion, NemesisKind};
 
 /// The locks of all lanes of a run. Each lane holds at most one.
@@ -23,6 +25,8 @@ struct State {
 struct Lock {
     exclusion: Exclusion,
     nodes: Vec<String>,
+    /// The family of a scenario's fault.
+    family: Option<FaultFamily>,
     /// Whether the fault is gone and the lock only covers the restart of services.
     recovering: bool,
     /// Whether this is a fault of a scenario that restarts its nodes when it is healed.
@@ -40,7 +44,8 @@ impl State {
         }
         self.generation += 1;
         let (nodes, inherited) = (nodes.to_vec(), Vec::new());
-        let lock = Lock { exclusion, nodes, recovering: false, restarts, nested: 0, inherited };
+        let (family, recovering) = (None, false);
+        let lock = Lock { exclusion, nodes, family, recovering, restarts, nested: 0, inherited };
         self.by_lane.insert(lane, lock);
     }
 
@@ -80,7 +85,14 @@ impl TargetLocks {
     pub(super) fn try_nest(&self, lane: u32, kind: &NemesisKind, nodes: &[String]) -> bool {
         let mut state = self.state();
         let overlaps = |lock: &Lock| lock.nodes.iter().any(|node| nodes.contains(node));
+        // A clock fault runs code in the store through ptrace. In a process that is suspended, that
+        // can be cut off halfway, and the store then dies of a SIGTRAP that is no defect of its own.
+        let endangers_store = |lock: &Lock| {
+            use FaultFamily::{Clock, Pause};
+            matches!((lock.family, kind.family), (Some(Clock), Pause) | (Some(Pause), Clock))
+        };
         let conflicts = |lock: &Lock| match lock.exclusion {
+            _ if endangers_store(lock) => overlaps(lock),
             Exclusion::Cluster(_) => lock.exclusion == kind.exclusion,
             exclusion => exclusion == Exclusion::Machines && overlaps(lock),
         };
@@ -89,6 +101,7 @@ impl TargetLocks {
         }
         state.by_lane.values_mut().for_each(|lock| lock.nested += u32::from(overlaps(lock)));
         state.insert(lane, kind.exclusion, nodes, kind.restarts_services);
+        state.by_lane.entry(lane).and_modify(|lock| lock.family = Some(kind.family));
         true
     }
 
@@ -219,5 +232,17 @@ mod tests {
         assert!(locks.try_lock(1, Exclusion::Nodes, &nodes[..1]));
         locks.unlock(0);
         assert_eq!(locks.available(Exclusion::Nodes, &nodes), nodes[1..]);
+    }
+
+    #[test]
+    fn a_scenario_never_changes_the_clock_of_a_suspended_store() {
+        let clock = crate::clock::kind();
+        let pause = NemesisKind { family: FaultFamily::Pause, ..crate::clock::kind() };
+        for [first, second] in [[&clock, &pause], [&pause, &clock]] {
+            let locks = TargetLocks::default();
+            assert!(locks.try_nest(0, first, &["n1".into()]));
+            assert!(!locks.try_nest(1, second, &["n1".into()]));
+            assert!(locks.try_nest(1, second, &["n2".into()]));
+        }
     }
 }
