@@ -70,7 +70,10 @@ async fn every_part_of_the_evidence_is_required() {
     assert_fails(freeze.verify().await, "no processes");
     report(Some(Hold::Frozen), Some(1), None);
     freeze.verify().await.unwrap();
+    // A signal causes a context switch even in a frozen process.
     report(Some(Hold::Frozen), Some(2), None);
+    freeze.verify().await.unwrap();
+    report(Some(Hold::Frozen), Some(10), None);
     assert_fails(freeze.verify().await, "ran during the freeze");
     assert_fails(freeze.heal().await, "unreachable");
     net.node(1).set_unreachable(false);
