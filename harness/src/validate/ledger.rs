@@ -30,6 +30,9 @@ pub(crate) struct Ledger {
     pub(super) tested: BTreeSet<CrashPoint>,
     /// For each fault, its injections and the milliseconds that it took to apply and heal them.
     overheads: BTreeMap<String, (u64, u64)>,
+    /// For each kind of excursion, how many were played and the milliseconds that they took.
+    #[serde(default)]
+    excursions: BTreeMap<String, (u64, u64)>,
 }
 
 /// One fault at the crash points of one situation.
@@ -52,6 +55,8 @@ pub(super) struct Sweep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Entry {
+    /// The first step of an excursion.
+    Excursion { kind: String },
     Move {
         name: String,
         /// Its name together with the move before it.
@@ -77,6 +82,7 @@ impl Ledger {
             if verdict != Verdict::Unknown {
                 self.tested.extend(outcome.injections.iter().filter_map(Injected::point));
             }
+            self.time_excursions(record);
             let last_step = outcome.injections.iter().map(|injection| injection.step).max();
             for injection in &outcome.injections {
                 if injection.effect != Effect::Skipped && injection.hit.is_none() {
@@ -105,6 +111,24 @@ impl Ledger {
             }
         }
         self
+    }
+
+    /// An excursion lasts from its first injection to that of the next.
+    fn time_excursions(&mut self, record: &Record) {
+        let injections = || record.outcome.iter().flat_map(|outcome| &outcome.injections);
+        let begin = |step| injections().filter(|it| it.step >= step).map(|it| it.begin_ms).min();
+        let starts = record.trial.excursions().map_while(|(step, kind)| Some((kind, begin(step)?)));
+        for pair in Vec::from_iter(starts).windows(2) {
+            let (count, ms) = self.excursions.entry(pair[0].0.into()).or_default();
+            (*count, *ms) = (*count + 1, *ms + pair[1].1.saturating_sub(pair[0].1));
+        }
+    }
+
+    /// The mean time of the excursions of a kind, if any has been played.
+    pub(super) fn usual_time(&self, kind: &str) -> Option<Duration> {
+        self.excursions
+            .get(kind)
+            .map(|(count, ms)| BASE_OVERHEAD + Duration::from_millis(ms / count))
     }
 
     /// Counts a move as tried. At which crash point a trigger will fire cannot be expected.

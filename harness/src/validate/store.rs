@@ -138,8 +138,7 @@ impl Layout {
 
     /// Returns the first fault of a family that can hit any one node.
     pub(super) fn plain(&self, family: FaultFamily) -> Option<&Fault> {
-        let is_plain = |it: &&Fault| matches!(it.usage, Usage::AnyNodes | Usage::Links(_));
-        self.faults.iter().filter(is_plain).find(|fault| fault.family == family)
+        self.faults.iter().find(|fault| fault.is_plain() && fault.family == family)
     }
 
     pub(super) const fn can_move_leader(&self) -> bool {

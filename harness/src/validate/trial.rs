@@ -30,6 +30,14 @@ impl Trial {
     pub(super) const fn new(purpose: Purpose, recipe: Recipe, estimate: Duration) -> Self {
         Self { purpose, recipe, estimate, entries: BTreeMap::new() }
     }
+
+    /// The position of the first step of each excursion of a walk, and its kind.
+    pub(super) fn excursions(&self) -> impl Iterator<Item = (usize, &str)> {
+        self.entries.iter().filter_map(|(&step, entry)| match entry {
+            Entry::Excursion { kind } => Some((step, &**kind)),
+            _ => None,
+        })
+    }
 }
 
 /// The question that a trial answers.

@@ -74,9 +74,22 @@ impl Situation<'_> {
 }
 
 impl<'a> Planner<'a> {
-    /// Perhaps makes a move at a crash point, and returns whether it did. That is likelier while
-    /// some situation may still have a point that was never tried.
-    pub(super) fn try_crash_point(&mut self) -> bool {
+    /// Whether some situation may still have a point at which the store has never crashed.
+    pub(super) fn has_untried_crash_points(&self) -> bool {
+        let crash = self.request.layout.plain(FaultFamily::Crash);
+        crash.filter(|fault| fault.at_crash_points).is_some_and(|fault| {
+            situations(self.request.layout).iter().any(|situation| {
+                let site = Site { fault: fault.name.clone(), situation: situation.name() };
+                self.ledger.round(&site) == 0
+            })
+        })
+    }
+
+    /// Makes an excursion to a crash point, if this walk has any.
+    pub(super) fn crash_point(&mut self) {
+        if !self.request.with_crash_points {
+            return;
+        }
         let mut options = Vec::new();
         for &fault in self.request.faults.iter().filter(|fault| fault.at_crash_points) {
             for situation in situations(self.request.layout) {
@@ -87,13 +100,8 @@ impl<'a> Planner<'a> {
                 options.push((fault, situation, round, urgency / f64::from(round + 1).powi(3)));
             }
         }
-        let has_new = options.iter().any(|it| it.0.family == FaultFamily::Crash && it.2 == 0);
-        let has_other_moves = self.request.faults.iter().any(|fault| !fault.targets.is_empty());
-        if has_other_moves && !self.chance(if has_new { 0.7 } else { 0.3 }) {
-            return false;
-        }
         let Ok(&(fault, situation, round, _)) = options.choose_weighted(self.rng, |it| it.3) else {
-            return false;
+            return;
         };
         let mut made = self.provoke(fault, situation);
         // Recovery has crash points too, and each costs only one more start.
@@ -108,7 +116,10 @@ impl<'a> Planner<'a> {
         if self.chance(0.5) {
             self.dwell(&made, Approach::Usual);
         }
-        true
+        match situation {
+            Situation::Operation { .. } => self.use_again(),
+            _ => self.further_moves(0.5),
+        }
     }
 
     /// Arms `fault` on a victim and takes that through a situation, or until the fault strikes.

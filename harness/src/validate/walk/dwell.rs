@@ -69,7 +69,7 @@ impl Planner<'_> {
     ) -> Approach {
         let isolates_leader =
             fault.family == FaultFamily::Partition && target == Target::Node(Victim::Leader);
-        if isolates_leader && self.chance(0.5) {
+        if isolates_leader && self.chance(if self.is_sparse { 0.75 } else { 0.4 }) {
             self.set_load(Load::Burst(Role::Victim));
             return Approach::Burst;
         }
@@ -100,6 +100,7 @@ impl Planner<'_> {
         let work = match made.fault.lingers() && self.chance(0.25) {
             // A wrong clock or a slow link does its harm through the store's own timers.
             true => Work::Time(Load::Normal),
+            false if self.is_sparse && self.chance(0.85) => Work::FewWrites,
             false => Work::WEIGHTS.choose_weighted(self.rng, |it| it.1).expect("there is work").0,
         };
         let deposes =

@@ -1,9 +1,9 @@
 //! Plans a walk: a long scenario that takes a cluster through many faults.
 //!
-//! The planner tracks which faults are active. It repeats two things: it makes a [move](moves) that
-//! is possible in that state, preferring those that the [`Ledger`] lacks, and it lets the cluster
-//! [dwell] there under some load. Now and then a move is a fault at an untried [crash
-//! point](crash_points). For example, these three moves and their dwells show whether a stale log can
+//! A walk is a series of [excursions](excursion) from a healthy cluster. The planner tracks which
+//! faults are active, and repeats two things: it makes a [move](moves) that is possible in that state,
+//! preferring those that the [`Ledger`] lacks, and it lets the cluster [dwell] there under some load.
+//! For example, these three moves and their dwells show whether a stale log can
 //! win an election:
 //!
 //! ```text
@@ -18,7 +18,9 @@
 
 mod crash_points;
 mod dwell;
+mod excursion;
 mod moves;
+mod operations;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -84,30 +86,35 @@ struct Planner<'a> {
     running: Vec<String>,
     last: Option<Made<'a>>,
     families: BTreeSet<FaultFamily>,
+    /// The number of injections so far.
+    moves: usize,
+    /// Whether the cluster gets only a few writes between moves, so that none covers up another.
+    is_sparse: bool,
 }
 
 /// Plans a walk.
 pub(super) fn plan(request: &Request<'_>, ledger: &Ledger, rng: &mut ChaCha8Rng) -> Walk {
-    let (steps, entries, tried, active, running, last, families) = Default::default();
-    let ledger = ledger.clone();
-    let mut planner =
-        Planner { request, ledger, rng, steps, entries, tried, active, running, last, families };
+    let mut planner = Planner::new(request, ledger.clone(), rng);
     planner.warm_up();
     // The steps of an upgrade are spread over the first half, so that the walk gets to all of them.
     let series = request.faults.iter().find(|fault| fault.usage == Usage::Series);
     let (mut upgraded, replicas) = (0, request.layout.replicas);
-    for number in 0..request.moves {
+    loop {
+        let (made, is_due) =
+            (planner.moves, planner.moves * 2 * replicas >= upgraded * request.moves);
+        let has_moved = match series {
+            Some(_) if upgraded < replicas && is_due => false,
+            _ => made < request.moves && planner.excursion(),
+        };
         match series {
-            Some(fault)
-                if upgraded < replicas && number * 2 * replicas >= upgraded * request.moves =>
-            {
+            _ if has_moved => {}
+            Some(fault) if upgraded < replicas => {
                 planner.upgrade_one_node(fault);
                 upgraded += 1;
             }
-            _ => planner.next_move(),
+            _ => break,
         }
     }
-    planner.recover();
     let Planner { steps, entries, mut tried, ledger, .. } = planner;
     // No trigger names this list. It lets the tracer tell recurring log lines and files from noise.
     if !tried.is_empty() {
@@ -118,23 +125,32 @@ pub(super) fn plan(request: &Request<'_>, ledger: &Ledger, rng: &mut ChaCha8Rng)
 }
 
 impl<'a> Planner<'a> {
-    fn next_move(&mut self) {
-        let is_possible = |(relation, _): &(Relation, u32)| {
-            *relation == Relation::AfterRecovery || !self.candidates(*relation).is_empty()
+    const fn new(request: &'a Request<'a>, ledger: Ledger, rng: &'a mut ChaCha8Rng) -> Self {
+        Self {
+            request,
+            ledger,
+            rng,
+            steps: Vec::new(),
+            entries: BTreeMap::new(),
+            tried: BTreeMap::new(),
+            active: Vec::new(),
+            running: Vec::new(),
+            last: None,
+            families: BTreeSet::new(),
+            moves: 0,
+            is_sparse: false,
+        }
+    }
+
+    /// Makes one of the possible moves that `allows` accepts, and returns whether there was any.
+    fn draw_move(&mut self, relation: Relation, allows: impl Fn(&Fault, Target) -> bool) -> bool {
+        let candidates = self.candidates(relation).into_iter().filter(|it| allows(it.0, it.1));
+        let weights = Vec::from_iter(candidates.map(|it| (it, self.weight(relation, it))));
+        let Ok(&((fault, target), _)) = weights.choose_weighted(self.rng, |it| it.1) else {
+            return false;
         };
-        let relations = Vec::from_iter(Relation::WEIGHTS.into_iter().filter(is_possible));
-        let relation = relations.choose_weighted(self.rng, |it| it.1).expect("one is possible").0;
-        if relation == Relation::AfterRecovery {
-            self.recover();
-            if self.request.with_crash_points && self.try_crash_point() {
-                return;
-            }
-        }
-        let candidates = self.candidates(relation);
-        let weights = Vec::from_iter(candidates.iter().map(|&it| (it, self.weight(relation, it))));
-        if let Ok(&((fault, target), _)) = weights.choose_weighted(self.rng, |it| it.1) {
-            self.make(relation, fault, target);
-        }
+        self.make(relation, fault, target);
+        true
     }
 
     fn candidates(&self, relation: Relation) -> Vec<(&'a Fault, Target)> {
@@ -256,6 +272,7 @@ impl<'a> Planner<'a> {
             self.active.push(made.clone());
         }
         self.families.insert(fault.family);
+        self.moves += 1;
         self.last = Some(made.clone());
         made
     }
@@ -268,11 +285,16 @@ impl<'a> Planner<'a> {
     }
 
     fn upgrade_one_node(&mut self, fault: &'a Fault) {
-        self.recover();
         self.steps.push(Step::Victim(Victim::Follower));
         let made = self.inject(fault, Target::Default, "", None);
         self.wait([Condition::Done(made.name)], self.patience());
         self.recover();
+    }
+
+    /// Returns the first fault of a family that can hit any one node, unless this walk leaves it out.
+    fn plain(&self, family: FaultFamily) -> Option<&'a Fault> {
+        let mut usable = self.request.faults.iter().copied().filter(|it| !it.targets.is_empty());
+        usable.find(|fault| fault.is_plain() && fault.family == family)
     }
 
     /// The number of replicas that the active faults have taken out of service.

@@ -158,9 +158,9 @@ impl Target {
 }
 
 impl Relation {
-    /// Every relation, with how often it is chosen where it is possible.
-    pub(super) const WEIGHTS: [(Self, u32); 4] =
-        [(Self::AfterRecovery, 3), (Self::AtOnce, 2), (Self::Overlap, 2), (Self::Swap, 4)];
+    /// The relations within an excursion, with how often each is chosen where it is possible.
+    pub(super) const CLOSE: [(Self, u32); 3] =
+        [(Self::AtOnce, 1), (Self::Overlap, 1), (Self::Swap, 1)];
 
     pub(super) const fn name(self) -> &'static str {
         match self {
@@ -176,6 +176,11 @@ impl Fault {
     /// The name of this fault's move on a target in the ledger: `kill on leader`.
     pub(in crate::validate) fn move_name(&self, target: Target) -> String {
         format!("{} on {}", self.name, target.name())
+    }
+
+    /// Whether the fault can hit any nodes, whatever else happens to them.
+    pub(in crate::validate) const fn is_plain(&self) -> bool {
+        matches!(self.usage, Usage::AnyNodes | Usage::Links(_))
     }
 
     /// Whether the fault needs the network for itself. Its healing is proven with pings, which a

@@ -1,0 +1,150 @@
+//! The parts of a walk. Each leads away from a healthy cluster and back to it.
+//!
+//! Moves that are drawn one by one rarely form the sequences that put a quorum to the test, because
+//! the chances of their parts multiply. So an excursion fixes the shape of a few moves, and leaves
+//! their faults, loads and durations to chance.
+
+use deposed_core::FaultFamily;
+use deposed_core::scenario::Victim;
+use rand::seq::IndexedRandom;
+
+use super::moves::Relation;
+use super::{Planner, Target};
+use crate::validate::ledger::Entry;
+
+/// The factor by which a kind of excursion is preferred until one has been played.
+const UNPLAYED: f64 = 4.0;
+
+/// A kind of excursion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Excursion {
+    /// Any faults, in any relation to each other.
+    Mix,
+    /// One leader after another is removed, and each returns only when its successor has gone.
+    Succession,
+    /// A majority goes down at once, and mostly has to carry on from what it comes back with.
+    Outage,
+    /// A fault strikes at a [crash point](super::crash_points).
+    CrashPoint,
+    /// An [administrative operation](super::operations) meets a fault.
+    Operation,
+}
+
+impl Excursion {
+    /// Every kind, with its name in the ledger and its share of the time.
+    const ALL: [(Self, &'static str, f64); 5] = [
+        (Self::Mix, "mix", 25.0),
+        (Self::Succession, "succession", 14.0),
+        (Self::Outage, "outage", 10.0),
+        (Self::CrashPoint, "crash point", 18.0),
+        (Self::Operation, "operation", 8.0),
+    ];
+}
+
+impl Planner<'_> {
+    /// Makes one excursion, and returns whether any was possible.
+    pub(super) fn excursion(&mut self) -> bool {
+        let mut kinds = Vec::from_iter(Excursion::ALL.map(|(kind, name, share)| {
+            let is_urgent = kind == Excursion::CrashPoint && self.has_untried_crash_points();
+            let share = if is_urgent { share * 2.5 } else { share };
+            let weight = match self.ledger.usual_time(name) {
+                Some(time) => share / time.as_secs_f64(),
+                None => share * UNPLAYED / (self.request.failover_time * 3).as_secs_f64(),
+            };
+            (kind, name, weight)
+        }));
+        while let Ok(&(kind, name, _)) = kinds.choose_weighted(self.rng, |it| it.2) {
+            let start = self.steps.len();
+            match kind {
+                Excursion::Mix => self.mix(),
+                Excursion::Succession => self.succession(),
+                Excursion::Outage => self.outage(),
+                Excursion::CrashPoint => self.crash_point(),
+                Excursion::Operation => self.operation_under_fault(),
+            }
+            // One that is not possible here adds no step.
+            if self.steps.len() > start {
+                self.entries.entry(start).or_insert(Entry::Excursion { kind: name.into() });
+                self.recover();
+                return true;
+            }
+            kinds.retain(|it| it.0 != kind);
+        }
+        false
+    }
+
+    fn mix(&mut self) {
+        if self.draw_move(Relation::AfterRecovery, |_, _| true) {
+            self.further_moves(0.75);
+        }
+    }
+
+    /// Adds moves in any relation, each with this probability.
+    pub(super) fn further_moves(&mut self, probability: f64) {
+        while self.chance(probability) {
+            let possible =
+                Relation::CLOSE.into_iter().filter(|it| !self.candidates(it.0).is_empty());
+            let possible = Vec::from_iter(possible);
+            let Ok(&(relation, _)) = possible.choose_weighted(self.rng, |it| it.1) else { return };
+            self.draw_move(relation, |_, _| true);
+        }
+    }
+
+    /// With two leaders in a row that never meet, the node in between is all that links their
+    /// majorities. This is the shape of figure 8 in the Raft paper (Ongaro and Ousterhout, 2014).
+    fn succession(&mut self) {
+        if !self.request.layout.can_move_leader() {
+            return;
+        }
+        // Only a leader that is cut off goes on taking requests.
+        let mut families = vec![
+            (FaultFamily::Partition, 4),
+            (FaultFamily::Crash, 2),
+            (FaultFamily::Pause, 1),
+            (FaultFamily::PowerLoss, 1),
+        ];
+        families.retain(|&(family, _)| self.plain(family).is_some());
+        self.is_sparse = self.chance(0.7);
+        let mut relation = Relation::AfterRecovery;
+        for _ in 0..self.count(2, 7) {
+            let Ok(&(family, _)) = families.choose_weighted(self.rng, |it| it.1) else { break };
+            if family == FaultFamily::Partition {
+                self.free_network();
+            }
+            self.draw_move(relation, |fault, target| {
+                fault.is_plain() && fault.family == family && target == Target::Node(Victim::Leader)
+            });
+            relation = Relation::Swap;
+        }
+        self.is_sparse = false;
+    }
+
+    /// Replaces a partition of the victim by a crash, which keeps it away until the next is in place.
+    fn free_network(&mut self) {
+        if self.active.iter().any(|it| it.fault.holds_network())
+            && let Some(crash) = self.plain(FaultFamily::Crash)
+        {
+            self.inject(crash, Target::Node(Victim::Leader), "", None);
+            self.heal_where(|it| it.fault.holds_network());
+        }
+    }
+
+    /// What a minority loses in a crash, the others replace. Only a majority can lose it for good.
+    fn outage(&mut self) {
+        let may_pause = self.chance(0.2);
+        let is_made = self.draw_move(Relation::AfterRecovery, |fault, target| {
+            let loses_state = matches!(fault.family, FaultFamily::Crash | FaultFamily::PowerLoss);
+            (loses_state || may_pause && fault.family.is_disruptive())
+                && matches!(target, Target::Followers | Target::Majority | Target::All)
+        });
+        if !is_made {
+            return;
+        }
+        if self.chance(0.8) {
+            self.draw_move(Relation::Swap, |fault, target| {
+                fault.is_plain() && target == Target::LastNode
+            });
+        }
+        self.further_moves(0.25);
+    }
+}
