@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use deposed_checkers::{AnomalyKind, Guarantee};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -17,8 +18,8 @@ const CALENDAR: [&str; 19] = [
 
 /// The properties that two occurrences of one defect have in common.
 ///
-/// Workloads, options, faults, seeds and versions are left out, because one defect shows under many
-/// of them.
+/// Workloads, options, seeds and versions are left out, because one defect shows under many of them.
+/// So are the faults, until it is known which of them it needs.
 #[derive(
     Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -34,6 +35,10 @@ pub struct Signature {
     /// a message, because several points can lead to the same crash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash_point: Option<String>,
+    /// The families of faults that the finding needs, once the trials of a validation have shown them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub needs: Option<Vec<String>>,
 }
 
 impl Signature {
@@ -54,6 +59,45 @@ impl Signature {
         Self { crash_point: None, ..self }
     }
 
+    /// Returns the guarantee that the anomaly breaks in the first place.
+    pub fn guarantee(&self) -> Guarantee {
+        AnomalyKind::from(&*self.anomaly).guarantees()[0]
+    }
+
+    /// Returns whether two are the same crash by their messages, or else break the same guarantee.
+    /// Each workload has its own names for that.
+    pub fn has_symptom_of(&self, other: &Self) -> bool {
+        self.message == other.message
+            && (self.message.is_some() || self.guarantee() == other.guarantee())
+    }
+
+    /// Returns whether another has the same symptom, or may follow from this one. A store that has
+    /// lost data serves stale reads too, but a stale read explains no loss.
+    pub fn accounts_for(&self, other: &Self) -> bool {
+        let (own, others) = (self.depth(), other.depth());
+        self.has_symptom_of(other) || own.zip(others).is_some_and(|(own, others)| own < others)
+    }
+
+    /// Returns a key that puts the worst first, and a cause before its consequences.
+    pub fn rank(&self) -> (u8, Guarantee) {
+        (self.depth().unwrap_or(1), self.guarantee())
+    }
+
+    /// Orders the symptoms in the data by their distance from a cause. Others have no such relation.
+    fn depth(&self) -> Option<u8> {
+        use Guarantee::*;
+        match self.guarantee() {
+            Durability => Some(0),
+            Convergence | OneLeader => Some(1),
+            LinearizableReads | WritesOnce | Integrity => Some(2),
+            Linearizability | Isolation | CounterBounds | Fifo | ChangeEvents | MutualExclusion => {
+                Some(3)
+            }
+            Fencing => Some(4),
+            _ => None,
+        }
+    }
+
     /// Returns whether a word that the user gave is the anomaly's name or the id.
     pub fn matches(&self, name_or_id: &str) -> bool {
         self.anomaly == name_or_id || self.id() == name_or_id
@@ -61,6 +105,10 @@ impl Signature {
 
     /// Returns eight hexadecimal digits that are the same on every machine and in every release.
     pub fn id(&self) -> String {
+        if let Some(needs) = &self.needs {
+            // Which workload showed it first is chance, and so is the anomaly's name.
+            return short_digest(&[&self.system, &self.guarantee().name(), &needs.join(", ")]);
+        }
         let [message, point] =
             [&self.message, &self.crash_point].map(|part| part.as_deref().unwrap_or_default());
         short_digest(&[&self.system, &self.anomaly, message, point])

@@ -118,7 +118,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Validate(args) => validate::main(&args, &registry),
         Command::Trials(args) => validate::worker::main(&args, &registry),
         Command::Check(args) => check::main(&args, &registry),
-        Command::Shrink(args) => shrink::main(&args),
+        Command::Shrink(args) => shrink::main(&args, &registry),
         Command::Bisect(args) => bisect::main(&args),
         Command::Report(args) => report::main(&args),
         Command::Logs(args) => logs::main(&args),

@@ -11,7 +11,7 @@ pub(super) struct ReplayArgs {
     #[arg(long, value_name = "NAME|ID")]
     pub(super) finding: Option<String>,
     #[command(flatten)]
-    results: ResultsArgs,
+    pub(super) results: ResultsArgs,
     /// Flags for each `deposed run`, such as --cluster, secrets and --allow-data-loss
     #[arg(last = true, value_name = "RUN_FLAGS")]
     pub(super) run_args: Vec<String>,

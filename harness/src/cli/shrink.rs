@@ -1,4 +1,4 @@
-//! `deposed shrink`: reduces a failed run to a minimal fault schedule.
+//! `deposed shrink`: reduces a failed run to a minimal plan.
 
 use std::time::Duration;
 
@@ -7,20 +7,22 @@ use super::replay::ReplayArgs;
 use super::{duration, note, out};
 use crate::analysis::Analyzed;
 use crate::shrink::{Options, Trial, shrink};
-use crate::{Failure, exit};
+use crate::validate::dir::find_finding;
+use crate::{Failure, Registry, exit};
 
-/// Find the fewest and shortest faults that reproduce a run's finding.
+/// Find the fewest faults, workloads, settings and nodes that reproduce a finding.
 ///
-/// Replays parts of the run's fault schedule, writes minimal-plan.json into its directory, and adds
-/// the measured reproduction rate to its report. Exits with 0 if that plan reproduces the finding,
-/// or else 2.
+/// For a run, writes minimal-plan.json into its directory, and adds the measured reproduction
+/// rate to its report. For the id of a validation's finding, goes on where the validation left
+/// off, and updates its scorecard. Exits with 0 if the result reproduces the finding, or else 2.
 ///
 ///   deposed shrink latest
+///   deposed shrink 3f9c01ab
 ///   deposed shrink latest --finding lost-write --budget 30m -- --cluster cluster.toml
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(super) struct Args {
-    /// A run's directory, id, or `latest`
+    /// A run's directory, id or `latest`, or the id of a finding in a scorecard
     #[arg(default_value = "latest")]
     run: String,
     /// Time limit for all trials
@@ -33,7 +35,11 @@ pub(super) struct Args {
     replay: ReplayArgs,
 }
 
-pub(super) fn main(args: &Args) -> Result<u8, Failure> {
+pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
+    if let Some((path, finding)) = find_finding(&args.replay.results.results, &args.run) {
+        let flags = &args.replay.run_args;
+        return super::validate::reduce(&path, finding.first_trial, args.budget, flags, registry);
+    }
     let options = Options {
         finding: args.replay.finding.clone(),
         budget: args.budget,
@@ -51,11 +57,9 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     })
 }
 
-fn print_trial(trial: &Trial) {
-    let Trial { dir, faults, proven, time_ms, recurred, .. } = trial;
+fn print_trial(Trial { dir, recipe, proven, recurred, .. }: &Trial) {
+    let Some(recurred) = recurred else { return };
     let result = if *recurred { "recurred" } else { "did not recur" };
-    note(&format!(
-        "{dir}  faults: {faults} ({proven} proven)  time: {}s  {result}",
-        time_ms / 1000
-    ));
+    let (faults, nodes) = (recipe.injections(), recipe.nodes);
+    note(&format!("{dir}  faults: {faults} ({proven} proven)  nodes: {nodes}  {result}"));
 }

@@ -1,28 +1,38 @@
-//! Shrinking: reducing a failed run to the fewest and shortest faults that cause the same finding.
+//! Shrinking: reducing a failed run to the least that causes the same finding.
 //!
-//! Each trial is a complete run in a child process, stored under `shrink/` in the original run's
-//! directory. The result goes into `shrink.json`, and the minimal plan into `minimal-plan.json`.
+//! The [reducer] chooses the trials. Here each is a complete run in a child process, stored under
+//! `shrink/` in the original run's directory. The result goes into `shrink.json`, and the minimal plan
+//! into `minimal-plan.json`.
 
-mod search;
+mod played;
+mod recipe;
+mod reducer;
 mod trial;
 
 use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
-use deposed_analysis::Signature;
-use deposed_core::scenario::Scenario;
-use deposed_core::{Injection, quote};
-use deposed_report::HitRate;
+use deposed_analysis::validation::Injected;
+use deposed_analysis::{HitRate, Signature};
+use deposed_core::plan::Plan;
+use deposed_core::{FaultFamily, FaultPlan, Injection, quote};
+use deposed_history::{ReadOptions, episodes};
 use serde::{Deserialize, Serialize};
-pub(crate) use trial::Trial;
 
-use self::search::{Candidate, Search, confirm};
+pub(crate) use self::played::Played;
+pub(crate) use self::recipe::Recipe;
+pub(crate) use self::reducer::{Attempt, Origin, Reduction};
+pub(crate) use self::trial::Trial;
 use self::trial::Trials;
 use crate::Failure;
+use crate::analysis::load_history;
+use crate::event::Events;
 use crate::interrupt::Interrupt;
 use crate::replay::{Replays, select_finding, signatures};
 use crate::run_dir::{RunDir, io_failure};
 
+/// The smaller labs that a reduction tries.
+const SIZES: [usize; 2] = [1, 3];
 const MINIMAL_PLAN: &str = "minimal-plan.json";
 
 /// The settings of a search.
@@ -67,14 +77,9 @@ pub(crate) struct Shrunk {
     pub(crate) other_findings: Vec<(Signature, String)>,
     /// The reason why the search ended early, in which case a smaller schedule may exist.
     pub(crate) stopped: Option<String>,
-    /// The number of injections in the original run.
-    pub(crate) original_faults: usize,
-    /// The minimal plan's schedule. Empty if there is no such plan, or if it has a scenario.
-    pub(crate) schedule: Vec<Injection>,
-    /// The minimal plan's scenario, if the original run had one.
-    pub(crate) scenario: Option<Scenario>,
-    /// The number of injections in the minimal plan.
-    pub(crate) faults: usize,
+    /// The recipe of the original run, and that of the minimal plan if there is one.
+    pub(crate) original: Recipe,
+    pub(crate) minimal: Option<Recipe>,
     /// The runs of the minimal plan after the search. The search's own trials would bias the rate
     /// upwards and are not counted.
     pub(crate) rate: HitRate,
@@ -95,57 +100,66 @@ pub(crate) fn shrink(
 ) -> Result<Shrunk, Failure> {
     let (results, plan) = (dir.results()?, dir.plan()?);
     let finding = select_finding(&results, options.finding.as_deref())?;
-    let deposed_core::FaultPlan { schedule, scenario, .. } = dir.faults_for_replay()?;
-    let schedule = schedule.unwrap_or_default();
-    // A prolonged run has faults beyond its planned time.
-    let prolonged = schedule.iter().filter(|_| plan.faults.overtime.is_some());
-    let ends = prolonged.map(|injection| injection.at_ms + injection.duration_ms);
-    let time_ms = ends.fold(plan.limits.time.as_millis() as u64, u64::max);
-    let original = Candidate { schedule, scenario, time_ms };
-    let original_faults = original.faults();
+    let is_selected = |signature: &Signature| signature.clone().without_crash_point() == finding;
+    let violation = results.findings.iter().find(|it| is_selected(&it.signature));
+    let recipe = &recipe_of(&plan, dir.faults_for_replay()?);
+    let history = load_history(&dir.history(), &ReadOptions::default(), &Events::new(drop))?;
+    let injections = &Injected::all(&episodes(&history), |_| FaultFamily::default());
+    let steps_taken = dir.record()?.steps_taken.unwrap_or(0);
+    let origin = Origin {
+        recipe,
+        violation: violation.expect("it was selected from these"),
+        played: recipe.faults.scenario.as_ref().map(|it| Played {
+            scenario: it,
+            injections,
+            steps_taken,
+        }),
+        sizes: if plan.cluster.is_embedded() { SIZES.into() } else { Vec::new() },
+        repeats: options.runs as usize,
+    };
     let mut trials = Trials {
         replays: Replays { dir, folder: "shrink", run_args: &options.run_args, interrupt },
-        plan,
+        plan: &plan,
+        original: recipe,
         finding: &finding,
-        progress,
         overhead: Duration::ZERO,
         done: Vec::new(),
     };
 
-    let (confirmed, stopped) = search_and_confirm(original, &mut trials, options);
-    let stopped = match stopped {
-        Some(failure) if trials.done.is_empty() => return Err(failure),
-        stopped => stopped.map(|failure| failure.to_string()),
+    let stopped = match run_trials(&origin, &mut trials, options, progress) {
+        Err(failure) if trials.done.is_empty() => return Err(failure),
+        result => result.err().map(|failure| failure.to_string()),
     };
+    let Reduction { simplest, repeats: rate, .. } = origin.reduce(&trials.attempts());
+    let minimal = simplest.map_or(recipe, |position| &trials.done[position].recipe);
+    let minimal = (rate.hits > 0).then(|| minimal.clone());
     let path = dir.file(MINIMAL_PLAN);
-    match &confirmed {
-        Some((candidate, _)) => dir.write_json(MINIMAL_PLAN, &trials.plan_for(candidate))?,
+    match &minimal {
+        Some(minimal) => dir.write_json(MINIMAL_PLAN, &trials.plan_for(minimal))?,
         // The plan of an earlier search would pass for the result of this one.
         None if path.exists() => {
             std::fs::remove_file(&path).map_err(io_failure("delete", &path))?
         }
         None => {}
     }
-    let outcome = match &confirmed {
-        Some((candidate, _)) if candidate.faults() == 0 => Outcome::NeedsNoFault,
+    let outcome = match &minimal {
+        Some(minimal) if minimal.injections() == 0 => Outcome::NeedsNoFault,
         Some(_) => Outcome::Reproduced,
-        None if trials.done.iter().any(|trial| trial.recurred) => Outcome::Unconfirmed,
+        None if trials.done.iter().any(|trial| trial.recurred == Some(true)) => {
+            Outcome::Unconfirmed
+        }
         None => Outcome::DidNotRecur,
     };
     let command = format!("deposed run --plan {}", quote(&path.to_string_lossy()));
-    let command = confirmed.is_some().then_some(command);
-    let (minimal, rate) = confirmed.unwrap_or_default();
     let mut shrunk = Shrunk {
         outcome,
         summary: String::new(),
-        command,
+        command: minimal.is_some().then_some(command),
         finding: finding.clone(),
         other_findings: other_findings(&trials.done, signatures(&results)),
         stopped,
-        original_faults,
-        faults: minimal.faults(),
-        schedule: minimal.schedule,
-        scenario: minimal.scenario,
+        original: recipe.clone(),
+        minimal,
         rate,
         trials: trials.done,
     };
@@ -154,32 +168,60 @@ pub(crate) fn shrink(
     Ok(shrunk)
 }
 
-/// Returns the smallest candidate that reproduces the finding, with its rate, and the first failure
-/// that cut the work short.
-fn search_and_confirm(
-    original: Candidate,
+/// Returns the parts of a run's plan that a reduction may change.
+fn recipe_of(plan: &Plan, faults: FaultPlan) -> Recipe {
+    // A prolonged run has faults beyond its planned time.
+    let prolonged = faults.schedule.iter().flatten().filter(|_| faults.overtime.is_some());
+    let ends = prolonged.map(|it| Duration::from_millis(it.at_ms + it.duration_ms));
+    Recipe {
+        workloads: plan.workload.name.split(',').map(String::from).collect(),
+        // On real hosts, a setting may be what keeps the store away from the user's own data.
+        settings: if plan.cluster.is_embedded() { plan.system.set.clone() } else { [].into() },
+        nodes: plan.cluster.nodes.len(),
+        concurrency: plan.load.concurrency,
+        rate: plan.load.rate,
+        time: ends.fold(plan.limits.time, Duration::max),
+        faults: FaultPlan { overtime: None, ..faults },
+    }
+}
+
+/// Runs the reducer's trials. The error is the reason why that was cut short.
+fn run_trials(
+    origin: &Origin<'_>,
     trials: &mut Trials<'_>,
     options: &Options,
-) -> (Option<(Candidate, HitRate)>, Option<Failure>) {
-    let start = Instant::now();
-    let within_budget = |needed: Duration| match start.elapsed() + needed <= options.budget {
-        true => Ok(()),
-        false => Err(Failure::usage(anyhow!(
-            "--budget leaves no time for another trial, which needs about {needed:.0?}"
-        ))),
-    };
-    let mut search = Search::new(original, |candidate: &Candidate, best: &Candidate| {
-        // Leave time to confirm the best candidate and, if that fails, the one before it.
-        let reserved = (trials.cost(best) * 2 * options.runs).min(options.budget / 2);
-        within_budget(trials.cost(candidate) + reserved)?;
-        trials.run(candidate)
-    });
-    let stopped = search.minimize().err();
-    let (confirmed, cut_short) = confirm(search.finalists(), options.runs, |candidate| {
-        within_budget(trials.cost(candidate))?;
-        trials.run(candidate)
-    });
-    (confirmed, stopped.or(cut_short))
+    progress: &dyn Fn(&Trial),
+) -> Result<(), Failure> {
+    let (start, mut cut_short) = (Instant::now(), Ok(()));
+    let estimate = |recipe: &Recipe| origin.estimate(recipe, origin.recipe.time);
+    loop {
+        let Reduction { next, confirmation, .. } = origin.reduce(&trials.attempts());
+        let Some(next) = next else { return cut_short };
+        let cost = |recipe: &Recipe| estimate(recipe) + trials.overhead;
+        let left = options.budget.saturating_sub(start.elapsed());
+        // Leave time to confirm the best recipe and, if that fails, the one before it.
+        let reserved = (cost(&next) * 2 * options.runs).min(options.budget / 2);
+        if cut_short.is_ok()
+            && cost(&next) + reserved > left
+            && confirmation.as_ref() != Some(&next)
+        {
+            cut_short = Err(out_of_time(cost(&next)));
+        }
+        let Some(recipe) = (if cut_short.is_ok() { Some(next) } else { confirmation }) else {
+            return cut_short;
+        };
+        if cost(&recipe) > left {
+            return Err(out_of_time(cost(&recipe)));
+        }
+        let estimate = estimate(&recipe);
+        progress(trials.run(recipe, estimate)?);
+    }
+}
+
+fn out_of_time(needed: Duration) -> Failure {
+    Failure::usage(anyhow!(
+        "--budget leaves no time for another trial, which needs about {needed:.0?}"
+    ))
 }
 
 fn other_findings(trials: &[Trial], mut seen: Vec<Signature>) -> Vec<(Signature, String)> {
@@ -197,18 +239,26 @@ fn other_findings(trials: &[Trial], mut seen: Vec<Signature>) -> Vec<(Signature,
 
 impl Shrunk {
     fn describe(&self) -> String {
-        let Self { finding, rate, faults: count, original_faults, .. } = self;
-        let mut faults = Vec::from_iter(self.schedule.iter().take(3).map(describe_injection));
-        faults.extend((self.schedule.len() > 3).then(|| "and more".to_owned()));
-        faults.extend(self.scenario.iter().map(|scenario| {
-            format!("{} steps of the scenario {}", scenario.steps.len(), scenario.name)
-        }));
+        let Self { finding, rate, original, .. } = self;
+        let minimal = self.minimal.as_ref().unwrap_or(original);
+        let (count, original_faults) = (minimal.injections(), original.injections());
+        let mut faults = Vec::from_iter(minimal.schedule().iter().take(3).map(describe_injection));
+        if minimal.schedule().len() > 3 {
+            faults.push("and more".into());
+        }
+        if let Some(scenario) = &minimal.faults.scenario {
+            faults.push(format!(
+                "{} steps of the scenario {}",
+                scenario.steps.len(),
+                scenario.name
+            ));
+        }
         let replays = self.trials.len();
         let mut text = match self.outcome {
             Outcome::DidNotRecur => format!("{finding} did not recur in {replays} replays."),
             Outcome::Unconfirmed => format!(
                 "{finding} recurred in {} of {replays} replays, but no plan was confirmed to reproduce it. Raise --runs and --budget.",
-                self.trials.iter().filter(|trial| trial.recurred).count()
+                self.trials.iter().filter(|trial| trial.recurred == Some(true)).count()
             ),
             Outcome::NeedsNoFault => format!("{finding} needs no fault; reproduced in {rate}."),
             Outcome::Reproduced => format!(
@@ -216,6 +266,17 @@ impl Shrunk {
                 faults.join("; ")
             ),
         };
+        let dropped = original.settings.keys().filter(|it| !minimal.settings.contains_key(*it));
+        let dropped = Vec::from_iter(dropped.map(String::as_str));
+        if !dropped.is_empty() {
+            text += &format!(" It also occurs with the default of {}.", dropped.join(", "));
+        }
+        if minimal.workloads != original.workloads {
+            text += &format!(" The {} workload is enough.", minimal.workloads.join(","));
+        }
+        if minimal.nodes != original.nodes {
+            text += &format!(" A cluster of {} is enough.", minimal.nodes);
+        }
         text.extend(
             self.stopped.iter().map(|reason| format!(" Shrinking stopped early: {reason}.")),
         );

@@ -1,82 +1,95 @@
-//! Running one candidate schedule in a child process, and reading its findings.
+//! Running one recipe in a child process, and reading its findings.
 
 use std::time::{Duration, Instant};
 
 use deposed_analysis::Signature;
-use deposed_core::FaultPlan;
-use deposed_core::plan::{Plan, Required};
+use deposed_core::plan::{Plan, Required, WorkloadPlan};
 use serde::{Deserialize, Serialize};
 
-use super::search::Candidate;
-use crate::Failure;
+use super::{Attempt, Recipe};
 use crate::replay::{Replays, signatures};
+use crate::{Failure, exit, plan};
 
-/// One completed run of a candidate schedule.
+/// One trial of a reduction.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Trial {
-    /// The trial's run directory, relative to that of the original run.
+    /// The trial's run directory, relative to that of the original run. Empty if it was refused.
     pub(crate) dir: String,
-    /// The number of scheduled injections.
-    pub(crate) faults: usize,
-    /// The number of those that were proven.
+    pub(crate) recipe: Recipe,
+    /// The number of its injections that were proven.
     pub(crate) proven: u64,
-    /// The length of the workload in milliseconds.
-    pub(crate) time_ms: u64,
-    /// Whether the finding recurred.
-    pub(crate) recurred: bool,
+    /// Whether the finding recurred, or `None` if the recipe cannot work with this system.
+    pub(crate) recurred: Option<bool>,
     /// The trial's other findings.
     pub(crate) others: Vec<Signature>,
 }
 
-/// The runner and record of a search's trials.
+/// The runner and record of a reduction's trials.
 pub(super) struct Trials<'a> {
     pub(super) replays: Replays<'a>,
-    pub(super) plan: Plan,
+    /// The original run's plan and recipe.
+    pub(super) plan: &'a Plan,
+    pub(super) original: &'a Recipe,
     pub(super) finding: &'a Signature,
-    pub(super) progress: &'a dyn Fn(&Trial),
-    /// The time that the last trial took beyond its workload.
+    /// The time that the last trial took beyond the estimate of its workload.
     pub(super) overhead: Duration,
     pub(super) done: Vec<Trial>,
 }
 
 impl Trials<'_> {
-    pub(super) fn plan_for(&self, candidate: &Candidate) -> Plan {
-        let mut faults = match candidate.scenario.clone() {
-            None => {
-                FaultPlan { schedule: Some(candidate.schedule.clone()), ..FaultPlan::default() }
-            }
-            scenario => FaultPlan { scenario, ..FaultPlan::default() },
-        };
-        faults.tried.clone_from(&self.plan.faults.tried);
+    pub(super) fn attempts(&self) -> Vec<Attempt<'_>> {
+        self.done.iter().map(|it| Attempt { recipe: &it.recipe, hit: it.recurred }).collect()
+    }
+
+    pub(super) fn plan_for(&self, recipe: &Recipe) -> Plan {
+        let mut faults = recipe.faults.clone();
+        if faults.scenario.is_none() {
+            faults.schedule.get_or_insert_default();
+        }
         // Failing fast could stop at another anomaly before this one occurs.
         let mut plan =
             Plan { faults, required: Required::default(), fail_fast: false, ..self.plan.clone() };
-        plan.limits.time = Duration::from_millis(candidate.time_ms);
+        (plan.limits.time, plan.load.concurrency) = (recipe.time, recipe.concurrency);
+        let is_dropped = |name: &String| {
+            self.original.settings.contains_key(name) && !recipe.settings.contains_key(name)
+        };
+        plan.system.set.retain(|name, _| !is_dropped(name));
+        if recipe.workloads != self.original.workloads {
+            plan.workload =
+                WorkloadPlan { name: recipe.workloads.join(","), ..WorkloadPlan::default() };
+        }
+        if recipe.nodes != self.original.nodes {
+            plan.cluster = plan::embedded_lab(recipe.nodes as u8);
+        }
         plan
     }
 
-    /// Estimates how long a trial takes.
-    pub(super) fn cost(&self, candidate: &Candidate) -> Duration {
-        Duration::from_millis(candidate.time_ms) + self.overhead
-    }
-
-    /// Returns whether the finding recurs.
-    pub(super) fn run(&mut self, candidate: &Candidate) -> Result<bool, Failure> {
+    /// Runs a recipe whose workload should take about `estimate`.
+    pub(super) fn run(&mut self, recipe: Recipe, estimate: Duration) -> Result<&Trial, Failure> {
         let start = Instant::now();
-        let (dir, results) = self.replays.run(&self.plan_for(candidate))?;
-        self.overhead = start.elapsed().saturating_sub(Duration::from_millis(candidate.time_ms));
-        let (same, others): (Vec<_>, _) =
-            signatures(&results).into_iter().partition(|found| found == self.finding);
-        let trial = Trial {
-            dir,
-            faults: candidate.faults(),
-            proven: results.faults.values().map(|coverage| coverage.proven).sum(),
-            time_ms: candidate.time_ms,
-            recurred: !same.is_empty(),
-            others,
+        let Recipe { workloads, settings, nodes, .. } = self.original;
+        let is_other_setup =
+            (workloads, settings, *nodes) != (&recipe.workloads, &recipe.settings, recipe.nodes);
+        let trial = match self.replays.run(&self.plan_for(&recipe)) {
+            Ok((dir, results)) => {
+                self.overhead = start.elapsed().saturating_sub(estimate);
+                let (same, others): (Vec<_>, _) = signatures(&results)
+                    .into_iter()
+                    .partition(|it| it.has_symptom_of(self.finding));
+                let proven = results.faults.values().map(|coverage| coverage.proven).sum();
+                Trial { dir, recipe, proven, recurred: Some(!same.is_empty()), others }
+            }
+            // The system may need a setting or a node, or may not start without it.
+            Err(failure)
+                if is_other_setup
+                    && self.replays.interrupt.by().is_none()
+                    && [exit::USAGE, exit::INFRASTRUCTURE].contains(&failure.code()) =>
+            {
+                Trial { dir: String::new(), recipe, proven: 0, recurred: None, others: Vec::new() }
+            }
+            Err(failure) => return Err(failure),
         };
-        (self.progress)(&trial);
         self.done.push(trial);
-        Ok(!same.is_empty())
+        Ok(&self.done[self.done.len() - 1])
     }
 }

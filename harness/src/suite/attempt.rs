@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use deposed_analysis::nightly::RunSummary;
-use deposed_analysis::{Ending, FindingRecord, RunName, Severity, UpgradeRecord};
+use deposed_analysis::{Ending, FindingRecord, RunName, Severity, Signature, UpgradeRecord};
 use deposed_checkers::{Undecided, Verdict};
 use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
@@ -87,7 +87,11 @@ fn summarize_scorecard(card: &Scorecard) -> RunSummary {
         let names = finding.faults.iter().filter_map(|spec| spec.split([':', '@', ' ']).next());
         FindingRecord {
             faults: BTreeSet::from_iter(names).into_iter().map(String::from).collect(),
-            ..FindingRecord::new(finding.signature.clone(), Severity::Violation)
+            // How far a reduction gets differs from night to night.
+            ..FindingRecord::new(
+                Signature { needs: None, ..finding.signature.clone() },
+                Severity::Violation,
+            )
         }
     };
     RunSummary {

@@ -14,11 +14,12 @@ use deposed_analysis::validation::Injected;
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::{ReadOptions, episodes};
+use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
 
 use super::ledger::Ledger;
 use super::store::Store;
-use super::trial::{End, Outcome, Record, Trial};
+use super::trial::{End, FindingKey, Outcome, Record, Trial};
 use crate::Failure;
 use crate::analysis::load_history;
 use crate::event::Events;
@@ -43,6 +44,12 @@ pub(crate) struct Manifest {
     pub(crate) deadline: DateTime<Utc>,
     /// The ledger of the earlier validations of the same store.
     pub(crate) earlier: Ledger,
+    /// The arguments of `deposed validate` that say what is tested. They hold no secrets.
+    #[serde(default)]
+    pub(crate) target: Vec<String>,
+    /// The finding whose follow-ups are all that the current execution runs.
+    #[serde(default)]
+    pub(crate) focus: Option<FindingKey>,
 }
 
 impl Manifest {
@@ -57,7 +64,7 @@ impl Manifest {
     }
 
     /// Whether another plan tests the same build and configuration on as many nodes.
-    fn tests_same_store(&self, other: &Plan) -> bool {
+    pub(crate) fn tests_same_store(&self, other: &Plan) -> bool {
         let store = |plan: &Plan| {
             let system = &plan.system;
             let build = system.build.as_ref().map(|build| build.sha256.clone());
@@ -114,7 +121,8 @@ impl ValidationDir {
         }
         fs::create_dir_all(path.join("trials")).map_err(io_failure("create", &path))?;
         let (deadline, earlier) = (Utc::now() + budget, earlier.unwrap_or_default());
-        let manifest = Manifest { plan, budget, deadline, earlier };
+        let manifest =
+            Manifest { plan, budget, deadline, earlier, target: Vec::new(), focus: None };
         write_json(&path.join(MANIFEST), &manifest)?;
         if exact_path.is_none() {
             link_latest(&parent, name.as_ref())?;
@@ -149,11 +157,16 @@ impl ValidationDir {
         try_lock(&self.path.join(".lock"))?.ok_or_else(busy)
     }
 
-    /// Starts the clock for an execution, which gets what the earlier ones have left of `budget`.
-    pub(crate) fn start_clock(&mut self, budget: Duration) -> Result<(), Failure> {
+    /// Starts the clock for an execution, which gets what the earlier ones have left of the
+    /// budget. `budget` may name a new one, given the time that they have used.
+    pub(crate) fn start_clock(
+        &mut self,
+        budget: impl FnOnce(Duration) -> Option<Duration>,
+    ) -> Result<(), Failure> {
         self.refresh()?;
         let outcomes = self.records.iter().filter_map(|record| record.outcome.as_ref());
         let used = outcomes.map(|outcome| outcome.ended_after).max().unwrap_or_default();
+        let budget = budget(used).unwrap_or(self.manifest.budget);
         self.manifest.budget = budget.max(used);
         self.manifest.deadline = Utc::now() + budget.saturating_sub(used);
         write_json(&self.path.join(MANIFEST), &self.manifest)
@@ -218,8 +231,8 @@ impl ValidationDir {
         }
         let outcome = Some(Outcome { took, ended_after: self.manifest.elapsed(), ..outcome });
         let record = Record { outcome, ..claim.record };
-        if let Some(text) = record.as_played(0..usize::MAX).and_then(|it| toml::to_string(&it).ok())
-        {
+        let played = record.played().and_then(|played| played.within(0..usize::MAX));
+        if let Some(text) = played.and_then(|it| toml::to_string(&it).ok()) {
             write(&path.join("played.toml"), &text)?;
         }
         write_json(&path.with_extension("json"), &record)?;
@@ -245,6 +258,18 @@ impl ValidationDir {
         }
         self.refresh().map(|()| turn)
     }
+}
+
+/// Finds the newest validation below `results` whose scorecard has a finding with this id.
+pub(crate) fn find_finding(results: &Path, id: &str) -> Option<(PathBuf, scorecard::Finding)> {
+    let entries =
+        |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
+    let found = entries(results.join(VALIDATIONS_DIR)).flat_map(entries).filter_map(|path| {
+        let card: Scorecard = read_json(&path.join(SCORECARD_FILE)).ok()?;
+        let finding = card.findings.into_iter().find(|finding| finding.id() == id)?;
+        Some((card.started, path, finding))
+    });
+    found.max_by_key(|it| it.0).map(|(_, path, finding)| (path, finding))
 }
 
 /// Summarizes a run directory that has results.

@@ -1,16 +1,15 @@
 //! Groups the violations of many trials by their likely cause.
 //!
 //! One defect shows in many trials, often under several names: a store that does not sync loses set
-//! elements in one workload and log entries in another. A violation therefore joins an earlier
-//! finding if it has that finding's *symptom*, and its trial had any of the faults that the finding is known
-//! to *need*. The same symptom without those is a finding of its own: two holders of a lock after a
-//! clock jump, and after a pause, are two bugs.
+//! elements in one workload, and grants a lock twice in another. A violation therefore belongs to a
+//! finding if that finding's main symptom [accounts for](Signature::accounts_for) it, and its trial
+//! had any of the faults that the finding is known to *need*. The same symptom without those is a
+//! finding of its own: two holders of a lock after a clock jump, and after a pause, are two bugs.
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::FindingRecord;
 use deposed_analysis::validation::Column;
-use deposed_checkers::{AnomalyKind, Guarantee};
+use deposed_analysis::{FindingRecord, Signature};
 
 use super::trial::{FindingKey, Purpose, Record};
 
@@ -19,36 +18,47 @@ use super::trial::{FindingKey, Purpose, Record};
 pub(crate) struct Finding<'a> {
     /// The trial that first showed it.
     pub(crate) first: &'a Record,
-    /// That trial's violations which no earlier finding explains, the worst first. Never empty.
-    pub(crate) symptoms: Vec<&'a FindingRecord>,
-    /// The fewest families of faults with which a follow-up has shown it.
-    needs: Option<BTreeSet<Column>>,
-    /// All trials that showed it, in the order in which they ended.
+    /// The violation of that trial which accounts for the others.
+    pub(super) main: &'a FindingRecord,
+    /// All its violations, in any trial.
+    pub(super) symptoms: Vec<&'a FindingRecord>,
+    /// The follow-up that has shown it with the fewest families of faults.
+    fewest: Option<&'a Record>,
+    /// All trials that showed it.
     pub(super) sightings: Vec<&'a Record>,
 }
 
-impl Finding<'_> {
+impl<'a> Finding<'a> {
     pub(crate) fn key(&self) -> FindingKey {
         self.first.number
     }
 
     /// Whether a trial has the finding's main symptom, in whatever circumstances.
     pub(super) fn recurs_in(&self, record: &Record) -> bool {
-        record.violations().any(|violation| is_same_symptom(self.symptoms[0], violation))
+        record.violations().any(|it| self.main.signature.has_symptom_of(&it.signature))
     }
 
     pub(super) fn was_seen_in(&self, record: &Record) -> bool {
         self.sightings.iter().any(|sighting| sighting.number == record.number)
     }
 
-    pub(super) fn has_symptom(&self, violation: &FindingRecord) -> bool {
-        self.symptoms.iter().any(|symptom| is_same_symptom(symptom, violation))
+    /// The families of faults that it needs, as far as follow-ups have shown.
+    fn needs(&self) -> Option<BTreeSet<Column>> {
+        self.fewest.map(Record::columns)
+    }
+
+    /// Its identity. A crash message names the cause by itself.
+    pub(super) fn signature(&self) -> Signature {
+        let signature = self.main.signature.clone().without_crash_point();
+        let needs = self.needs().filter(|_| signature.message.is_none());
+        let titles = needs.map(|needs| needs.iter().map(|it| it.title().into()).collect());
+        Signature { needs: titles, ..signature }
     }
 
     /// The families of faults that it needs or, until that is known, those around its first sighting.
     pub(super) fn suspects(&self) -> BTreeSet<Column> {
-        self.needs.clone().unwrap_or_else(|| {
-            let steps = self.first.steps_around(self.symptoms[0], 0);
+        self.needs().unwrap_or_else(|| {
+            let steps = self.first.played().map_or(0..0, |it| it.steps_around(self.main, 0));
             let near = self.first.applied().filter(|injection| steps.contains(&injection.step));
             near.map(|injection| injection.column()).collect()
         })
@@ -62,66 +72,79 @@ impl Finding<'_> {
     }
 
     fn is_followed_up_by(&self, record: &Record) -> bool {
-        matches!(record.trial.purpose, Purpose::FollowUp { finding } if finding == self.key())
+        record.trial.purpose == Purpose::FollowUp { finding: self.key() }
     }
 
     fn explains(&self, violation: &FindingRecord, record: &Record) -> bool {
         // Until its reduction is complete, a finding seems to need more than it does.
         let has_any =
-            |needs: &BTreeSet<Column>| needs.is_empty() || !needs.is_disjoint(&record.columns());
-        // A crash message names its cause wherever it appears.
+            |needs: BTreeSet<Column>| needs.is_empty() || !needs.is_disjoint(&record.columns());
         let could_be_cause = violation.signature.message.is_some()
             || self.is_followed_up_by(record)
-            || self.needs.as_ref().is_none_or(has_any);
-        could_be_cause && self.has_symptom(violation)
+            || self.needs().is_none_or(has_any);
+        could_be_cause && self.main.signature.accounts_for(&violation.signature)
     }
-}
 
-/// Crashes are compared by message, and other violations by the guarantee that they break.
-fn is_same_symptom(a: &FindingRecord, b: &FindingRecord) -> bool {
-    match (&a.signature.message, &b.signature.message) {
-        (None, None) => guarantee(a) == guarantee(b),
-        (a, b) => a == b,
+    /// Whether another finding would have been counted for this one, had it been discovered later.
+    fn covers(&self, other: &Self) -> bool {
+        let needs = self.needs().zip(other.needs());
+        if self.main.signature.has_symptom_of(&other.main.signature) {
+            return needs.is_some_and(|(own, others)| own == others) && self.key() < other.key();
+        }
+        // A crash that comes with wrong data, and needs just the same, is one more symptom.
+        let comes_with = other.main.signature.message.is_some()
+            && self.main.signature.message.is_none()
+            && needs.is_some_and(|(own, others)| own == others)
+            && self.fewest.is_some_and(|record| other.recurs_in(record));
+        comes_with || self.explains(other.main, other.fewest.unwrap_or(other.first))
     }
-}
 
-/// The guarantee that a violation breaks in the first place.
-fn guarantee(violation: &FindingRecord) -> Guarantee {
-    AnomalyKind::from(&*violation.signature.anomaly).guarantees()[0]
+    fn add(&mut self, violations: Vec<&'a FindingRecord>, record: &'a Record) {
+        self.symptoms.extend(violations);
+        self.sightings.push(record);
+        let is_fewer = self.needs().is_none_or(|it| record.columns().len() < it.len());
+        if self.is_followed_up_by(record) && self.recurs_in(record) && is_fewer {
+            self.fewest = Some(record);
+        }
+    }
 }
 
 /// Returns the findings in the order of their discovery.
 pub(crate) fn group(records: &[Record]) -> Vec<Finding<'_>> {
-    let mut ended: Vec<&Record> =
-        records.iter().filter(|r| r.violations().next().is_some()).collect();
-    // In this order, a trial that ends later cannot change the findings so far.
+    let mut ended = Vec::from_iter(records.iter().filter(|it| it.violations().next().is_some()));
+    // In this order, a trial that ends later cannot change which trial has started a finding.
     ended.sort_by_key(|record| record.outcome.as_ref().map(|outcome| outcome.ended_after));
     let mut findings: Vec<Finding<'_>> = Vec::new();
     for record in ended {
-        let mut unexplained: Vec<&FindingRecord> = record.violations().collect();
+        let mut unexplained = Vec::from_iter(record.violations());
         // A follow-up's own finding has the first claim on what it shows.
         let mut order = Vec::from_iter(&mut findings);
         order.sort_by_key(|finding| !finding.is_followed_up_by(record));
         for finding in order {
             let explained = unexplained.extract_if(.., |it| finding.explains(it, record));
             let explained = Vec::from_iter(explained);
-            if explained.is_empty() {
-                continue;
-            }
-            finding.sightings.push(record);
-            // Once data is wrong, each workload shows it in its own way.
-            if explained.iter().any(|it| it.signature.message.is_none()) {
-                unexplained.retain(|it| it.signature.message.is_some());
-            }
-            let columns = record.columns();
-            let is_fewer = finding.needs.as_ref().is_none_or(|it| columns.len() < it.len());
-            if finding.is_followed_up_by(record) && finding.recurs_in(record) && is_fewer {
-                finding.needs = Some(columns);
+            if !explained.is_empty() {
+                finding.add(explained, record);
             }
         }
-        if !unexplained.is_empty() {
-            let sightings = vec![record];
-            findings.push(Finding { first: record, symptoms: unexplained, needs: None, sightings });
+        // Whatever this one does not account for starts a finding when it shows again.
+        if let Some(&main) = unexplained.iter().min_by_key(|it| it.signature.rank()) {
+            let (symptoms, sightings) = (unexplained, vec![record]);
+            findings.push(Finding { first: record, main, symptoms, fewest: None, sightings });
+        }
+    }
+    merge(findings)
+}
+
+fn merge(mut findings: Vec<Finding<'_>>) -> Vec<Finding<'_>> {
+    for position in (0..findings.len()).rev() {
+        let finding = findings.remove(position);
+        match findings.iter_mut().find(|other| other.covers(&finding)) {
+            Some(other) => {
+                other.symptoms.extend(finding.symptoms);
+                other.sightings.extend(finding.sightings);
+            }
+            None => findings.insert(position, finding),
         }
     }
     findings

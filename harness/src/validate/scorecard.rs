@@ -8,13 +8,13 @@ use std::time::Duration;
 use deposed_analysis::FindingRecord;
 use deposed_analysis::validation::{Column, Injected, Judgement, Scope, TrialResult};
 use deposed_checkers::Verdict;
-use deposed_core::{Effect, FaultFamily, quote};
+use deposed_core::{Effect, FaultFamily, FaultPlan, Operation, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
 use deposed_report::scorecard::{self, Depth, Omission, SCORECARD_SCHEMA, Scorecard};
 
 use super::dir::{Manifest, ValidationDir};
 use super::findings::{Finding, group};
-use super::follow_up::investigate;
+use super::follow_up::{Investigation, investigate};
 use super::ledger::Site;
 use super::store::Store;
 use super::trial::{End, Outcome, Purpose, Record};
@@ -35,11 +35,7 @@ impl Validation<'_> {
     /// Builds the scorecard. `interrupted` is the reason why the validation has not run to its end.
     pub(crate) fn scorecard(&self, elapsed: Duration, interrupted: Option<String>) -> Scorecard {
         let (plan, groups) = (&self.manifest.plan, group(self.records));
-        let mut findings: Vec<scorecard::Finding> = Vec::new();
-        for finding in groups.iter().map(|finding| self.describe(finding)) {
-            let namesakes = findings.iter().filter(|other| other.signature == finding.signature);
-            findings.push(scorecard::Finding { namesakes: namesakes.count() as u32, ..finding });
-        }
+        let findings = Vec::from_iter(groups.iter().map(|finding| self.describe(finding)));
         let trials =
             Vec::from_iter(self.records.iter().filter_map(|it| result(it, &groups, &findings)));
         let outcomes = || self.checked().map(|(_, outcome)| outcome);
@@ -64,47 +60,59 @@ impl Validation<'_> {
     }
 
     fn describe(&self, finding: &Finding<'_>) -> scorecard::Finding {
-        let known = investigate(finding, self.records);
-        let (record, first) = (known.simplest, finding.first.outcome.as_ref());
-        // Of a whole walk, only the moves around the violation are worth naming.
-        let is_whole_walk = record.trial.purpose == Purpose::Walk;
-        let steps = match is_whole_walk {
-            true => record.steps_around(finding.symptoms[0], 0),
-            false => 0..usize::MAX,
+        let Investigation { simplest: record, reduction, .. } =
+            investigate(finding, self.records, self.store);
+        let played = record.played().and_then(|played| {
+            // Of a whole walk, only the moves around the violation are worth naming.
+            let is_whole_walk = record.trial.purpose == Purpose::Walk;
+            played.within(if is_whole_walk {
+                played.steps_around(finding.main, 0)
+            } else {
+                0..usize::MAX
+            })
+        });
+        let played = played.unwrap_or_default();
+        // A bulk load is no fault.
+        let family = |name: &str| {
+            let is_load = |it: &Fault| it.name == name && it.operation == Some(Operation::Load);
+            (!self.faults().any(is_load)).then(|| self.store.family_of(name))
         };
-        let hits =
-            record.applied().filter(|it| steps.contains(&it.step)).filter_map(|it| it.hit.as_ref());
-        // Which of several points is to blame, only the reduction can tell.
-        let mut hits = BTreeSet::from_iter(hits.map(ToString::to_string));
-        let crash_point = hits.pop_first().filter(|_| hits.is_empty());
-        let played = record.as_played(steps.clone()).unwrap_or_default();
-        let mut faults = Vec::from_iter(played.faults().map(String::from));
         let mut seen = BTreeSet::new();
-        faults.retain(|fault| seen.insert(fault.clone()));
+        let faults = played.faults().filter(|it| family(FaultPlan::name_in(it)).is_some());
+        let faults = Vec::from_iter(faults.filter(|it| seen.insert(*it)).map(String::from));
+        let mut symptoms = Vec::from_iter(finding.symptoms.iter().map(|it| &it.signature));
+        symptoms.sort_by_key(|it| (it.rank(), it.anomaly.clone()));
+        let mut symptoms = Vec::from_iter(symptoms.into_iter().map(|it| it.anomaly.clone()));
+        symptoms.dedup();
         let run = ValidationDir::relative_run_path(record.number);
         let plan = format!("--plan={}", self.path.join(&run).display());
         let flags = [&plan].into_iter().chain(self.run_flags).map(|flag| quote(flag));
         let recipe = &record.trial.recipe;
-        scorecard::Finding {
-            // A walk passes many crash points, and an id must not change with the reduction.
-            signature: finding.symptoms[0].signature.clone().without_crash_point(),
-            namesakes: 0,
-            title: record.outcome.iter().map(|outcome| outcome.title.clone()).collect(),
-            found_after_seconds: first.map_or(0, |outcome| outcome.ended_after.as_secs()),
-            workload: finding.symptoms[0].workload.clone().unwrap_or(match &recipe.workloads[..] {
+        let described = scorecard::Finding {
+            signature: finding.signature(),
+            title: String::new(),
+            symptoms,
+            sighting: record.outcome.iter().map(|outcome| outcome.title.clone()).collect(),
+            first_trial: finding.key(),
+            found_after_seconds: finding
+                .first
+                .outcome
+                .as_ref()
+                .map_or(0, |it| it.ended_after.as_secs()),
+            workload: finding.main.workload.clone().unwrap_or(match &recipe.workloads[..] {
                 [only] => only.clone(),
                 _ => "mixed".into(),
             }),
             nodes: recipe.nodes,
-            crash_point,
             faults,
             settings: recipe.settings.clone(),
-            reduced: known.reduced,
-            repeats: known.repeats,
-            with_defaults: known.with_defaults,
+            reduced: reduction.is_complete,
+            repeats: reduction.repeats,
+            with_defaults: reduction.with_defaults,
             report: Some(format!("{run}/report.html")),
             command: format!("deposed run {}", Vec::from_iter(flags).join(" ")),
-        }
+        };
+        scorecard::Finding { title: described.word_title(&played, family), ..described }
     }
 
     /// Returns what can be tested here. Only a `valid` trial can show that something cannot.
@@ -250,7 +258,8 @@ fn result<'a>(
     let (verdict, outcome) = (record.verdict()?, record.outcome.as_ref()?);
     let id = |found: &FindingRecord| {
         let seen = groups.iter().zip(findings).filter(|(group, _)| group.was_seen_in(record));
-        let closest = seen.min_by_key(|(group, _)| !group.has_symptom(found));
+        let closest =
+            seen.min_by_key(|(group, _)| !group.main.signature.accounts_for(&found.signature));
         closest.map_or_else(|| found.signature.id(), |(_, finding)| finding.id())
     };
     Some(TrialResult {

@@ -5,7 +5,7 @@
 //! not (Groce et al., "Swarm testing", 2012). Trials without faults and the follow-ups of findings
 //! run in between, each within a share of the time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_analysis::Standing;
@@ -17,11 +17,12 @@ use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::findings::{Finding, group};
-use super::follow_up::investigate;
+use super::follow_up::{REPEATS, investigate};
 use super::ledger::Ledger;
 use super::store::{Layout, Store, StoreWorkload};
-use super::trial::{End, Purpose, Recipe, Record, Trial};
+use super::trial::{End, FindingKey, Purpose, Record, Trial};
 use super::walk::{self, Fault, Request, log_uniform};
+use crate::shrink::Recipe;
 
 /// The part of the budget after which follow-ups come before everything else.
 const SEARCH_UNTIL: f64 = 0.8;
@@ -51,12 +52,18 @@ pub(crate) struct Search<'a> {
     pub(crate) earlier: &'a Ledger,
     pub(crate) budget: Duration,
     pub(crate) remaining: Duration,
+    /// The finding whose follow-ups are all that is wanted.
+    pub(crate) focus: Option<FindingKey>,
 }
 
 impl<'a> Search<'a> {
     /// Returns the next trial, or `None` if none fits into the remaining time.
     pub(crate) fn next(&self) -> Option<Trial> {
-        let findings = group(self.records);
+        let mut findings = group(self.records);
+        if let Some(key) = self.focus {
+            findings.retain(|finding| finding.key() == key);
+            return self.follow_up(&findings);
+        }
         let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
         rng.set_stream(self.records.len() as u64);
         let has_share = |share, is_counted: fn(&Purpose) -> bool| {
@@ -80,8 +87,13 @@ impl<'a> Search<'a> {
 
     /// The next follow-up of the finding that has had the fewest.
     fn follow_up(&self, findings: &[Finding<'_>]) -> Option<Trial> {
-        let open = findings.iter().map(|finding| investigate(finding, self.records));
-        let open = open.filter_map(|open| Some((open.trials, open.next?)));
+        let open = findings.iter().map(|finding| investigate(finding, self.records, self.store));
+        let open = open.filter_map(|open| {
+            // A simplification counts only once it has been repeated.
+            let next = open.next?;
+            let has_time = (next.estimate + self.overhead()) * (REPEATS as u32) < self.remaining;
+            Some((open.trials, if has_time { next } else { open.confirmation? }))
+        });
         let fitting = open.filter(|(_, trial)| trial.estimate + self.overhead() <= self.remaining);
         fitting.min_by_key(|(trials, _)| *trials).map(|(_, trial)| trial)
     }
@@ -140,6 +152,7 @@ impl<'a> Search<'a> {
         if !is_first && rng.random_bool(0.2) {
             settings.retain(|_, _| rng.random());
         }
+        self.avoid_findings(&mut settings, findings, rng);
         let recipe = Recipe {
             workloads,
             settings,
@@ -152,11 +165,32 @@ impl<'a> Search<'a> {
         Trial { entries: walk.entries, ..Trial::new(Purpose::Walk, recipe, time) }
     }
 
+    /// Often leaves out a setting without which a finding did not recur, so that it hides no other.
+    fn avoid_findings(
+        &self,
+        settings: &mut BTreeMap<String, String>,
+        findings: &[Finding<'_>],
+        rng: &mut ChaCha8Rng,
+    ) {
+        for finding in findings {
+            let known = investigate(finding, self.records, self.store);
+            let with_defaults = known.reduction.with_defaults;
+            // Most walks avoid one that needs faults by leaving those out.
+            let chance =
+                finding.frequency() * if finding.suspects().is_empty() { 1.0 } else { 0.4 };
+            if with_defaults.runs > 0 && with_defaults.hits == 0 && rng.random_bool(chance) {
+                let suspects = known.simplest.trial.recipe.settings.keys();
+                suspects.choose(rng).map(|name| settings.remove(name));
+            }
+        }
+    }
+
     /// The size of cluster that has had the least of its share of the time.
     fn layout(&self) -> &'a Layout {
         let own = &self.store.layouts[0];
         let has_failed = |layout: &&Layout| {
-            let mut trials = self.records.iter().filter(|it| it.trial.recipe.nodes == layout.nodes);
+            let walks = self.records.iter().filter(|it| it.trial.purpose == Purpose::Walk);
+            let mut trials = walks.filter(|it| it.trial.recipe.nodes == layout.nodes);
             trials.any(|it| matches!(it.end(), Some(End::Unsupported { .. } | End::Failed { .. })))
         };
         let used = |layout: &&Layout| {
@@ -233,7 +267,7 @@ impl<'a> Search<'a> {
         let group = groups.into_iter().min_by_key(used).unwrap_or_default();
         let mut spoils = |workload: &StoreWorkload| {
             let shows = |it: &&Finding<'_>| {
-                it.suspects().is_empty() && it.symptoms[0].workload.as_ref() == Some(&workload.name)
+                it.suspects().is_empty() && it.main.workload.as_ref() == Some(&workload.name)
             };
             findings.iter().filter(shows).any(|finding| rng.random_bool(finding.frequency()))
                 || self.was_inconclusive(workload) && rng.random_bool(0.7)

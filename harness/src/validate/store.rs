@@ -10,9 +10,9 @@ use deposed_core::{FaultFamily, FaultPlan};
 use deposed_nemeses::{NemesisKind, Usage};
 use deposed_report::scorecard::Omission;
 
-use super::trial::Recipe;
 use super::walk::{Fault, Target};
 use crate::plan::{self, Consent, Test};
+use crate::shrink::Recipe;
 
 /// The failover time of a system that declares none.
 const DEFAULT_FAILOVER_TIME: Duration = Duration::from_secs(4);

@@ -17,9 +17,10 @@ use super::ledger::Ledger;
 use super::scorecard::Validation;
 use super::search::Search;
 use super::store::Store;
-use super::trial::{End, Outcome, Purpose, Recipe, Record, Trial};
+use super::trial::{End, Outcome, Purpose, Record, Trial};
 use crate::Registry;
 use crate::plan::{self, Consent, Plan, Test};
+use crate::shrink::Recipe;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -119,7 +120,8 @@ fn simulate_with(
     let (mut records, mut now) = (Vec::new(), Duration::ZERO);
     loop {
         let remaining = budget.saturating_sub(now);
-        let search = Search { store, seed: 1, records: &records, earlier, budget, remaining };
+        let search =
+            Search { store, seed: 1, records: &records, earlier, budget, remaining, focus: None };
         let Some(trial) = search.next() else { return records };
         let took = trial.estimate + Duration::from_secs(2);
         now += took;
@@ -137,7 +139,8 @@ fn simulate(react: impl Fn(&Trial, &mut Outcome)) -> Vec<Record> {
 fn scorecard(records: &[Record]) -> Scorecard {
     let (plan, store) = (test_of("toy").plan, &store_of("toy"));
     let (deadline, earlier) = (plan.created, Ledger::default());
-    let manifest = &Manifest { plan, budget: MINUTE, deadline, earlier };
+    let manifest =
+        &Manifest { plan, budget: MINUTE, deadline, earlier, target: Vec::new(), focus: None };
     Validation { store, manifest, records, path: "".as_ref(), run_flags: &[] }
         .scorecard(MINUTE, None)
 }
@@ -219,7 +222,7 @@ fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
         });
     });
     let findings = group(&records);
-    let names = BTreeSet::from_iter(findings.iter().map(|it| &*it.symptoms[0].signature.anomaly));
+    let names = BTreeSet::from_iter(findings.iter().map(|it| &*it.main.signature.anomaly));
     assert_eq!(names, ["lost-element", "replica-divergence"].into());
     let spent: Duration = records.iter().filter(is_follow_up).map(Record::cost).sum();
     assert!(spent < 10 * MINUTE, "{spent:?}");
@@ -232,9 +235,12 @@ fn one_symptom_under_unrelated_faults_is_two_findings() {
         violate(outcome, "lease-overlap", |it| it.hit.is_none() && families.contains(&it.family));
     });
     let card = scorecard(&records);
-    let id = Signature::new("toy", "lease-overlap").id();
     let ids = Vec::from_iter(card.findings.iter().map(|finding| finding.id()));
-    assert_eq!(ids, [id.clone(), format!("{id}-2")]);
+    let id = |family: FaultFamily| {
+        let needs = Some(vec![family.title().into()]);
+        Signature { needs, ..Signature::new("toy", "lease-overlap") }.id()
+    };
+    assert_eq!(BTreeSet::from_iter(ids.clone()), families.map(id).into());
     let blamed = families.map(|family| {
         let title = Column::Family(family).title();
         match card.judgement.guarantees.cell(Guarantee::MutualExclusion, title) {
@@ -253,12 +259,27 @@ fn a_finding_is_reduced_to_the_fault_and_the_settings_that_it_needs() {
         }
     });
     let [finding] = &group(&records)[..] else { panic!("expected one finding") };
-    let known = investigate(finding, &records);
-    assert!(known.reduced && known.next.is_none());
+    let known = investigate(finding, &records, &store_of("toy"));
+    assert!(known.reduction.is_complete && known.next.is_none());
     assert_eq!(Vec::from_iter(known.simplest.trial.recipe.settings.keys()), ["segment"]);
     assert_eq!(Vec::from_iter(known.simplest.applied().map(|it| &it.fault)), ["vacuum"]);
-    assert_eq!((known.repeats.hits, known.repeats.runs), (3, 3));
-    assert!(known.with_defaults.hits == 0 && known.with_defaults.runs >= 2);
+    assert_eq!((known.reduction.repeats.hits, known.reduction.repeats.runs), (3, 3));
+    assert!(known.reduction.with_defaults.hits == 0 && known.reduction.with_defaults.runs >= 2);
+}
+
+#[test]
+fn a_cause_takes_over_its_consequence_whichever_was_found_first() {
+    let is_first = std::cell::Cell::new(true);
+    let card = scorecard(&simulate(|_, outcome| {
+        let anomaly = if is_first.get() { "lease-overlap" } else { "lost-element" };
+        violate(outcome, anomaly, |it| it.fault == "disk-power-loss" && it.hit.is_none());
+        is_first.set(is_first.get() && outcome.findings.is_empty());
+    }));
+    let [finding] = &card.findings[..] else { panic!("{:#?}", card.findings) };
+    assert_eq!(finding.symptoms, ["lost-element", "lease-overlap"]);
+    let title = &finding.title;
+    assert!(title.starts_with("toy loses acknowledged writes when"), "{title}");
+    assert!(title.ends_with("power, on 1 node"), "{title}");
 }
 
 #[test]
@@ -269,8 +290,8 @@ fn a_simplification_that_recurred_only_once_is_not_offered() {
             violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
         }
     });
-    let known = investigate(&group(&records)[0], &records);
-    assert!(!known.simplest.trial.recipe.settings.is_empty() && known.repeats.hits > 0);
+    let known = investigate(&group(&records)[0], &records, &store_of("toy"));
+    assert!(!known.simplest.trial.recipe.settings.is_empty() && known.reduction.repeats.hits > 0);
 }
 
 #[test]

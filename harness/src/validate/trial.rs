@@ -1,17 +1,16 @@
 //! One trial of a validation: why it is run, with which settings, and what came of it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::time::Duration;
 
 use deposed_analysis::validation::{Column, Injected};
 use deposed_analysis::{FindingRecord, Gap, GuaranteeResult};
 use deposed_checkers::Verdict;
-use deposed_core::scenario::{Scenario, Step};
-use deposed_core::{CrashPoint, Effect, FaultPlan};
+use deposed_core::{CrashPoint, Effect};
 use serde::{Deserialize, Serialize};
 
 use super::ledger::Entry;
+use crate::shrink::{Played, Recipe};
 
 /// A trial that the search has chosen.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -54,24 +53,6 @@ pub(crate) enum Purpose {
 
 /// The number of the trial that first showed a finding. A trial starts at most one.
 pub(crate) type FindingKey = usize;
-
-/// The parts of a plan that differ between the trials of a validation.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Recipe {
-    pub(crate) workloads: Vec<String>,
-    /// The system options that differ from the user's.
-    pub(crate) settings: BTreeMap<String, String>,
-    /// The size of the cluster. A smaller cluster uses the first nodes.
-    pub(crate) nodes: usize,
-    /// A scenario, or no faults at all.
-    pub(crate) faults: FaultPlan,
-    /// The number of clients, or 0 for as many as the workloads need.
-    pub(crate) concurrency: usize,
-    /// Operations per second, or `None` for as many as possible.
-    pub(crate) rate: Option<f64>,
-    #[serde(with = "humantime_serde")]
-    pub(crate) time: Duration,
-}
 
 /// The file `trials/NUMBER.json`, which is written when a trial starts and again when it ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -120,39 +101,11 @@ impl Record {
         self.applied().map(Injected::column).collect()
     }
 
-    /// Returns the positions of the steps around a violation: the stretch of the scenario in which it
-    /// occurred, and `earlier` stretches before that. A lost write is dated by its acknowledgement, so
-    /// for it the next stretch is included too.
-    pub(super) fn steps_around(&self, violation: &FindingRecord, earlier: usize) -> Range<usize> {
-        let Some(scenario) = &self.trial.recipe.faults.scenario else { return 0..0 };
-        let before = |it: &&Injected| violation.first_ms.is_none_or(|time| it.begin_ms <= time);
-        let step = self.applied().filter(before).map(|it| it.step).max().unwrap_or(0);
-        let stretches = scenario.stretches();
-        let own = stretches.iter().position(|stretch| stretch.contains(&step)).unwrap_or(0);
-        let is_loss = deposed_checkers::AnomalyKind::from(&*violation.signature.anomaly).is_loss();
-        let last = (own + usize::from(is_loss)).min(stretches.len() - 1);
-        stretches[own.saturating_sub(earlier)].start..stretches[last].end
-    }
-
-    /// Returns the trial's scenario as it was played, within some positions: without the steps that
-    /// were skipped or never reached, and with the crash points at which its triggers fired.
-    pub(super) fn as_played(&self, positions: Range<usize>) -> Option<Scenario> {
-        let (mut scenario, outcome) =
-            (self.trial.recipe.faults.scenario.clone()?, self.outcome.as_ref()?);
-        for injection in self.applied() {
-            if let (Some(Step::Inject { fault, .. }), Some(hit)) =
-                (scenario.steps.get_mut(injection.step), &injection.hit)
-            {
-                *fault = format!("{} {hit}", fault.split(' ').next().unwrap_or_default());
-            }
-        }
-        let applied = BTreeSet::from_iter(self.applied().map(|injection| injection.step));
-        let was_taken = |at: usize| match scenario.steps[at] {
-            Step::Inject { .. } => applied.contains(&at),
-            _ => at < outcome.steps_taken,
-        };
-        let played = scenario.keeping(|at| positions.contains(&at) && was_taken(at));
-        (!played.steps.is_empty()).then_some(played)
+    /// The course of the trial's scenario, if it has one and has ended.
+    pub(super) fn played(&self) -> Option<Played<'_>> {
+        let Outcome { injections, steps_taken, .. } = self.outcome.as_ref()?;
+        let scenario = self.trial.recipe.faults.scenario.as_ref()?;
+        Some(Played { scenario, injections, steps_taken: *steps_taken })
     }
 }
 

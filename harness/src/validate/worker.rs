@@ -53,6 +53,7 @@ impl Worker<'_> {
                     earlier: &manifest.earlier,
                     budget: manifest.budget,
                     remaining: manifest.remaining(),
+                    focus: manifest.focus,
                 };
                 search.next()
             })?;

@@ -13,7 +13,7 @@ use crate::HitRate;
 /// The name of the file that holds a [`Scorecard`].
 pub const SCORECARD_FILE: &str = "scorecard.json";
 /// The schema version of `scorecard.json` that this build writes.
-pub const SCORECARD_SCHEMA: u32 = 2;
+pub const SCORECARD_SCHEMA: u32 = 3;
 
 /// The result of `deposed validate` for one version of one store.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -53,22 +53,22 @@ pub struct Scorecard {
 /// A violation, with what is known about its cause.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Finding {
-    /// The anomaly, with any crash message or crash point.
+    /// The identity: the main symptom, with any crash message and what it is known to need.
     pub signature: Signature,
-    /// The number of earlier findings with the same signature. One symptom under unrelated faults
-    /// has unrelated causes, but a signature leaves the faults out.
-    pub namesakes: u32,
-    /// One sentence about the store, such as the title of the run's report.
+    /// One sentence that says what breaks and what that takes.
     pub title: String,
+    /// The names of all anomalies that were counted for it, the worst first.
+    pub symptoms: Vec<String>,
+    /// The title of the report of its simplest trial, which has the figures.
+    pub sighting: String,
+    /// The number of the trial that first showed it.
+    pub first_trial: usize,
     /// The time from the start of the validation to the first sighting, in seconds.
     pub found_after_seconds: u64,
     /// The workload that shows it.
     pub workload: String,
     /// The size of the cluster on which it shows.
     pub nodes: usize,
-    /// The crash point that it needs, such as `after rename version-N/currentEpoch`, if `faults`
-    /// has exactly one.
-    pub crash_point: Option<String>,
     /// The faults or the scenario that it needs. Empty if it occurs without faults.
     pub faults: Vec<String>,
     /// The system options that it needs, beyond those that the user set.
@@ -87,13 +87,9 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// Returns an id that is unique in the scorecard: that of the signature, followed by `-2` for
-    /// the second finding that has it, and so on.
+    /// Returns the id of the signature. It changes until the finding is `reduced`.
     pub fn id(&self) -> String {
-        match self.namesakes {
-            0 => self.signature.id(),
-            earlier => format!("{}-{}", self.signature.id(), earlier + 1),
-        }
+        self.signature.id()
     }
 }
 

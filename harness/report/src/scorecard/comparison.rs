@@ -1,7 +1,5 @@
 //! Two scorecards side by side, such as those of two versions of a store.
 
-use std::collections::BTreeSet;
-
 use deposed_checkers::Guarantee;
 
 use super::{Cell, Finding, Scorecard};
@@ -30,12 +28,11 @@ impl<'a> ScorecardComparison<'a> {
         let mut all: Vec<(&Finding, _)> = Vec::new();
         let findings = || self.0.iter().flat_map(|card| &card.findings);
         for finding in findings() {
-            // Only their faults tell apart the findings that share a signature.
-            let is_ambiguous =
-                findings().any(|f| f.signature == finding.signature && f.namesakes > 0);
             let is_same = |other: &Finding| {
-                other.signature == finding.signature
-                    && (!is_ambiguous || fault_names(other) == fault_names(finding))
+                let (own, other) = (&finding.signature, &other.signature);
+                let needs = own.needs.as_ref().zip(other.needs.as_ref());
+                own.has_symptom_of(other)
+                    && needs.is_none_or(|(a, b)| a == b || a.iter().any(|it| b.contains(it)))
             };
             if !all.iter().any(|(other, _)| is_same(other)) {
                 all.push((finding, self.0.map(|card| card.findings.iter().find(|f| is_same(f)))));
@@ -83,10 +80,6 @@ impl<'a> ScorecardComparison<'a> {
         }
         changes
     }
-}
-
-fn fault_names(finding: &Finding) -> BTreeSet<&str> {
-    finding.faults.iter().filter_map(|spec| spec.split([':', '@', ' ']).next()).collect()
 }
 
 impl Change<'_> {

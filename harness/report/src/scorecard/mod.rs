@@ -6,6 +6,7 @@
 mod card;
 mod comparison;
 mod terminal;
+mod title;
 pub(crate) mod wording;
 
 pub use card::{Depth, Finding, Omission, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard};

@@ -16,13 +16,11 @@ impl Scorecard {
         for finding in &self.findings {
             text += &paragraph(&finding.id(), &with_full_stop(&finding.title));
             let (conditions, rate) = (finding.conditions(), finding.rate_phrase());
-            text += &paragraph(
-                "",
-                &format!(
-                    "{}; {conditions}; {rate}",
-                    finding.signature.clone().without_crash_point()
-                ),
-            );
+            if let Some(message) = &finding.signature.message {
+                text += &paragraph("", message);
+            }
+            text +=
+                &paragraph("", &format!("{}; {conditions}; {rate}", finding.symptoms.join(", ")));
             if !finding.settings.is_empty() {
                 text += &paragraph("", &format!("settings: {}", finding.settings_phrase()));
             }

@@ -134,14 +134,11 @@ impl Scorecard {
 }
 
 impl Finding {
-    /// Lists the workload, faults and crash point: `set workload on 3 nodes; kill, after rename log.N`.
+    /// Lists the workload and the faults: `set workload on 3 nodes; kill:victim after rename log.#`.
     pub(crate) fn conditions(&self) -> String {
         let faults: String =
             if self.faults.is_empty() { "no fault".into() } else { list(&self.faults) };
-        let unnamed = self.crash_point.iter().filter(|point| !faults.contains(point.as_str()));
-        let point = unnamed.map(|point| format!(", {point}"));
-        let nodes = counted(self.nodes as u64, "node");
-        format!("{} workload on {nodes}; {faults}{}", self.workload, String::from_iter(point))
+        format!("{} workload on {}; {faults}", self.workload, counted(self.nodes as u64, "node"))
     }
 
     /// Says which settings the finding had, and whether it occurs without them.

@@ -107,10 +107,12 @@ fn a_comparison_does_not_call_a_finding_absent_where_nobody_looked() {
 
 #[test]
 fn a_comparison_tells_findings_with_one_signature_apart_by_their_faults() {
-    let under =
-        |fault: &str, namesakes| Finding { faults: vec![fault.into()], namesakes, ..loss() };
-    let old = card(&[], &[under("pause:primaries", 0), under("clock", 1)]);
-    let new = card(&[], &[under("clock:all", 0)]);
+    let under = |family: &str| Finding {
+        signature: Signature { needs: Some(vec![family.into()]), ..loss().signature },
+        ..loss()
+    };
+    let old = card(&[], &[under("pauses"), under("clock jumps")]);
+    let new = card(&[], &[under("clock jumps")]);
     let text = ScorecardComparison([&old, &new]).terminal();
     let sightings =
         text.lines().filter_map(|line| line.trim().strip_prefix("B: ")?.split(';').next());

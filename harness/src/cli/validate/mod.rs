@@ -24,6 +24,7 @@ use crate::suite::worker::Worker;
 use crate::validate::dir::ValidationDir;
 use crate::validate::scorecard::Validation;
 use crate::validate::store::Store;
+use crate::validate::trial::FindingKey;
 use crate::{Failure, Registry, exit, runner};
 
 const DEFAULT_BUDGET: Duration = Duration::from_secs(20 * 60);
@@ -78,16 +79,59 @@ pub(super) struct Args {
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
-    args.executor.check(&args.cluster)?;
-    let (test, store) = args.resolve(registry)?;
-    if args.executor.uses_local_labs(&args.cluster) {
-        lab::ensure(&runner::lab_requirements(test.system.info()), args.executor.no_install)?;
-    }
+    let (test, store) = args.prepare(registry)?;
     let mut dir = args.open(&test)?;
     let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
-    dir.start_clock(args.budget.unwrap_or(dir.manifest.budget))?;
-    let (store, interrupt) = (&store, &Interrupt::new());
+    (dir.manifest.target, dir.manifest.focus) = (args.target.words()?, None);
+    dir.start_clock(|_| args.budget)?;
     let jobs = args.executor.jobs(args.cluster.len()).unwrap_or_else(|| args.default_jobs());
+    execute(args, &store, dir, jobs).map(|(_, code)| code)
+}
+
+/// Gives the validation in `path` more time, for the follow-ups of one finding alone. `flags` are
+/// those of `deposed validate` that it does not store, such as the cluster.
+pub(super) fn reduce(
+    path: &Path,
+    finding: FindingKey,
+    time: Duration,
+    flags: &[String],
+    registry: &Registry,
+) -> Result<u8, Failure> {
+    let mut dir = ValidationDir::open(path)?;
+    // The validation may come from elsewhere. It must bring no consent, and no commands to run as root.
+    parse::<TargetArgs>(&dir.manifest.target)?;
+    crate::plan::ensure_trusted(&dir.manifest.plan, &dir.manifest.plan, registry)?;
+    let args: Args = parse(&[&dir.manifest.target, flags].concat())?;
+    let (test, store) = args.prepare(registry)?;
+    if !dir.manifest.tests_same_store(&test.plan) {
+        return Err(Failure::usage(anyhow!(
+            "the description, build or cluster has changed since {}: validate again, or shrink the \
+             finding's trial as a run",
+            path.display()
+        )));
+    }
+    let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
+    dir.manifest.focus = Some(finding);
+    dir.start_clock(|used| Some(used + time))?;
+    let (card, _) = execute(&args, &store, dir, 1)?;
+    let mut own = card.findings.iter().filter(|it| it.first_trial == finding);
+    Ok(if own.all(|it| it.repeats.hits > 0) { exit::VALID } else { exit::UNKNOWN })
+}
+
+fn parse<A: clap::Args>(words: &[String]) -> Result<A, Failure> {
+    let command = A::augment_args(clap::Command::new("validate")).no_binary_name(true);
+    let parsed = command.try_get_matches_from(words).and_then(|it| A::from_arg_matches(&it));
+    parsed.map_err(|error| Failure::usage(anyhow!("cannot continue the validation: {error}")))
+}
+
+/// Runs the workers, and shows the scorecard. The exit code is that of a validation.
+fn execute(
+    args: &Args,
+    store: &Store,
+    mut dir: ValidationDir,
+    jobs: usize,
+) -> Result<(Scorecard, u8), Failure> {
+    let interrupt = &Interrupt::new();
     let workers = &args.plan_workers(&dir, jobs)?;
     let (path, run_flags) = (&relative(&dir.path), &args.run_flags());
     let publish = |dir: &ValidationDir, interrupted: Option<String>| {
@@ -126,18 +170,20 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         card.terminal(),
         path.join("scorecard.html").display()
     ))?;
-    Ok(match (card.verdict(), interrupt.by()) {
+    let code = match (card.verdict(), interrupt.by()) {
         (Verdict::Invalid, _) => exit::INVALID,
         (_, Some("SIGINT")) => exit::INTERRUPTED,
         (_, Some("SIGTERM" | "SIGHUP")) => exit::TERMINATED,
         _ if card.judgement.interrupted.is_some() => exit::INFRASTRUCTURE,
         (verdict, _) => exit::of(verdict),
-    })
+    };
+    Ok((card, code))
 }
 
 impl Args {
-    /// Checks the user's choices against every cluster, and fetches the store.
-    fn resolve(&self, registry: &Registry) -> Result<(Test, Store), Failure> {
+    /// Checks the user's choices against every cluster, and fetches the store and what a lab needs.
+    fn prepare(&self, registry: &Registry) -> Result<(Test, Store), Failure> {
+        self.executor.check(&self.cluster)?;
         let consent =
             Consent { install: !self.executor.no_install, data_loss: self.allow_data_loss };
         let on = |file: Option<&PathBuf>| {
@@ -159,6 +205,9 @@ impl Args {
         }
         self.target.refuse_literal_secrets(&test)?;
         test.plan.seed = self.seed.unwrap_or(test.plan.seed);
+        if self.executor.uses_local_labs(&self.cluster) {
+            lab::ensure(&runner::lab_requirements(test.system.info()), self.executor.no_install)?;
+        }
         Ok((test, store))
     }
 

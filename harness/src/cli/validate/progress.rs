@@ -1,5 +1,6 @@
 //! Shows a validation's progress by watching its directory, which works for every executor.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,8 +12,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use crate::Failure;
 use crate::cli::note;
 use crate::validate::dir::ValidationDir;
-use crate::validate::findings::group;
-use crate::validate::trial::{Purpose, Trial};
+use crate::validate::findings::{Finding, group};
+use crate::validate::trial::{FindingKey, Purpose, Trial};
 
 /// The time between updates of the scorecard, and between status lines if there is no terminal.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(30);
@@ -46,13 +47,15 @@ impl Progress {
         publish: impl Fn(&ValidationDir) -> Result<Scorecard, Failure>,
         work: impl FnOnce() -> T + Send,
     ) -> T {
-        let (mut announced, mut updated) = (group(&dir.records).len(), Instant::now());
+        let keys =
+            |dir: &ValidationDir| BTreeSet::from_iter(group(&dir.records).iter().map(Finding::key));
+        let (mut announced, mut updated) = (keys(dir), Instant::now());
         thread::scope(|scope| {
             let work = scope.spawn(work);
             while !work.is_finished() {
                 thread::sleep(Duration::from_millis(500));
                 let is_due = updated.elapsed() >= UPDATE_INTERVAL;
-                let has_news = dir.refresh().is_ok() && group(&dir.records).len() > announced;
+                let has_news = dir.refresh().is_ok() && !keys(dir).is_subset(&announced);
                 if is_due || has_news {
                     match publish(dir) {
                         Ok(card) => self.announce(&card, &mut announced),
@@ -71,13 +74,15 @@ impl Progress {
         })
     }
 
-    fn announce(&self, card: &Scorecard, announced: &mut usize) {
-        for finding in card.findings.iter().skip(*announced) {
+    fn announce(&self, card: &Scorecard, announced: &mut BTreeSet<FindingKey>) {
+        for finding in card.findings.iter().filter(|it| announced.insert(it.first_trial)) {
             let time = clock(Duration::from_secs(finding.found_after_seconds));
-            self.note(&format!("{time} FOUND {}: {}", finding.id(), finding.signature));
-            self.note(&format!("      {}", finding.title));
+            self.note(&format!(
+                "{time} FOUND in trial {}: {}",
+                finding.first_trial, finding.signature
+            ));
+            self.note(&format!("      {}", finding.sighting));
         }
-        *announced = card.findings.len();
     }
 }
 

@@ -1,0 +1,102 @@
+//! The sentence that says what a finding breaks and what that takes.
+
+use deposed_analysis::Signature;
+use deposed_checkers::{AnomalyKind, Guarantee};
+use deposed_core::scenario::{Scenario, Step, Victim};
+use deposed_core::{FaultFamily, FaultPlan};
+
+use super::Finding;
+use crate::text::{counted, list};
+
+/// The most faults that a title names one by one.
+const FAULTS_MAX: usize = 3;
+
+impl Finding {
+    /// Words the title from the other fields: `toy loses acknowledged writes when all nodes lose power,
+    /// on 3 nodes`. `scenario` is the one that shows the finding, and `family` looks up a fault by its
+    /// name. Steps whose fault has none, such as a bulk load, are not named.
+    pub fn word_title(
+        &self,
+        scenario: &Scenario,
+        family: impl Fn(&str) -> Option<FaultFamily>,
+    ) -> String {
+        let (mut rule, mut clauses, mut families) = (scenario.victim, Vec::new(), Vec::new());
+        for step in &scenario.steps {
+            match step {
+                Step::Victim(next) => rule = *next,
+                Step::Inject { fault: spec, .. } => {
+                    let Some(family) = family(FaultPlan::name_in(spec)) else { continue };
+                    clauses.push(clause(spec, family, rule));
+                    families.push(family);
+                }
+                _ => {}
+            }
+        }
+        families.sort_unstable();
+        families.dedup();
+        let families = list(&Vec::from_iter(families.iter().map(|it| it.title().to_owned())));
+        let mut title = format!("{} {}", self.signature.system, failure(&self.signature));
+        title += &match clauses.len() {
+            0 => " without faults".into(),
+            _ if !self.reduced => format!(", seen with {families}"),
+            1..=FAULTS_MAX => format!(" when {}", clauses.join(" and then ")),
+            _ => format!(" after a series of {families}"),
+        };
+        title += &format!(", on {}", counted(self.nodes as u64, "node"));
+        if self.reduced && !self.settings.is_empty() {
+            let set = self.settings.iter().map(|(name, value)| format!("{name}={value}"));
+            title += &format!(" with {}", list(&Vec::from_iter(set)));
+        }
+        title
+    }
+}
+
+/// Says what the store does wrong.
+fn failure(signature: &Signature) -> String {
+    let phrase = match signature.guarantee() {
+        Guarantee::NoCrash => match AnomalyKind::from(&*signature.anomaly) {
+            AnomalyKind::CannotRestart => "cannot restart",
+            _ => "crashes",
+        },
+        Guarantee::Durability => "loses acknowledged writes",
+        Guarantee::LinearizableReads => "serves stale reads",
+        Guarantee::Linearizability => "is not linearizable",
+        Guarantee::WritesOnce => "applies a write twice",
+        Guarantee::Fifo => "delivers out of order",
+        Guarantee::Integrity => "returns data that no successful write explains",
+        Guarantee::ChangeEvents => "sends watchers a wrong series of changes",
+        Guarantee::MutualExclusion => "lets two clients hold one lock",
+        Guarantee::Fencing => "breaks fencing",
+        Guarantee::OneLeader => "has two leaders at once",
+        Guarantee::Convergence => "has replicas that disagree",
+        Guarantee::Recovery => "does not recover",
+        _ => return format!("shows {}", signature.anomaly),
+    };
+    phrase.into()
+}
+
+/// Says what one injection does: `the leader is killed after rename snapshot`.
+fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
+    let (fault, trigger) = spec.split_at(spec.find(' ').unwrap_or(spec.len()));
+    let (name, target) = (FaultPlan::name_in(fault), fault.rsplit(':').next().unwrap_or_default());
+    let (subject, is_plural) = match (target, rule) {
+        ("all", _) => ("all nodes", true),
+        ("others", Victim::Leader) => ("all followers", true),
+        ("others", _) => ("all nodes but one", true),
+        ("spares", _) => ("a minority", false),
+        ("victim", Victim::Leader) | ("leader" | "successor", _) => ("the leader", false),
+        ("victim", _) => ("a node", false),
+        _ => return format!("{fault} strikes{trigger}"),
+    };
+    let (is, s) = if is_plural { ("are", "") } else { ("is", "s") };
+    let predicate = match (family, name) {
+        (FaultFamily::Partition, _) => format!("{is} cut off"),
+        (FaultFamily::PowerLoss, "disk-power-loss" | "power-off") => format!("lose{s} power"),
+        (_, "kill") => format!("{is} killed"),
+        (_, "stop") => format!("{is} stopped"),
+        (_, "pause" | "freeze" | "node-freeze") => format!("{is} paused"),
+        (FaultFamily::Operation, _) => format!("run{s} {name}"),
+        _ => format!("{is} hit by {name}"),
+    };
+    format!("{subject} {predicate}{trigger}")
+}

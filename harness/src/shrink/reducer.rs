@@ -1,0 +1,370 @@
+//! Reduces a finding to the faults, workloads, settings and nodes that it needs, and measures its rate.
+//!
+//! The procedure is written as if it ran the trials itself. It looks up each result that it needs,
+//! and stops at the first that is missing, which is then the next trial to run. So it has no state,
+//! and `deposed shrink` and the workers of `deposed validate` can drive it alike.
+
+use std::time::Duration;
+
+use deposed_analysis::{FindingRecord, HitRate};
+use deposed_core::FaultPlan;
+use deposed_core::scenario::{Condition, Step};
+
+use super::{Played, Recipe};
+
+/// The attempts at a simpler recipe, unless the finding is known to recur every time.
+const ATTEMPTS: usize = 2;
+/// The duration of a trial whose scenario is taken away.
+const FAULTLESS_TIME: Duration = Duration::from_secs(10);
+/// The time before the first fault of a part of a walk.
+const WARM_UP: Duration = Duration::from_secs(1);
+
+/// The run that first showed a finding, and the choices that its reduction has.
+pub(crate) struct Origin<'a> {
+    pub(crate) recipe: &'a Recipe,
+    pub(crate) violation: &'a FindingRecord,
+    pub(crate) played: Option<Played<'a>>,
+    /// The sizes of cluster that can be tried.
+    pub(crate) sizes: Vec<usize>,
+    /// The number of runs that measure a rate.
+    pub(crate) repeats: usize,
+}
+
+/// A trial that has ended.
+#[derive(Clone, Copy)]
+pub(crate) struct Attempt<'a> {
+    pub(crate) recipe: &'a Recipe,
+    /// Whether the finding recurred, or `None` if the trial could not be run.
+    pub(crate) hit: Option<bool>,
+}
+
+/// What the attempts so far have shown.
+#[derive(Debug)]
+pub(crate) struct Reduction {
+    /// The position of the attempt with the simplest recipe that has reproduced the finding once more
+    /// after that. `None` stands for the origin.
+    pub(crate) simplest: Option<usize>,
+    /// Those repetitions. The hit for which a recipe was chosen would bias its rate.
+    pub(crate) repeats: HitRate,
+    /// The attempts without any of the settings.
+    pub(crate) with_defaults: HitRate,
+    /// Whether every simplification was tried.
+    pub(crate) is_complete: bool,
+    /// The next trial, unless the reduction has ended.
+    pub(crate) next: Option<Recipe>,
+    /// The next trial if there is only time to confirm what is known.
+    pub(crate) confirmation: Option<Recipe>,
+}
+
+impl Origin<'_> {
+    /// Evaluates the attempts so far, which are in the order of their start.
+    pub(crate) fn reduce(&self, attempts: &[Attempt<'_>]) -> Reduction {
+        let mut procedure = Procedure { origin: self, attempts, hits: vec![None], is_done: false };
+        let missing = procedure.simplify_all().err();
+        let confirmation = procedure.confirm().err();
+        // A single hit can be luck.
+        let simplest = procedure.hits.iter().rfind(|&&hit| procedure.repeats(hit).hits > 0);
+        let simplest = simplest.copied().flatten();
+        let has_defaults = |attempt: &&Attempt<'_>| {
+            let has_faults = |&hit: &Hit| procedure.recipe_of(hit).faults == attempt.recipe.faults;
+            attempt.recipe.settings.is_empty() && procedure.hits.iter().any(has_faults)
+        };
+        let repeats = procedure.repeats(simplest);
+        Reduction {
+            simplest,
+            repeats,
+            with_defaults: rate(attempts.iter().filter(has_defaults)),
+            is_complete: procedure.is_done && procedure.last() == simplest && repeats.hits > 0,
+            next: missing.or(confirmation.clone()).map(|recipe| *recipe),
+            confirmation: confirmation.map(|recipe| *recipe),
+        }
+    }
+
+    /// Estimates the duration of a recipe's workload, given that of the origin.
+    pub(crate) fn estimate(&self, recipe: &Recipe, took: Duration) -> Duration {
+        let Some((scenario, played)) = recipe.faults.scenario.as_ref().zip(self.played) else {
+            return recipe.time;
+        };
+        took.mul_f64(scenario.steps.len() as f64 / played.steps_taken.max(1) as f64)
+            .min(recipe.time)
+    }
+
+    /// Returns the parts of a long run that are worth a try before the whole, each with its number of
+    /// attempts: the moves around the violation, and ever more of those before them.
+    fn cuts(&self) -> Vec<(Recipe, usize)> {
+        let Some(played) = self.played.filter(|played| played.scenario.walk) else {
+            let halves = self.recipe.slices(2).into_iter().take(2).rev().map(Recipe::compacted);
+            return halves.filter(|_| self.recipe.schedule().len() > 1).map(|it| (it, 1)).collect();
+        };
+        let around = |earlier| played.steps_around(self.violation, earlier);
+        let parts =
+            [(around(0), 3), (around(1), ATTEMPTS), (around(4), ATTEMPTS), (0..usize::MAX, 1)];
+        let cut = |(positions, attempts)| {
+            let mut scenario = played.within(positions)?;
+            // The clients need a moment to write something that can be lost.
+            scenario.steps.insert(0, Step::wait(Condition::Time(WARM_UP)));
+            let faults = FaultPlan { scenario: Some(scenario), ..FaultPlan::default() };
+            // The time limit must not end a replay that goes a little slower.
+            Some((Recipe { faults, time: self.recipe.time * 2, ..self.recipe.clone() }, attempts))
+        };
+        parts.into_iter().filter_map(cut).collect()
+    }
+}
+
+/// The position of an attempt in which the finding recurred, or `None` for the origin.
+type Hit = Option<usize>;
+/// The result of a part of the procedure. The error is the recipe whose result is missing.
+type Progress<T> = Result<T, Box<Recipe>>;
+
+struct Procedure<'a> {
+    origin: &'a Origin<'a>,
+    attempts: &'a [Attempt<'a>],
+    /// The origin, and then the first hit of each simpler recipe.
+    hits: Vec<Hit>,
+    is_done: bool,
+}
+
+impl<'a> Procedure<'a> {
+    /// The answers that matter most come first, because the time may run out at any step.
+    fn simplify_all(&mut self) -> Progress<()> {
+        self.try_without_faults()?;
+        if self.recipe().injections() > 0 && !self.try_cuts()? && self.recipe().faults.is_walk() {
+            // A miss says nothing about a simplification of so rare a finding.
+            return Ok(());
+        }
+        // A report on the way should be able to offer something.
+        self.repeat(self.last(), 1)?;
+        if let Some(workload) = &self.origin.violation.workload {
+            self.try_change(1, |it| (it.workloads, it.concurrency) = (vec![workload.clone()], 0))?;
+        }
+        self.try_change(ATTEMPTS, |recipe| recipe.settings.clear())?;
+        let rate = self.repeat(self.last(), self.origin.repeats.min(3))?;
+        if rate.hits == 0 {
+            return Ok(());
+        }
+        let attempts = if rate.hits == rate.runs { 1 } else { ATTEMPTS };
+        self.reduce_faults(attempts)?;
+        for name in self.recipe().settings.keys() {
+            self.try_change(attempts, |recipe| drop(recipe.settings.remove(name)))?;
+        }
+        for &size in &self.origin.sizes {
+            if size < self.recipe().nodes {
+                self.try_change(attempts, |it| (it.nodes, it.concurrency) = (size, 0))?;
+            }
+        }
+        self.is_done = true;
+        Ok(())
+    }
+
+    fn try_without_faults(&mut self) -> Progress<bool> {
+        self.try_change(1, |recipe| {
+            if recipe.faults.scenario.is_some() {
+                recipe.time = recipe.time.min(FAULTLESS_TIME);
+            }
+            if recipe.injections() > 0 {
+                recipe.faults = FaultPlan::default();
+            }
+        })
+    }
+
+    fn try_cuts(&mut self) -> Progress<bool> {
+        for (cut, attempts) in self.origin.cuts() {
+            if self.try_change(attempts, |recipe| *recipe = cut)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn reduce_faults(&mut self, attempts: usize) -> Progress<()> {
+        let (mut variants, mut position) = (self.recipe().with_simpler_faults(), 0);
+        while let Some(variant) = variants.get(position).cloned() {
+            if !self.try_change(attempts, |recipe| *recipe = variant)? {
+                position += 1;
+                continue;
+            }
+            let count = variants.len();
+            variants = self.recipe().with_simpler_faults();
+            // The variants before this one have failed in much the same form already. What is left of
+            // a schedule, though, is cut into other slices.
+            let is_cut_anew = self.recipe().faults.scenario.is_none() && variants.len() + 1 < count;
+            position = if is_cut_anew {
+                0
+            } else {
+                position.saturating_sub(count.saturating_sub(variants.len()))
+            };
+        }
+        Ok(())
+    }
+
+    /// Measures the rate of the simplest recipe or, if it does not recur, of the one before it.
+    fn confirm(&self) -> Progress<()> {
+        for &hit in self.hits.iter().rev() {
+            // A whole walk takes long, and has been replayed as its last cut.
+            let is_whole_walk = hit.is_none() && self.origin.recipe.faults.is_walk();
+            if is_whole_walk || self.repeat(hit, self.origin.repeats)?.hits > 0 {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes a simplification if the finding recurs with it within `attempts` trials.
+    fn try_change(&mut self, attempts: usize, change: impl FnOnce(&mut Recipe)) -> Progress<bool> {
+        let mut recipe = self.recipe().clone();
+        change(&mut recipe);
+        if self.hits.iter().any(|&hit| *self.recipe_of(hit) == recipe) {
+            return Ok(false);
+        }
+        let own = self.attempts.iter().enumerate().filter(|(_, it)| *it.recipe == recipe);
+        let own = Vec::from_iter(own);
+        match own.iter().find(|(_, attempt)| attempt.hit == Some(true)) {
+            Some(&(position, _)) => self.hits.push(Some(position)),
+            None if own.len() < attempts => return Err(recipe.into()),
+            None => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Runs the recipe of a hit this often, and returns its rate.
+    fn repeat(&self, hit: Hit, runs: usize) -> Progress<HitRate> {
+        if self.after(hit).count() < runs {
+            return Err(self.recipe_of(hit).clone().into());
+        }
+        Ok(self.repeats(hit))
+    }
+
+    fn repeats(&self, hit: Hit) -> HitRate {
+        rate(self.after(hit))
+    }
+
+    /// The later attempts with the recipe of a hit.
+    fn after(&self, hit: Hit) -> impl Iterator<Item = &'a Attempt<'a>> {
+        let (later, recipe) = (&self.attempts[hit.map_or(0, |at| at + 1)..], self.recipe_of(hit));
+        later.iter().filter(move |attempt| attempt.recipe == recipe)
+    }
+
+    fn last(&self) -> Hit {
+        self.hits[self.hits.len() - 1]
+    }
+
+    fn recipe(&self) -> &'a Recipe {
+        self.recipe_of(self.last())
+    }
+
+    fn recipe_of(&self, hit: Hit) -> &'a Recipe {
+        hit.map_or(self.origin.recipe, |position| self.attempts[position].recipe)
+    }
+}
+
+/// Counts hits. A trial that could not be run is neither a hit nor a miss.
+fn rate<'a>(attempts: impl Iterator<Item = &'a Attempt<'a>>) -> HitRate {
+    let mut rate = HitRate::default();
+    attempts.filter_map(|attempt| attempt.hit).for_each(|hit| rate.record(hit));
+    rate
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_analysis::{Severity, Signature};
+    use deposed_core::scenario::Scenario;
+    use deposed_core::{Choice, Injection};
+
+    use super::*;
+
+    /// Returns twelve overlapping faults, named by their index.
+    fn storm() -> Recipe {
+        let injection = |index: u64| Injection {
+            at_ms: 2000 + index * 3000,
+            duration_ms: 4000,
+            fault: index.to_string(),
+            choice: Choice { nodes: Vec::new(), parameters: ().into() },
+            primaries: Vec::new(),
+        };
+        let schedule = Some((0..12).map(injection).collect());
+        let faults = FaultPlan { schedule, ..FaultPlan::default() };
+        Recipe { faults, nodes: 5, time: Duration::from_secs(60), ..Recipe::default() }
+    }
+
+    /// Reduces to the end, and returns the simplest recipe if it has recurred.
+    fn shrink(recipe: &Recipe, mut recurs: impl FnMut(&Recipe) -> bool) -> Option<Recipe> {
+        let violation = FindingRecord::new(Signature::new("toy", "crash"), Severity::Violation);
+        let violation = &FindingRecord { workload: Some("set".into()), ..violation };
+        let origin = Origin { recipe, violation, played: None, sizes: vec![3, 1], repeats: 3 };
+        let mut done: Vec<(Recipe, bool)> = Vec::new();
+        loop {
+            let attempts = done.iter().map(|(recipe, hit)| Attempt { recipe, hit: Some(*hit) });
+            let reduction = origin.reduce(&Vec::from_iter(attempts));
+            let Some(next) = reduction.next else {
+                let simplest = reduction.simplest.map_or(recipe, |position| &done[position].0);
+                return (reduction.repeats.hits > 0).then(|| simplest.clone());
+            };
+            let hit = recurs(&next);
+            done.push((next, hit));
+        }
+    }
+
+    fn has(recipe: &Recipe, fault: u32, duration_ms: u64) -> bool {
+        let mut schedule = recipe.schedule().iter();
+        schedule.any(|it| it.fault == fault.to_string() && it.duration_ms >= duration_ms)
+    }
+
+    fn durations(recipe: &Recipe) -> Vec<(u32, u64)> {
+        recipe.schedule().iter().map(|it| (it.fault.parse().unwrap(), it.duration_ms)).collect()
+    }
+
+    #[test]
+    fn every_pair_of_necessary_faults_is_isolated_and_shortened() {
+        for (a, b) in (0..12).flat_map(|b| (0..b).map(move |a| (a, b))) {
+            let found = shrink(&storm(), |it| has(it, a, 1500) && has(it, b, 0)).unwrap();
+            assert_eq!(durations(&found), [(a, 2000), (b, 500)]);
+            assert!(found.time <= Duration::from_secs(20), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn a_finding_that_depends_on_elapsed_time_keeps_its_start() {
+        let found =
+            shrink(&storm(), |recipe| recipe.schedule().iter().any(|it| it.at_ms >= 35_000));
+        assert_eq!(durations(&found.unwrap()), [(11, 500)]);
+    }
+
+    #[test]
+    fn needing_no_fault_and_not_recurring_are_results() {
+        assert_eq!(shrink(&storm(), |_| true).unwrap().injections(), 0);
+        assert_eq!(shrink(&storm(), |_| false), None);
+    }
+
+    #[test]
+    fn a_recipe_that_recurred_only_by_luck_gives_way_to_the_one_before() {
+        let mut is_lucky = true;
+        let found = shrink(&storm(), |recipe| {
+            (0..3).all(|fault| has(recipe, fault, 0))
+                || recipe.injections() == 2 && std::mem::take(&mut is_lucky)
+        });
+        assert!((0..3).all(|fault| has(found.as_ref().unwrap(), fault, 0)));
+    }
+
+    #[test]
+    fn faults_workloads_settings_and_nodes_that_are_not_needed_go() {
+        let move_of = |fault: &str| [Step::inject(fault), Step::Heal { name: fault.into() }];
+        let steps = ["pause:victim", "kill:leader", "partition:victim"].map(move_of).concat();
+        let scenario = Some(Scenario { name: "three".into(), steps, ..Scenario::default() });
+        let recipe = Recipe {
+            workloads: vec!["lock".into(), "set".into()],
+            settings: ["a", "b"].map(|name| (name.into(), "1".into())).into(),
+            faults: FaultPlan { scenario, ..FaultPlan::default() },
+            ..storm()
+        };
+        let found = shrink(&recipe, |recipe| {
+            let mut faults = recipe.faults.scenario.iter().flat_map(Scenario::faults);
+            faults.any(|it| it == "kill:leader")
+                && recipe.settings.contains_key("b")
+                && recipe.nodes > 1
+        });
+        let Recipe { workloads, settings, nodes, faults, .. } = found.unwrap();
+        assert_eq!(faults.scenario.unwrap().steps, move_of("kill:leader"));
+        assert_eq!((workloads, nodes), (vec!["set".to_owned()], 3));
+        assert_eq!(Vec::from_iter(settings.keys()), ["b"]);
+    }
+}
