@@ -179,6 +179,12 @@ anomaly_kinds! {
     NoRecovery = "no-recovery" breaks [Recovery];
     /// No node would read acknowledged data after all faults were healed.
     UnreadableData = "unreadable-data" breaks [Durability];
+    /// A healthy majority repeatedly served no write for the recovery time.
+    NoProgress = "no-progress" breaks [Progress];
+    /// A replica repeatedly stayed at one position for the recovery time, while others advanced.
+    NoCatchUp = "no-catch-up" breaks [Progress];
+    /// An idle store repeatedly kept working for the recovery time.
+    NeverQuiet = "never-quiet" breaks [Progress];
 }
 
 impl AnomalyKind {

@@ -45,6 +45,8 @@ pub enum Guarantee {
     Convergence,
     /// The store recovers from faults.
     Recovery,
+    /// A healthy majority makes progress.
+    Progress,
     /// No service crashes.
     NoCrash,
     /// Properties of custom checkers.
@@ -53,7 +55,7 @@ pub enum Guarantee {
 
 impl Guarantee {
     /// All guarantees, in the order in which tables list them.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Durability,
         Self::LinearizableReads,
         Self::Linearizability,
@@ -69,6 +71,7 @@ impl Guarantee {
         Self::OneLeader,
         Self::Convergence,
         Self::Recovery,
+        Self::Progress,
         Self::NoCrash,
         Self::Other,
     ];
@@ -96,6 +99,7 @@ impl Guarantee {
             Self::OneLeader => "One leader at a time",
             Self::Convergence => "Replicas converge",
             Self::Recovery => "The store recovers from faults",
+            Self::Progress => "A healthy majority makes progress",
             Self::NoCrash => "No service crashes",
             Self::Other => "Properties of custom checkers",
         }
@@ -119,6 +123,7 @@ impl Guarantee {
             Self::OneLeader => &["lease"],
             Self::Convergence => &["convergence"],
             Self::Recovery => &[],
+            Self::Progress => &["progress"],
             Self::NoCrash => &[],
             Self::Other => &[],
         }
@@ -156,6 +161,10 @@ pub struct Guarantees {
     pub writes_once: Option<bool>,
     /// After recovery, all replicas return the same data within a bounded time.
     pub convergence: bool,
+    /// While a majority of the nodes is healthy and connected, the store serves writes, replicas
+    /// catch up, and an idle store becomes quiet, each within the recovery time.
+    #[serde(skip_serializing_if = "Clone::clone")]
+    pub progress: bool,
     /// Resources validate each token with the lock service, and so reject it as soon as a newer
     /// one is granted. Off by default, because fencing does not require it.
     pub validated_tokens: bool,
@@ -185,8 +194,8 @@ pub enum GuaranteeError {
     /// No guarantee or assumption has this name.
     #[error(
         "unknown guarantee `{0}`; expected mutex, fencing, lease, linearizable_reads, durability, \
-         writes_once, convergence, validated_tokens, fifo, clock_error, clock_drift, consistency \
-         or guard.RESOURCE"
+         writes_once, convergence, progress, validated_tokens, fifo, clock_error, clock_drift, \
+         consistency or guard.RESOURCE"
     )]
     UnknownName(String),
     /// The value does not suit the name.
@@ -214,6 +223,7 @@ impl Default for Guarantees {
             durability: true,
             writes_once: None,
             convergence: true,
+            progress: true,
             ..Self::NONE
         }
     }
@@ -229,6 +239,7 @@ impl Guarantees {
         durability: false,
         writes_once: Some(false),
         convergence: false,
+        progress: false,
         validated_tokens: false,
         fifo: false,
         clock_error_ms: 0,
@@ -275,6 +286,7 @@ impl Guarantees {
             "durability" => self.durability = flag?,
             "writes_once" => self.writes_once = Some(flag?),
             "convergence" => self.convergence = flag?,
+            "progress" => self.progress = flag?,
             "validated_tokens" => self.validated_tokens = flag?,
             "fifo" => self.fifo = flag?,
             "lease" if flag.is_ok() => self.lease = flag.ok(),
@@ -316,6 +328,7 @@ impl Guarantees {
             ("durability", self.durability),
             ("writes_once", self.checks_writes_once()),
             ("convergence", self.convergence),
+            ("progress", self.progress),
         ];
         all.into_iter().filter(|(_, checked)| !checked).map(|(name, _)| name).collect()
     }
@@ -330,6 +343,7 @@ impl Guarantees {
             Guarantee::Fencing => !self.fencing,
             Guarantee::OneLeader => !self.checks_leases(),
             Guarantee::Convergence => !self.convergence,
+            Guarantee::Progress => !self.progress,
             _ => false,
         }
     }
@@ -341,9 +355,9 @@ impl Guarantees {
         let name = name.trim().replace('-', "_");
         let is_checked =
             |by: &Guarantee| *by == Guarantee::Other || by.settings().contains(&&*name);
-        // Every run checks convergence, whatever its workload.
+        // Every run checks convergence and progress, whatever its workload.
         if value.trim().eq_ignore_ascii_case("false")
-            || tested.iter().chain(&[Guarantee::Convergence]).any(is_checked)
+            || tested.iter().chain(&[Guarantee::Convergence, Guarantee::Progress]).any(is_checked)
         {
             return None;
         }

@@ -37,6 +37,9 @@ pub struct NemesisKind {
     pub restarts_services: bool,
     /// The possible effect on the store's processes, which decides the deaths it accounts for.
     pub impact: FaultImpact,
+    /// Whether the fault keeps its nodes entirely out of the cluster while it lasts. The other nodes
+    /// must then make progress, if they are a majority.
+    pub is_outage: bool,
     /// Whether the fault can destroy data. On an attached store it then needs the user's consent.
     pub destroys_data: bool,
     /// Whether the fault is a single event, which by default is not held.
@@ -63,6 +66,7 @@ impl NemesisKind {
             exclusion: Exclusion::Nodes,
             restarts_services: false,
             impact: FaultImpact::None,
+            is_outage: false,
             destroys_data: false,
             instantaneous: false,
             takes_trigger: false,
@@ -94,6 +98,11 @@ impl NemesisKind {
     /// Declares that the fault stops services, which the lane starts again after healing.
     pub fn restarting(self) -> Self {
         Self { restarts_services: true, impact: FaultImpact::Stops, ..self }
+    }
+
+    /// Declares that the fault keeps its nodes entirely out of the cluster while it lasts.
+    pub fn causing_outage(self) -> Self {
+        Self { is_outage: true, ..self }
     }
 
     /// Declares that the fault can destroy data. It implies [`Self::restarting`].

@@ -22,6 +22,7 @@ const SSH_TIMEOUT: Duration = Duration::from_millis(1500);
 pub(crate) fn kinds() -> Vec<NemesisKind> {
     let kind = |name, about, hold| NemesisKind {
         exclusion: Exclusion::Machines,
+        is_outage: true,
         ..NemesisKind::new(name, about, move |args| adapt(MachineFault(hold), args, args.argument))
     };
     vec![

@@ -8,7 +8,7 @@ use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, Position};
 
 use crate::service::serves_write;
-use crate::{Assessment, Interval, Standing, split};
+use crate::{Assessment, Interval, Lapse, Standing, split};
 
 /// The number of failed writes at the end of the load that is worth a remark.
 const FAILED_WRITES_MIN: usize = 5;
@@ -24,6 +24,8 @@ pub enum Caveat {
     },
     /// The data of some replica was not compared with another's, so it may differ unnoticed.
     UncomparedReplicas,
+    /// The store made no progress for a while, but that has an excuse, such as being a single case.
+    Lapse(Lapse),
 }
 
 impl Assessment<'_> {
@@ -50,7 +52,8 @@ impl Assessment<'_> {
                 .then_some(Caveat::WritesResumedLate { failed: failed as u64 }),
             is_uncompared.then_some(Caveat::UncomparedReplicas),
         ];
-        caveats.into_iter().flatten().collect()
+        let lapses = self.recovery.excused_lapses();
+        caveats.into_iter().flatten().chain(lapses.cloned().map(Caveat::Lapse)).collect()
     }
 }
 

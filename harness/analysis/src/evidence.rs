@@ -10,7 +10,7 @@ use deposed_history::{Call, Effect, History, Outcome, Position, state_samples};
 use crate::checks::{compared_digests, compared_reads};
 use crate::counts::FaultPeriods;
 use crate::stale_writes::stale_writes;
-use crate::{Assessment, Gap, Interval, Standing, is_progress, is_served, is_write};
+use crate::{Assessment, Gap, Interval, RecoveryState, Standing, is_progress, is_served, is_write};
 
 /// Decides whether a guarantee that no anomaly breaks was held, or was not put to the test.
 pub(crate) fn weigh(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standing {
@@ -19,6 +19,9 @@ pub(crate) fn weigh(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standi
     }
     if guarantee == Guarantee::Convergence {
         return weigh_convergence(assessment);
+    }
+    if guarantee == Guarantee::Progress {
+        return weigh_progress(assessment);
     }
     let history = assessment.run.history;
     let (calls, missing) = testing(assessment, guarantee);
@@ -100,6 +103,28 @@ fn weigh_convergence(assessment: &Assessment<'_>) -> Standing {
     Standing::not_tested(gap, false)
 }
 
+/// Progress holds if there was no lapse at all, and the store served writes after a fault. On three
+/// nodes or more, it must have served some while a minority was out. No plan requires that.
+fn weigh_progress(assessment: &Assessment<'_>) -> Standing {
+    if let Some((_, lapse)) = assessment.recovery.lapses().next() {
+        return Standing::not_tested(Gap::new(lapse.describe()), false);
+    }
+    let served = assessment.recovery.results.iter().find_map(|result| match &result.state {
+        RecoveryState::Progressed(served) if served.writes > 0 => Some(served),
+        _ => None,
+    });
+    let has_minority = assessment.run.plan.cluster.nodes.len() > 2;
+    let gap = match served {
+        Some(served) if served.without_minority > 0 || !has_minority => {
+            let (operations, under_fault) = (served.writes, served.without_minority);
+            return Standing::Held { operations, under_fault, faults: served.faults.clone() };
+        }
+        Some(_) => Gap::new("no write was served while only a minority was stopped or cut off"),
+        None => Gap::new("no write was served after a fault by a majority known to be healthy"),
+    };
+    Standing::not_tested(gap, false)
+}
+
 /// Explains why a guarantee needs something that the run did not have, and did not have to have.
 /// A plan that requires a failover or a fault and gets none has a gap instead.
 fn outside_the_plan(assessment: &Assessment<'_>, guarantee: Guarantee) -> Option<Gap> {
@@ -120,7 +145,10 @@ fn outside_the_plan(assessment: &Assessment<'_>, guarantee: Guarantee) -> Option
             Gap::new("no failover was seen")
                 .advice("use --faults partition:primaries or pause:primaries"),
         )
-    } else if guarantee == Guarantee::Recovery && assessment.faults.is_empty() {
+    } else if matches!(guarantee, Guarantee::Recovery | Guarantee::Progress)
+        && assessment.faults.is_empty()
+        && assessment.recovery.lapses().next().is_none()
+    {
         Some(Gap::new("no fault was injected"))
     } else {
         None
@@ -214,6 +242,7 @@ fn testing<'h>(assessment: &Assessment<'h>, guarantee: Guarantee) -> (Vec<&'h Ca
         Guarantee::Linearizability
         | Guarantee::Isolation
         | Guarantee::Integrity
+        | Guarantee::Progress
         | Guarantee::NoCrash
         | Guarantee::Other => (ok().collect(), longer("no operation succeeded")),
     }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use deposed_core::FaultFamily;
 use deposed_core::plan::Plan;
 use deposed_history::{Call, Effect, Episode, History, Server, Value, episodes};
+use serde::Deserialize;
+use serde::de::value::StrDeserializer;
 
 use crate::service::{is_progress, is_write};
 use crate::{Assessment, Interval};
@@ -24,6 +26,12 @@ const FAMILIES: [(FaultFamily, &[&str]); 7] = [
 /// Returns whether a recorded injection has the effect of a family. A power loss is also a crash.
 pub fn acts_as(episode: &Episode, family: FaultFamily) -> bool {
     FAMILIES.iter().any(|(own, faults)| *own == family && faults.contains(&&*episode.fault))
+}
+
+/// Returns the family that an injection's fault declared. One that this build lacks is `Other`.
+pub(crate) fn family(episode: &Episode) -> FaultFamily {
+    let name = StrDeserializer::<serde::de::value::Error>::new(episode.family().unwrap_or(""));
+    FaultFamily::deserialize(name).unwrap_or_default()
 }
 
 /// Something that is known to reveal bugs, and that a run did not do.

@@ -86,6 +86,7 @@ pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
     let findings = assessment.findings.iter().filter(|f| f.status != Status::Permitted);
     let rows: BTreeSet<Guarantee> = (assessment.run.plan.workload.guarantees.iter().copied())
         .chain([Guarantee::Recovery, Guarantee::NoCrash])
+        .chain(assessment.run.plan.system.failover_time.map(|_| Guarantee::Progress))
         .chain(assessment.analyses().filter_map(|analysis| analysis.guarantee))
         .chain(assessment.gaps.iter().filter_map(|gap| gap.guarantee))
         .chain(findings.flat_map(|finding| finding.guarantees.iter().copied()))

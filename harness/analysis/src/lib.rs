@@ -55,7 +55,9 @@ pub use leadership::{DoubleClaim, EpochRegression};
 pub use logs::{Folder, LogExcerpt, LogLine, LogReader};
 pub use metrics::{Metrics, percentile, round};
 pub use record::{MachineLoad, RunRecord};
-pub use recovery::{Doubt, Failure, Recovery, RecoveryResult, RecoveryState, Subject};
+pub use recovery::{
+    Doubt, Excuse, Failure, Lapse, Recovery, RecoveryResult, RecoveryState, Served, Subject,
+};
 pub use reply::{reply_field, split};
 pub use results::{RESULTS_SCHEMA, Results, RunName};
 pub use run::{Check, Ending, Run};

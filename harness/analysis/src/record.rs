@@ -44,6 +44,10 @@ pub struct MachineLoad {
     pub runnable: f64,
     /// The number of processors.
     pub processors: u32,
+    /// The highest load average that is known for the run. For real hosts, that is the highest of
+    /// their averages over the last 1, 5 and 15 minutes.
+    #[serde(default)]
+    pub peak: f64,
 }
 
 impl MachineLoad {
@@ -51,5 +55,10 @@ impl MachineLoad {
     pub fn processor_share(self) -> f64 {
         let processors = f64::from(self.processors.max(1));
         processors / self.runnable.max(processors)
+    }
+
+    /// Returns the [share](Self::processor_share) at the busiest time of the run.
+    pub fn least_processor_share(self) -> f64 {
+        Self { runnable: self.runnable.max(self.peak), ..self }.processor_share()
     }
 }

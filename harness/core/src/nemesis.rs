@@ -52,6 +52,12 @@ pub trait Nemesis: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the nodes that `choice` keeps entirely out of the cluster, or none if it also affects
+    /// the others. It is asked only of a kind of fault that is declared to be an outage.
+    fn absent_nodes(&self, choice: &Choice) -> Vec<String> {
+        choice.nodes.clone()
+    }
+
     /// Returns `(node, shell script)` pairs that undo `choice`. Each node journals its script
     /// before the injection and runs it only if the controller dies or fails to heal the fault.
     fn undo_scripts(&self, _choice: &Choice) -> Vec<(String, String)> {

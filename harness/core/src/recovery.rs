@@ -22,6 +22,15 @@ pub const STEADY_WRITES_NS: u64 = 1_000_000_000;
 /// shows them failing after the store has had its time.
 pub const FAILING_WRITES_TIME: Duration = Duration::from_secs(5);
 
+/// The time over which the logs of an idle store are measured.
+pub const QUIET_TIME: Duration = Duration::from_secs(2);
+
+/// Returns whether an idle store that logs so many `lines` in [`QUIET_TIME`] is still at work: it
+/// logs an order of magnitude more than the `least` that it has been seen to.
+pub const fn is_noisy(lines: u64, least: u64) -> bool {
+    lines >= 10 * (least + 1)
+}
+
 /// The number of writes that a serving node may refuse in a row, for example because of conflicts.
 const REFUSED_WRITES_MAX: u32 = 5;
 

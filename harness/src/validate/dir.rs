@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use chrono::{DateTime, Utc};
-use deposed_analysis::Ending;
 use deposed_analysis::validation::Injected;
+use deposed_analysis::{Ending, Lapse};
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::{ReadOptions, episodes};
@@ -294,6 +294,7 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
         guarantees: results.guarantees,
         findings: results.findings,
         gaps: results.gaps,
+        lapses: results.recovery.excused_lapses().map(Lapse::describe).collect(),
         injections: Injected::all(&injections, family),
         steps_taken: record.steps_taken.unwrap_or(0),
         crash_points: seen.map(|seen| seen.point).collect(),

@@ -268,6 +268,7 @@ fn result<'a>(
         guarantees: &outcome.guarantees,
         findings: outcome.findings.iter().map(|found| (found, id(found))).collect(),
         gaps: &outcome.gaps,
+        lapses: &outcome.lapses,
         injections: &outcome.injections,
     })
 }

@@ -52,6 +52,8 @@ pub(super) struct Layout {
     /// The number of nodes that run the store itself.
     pub(super) replicas: usize,
     pub(super) has_leader: bool,
+    /// The time within which the store must make progress, if it promises to.
+    pub(super) progress_bound: Option<Duration>,
     pub(super) faults: Vec<Fault>,
 }
 
@@ -67,8 +69,15 @@ impl Layout {
         let Test { plan, system, registry, .. } = test;
         let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
         let has_leader = system.primaries().is_some();
-        let mut layout =
-            Self { nodes: plan.cluster.nodes.len(), replicas, has_leader, faults: Vec::new() };
+        let is_promised = plan.system.guarantees.progress && plan.system.failover_time.is_some();
+        let progress_bound = is_promised.then(|| plan.limits.recovery_time());
+        let mut layout = Self {
+            nodes: plan.cluster.nodes.len(),
+            replicas,
+            has_leader,
+            progress_bound,
+            faults: Vec::new(),
+        };
         for kind in registry.nemeses.kinds_for(&**system) {
             match layout.describe(test, &kind) {
                 Ok(fault) => layout.faults.extend(fault),

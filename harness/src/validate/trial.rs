@@ -132,6 +132,8 @@ pub(crate) struct Outcome {
     pub(crate) findings: Vec<FindingRecord>,
     /// The reasons why it is not `valid`.
     pub(crate) gaps: Vec<Gap>,
+    /// Its lapses of progress that are no violations, each as a clause.
+    pub(crate) lapses: Vec<String>,
     pub(crate) injections: Vec<Injected>,
     /// The number of its scenario's steps that were begun.
     pub(crate) steps_taken: usize,

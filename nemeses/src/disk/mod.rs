@@ -29,6 +29,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
                     None => adapt(power_loss::PowerLoss, args, args.argument),
                 },
             )
+            .causing_outage()
             .used_as(FaultFamily::PowerLoss, Usage::AnyNodes)
             .taking_trigger(),
         ),

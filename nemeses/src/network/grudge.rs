@@ -36,6 +36,21 @@ impl Grudge {
         self.0.get(receiver).is_some_and(|senders| senders.contains(sender))
     }
 
+    /// Returns the nodes outside a majority that has all its own links, and none to them in either
+    /// direction. Empty if there is no such majority.
+    pub(super) fn cut_off_minority(&self, nodes: &[String]) -> Vec<String> {
+        let minority_of = |member: &String| {
+            let (inside, outside): (Vec<_>, Vec<_>) =
+                nodes.iter().cloned().partition(|node| !self.drops(member, node));
+            let is_closed = |a: &String| {
+                inside.iter().all(|b| !self.drops(a, b))
+                    && outside.iter().all(|b| self.drops(a, b) && self.drops(b, a))
+            };
+            (inside.len() > outside.len() && inside.iter().all(is_closed)).then_some(outside)
+        };
+        nodes.iter().find_map(minority_of).unwrap_or_default()
+    }
+
     /// Iterates over the cut links as `(receiver, sender)`.
     pub(super) fn links(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().flat_map(|(receiver, senders)| {
@@ -312,6 +327,20 @@ mod tests {
     use rand::SeedableRng;
 
     use super::*;
+
+    #[test]
+    fn only_a_complete_cut_leaves_a_minority_out() {
+        let nodes = ["n1", "n2", "n3"].map(String::from);
+        let mut grudge = Grudge::default();
+        grudge.cut(&nodes[..1], &nodes[1..2]);
+        assert_eq!(grudge.cut_off_minority(&nodes), [""; 0]);
+        grudge.block(&nodes[..1], &nodes[2..]);
+        assert_eq!(grudge.cut_off_minority(&nodes), [""; 0]);
+        grudge.block(&nodes[2..], &nodes[..1]);
+        assert_eq!(grudge.cut_off_minority(&nodes), ["n1"]);
+        grudge.cut(&nodes[1..2], &nodes[2..]);
+        assert_eq!(grudge.cut_off_minority(&nodes), [""; 0]);
+    }
     use crate::target::tests::view;
 
     fn names(n: usize) -> Vec<String> {

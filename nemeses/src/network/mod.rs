@@ -21,6 +21,7 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
         family: FaultFamily::Partition,
         usage: Usage::Links(if mode == Mode::Drop { SHAPES } else { &[] }),
         exclusion: Exclusion::Cluster("firewall"),
+        is_outage: mode != Mode::Flap,
         ..NemesisKind::new(name, about, move |args| partition::build(mode, args))
     };
     let packets = NemesisKind::new(

@@ -234,6 +234,12 @@ impl Nemesis for Partitioner {
         view.nodes.iter().filter(lacks_quorum).cloned().collect()
     }
 
+    fn absent_nodes(&self, choice: &Choice) -> Vec<String> {
+        let nodes = Vec::from_iter(self.topology.hosts.keys().map(ToString::to_string));
+        let partition = Partition::deserialize(&choice.parameters);
+        partition.map(|it| it.grudge.cut_off_minority(&nodes)).unwrap_or_default()
+    }
+
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
         let grudge = &Partition::deserialize(&choice.parameters)
             .map_err(|error| FaultError::NoTarget(format!("malformed partition: {error}")))?

@@ -25,6 +25,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
                 None => adapt(kill::Kill, args, args.argument),
             }
         })
+        .causing_outage()
         .used_as(Crash, Usage::AnyNodes)
         .taking_trigger()
         .restarting(),
@@ -36,6 +37,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
         Kind::new("stop", "stop the store gracefully, then restart it", |args| {
             adapt(stop::GracefulStop, args, args.argument)
         })
+        .causing_outage()
         .used_as(Crash, Usage::OneNode)
         .restarting(),
         Kind {
@@ -52,10 +54,12 @@ pub(crate) fn kinds() -> Vec<Kind> {
         Kind::new("pause", "suspend the store with SIGSTOP", |args| {
             adapt(pause::PauseMethod::Signal, args, args.argument)
         })
+        .causing_outage()
         .used_as(Pause, Usage::AnyNodes),
         Kind::new("freeze", "suspend the store with the cgroup freezer", |args| {
             adapt(pause::PauseMethod::Freezer, args, args.argument)
         })
+        .causing_outage()
         .used_as(Pause, Usage::OneNode),
         Kind::new("hold", "stop one thread of the store at a file operation", trace::hold)
             .used_as(Pause, Usage::AtCrashPoints)

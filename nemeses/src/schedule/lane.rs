@@ -498,10 +498,25 @@ impl<'a> Driver<'a> {
         if let Some(step) = self.step {
             set_field(&mut parameters, "step", step);
         }
+        set_field(&mut parameters, "family", json!(self.fault.kind.family));
+        let absent = self.absent_nodes(choice);
+        if !absent.is_empty() {
+            set_field(&mut parameters, "absent", absent);
+        }
         let event = self.event(id, &choice.nodes, parameters);
         self.sample_positions(&choice.nodes).await;
         self.record(&event, FaultAction::Inject, None).await;
         (event, name)
+    }
+
+    /// Returns the nodes that an injection keeps entirely out of the cluster. One that is limited to
+    /// some services or to a port leaves the rest of its nodes in.
+    pub(super) fn absent_nodes(&self, choice: &Choice) -> Vec<String> {
+        let is_limited = self.fault.spec.split(' ').next().is_some_and(|it| it.contains('@'));
+        match self.fault.kind.is_outage && !is_limited {
+            true => self.fault.nemesis.absent_nodes(choice),
+            false => Vec::new(),
+        }
     }
 
     /// Journals the fault's undo scripts on their nodes, and applies it.

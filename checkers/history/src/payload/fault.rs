@@ -261,6 +261,18 @@ impl Episode {
         self.choice.get("step")?.as_int()?.try_into().ok()
     }
 
+    /// Returns the family that the fault declares, such as `crash`, if it was recorded.
+    pub fn family(&self) -> Option<&str> {
+        self.choice.get("family")?.as_str()
+    }
+
+    /// Returns the nodes that the fault kept entirely out of the cluster while it was in effect,
+    /// leaving the others as they were. Empty if it has any other effect.
+    pub fn absent_nodes(&self) -> Vec<&str> {
+        let nodes = self.choice.get("absent").and_then(Value::as_list).unwrap_or_default();
+        nodes.iter().filter_map(Value::as_str).collect()
+    }
+
     /// Returns whether the fault took effect. Without evidence, that is indeterminate.
     pub fn effect(&self) -> Effect {
         self.evidence.as_ref().map_or(Effect::Indeterminate, |evidence| evidence.effect)

@@ -4,6 +4,7 @@ mod convergence;
 mod crashes;
 mod one_leader;
 mod positions;
+mod progress;
 mod recovery;
 
 use deposed_checkers::{Analysis, Checker, Guarantee, Guarantees, Stats};
@@ -36,6 +37,11 @@ pub fn checkers<'a>(
         Box::new(convergence::Convergence { limit, guarantees, nodes: plan.cluster.nodes.len() }),
     ];
     let recovery = Recovery::new(plan, record, history, crashes);
+    if recovery.lapses().any(|(_, lapse)| lapse.excuse.is_none()) {
+        let (recovery, recovery_ns) =
+            (recovery.clone(), plan.limits.recovery_time().as_nanos() as u64);
+        checkers.push(Box::new(progress::Violations { recovery, recovery_ns, guarantees }));
+    }
     if !recovery.violations().is_empty() {
         checkers.push(Box::new(recovery::Violations { recovery, guarantees }));
     }

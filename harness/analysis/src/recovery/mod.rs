@@ -6,9 +6,12 @@
 //!
 //! A [`Failure`] is a violation unless there is a [`Doubt`] that the store is to blame. With a
 //! doubt, it is a gap, and the run is `unknown`.
+//!
+//! Three more subjects are about the time during the run: see [`progress`].
 
 mod blame;
 mod calls;
+mod progress;
 mod subjects;
 #[cfg(test)]
 mod tests;
@@ -22,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Crashes, Ending, RunRecord};
 use calls::Calls;
+pub use progress::{Excuse, Lapse, Served};
 
 /// The most keys that a description names.
 const NAMED_KEYS_MAX: usize = 3;
@@ -78,6 +82,12 @@ pub enum Subject {
     /// The writes of the load. They reach existing keys and every shard, which those of the final
     /// phase do not.
     LoadWrites,
+    /// Writes at any time in the run at which a majority of the nodes was healthy and connected.
+    Majority,
+    /// The positions of the replicas at any time at which no fault was active.
+    CatchUp,
+    /// The activity of the store at any time at which no fault and no client was active.
+    Idle,
 }
 
 /// The state of a [`Subject`].
@@ -92,6 +102,13 @@ pub enum RecoveryState {
     NotAsked,
     /// It did not serve.
     Failing(Failure),
+    /// It had no lapse during the run.
+    Progressed(Served),
+    /// It made no progress at times during the run.
+    Lapsed {
+        /// Those times, in order. Never empty.
+        lapses: Vec<Lapse>,
+    },
 }
 
 /// The failures with which a subject ended the run.
@@ -136,7 +153,24 @@ impl Recovery {
     pub fn new(plan: &Plan, record: &RunRecord, history: &History, crashes: &Crashes) -> Self {
         let calls = Calls::new(plan, record, history, crashes);
         let calls = calls.filter(|_| record.ending == Ending::Normal);
-        Self { results: calls.map(|calls| calls.results()).unwrap_or_default() }
+        let results = calls.map(|calls| [calls.results(), progress::results(&calls)].concat());
+        Self { results: results.unwrap_or_default() }
+    }
+
+    /// Returns every lapse of progress with its subject, whether or not it is a violation.
+    pub(crate) fn lapses(&self) -> impl Iterator<Item = (&Subject, &Lapse)> {
+        self.results.iter().flat_map(|result| {
+            let lapses = match &result.state {
+                RecoveryState::Lapsed { lapses } => &lapses[..],
+                _ => &[],
+            };
+            lapses.iter().map(|lapse| (&result.subject, lapse))
+        })
+    }
+
+    /// Returns the lapses that are no violations.
+    pub fn excused_lapses(&self) -> impl Iterator<Item = &Lapse> {
+        self.lapses().map(|(_, lapse)| lapse).filter(|lapse| lapse.excuse.is_some())
     }
 
     /// Returns the widest subject that was not shown to recover. Its `Display` describes it.
@@ -179,6 +213,10 @@ impl fmt::Display for RecoveryResult {
             RecoveryState::Recovered => return write!(out, "{subject} worked again"),
             RecoveryState::Undecided => return write!(out, "{subject} had too few attempts"),
             RecoveryState::NotAsked => return write!(out, "the final phase did not try {subject}"),
+            RecoveryState::Progressed(_) => return write!(out, "{subject} made progress"),
+            RecoveryState::Lapsed { .. } => {
+                return write!(out, "{subject} had a lapse of progress");
+            }
             RecoveryState::Failing(failure) => failure,
         };
         match subject {
@@ -195,6 +233,7 @@ impl fmt::Display for RecoveryResult {
             Subject::LoadWrites => {
                 write!(out, "writes kept failing until the load ended, {attempts} of them")
             }
+            Subject::Majority | Subject::CatchUp | Subject::Idle => write!(out, "{subject} failed"),
         }?;
         write!(out, ": {error}")
     }
@@ -209,6 +248,9 @@ impl fmt::Display for Subject {
             Self::Node { node } => write!(out, "{node}"),
             Self::NodeWrites { node } => write!(out, "writes through {node}"),
             Self::LoadWrites => write!(out, "the writes of the load"),
+            Self::Majority => write!(out, "a healthy majority"),
+            Self::CatchUp => write!(out, "replication"),
+            Self::Idle => write!(out, "the idle store"),
         }
     }
 }

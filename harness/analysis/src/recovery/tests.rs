@@ -8,7 +8,10 @@ use crate::{Assessment, Check, MachineLoad, Run, SECOND};
 
 /// The record of a run on a machine with two processors and this many runnable tasks.
 fn record(runnable: f64) -> RunRecord {
-    RunRecord { load: Some(MachineLoad { runnable, processors: 2 }), ..RunRecord::default() }
+    RunRecord {
+        load: Some(MachineLoad { runnable, processors: 2, peak: 0.0 }),
+        ..RunRecord::default()
+    }
 }
 
 fn three_nodes() -> Plan {

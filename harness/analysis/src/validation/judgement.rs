@@ -31,11 +31,13 @@ pub struct TrialResult<'a> {
     pub findings: Vec<(&'a FindingRecord, String)>,
     /// The reasons why it is not `valid`.
     pub gaps: &'a [Gap],
+    /// Its lapses of progress that are no violations, each as a clause.
+    pub lapses: &'a [String],
     /// Its faults.
     pub injections: &'a [Injected],
 }
 
-/// A trial that is `unknown` because of something the store did.
+/// Something suspicious that the store did in a trial, short of a violation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Doubt {
     /// The trial's number.
@@ -49,8 +51,11 @@ pub struct Doubt {
 pub struct Judgement {
     /// The outcome for each guarantee under each family of faults.
     pub guarantees: GuaranteeTable,
-    /// The trials that cast doubt on the store without proving a violation.
+    /// The trials that are `unknown` because of something that the store did.
     pub doubts: Vec<Doubt>,
+    /// The lapses of progress that were no violations. They do not affect the verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lapses: Vec<Doubt>,
     /// The headings of the columns in the scope that no `valid` trial has tested.
     pub untested_families: Vec<String>,
     /// The guarantees in the scope that no `valid` trial has tested.
@@ -79,6 +84,7 @@ impl Judgement {
         Self {
             guarantees: table,
             doubts: trials.iter().filter_map(TrialResult::doubt).collect(),
+            lapses: trials.iter().flat_map(TrialResult::lapses).collect(),
             untested_families: untested.columns.iter().map(|it| it.title().into()).collect(),
             untested_guarantees: untested.guarantees.into_iter().collect(),
             invalid_trials: invalid.count() as u64,
@@ -194,6 +200,10 @@ impl TrialResult<'_> {
     fn store_gaps(&self) -> impl Iterator<Item = &Gap> {
         let is_unknown = self.verdict == Verdict::Unknown;
         self.gaps.iter().filter(move |gap| is_unknown && gap.cause == GapCause::Store)
+    }
+
+    fn lapses(&self) -> impl Iterator<Item = Doubt> {
+        self.lapses.iter().map(|lapse| Doubt { trial: self.number, reason: lapse.clone() })
     }
 
     fn doubt(&self) -> Option<Doubt> {

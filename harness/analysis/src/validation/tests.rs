@@ -76,6 +76,7 @@ fn judge(trials: &[Trial]) -> Judgement {
         guarantees: &trial.guarantees,
         findings: vec![(&trial.finding, "id".into())],
         gaps: &trial.gaps,
+        lapses: &[],
         injections: &trial.injections,
     });
     Judgement::new(&scope, &Vec::from_iter(results), None)

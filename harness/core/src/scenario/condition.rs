@@ -26,6 +26,14 @@ pub enum Condition {
     Failover,
     /// `ready:ROLE`: all services on the nodes of a role are ready.
     Ready(Role),
+    /// `progress`: a write was acknowledged since the step began, or none can be expected because
+    /// of the faults or the load.
+    Progress,
+    /// `caught-up:ROLE`: the nodes of a role have reached the position that any node had when the
+    /// step began.
+    CaughtUp(Role),
+    /// `quiet`: for two seconds, the logs grew about as little as at an earlier such wait.
+    Quiet,
     /// `fired:NAME`: the trigger of the named injection has fired.
     Fired(String),
     /// `done:NAME`: the named administrative operation has ended.
@@ -33,6 +41,14 @@ pub enum Condition {
 }
 
 impl Condition {
+    /// Returns the role that the condition is about, if it is about one.
+    pub const fn role(&self) -> Option<Role> {
+        match self {
+            Self::Ready(role) | Self::CaughtUp(role) => Some(*role),
+            _ => None,
+        }
+    }
+
     /// Returns the name of the injection that the condition is about, if it is about one.
     pub fn injection(&self) -> Option<&str> {
         match self {
@@ -49,17 +65,21 @@ impl FromStr for Condition {
         let parsed = match text.split_once(':') {
             Some(("writes", count)) => count.parse().ok().map(Self::Writes),
             Some(("ready", role)) => Some(Self::Ready(role.parse()?)),
+            Some(("caught-up", role)) => Some(Self::CaughtUp(role.parse()?)),
             Some(("fired", name)) => Some(Self::Fired(name.to_owned())),
             Some(("done", name)) => Some(Self::Done(name.to_owned())),
             None if text == "failover" => Some(Self::Failover),
             None if text == "snapshot" => Some(Self::Snapshot),
+            None if text == "progress" => Some(Self::Progress),
+            None if text == "quiet" => Some(Self::Quiet),
             None if text == "drained" => Some(Self::Drained),
             _ => parse_duration(text).ok().map(Self::Time),
         };
         parsed.ok_or_else(|| {
             format!(
                 "unknown condition `{text}`; expected failover, writes:N, snapshot, drained, \
-                 ready:ROLE, fired:NAME, done:NAME or a duration such as 2s"
+                 progress, quiet, ready:ROLE, caught-up:ROLE, fired:NAME, done:NAME or a duration \
+                 such as 2s"
             )
             .into()
         })
@@ -75,6 +95,9 @@ impl fmt::Display for Condition {
             Self::Drained => f.write_str("drained"),
             Self::Failover => f.write_str("failover"),
             Self::Ready(role) => write!(f, "ready:{role}"),
+            Self::Progress => f.write_str("progress"),
+            Self::CaughtUp(role) => write!(f, "caught-up:{role}"),
+            Self::Quiet => f.write_str("quiet"),
             Self::Fired(name) => write!(f, "fired:{name}"),
             Self::Done(name) => write!(f, "done:{name}"),
         }

@@ -123,6 +123,7 @@ mod tests {
             { "lead": "victim", "within": "5s" },
             { "load": "burst:former-leader" },
             { "wait": "snapshot" },
+            { "wait": ["progress", "caught-up:returned", "quiet"] },
         ]);
         let scenario = scenario(steps.clone());
         assert_eq!(scenario.errors(), [""; 0]);

@@ -79,6 +79,13 @@ impl Scorecard {
         if let more @ 1.. = doubts.len().saturating_sub(DOUBTS_SHOWN) {
             sentences.push(format!("scorecard.json lists {more} more such trials."));
         }
+        let lapses = &self.judgement.lapses;
+        for Doubt { trial, reason } in lapses.iter().take(DOUBTS_SHOWN) {
+            sentences.push(format!("Not counted as a violation: in trial {trial}, {reason}."));
+        }
+        if let more @ 1.. = lapses.len().saturating_sub(DOUBTS_SHOWN) {
+            sentences.push(format!("scorecard.json lists {more} more lapses of progress."));
+        }
         let is_mixed = |(_, family, cell): (_, &str, &Cell)| {
             family == Column::Mixes.title()
                 && matches!(cell, Cell::Violated { .. } | Cell::InDoubt { .. })

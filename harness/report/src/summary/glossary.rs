@@ -94,6 +94,11 @@ const SERIALIZABLE: Protection = advice(
     "Use serializable isolation and retry aborted transactions, or lock the rows that a decision \
      depends on. Snapshot isolation permits this anomaly; at serializable, it is a bug in the store.",
 );
+const PROGRESS: Protection = advice(
+    "Read the nodes' logs for that time. If the store only needs longer, raise --recovery-time. If \
+     its manual says that a majority is not always enough, waive this with progress=false. \
+     Otherwise rule out the client, then report it to the vendor with the run directory.",
+);
 const DEFECT: Protection = advice(
     "No failover mechanism addresses this. Rule out the client, then report it to the vendor with \
      the run directory.",
@@ -248,6 +253,24 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "A node, or the whole store, did not serve again after all faults were healed.",
             DEFECT,
         ),
+        Kind::NoProgress => (
+            "stall{s} of a healthy majority",
+            "More than once, the store served no write for longer than the recovery time, although \
+             a majority of its nodes was healthy and connected.",
+            PROGRESS,
+        ),
+        Kind::NoCatchUp => (
+            "failure{s} to catch up",
+            "More than once, a healthy replica stayed at one position for longer than the recovery \
+             time, while others advanced.",
+            PROGRESS,
+        ),
+        Kind::NeverQuiet => (
+            "period{s} of activity while idle",
+            "More than once, a healthy store without requests kept logging at ten times its \
+             quietest rate, for longer than the recovery time. It may be caught in a loop.",
+            PROGRESS,
+        ),
         Kind::UnreadableData => (
             "case{s} of unreadable data",
             "No node would read data that the store had acknowledged, after all faults were healed.",
@@ -341,6 +364,9 @@ pub(crate) fn property(checker: &str) -> &'static str {
             "No log reports a crash, no service ends by itself, and every node can restart."
         }
         "recovery" => "Every node serves again, and all data can be read, once faults are healed.",
+        "progress" => {
+            "A healthy majority serves writes, replicas catch up, and an idle store becomes quiet."
+        }
         "linearizable" => {
             "Each key behaves like a single copy. Relations between keys are not checked."
         }

@@ -59,6 +59,7 @@ pub(crate) fn color(standing: &Standing) -> Option<Verdict> {
 const fn unit(guarantee: Guarantee) -> &'static str {
     match guarantee {
         Guarantee::Durability | Guarantee::WritesOnce | Guarantee::OneLeader => "write",
+        Guarantee::Progress => "write",
         Guarantee::Fencing => "stale write",
         Guarantee::LinearizableReads | Guarantee::CounterBounds => "read",
         Guarantee::Convergence => "compared answer",

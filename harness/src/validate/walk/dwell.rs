@@ -117,6 +117,7 @@ impl Planner<'_> {
             Work::FewWrites => {
                 let count = self.count(1, 5);
                 self.set_load(Load::Writes(count));
+                self.await_progress();
                 self.wait([Condition::Drained], self.failovers(2));
             }
             Work::Writes => {
@@ -179,8 +180,12 @@ impl Planner<'_> {
             self.steps.push(Step::Lead { role, within: Some(self.failovers(2)) });
         }
         self.set_load(Load::Normal);
+        self.await_progress();
         let count = self.count(3, 30);
         self.wait([Condition::Writes(count)], self.failovers(4));
+        if has_returns {
+            self.maybe_await_rest();
+        }
         // A node that returns acts on what it believed before, and may take a while to do so.
         if has_returns && self.chance(0.15) {
             let time = self.time(0.1, 3.0);
@@ -195,6 +200,7 @@ impl Planner<'_> {
 
     /// Waits for a number of writes, but goes on without them: some stores need all their nodes.
     pub(super) fn await_writes(&mut self, least: usize, most: usize) {
+        self.await_progress();
         let count = self.count(least, most);
         self.wait([Condition::Writes(count)], self.failovers(2));
     }

@@ -21,6 +21,7 @@ mod dwell;
 mod excursion;
 mod moves;
 mod operations;
+mod progress;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -96,6 +97,7 @@ struct Planner<'a> {
 pub(super) fn plan(request: &Request<'_>, ledger: &Ledger, rng: &mut ChaCha8Rng) -> Walk {
     let mut planner = Planner::new(request, ledger.clone(), rng);
     planner.warm_up();
+    planner.maybe_measure_quiet();
     // The steps of an upgrade are spread over the first half, so that the walk gets to all of them.
     let series = request.faults.iter().find(|fault| fault.usage == Usage::Series);
     let (mut upgraded, replicas) = (0, request.layout.replicas);

@@ -1,6 +1,7 @@
 //! Taking the steps of a scenario in order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use deposed_core::scenario::{Condition, Load, Role, Scenario, Step};
@@ -13,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::cast::{Cast, POLL_INTERVAL, POSITION_TIMEOUT};
 use super::injection::{Handle, Stage};
+use super::progress::{Tolerance, until_caught_up, until_quiet};
 use crate::schedule::lane::Coordinator;
 
 /// The function of the event that records a change of the load.
@@ -39,6 +41,11 @@ pub(super) struct Director<'a> {
     cast: Cast<'a>,
     /// The leader that a failover has to replace.
     incumbent: Option<String>,
+    tolerance: Tolerance,
+    /// Whether the last wait for `progress` ran out.
+    is_stuck: bool,
+    /// The fewest log lines that ended a wait for `quiet`, or `u64::MAX` before the first.
+    least_lines: AtomicU64,
 }
 
 impl<'a> Director<'a> {
@@ -51,7 +58,19 @@ impl<'a> Director<'a> {
         rng: ChaCha8Rng,
     ) -> Self {
         let cast = Cast::new(run, events.clone(), rng, scenario.victim, scenario.walk);
-        Self { scenario, run, injections, events, load, cast, incumbent: None }
+        let (tolerance, least_lines) = (Tolerance::default(), u64::MAX.into());
+        Self {
+            scenario,
+            run,
+            injections,
+            events,
+            load,
+            cast,
+            incumbent: None,
+            tolerance,
+            is_stuck: false,
+            least_lines,
+        }
     }
 
     /// Takes all steps, or as many as it can, and then has the remaining faults healed.
@@ -99,6 +118,9 @@ impl<'a> Director<'a> {
                 let injection = self.scenario.injection(name, position);
                 self.heal(injection.expect("the scenario was validated"), 0).await;
                 Ok(())
+            }
+            Step::Wait { any, within } if any.contains(&Condition::Progress) => {
+                self.await_progress(any, *within, position).await
             }
             Step::Wait { any, within } => self.wait(any, *within, position).await,
             Step::Load(load) => self.set_load(*load).await,
@@ -212,8 +234,8 @@ impl<'a> Director<'a> {
         position: usize,
     ) -> Result<(), Obstacle> {
         for condition in any {
-            if let Condition::Ready(role) = condition {
-                self.cast.assign(*role, &self.holding()).await.map_err(Obstacle::Skipped)?;
+            if let Some(role) = condition.role() {
+                self.cast.assign(role, &self.holding()).await.map_err(Obstacle::Skipped)?;
             }
         }
         let conditions = any.iter().map(|condition| Box::pin(self.until(condition, position)));
@@ -232,6 +254,44 @@ impl<'a> Director<'a> {
             self.incumbent = Some(successor);
         }
         Ok(())
+    }
+
+    /// Waits for conditions that include `progress`, unless no write can be expected.
+    async fn await_progress(
+        &mut self,
+        any: &[Condition],
+        within: Option<Duration>,
+        position: usize,
+    ) -> Result<(), Obstacle> {
+        let is_offered =
+            matches!(self.load.order().load, Load::Normal | Load::Full | Load::Writes(_));
+        let absent = self.absent_minority().filter(|it| self.tolerance.expects_service(it));
+        let Some(absent) = absent.filter(|_| is_offered) else { return Ok(()) };
+        // A store that is still stuck shows nothing new. A later fault may get it going again.
+        let within = within.map(|time| if self.is_stuck { time / 10 } else { time });
+        let outcome = self.wait(any, within, position).await;
+        if outcome.is_ok() || !self.is_stuck {
+            self.tolerance.observe(absent, outcome.is_ok());
+        }
+        self.is_stuck = outcome.is_err();
+        outcome
+    }
+
+    /// Returns the nodes that are out of the cluster, if the others are a majority on which no
+    /// fault has any effect.
+    fn absent_minority(&self) -> Option<BTreeSet<String>> {
+        let mut absent = BTreeSet::new();
+        for injection in self.handles() {
+            let progress = injection.progress.borrow();
+            match progress.stage {
+                Stage::Due | Stage::Removed => {}
+                Stage::Active if !progress.absent.is_empty() => {
+                    absent.extend(progress.absent.iter().cloned());
+                }
+                Stage::Pending | Stage::Active => return None,
+            }
+        }
+        (2 * absent.len() < self.run.cx.node_names().len()).then_some(absent)
     }
 
     /// Waits until a condition is met. For a failover, returns the new leader.
@@ -260,6 +320,19 @@ impl<'a> Director<'a> {
                 let nodes = self.cast.roles.nodes(*role).iter();
                 let waiting = Vec::from_iter(nodes.map(|node| self.until_ready(node)));
                 join_all(waiting).await.into_iter().collect::<Result<(), _>>()?;
+            }
+            Condition::Progress => writes(1).await,
+            Condition::CaughtUp(role) => {
+                let (remotes, nodes) =
+                    (self.cast.free_remotes(&self.holding()), self.cast.roles.nodes(*role));
+                until_caught_up(&self.run.cx, &self.events, remotes, nodes, !self.scenario.walk)
+                    .await;
+            }
+            Condition::Quiet => {
+                let least = Some(self.least_lines.load(Ordering::Relaxed));
+                let remotes = self.cast.free_remotes(&self.holding());
+                let quiet = until_quiet(&self.run.cx, remotes, least.filter(|&it| it < u64::MAX));
+                self.least_lines.fetch_min(quiet.await, Ordering::Relaxed);
             }
             Condition::Fired(name) => self.named(name, position).reached(Stage::Active).await,
             Condition::Done(name) => self.named(name, position).reached(Stage::Removed).await,

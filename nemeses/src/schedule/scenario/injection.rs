@@ -33,6 +33,8 @@ pub(super) struct Progress {
     pub(super) stage: Stage,
     /// The nodes that the fault takes out of service while it is active.
     pub(super) disabled: Vec<String>,
+    /// The nodes that it keeps entirely out of the cluster, if that is all that it does.
+    pub(super) absent: Vec<String>,
     /// The reason why the scenario cannot go on.
     pub(super) failure: Option<String>,
 }
@@ -191,7 +193,8 @@ impl Task<'_> {
             }
         };
         let disabled = driver.fault.nemesis.disabled_nodes(&view, &planned.choice);
-        link.progress.send_modify(|progress| progress.disabled = disabled);
+        let absent = driver.absent_nodes(&planned.choice);
+        link.progress.send_modify(|it| (it.disabled, it.absent) = (disabled, absent));
         let (event, name) = driver.announce(&planned).await;
         let mut injection = Injection { driver, link, planned, event, name, is_optional };
         let effect = match injection.driver.fault.kind.instantaneous {

@@ -7,6 +7,7 @@
 mod cast;
 mod director;
 mod injection;
+mod progress;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -174,14 +175,13 @@ pub(crate) fn errors(
     let mut roles = Vec::from_iter(faults.iter().flat_map(|fault| fault.roles.clone()));
     let is_about_leader = |rule| matches!(rule, Victim::Leader | Victim::FormerLeader);
     let mut needs_leader = is_about_leader(scenario.victim);
+    let mut needs_positions = false;
     for step in &scenario.steps {
         match step {
             Step::Wait { any, .. } => {
                 needs_leader |= any.contains(&Condition::Failover);
-                roles.extend(any.iter().filter_map(|condition| match condition {
-                    Condition::Ready(role) => Some(*role),
-                    _ => None,
-                }));
+                needs_positions |= any.iter().any(|it| matches!(it, Condition::CaughtUp(_)));
+                roles.extend(any.iter().filter_map(Condition::role));
             }
             Step::Load(Load::Burst(role)) | Step::Lead { role, .. } => roles.push(*role),
             Step::Victim(rule) => needs_leader |= is_about_leader(*rule),
@@ -195,6 +195,12 @@ pub(crate) fn errors(
             let needed = role.min_nodes();
             errors.push(format!("the role `{role}` needs at least {needed} replicas, not {size}"));
         }
+    }
+    if needs_positions && !scenario.walk && system.state_probe().is_none() {
+        errors.push(format!(
+            "`caught-up` needs the positions of the replicas of {}; add [state] to its description",
+            system.name()
+        ));
     }
     if needs_leader && system.primaries().is_none() {
         errors.push(format!(

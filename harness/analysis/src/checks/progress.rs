@@ -1,0 +1,45 @@
+//! Presents the lapses of progress for which the store is to blame as the anomalies of a checker.
+
+use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Guarantee, Guarantees};
+use deposed_history::History;
+
+use crate::SECOND;
+use crate::recovery::Recovery;
+
+/// The checker for `no-progress`, `no-catch-up` and `never-quiet`.
+pub(super) struct Violations<'a> {
+    pub(super) recovery: Recovery,
+    pub(super) recovery_ns: u64,
+    pub(super) guarantees: &'a Guarantees,
+}
+
+impl Checker for Violations<'_> {
+    fn name(&self) -> &str {
+        "progress"
+    }
+
+    fn check(&self, _: &History, _: &Budget) -> Analysis {
+        let violations = || self.recovery.lapses().filter(|(_, lapse)| lapse.excuse.is_none());
+        let mut anomalies = Vec::new();
+        for (subject, lapse) in violations() {
+            let times = violations().filter(|(other, _)| *other == subject).count();
+            let mut sentences = lapse.sentences.clone();
+            sentences.push(format!(
+                "No fault began or ended meanwhile, the machines were not starved, and the recovery \
+                 time is {} s. This happened {times} times in the run.",
+                self.recovery_ns / SECOND
+            ));
+            anomalies.push(Anomaly {
+                kind: subject.lapse_kind(),
+                key: None,
+                summary: lapse.summary.clone(),
+                sentences,
+                witness: lapse.witness.clone(),
+                edges: Vec::new(),
+            });
+        }
+        let summary = "the store repeatedly made no progress";
+        let analysis = Analysis::from_findings(self.name(), summary, anomalies, vec![]);
+        super::apply_waivers(analysis, self.guarantees).about(Guarantee::Progress)
+    }
+}

@@ -1,0 +1,184 @@
+//! Decides whether the store made progress during the run, whenever the faults allowed it to.
+//!
+//! The run is divided into [`Period`]s in which no fault began or ended, and a majority of the nodes
+//! was healthy and connected. A [`Lapse`] is a time within one period, at least as long as the
+//! recovery time, in which the store took no [write](writes), a replica did not [catch
+//! up](catch_up), or an idle store did not become [quiet].
+//!
+//! No finite history proves that a store would never have gone on. So a lapse is a violation only
+//! if it recurs and has no [`Excuse`]. Otherwise it is a caveat, and the run can still be `valid`.
+
+mod catch_up;
+mod periods;
+mod quiet;
+#[cfg(test)]
+mod tests;
+mod writes;
+
+use std::collections::BTreeMap;
+
+use deposed_checkers::AnomalyKind;
+use deposed_core::FaultFamily;
+use deposed_history::Position;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use self::periods::Period;
+use super::calls::Calls;
+use super::{RecoveryResult, RecoveryState, Subject};
+use crate::exposure::family;
+use crate::{Interval, MachineLoad, SECOND};
+
+/// The number of separate lapses of one subject that are more than bad luck.
+const LAPSES_MIN: usize = 2;
+/// The part of the recovery time that a lapse must last in processor time. The recovery time is
+/// three failover times or more, and most of a failover is spent waiting for timers.
+const PROCESSOR_TIME_SHARE: f64 = 1.0 / 3.0;
+
+/// A time in which the store made no progress although a majority of its nodes was healthy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Lapse {
+    /// The start, in nanoseconds since the start of the run.
+    pub from_ns: u64,
+    /// The length in nanoseconds, without the time in which deposed did not test.
+    pub lasted_ns: u64,
+    /// What happened, as a clause such as `no write was served for 21 s with n3 out of service`.
+    pub summary: String,
+    /// The events that show it, in order.
+    pub witness: Vec<Position>,
+    /// Sentences that introduce those events, and say what they show.
+    pub sentences: Vec<String>,
+    /// The reason why this is no violation. `None` if it is one.
+    pub excuse: Option<Excuse>,
+}
+
+/// A reason why a [`Lapse`] is no violation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Excuse {
+    /// It was the only one of its kind without another excuse.
+    Once,
+    /// The store was never seen to serve without the nodes that were missing.
+    NeedsNodes,
+    /// It began with a fault whose effect may outlast its healing, such as a jump of a clock.
+    Aftereffect,
+    /// A client could not start, or records of the run are missing.
+    Harness,
+    /// The machines were starved of processor time, or their load is not known.
+    BusyMachine,
+}
+
+/// The writes that show progress after a fault.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Served {
+    /// The writes that were acknowledged while a fault kept a minority out, or after one was healed.
+    pub writes: u64,
+    /// The number of those that were acknowledged while a minority was out.
+    pub without_minority: u64,
+    /// The proven injections that those writes followed or overlapped, by fault.
+    pub faults: BTreeMap<String, u64>,
+}
+
+impl Lapse {
+    /// Describes the lapse, its time and its excuse in a clause.
+    pub fn describe(&self) -> String {
+        let excuse = self.excuse.map_or(String::new(), |it| format!(", but {}", it.describe()));
+        format!("{} (from {} s on){excuse}", self.summary, self.from_ns / SECOND)
+    }
+}
+
+impl Excuse {
+    /// Returns the reason as a clause.
+    const fn describe(self) -> &'static str {
+        match self {
+            Self::Once => "it did not recur",
+            Self::NeedsNodes => "the store never served without those nodes, and may need them",
+            Self::Aftereffect => "it followed a fault whose effect may outlast its healing",
+            Self::Harness => "a client could not start, or records of the run are missing",
+            Self::BusyMachine => "a busy machine may have slowed the store down",
+        }
+    }
+}
+
+impl Subject {
+    /// Returns the kind of anomaly that a [`Lapse`] of the subject is.
+    pub(crate) const fn lapse_kind(&self) -> AnomalyKind {
+        match self {
+            Self::CatchUp => AnomalyKind::NoCatchUp,
+            Self::Idle => AnomalyKind::NeverQuiet,
+            _ => AnomalyKind::NoProgress,
+        }
+    }
+}
+
+/// A run, divided into the periods in which the store had to make progress.
+struct Progress<'a> {
+    calls: &'a Calls<'a>,
+    /// Disjoint and in order.
+    periods: Vec<Period<'a>>,
+    /// The recovery time in nanoseconds.
+    bound: u64,
+}
+
+/// Returns the result for the writes, and one for each other subject that had a lapse. A system
+/// without a failover time states no bound, and gets none.
+pub(super) fn results(calls: &Calls<'_>) -> Vec<RecoveryResult> {
+    if calls.plan.system.failover_time.is_none() {
+        return Vec::new();
+    }
+    let bound = calls.plan.limits.recovery_time().as_nanos() as u64;
+    let progress = Progress { calls, periods: periods::find(calls), bound };
+    let (served, stalls) = progress.writes();
+    let mut results = Vec::new();
+    if stalls.is_empty() {
+        let state = RecoveryState::Progressed(served);
+        results.push(RecoveryResult { subject: Subject::Majority, state });
+    }
+    for (subject, mut lapses) in [
+        (Subject::Majority, stalls),
+        (Subject::CatchUp, progress.lagging_replicas()),
+        (Subject::Idle, progress.busy_idle_times()),
+    ] {
+        let unexcused = Vec::from_iter(lapses.iter_mut().filter(|it| it.excuse.is_none()));
+        if unexcused.len() < LAPSES_MIN {
+            unexcused.into_iter().for_each(|lapse| lapse.excuse = Some(Excuse::Once));
+        }
+        if !lapses.is_empty() {
+            results.push(RecoveryResult { subject, state: RecoveryState::Lapsed { lapses } });
+        }
+    }
+    results
+}
+
+/// Returns whether the faults of a family are known to leave nothing behind that could hold up a
+/// correct store.
+const fn ends_with_healing(family: FaultFamily) -> bool {
+    use FaultFamily::{Crash, Packets, Partition, Pause, PowerLoss};
+    matches!(family, Partition | Crash | Pause | PowerLoss | Packets)
+}
+
+impl Progress<'_> {
+    /// Returns the nanoseconds of an interval in which deposed itself was not stalled.
+    fn tested(&self, time: Interval) -> u64 {
+        time.without(&self.calls.stalls).into_iter().map(Interval::length).sum()
+    }
+
+    /// Returns the excuse that any kind of lapse can have. `before` is the time from the last
+    /// progress to the start of the lapse.
+    fn excuse(&self, before: Interval, lasted_ns: u64) -> Option<Excuse> {
+        let Calls { record, faults, .. } = self.calls;
+        let has_aftereffect = faults.iter().any(|fault| {
+            !ends_with_healing(family(fault)) && Interval::of_fault(fault).overlaps(before)
+        });
+        let share = record.load.map_or(0.0, MachineLoad::least_processor_share);
+        if has_aftereffect {
+            Some(Excuse::Aftereffect)
+        } else if !record.missing.is_empty() {
+            Some(Excuse::Harness)
+        } else if lasted_ns as f64 * share < self.bound as f64 * PROCESSOR_TIME_SHARE {
+            Some(Excuse::BusyMachine)
+        } else {
+            None
+        }
+    }
+}

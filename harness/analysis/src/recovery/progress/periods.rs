@@ -1,0 +1,104 @@
+//! Finds the periods in which a majority of the nodes was healthy and connected.
+//!
+//! Only two things are known for sure: that no fault is active, and that an outage keeps some nodes
+//! entirely out of the cluster. Under any other fault, such as a cut in one direction, a slow disk or
+//! a wrong clock, a correct store may be stuck. So may it while a fault is applied or healed.
+
+use std::collections::BTreeSet;
+
+use deposed_core::FaultFamily;
+use deposed_history::{Effect, Episode, FaultImpact, episodes};
+
+use super::ends_with_healing;
+use crate::Interval;
+use crate::exposure::family;
+use crate::recovery::calls::Calls;
+
+/// A part of the load phase in which no fault began or ended, and a majority was healthy.
+pub(super) struct Period<'a> {
+    pub(super) time: Interval,
+    /// The nodes that outages kept out of the cluster.
+    pub(super) absent: BTreeSet<&'a str>,
+    /// Those, and the nodes that may not have got over an earlier fault.
+    pub(super) unhealthy: BTreeSet<&'a str>,
+}
+
+impl Period<'_> {
+    /// Returns the part of an interval that lies in the period, if there is one.
+    pub(super) fn clip(&self, time: Interval) -> Option<Interval> {
+        let (from, to) = (time.from.max(self.time.from), time.to.min(self.time.to));
+        (from < to).then_some(Interval { from, to })
+    }
+
+    pub(super) const fn contains(&self, time: Interval) -> bool {
+        self.time.from <= time.from && time.to <= self.time.to
+    }
+}
+
+/// Returns the periods of a run, in order.
+pub(super) fn find<'a>(calls: &Calls<'a>) -> Vec<Period<'a>> {
+    let (faults, nodes) = (episodes(calls.history), &calls.plan.cluster.nodes);
+    let moments = faults.iter().flat_map(|it| [Some(it.begin), it.applied, it.heal, it.healed]);
+    let mut changes = BTreeSet::from_iter(moments.flatten().map(|moment| moment.time));
+    changes.extend(calls.record.deaths.iter().map(|death| death.at.from_ns.max(0) as u64));
+    changes.extend([0, calls.final_start]);
+    let changes = Vec::from_iter(changes.range(..=calls.final_start).copied());
+    let period = |ends: &[u64]| {
+        let time = Interval { from: ends[0], to: ends[1] };
+        let mut absent = BTreeSet::new();
+        for fault in faults.iter().filter(|it| it.begin.time < time.to && time.from < end(it)) {
+            let is_in_effect = fault.effect() == Effect::Proven
+                && fault.applied.is_some_and(|applied| applied.time <= time.from)
+                && fault.heal.is_none_or(|heal| time.to <= heal.time);
+            if !is_in_effect || fault.absent_nodes().is_empty() {
+                return None;
+            }
+            absent.extend(fault.absent_nodes());
+        }
+        let names = || nodes.iter().map(|node| &*node.name);
+        let absent = BTreeSet::from_iter(names().filter(|node| absent.contains(node)));
+        let is_unhealthy = |node: &&str| absent.contains(node) || is_unsound(calls, node, time);
+        let unhealthy = BTreeSet::from_iter(names().filter(is_unhealthy));
+        (2 * unhealthy.len() < nodes.len()).then_some(Period { time, absent, unhealthy })
+    };
+    changes.windows(2).filter_map(period).collect()
+}
+
+/// Returns the time after which a fault was certainly gone. A trigger that never fired has no
+/// healing, but slowed its node down while it was armed.
+fn end(fault: &Episode) -> u64 {
+    let end = match fault.effect() {
+        Effect::Skipped => fault.applied,
+        _ => fault.healed.filter(|_| fault.is_healed()),
+    };
+    end.map_or(u64::MAX, |end| end.time)
+}
+
+/// Returns whether a node may be out of service although no fault is active on it.
+fn is_unsound(calls: &Calls<'_>, node: &str, time: Interval) -> bool {
+    let is_earlier = |fault: &&Episode| fault.begin.time <= time.from;
+    let own = calls.faults.iter().filter(|fault| fault.nodes.iter().any(|name| name == node));
+    let own = Vec::from_iter(own.filter(is_earlier));
+    let last_restart = own.iter().filter(|fault| fault.impact != FaultImpact::None);
+    let last_restart = last_restart.max_by_key(|fault| end(fault));
+    let restarted = last_restart.map_or(0, |fault| end(fault));
+    let has_died = calls.record.deaths.iter().any(|death| {
+        death.node == node && (restarted..time.to).contains(&(death.at.from_ns.max(0) as u64))
+    });
+    let is_down = last_restart.is_some_and(|fault| {
+        fault.impact == FaultImpact::FailsDisk
+            || fault.failed_restarts().iter().any(|(name, _)| *name == node)
+    });
+    has_died || is_down || own.into_iter().any(may_be_permanent)
+}
+
+/// Returns whether a fault may leave its nodes damaged, or outside the cluster, for good.
+fn may_be_permanent(fault: &Episode) -> bool {
+    match family(fault) {
+        _ if fault.impact == FaultImpact::CorruptsData => true,
+        FaultFamily::Clock | FaultFamily::Upgrade => false,
+        FaultFamily::Disk => fault.impact == FaultImpact::Stops,
+        FaultFamily::Operation => fault.impact != FaultImpact::None,
+        other => !ends_with_healing(other),
+    }
+}

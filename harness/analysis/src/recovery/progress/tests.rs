@@ -1,0 +1,281 @@
+use std::time::Duration;
+
+use deposed_checkers::{Budget, Guarantee, Verdict};
+use deposed_core::plan::Plan;
+use deposed_core::{Batch, CollectedLog, Death, Node, Span};
+use deposed_history::fencing::LogEvent;
+use deposed_history::{
+    Effect, Evidence, FaultAction, FaultEvent, FaultImpact, Header, History, Op, OpType, Process,
+    ReplicaState, StateQuery, Value,
+};
+use serde_json::json;
+
+use super::*;
+use crate::script::NO_CRASHES;
+use crate::{Assessment, Caveat, Check, Run, RunRecord, SECOND};
+
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
+
+/// A run on three nodes with a recovery time of 15 s, in which every event takes 10 ms.
+struct Story {
+    plan: Plan,
+    record: RunRecord,
+    ops: Vec<Op>,
+    now: u64,
+    active: Vec<FaultEvent>,
+    /// The position of the nodes that keep up.
+    position: u64,
+}
+
+impl Story {
+    fn new() -> Self {
+        let mut plan = Plan::default();
+        plan.cluster.nodes = NODES.map(|name| Node::new(name, [10, 0, 0, 1].into())).into();
+        plan.cluster.client_nodes = NODES.map(Into::into).into();
+        plan.system.failover_time = Some(Duration::from_secs(1));
+        let load = Some(MachineLoad { runnable: 1.0, processors: 2, peak: 0.0 });
+        let record = RunRecord { load, ..RunRecord::default() };
+        Self { plan, record, ops: Vec::new(), now: 0, active: Vec::new(), position: 0 }.serve()
+    }
+
+    fn push(&mut self, op: Op) {
+        self.now += SECOND / 100;
+        self.ops.push(Op { index: self.ops.len() as u64, time: self.now, ..op });
+    }
+
+    fn write(&mut self, node: &str, outcome: OpType) {
+        for kind in [OpType::Invoke, outcome] {
+            let error = if kind == OpType::Fail { "no leader".into() } else { Value::Nil };
+            let op = Op::new(kind, Process::Client(0), "write", Value::Nil);
+            self.push(Op { node: Some(node.into()), error, ..op });
+        }
+    }
+
+    fn serve(mut self) -> Self {
+        NODES.iter().for_each(|node| self.write(node, OpType::Ok));
+        self
+    }
+
+    /// Refuses a write through each of these nodes about once a second.
+    fn refuse(mut self, nodes: &[&str], seconds: u64) -> Self {
+        for _ in 0..seconds {
+            nodes.iter().for_each(|node| self.write(node, OpType::Fail));
+            self.now += SECOND - 2 * nodes.len() as u64 * SECOND / 100;
+        }
+        self
+    }
+
+    fn record_fault(&mut self, event: &FaultEvent, action: FaultAction) {
+        let proven = Evidence { effect: Effect::Proven, summary: "".into(), figures: Value::Nil };
+        for evidence in [None, Some(proven)] {
+            self.push(FaultEvent { action, evidence, ..event.clone() }.to_op());
+        }
+    }
+
+    /// Injects a fault of a family on one node. A crash is an outage.
+    fn inject(mut self, family: &str, node: &str) -> Self {
+        let absent = if family == "crash" { vec![node] } else { Vec::new() };
+        let event = FaultEvent {
+            fault: family.into(),
+            id: self.ops.len() as u64,
+            lane: family.into(),
+            action: FaultAction::Inject,
+            choice: json!({ "family": family, "absent": absent }).into(),
+            nodes: vec![node.into()],
+            impact: if family == "crash" { FaultImpact::Stops } else { FaultImpact::None },
+            evidence: None,
+        };
+        self.record_fault(&event, FaultAction::Inject);
+        self.active.push(event);
+        self
+    }
+
+    fn heal(mut self) -> Self {
+        for event in std::mem::take(&mut self.active) {
+            self.record_fault(&event, FaultAction::Heal);
+        }
+        self
+    }
+
+    fn bounce(self, node: &str) -> Self {
+        self.inject("crash", node).serve().heal()
+    }
+
+    /// Samples all positions once a second. That of `n3` advances only if it `keeps_up`.
+    fn sample(mut self, seconds: u64, others_advance: bool, keeps_up: bool) -> Self {
+        let mut own = self.position;
+        self.position += 100;
+        for _ in 0..seconds {
+            self.position += u64::from(others_advance);
+            own += u64::from(keeps_up);
+            let query = self.ops.len() as u64;
+            self.push(StateQuery { id: query, linearizable: false }.to_op());
+            for node in NODES {
+                let position = if node == "n3" { own } else { self.position };
+                self.push(
+                    ReplicaState { query, node: node.into(), position, digest: None }.to_op(),
+                );
+            }
+            self.now += SECOND;
+        }
+        self
+    }
+
+    /// Lets the clients pause, while `n2` logs so many lines a second.
+    fn idle(mut self, seconds: u64, rate: u64) -> Self {
+        if self.record.logs.is_empty() {
+            let (node, file) = ("n2".into(), "nodes/n2/store.log".into());
+            self.record.logs.push(CollectedLog { node, file, ..CollectedLog::default() });
+        }
+        let batches = &mut self.record.logs[0].batches;
+        let last_line = batches.last().map_or(0, |batch| batch.last_line) + seconds * rate;
+        let from_ns = self.now as i64;
+        self.now += seconds * SECOND;
+        batches.push(Batch { last_line, written: Span { from_ns, to_ns: self.now as i64 } });
+        self.serve()
+    }
+
+    fn twice(self, part: impl Fn(Self) -> Self) -> Self {
+        part(part(self))
+    }
+
+    fn assess<T>(self, read: impl Fn(&Assessment<'_>) -> T) -> T {
+        let mut story = self.heal().serve();
+        story.push(LogEvent::FinalPhase.to_op());
+        let story = story.serve();
+        let history = &History::from_ops(Header::default(), &story.ops);
+        let (plan, record, crashes) = (&story.plan, &story.record, &NO_CRASHES);
+        let checkers = crate::checkers(plan, record, history, crashes).into_iter();
+        // The final samples that the other checkers expect are left out.
+        let checkers = checkers.filter(|it| matches!(it.name(), "progress" | "crashes"));
+        let checks = checkers
+            .map(|it| Check { analysis: it.check(history, &Budget::unlimited()), elapsed_ms: 0 });
+        let checks = &Vec::from_iter(checks);
+        read(&Assessment::new(Run { plan, record, history, crashes, checks }))
+    }
+
+    /// Returns the standing of the guarantee, followed by the findings and the excuses of caveats.
+    fn outcome(self) -> String {
+        self.assess(|run| {
+            let row = run.guarantees.iter().find(|row| row.guarantee == Guarantee::Progress);
+            let mut words = vec![row.map_or("no row", |row| row.standing.as_str()).to_owned()];
+            let expected = if words[0] == "violated" { Verdict::Invalid } else { Verdict::Valid };
+            assert_eq!(run.verdict(), expected, "{:?}", run.gaps);
+            words.extend(run.findings.iter().map(|it| format!("{} {}", it.count, it.kind)));
+            for caveat in run.caveats() {
+                if let Caveat::Lapse(lapse) = caveat {
+                    words.push(format!("{:?}", lapse.excuse.unwrap()));
+                }
+            }
+            words.join(", ")
+        })
+    }
+}
+
+fn stuck_after_restart(story: Story) -> Story {
+    story.bounce("n1").refuse(&NODES, 20).serve()
+}
+
+#[test]
+fn a_stall_is_a_violation_only_if_it_is_long_and_recurs() {
+    assert_eq!(Story::new().twice(stuck_after_restart).outcome(), "violated, 2 no-progress");
+    assert_eq!(stuck_after_restart(Story::new()).outcome(), "not tested, Once");
+    let brief = |story: Story| story.bounce("n1").refuse(&NODES, 14).serve();
+    assert_eq!(Story::new().twice(brief).outcome(), "held");
+    let uninterrupted = |story: Story| story.inject("crash", "n1").heal().refuse(&NODES, 20);
+    assert_eq!(Story::new().twice(uninterrupted).outcome(), "not tested, Once");
+}
+
+#[test]
+fn the_witness_has_the_first_failure_and_the_last_through_each_healthy_node() {
+    let stuck = |story: Story| story.inject("crash", "n1").refuse(&NODES, 20).heal().serve();
+    Story::new().bounce("n1").twice(stuck).assess(|run| {
+        let anomaly = run.findings[0].examples[0];
+        let summary = "no write was served for 19 s with all nodes but n1 healthy and connected";
+        assert_eq!(anomaly.summary, summary);
+        let nodes = anomaly.witness.iter().map(|&at| run.run.history.op(at).node().unwrap());
+        assert_eq!(Vec::from_iter(nodes), ["n2", "n2", "n3"]);
+    });
+}
+
+#[test]
+fn progress_holds_only_if_a_majority_served_on_its_own() {
+    assert_eq!(Story::new().bounce("n1").outcome(), "held");
+    assert_eq!(Story::new().outcome(), "not tested");
+    assert_eq!(Story::new().inject("crash", "n1").refuse(&NODES, 5).outcome(), "not tested");
+    let mut unbounded = Story::new().twice(stuck_after_restart);
+    unbounded.plan.system.failover_time = None;
+    assert_eq!(unbounded.outcome(), "no row");
+}
+
+#[test]
+fn a_store_may_be_stuck_without_a_healthy_majority_or_without_requests() {
+    let cases: [fn(Story) -> Story; 7] = [
+        |story| story.inject("crash", "n1").inject("crash", "n2").refuse(&NODES, 20),
+        |story| story.inject("partition", "n1").refuse(&NODES, 20),
+        |story| story.inject("crash", "n1").inject("packets", "n2").refuse(&NODES, 20),
+        |story| story.inject("crash", "n1").refuse(&["n1"], 20),
+        |story| story.refuse(&["n1", "n2"], 20),
+        |story| story.refuse(&NODES, 3).refuse(&[], 20).refuse(&NODES, 3),
+        // A fault of an unknown family may have removed its node from the cluster.
+        |story| story.inject("new", "n2").heal().serve().inject("crash", "n1").refuse(&NODES, 20),
+    ];
+    for (number, case) in cases.into_iter().enumerate() {
+        let story = Story::new().bounce("n1").twice(|story| case(story).heal().serve());
+        assert_eq!(story.outcome(), "held", "case {number}");
+    }
+}
+
+#[test]
+fn a_dead_node_is_not_healthy_and_one_of_two_is_no_majority() {
+    let stuck = |story: Story| story.inject("crash", "n1").refuse(&NODES, 20).heal().serve();
+    let mut with_death = Story::new().bounce("n1").serve();
+    let at = Span { from_ns: with_death.now as i64, to_ns: with_death.now as i64 };
+    with_death.record.deaths.push(Death { node: "n2".into(), at, ..Death::default() });
+    assert_eq!(with_death.twice(stuck).outcome(), "held");
+    let mut pair = Story::new().bounce("n1").twice(stuck);
+    pair.plan.cluster.nodes.pop();
+    pair.plan.cluster.client_nodes.pop();
+    assert_eq!(pair.outcome(), "held");
+}
+
+#[test]
+fn a_stall_with_an_excuse_is_a_caveat() {
+    let without_n2 = |story: Story| story.inject("crash", "n2").refuse(&NODES, 20).heal().serve();
+    let needs_n2 = Story::new().bounce("n1").twice(without_n2);
+    assert_eq!(needs_n2.outcome(), "not tested, NeedsNodes, NeedsNodes");
+    let after_clock = |story: Story| story.inject("clock", "n1").heal().refuse(&NODES, 20).serve();
+    assert_eq!(Story::new().twice(after_clock).outcome(), "not tested, Aftereffect, Aftereffect");
+    let mut starved = Story::new().twice(stuck_after_restart);
+    starved.record.load = Some(MachineLoad { runnable: 1.0, processors: 2, peak: 12.0 });
+    assert_eq!(starved.outcome(), "not tested, BusyMachine, BusyMachine");
+}
+
+#[test]
+fn a_system_can_waive_progress() {
+    let mut story = Story::new().twice(stuck_after_restart);
+    story.plan.system.guarantees.apply("progress=false").unwrap();
+    assert_eq!(story.outcome(), "waived, 2 no-progress");
+}
+
+#[test]
+fn a_replica_must_not_stand_still_while_the_others_advance() {
+    let outcome = |seconds, others_advance, keeps_up| {
+        let part = |story: Story| story.bounce("n3").sample(seconds, others_advance, keeps_up);
+        Story::new().twice(part).outcome()
+    };
+    assert_eq!(outcome(20, true, false), "violated, 2 no-catch-up");
+    assert_eq!([outcome(10, true, false), outcome(20, true, true)], ["held"; 2]);
+    assert_eq!(outcome(20, false, false), "held");
+    assert_eq!(Story::new().bounce("n3").sample(40, true, false).outcome(), "not tested, Once");
+}
+
+#[test]
+fn an_idle_store_must_become_about_as_quiet_as_it_has_been() {
+    let outcome = |usual, seconds, rate| {
+        let part = |story: Story| story.bounce("n3").serve().idle(seconds, rate);
+        Story::new().idle(3, usual).twice(part).outcome()
+    };
+    assert_eq!(outcome(0, 20, 8), "violated, 2 never-quiet");
+    assert_eq!([outcome(0, 10, 8), outcome(0, 20, 2), outcome(4, 20, 8)], ["held"; 3]);
+}
