@@ -12,20 +12,21 @@ use serde::de::value::StrDeserializer;
 use crate::service::{is_progress, is_write};
 use crate::{Assessment, Interval};
 
-/// The families that any store can be given, with the built-in faults that have their effect.
-const FAMILIES: [(FaultFamily, &[&str]); 7] = [
-    (FaultFamily::Partition, &["partition", "reject", "flap"]),
-    (FaultFamily::Crash, &["kill", "restart", "disk-power-loss", "power-off"]),
-    (FaultFamily::Pause, &["pause", "freeze", "node-freeze"]),
-    (FaultFamily::PowerLoss, &["disk-power-loss", "power-off"]),
-    (FaultFamily::Clock, &["clock"]),
-    (FaultFamily::Disk, &["disk-full", "disk-error", "slow-disk", "corrupt", "wipe"]),
-    (FaultFamily::Packets, &["packets"]),
+/// The families that any store can be given.
+const FAMILIES: [FaultFamily; 7] = [
+    FaultFamily::Partition,
+    FaultFamily::Crash,
+    FaultFamily::Pause,
+    FaultFamily::PowerLoss,
+    FaultFamily::Clock,
+    FaultFamily::Disk,
+    FaultFamily::Packets,
 ];
 
 /// Returns whether a recorded injection has the effect of a family. A power loss is also a crash.
-pub fn acts_as(episode: &Episode, family: FaultFamily) -> bool {
-    FAMILIES.iter().any(|(own, faults)| *own == family && faults.contains(&&*episode.fault))
+pub fn acts_as(episode: &Episode, wanted: FaultFamily) -> bool {
+    let own = family(episode);
+    own == wanted || (own, wanted) == (FaultFamily::PowerLoss, FaultFamily::Crash)
 }
 
 /// Returns the family that an injection's fault declared. One that this build lacks is `Other`.
@@ -136,10 +137,11 @@ impl Assessment<'_> {
         writes
     }
 
-    /// Returns what the run left out. Empty for a history that was recorded by another tool.
+    /// Returns what the run left out. Empty for a history that was recorded by another tool, or
+    /// without the families of its faults.
     pub fn untried(&self) -> Vec<Untried> {
         let (plan, nodes) = (self.run.plan, self.run.plan.cluster.nodes.len());
-        if nodes == 0 {
+        if nodes == 0 || self.faults.iter().any(|episode| episode.family().is_none()) {
             return Vec::new();
         }
         let proven = || self.proven_faults();
@@ -168,7 +170,7 @@ impl Assessment<'_> {
         let possible = |family: &FaultFamily| {
             nodes > 1 || !matches!(family, FaultFamily::Partition | FaultFamily::Packets)
         };
-        let families = FAMILIES.into_iter().map(|(family, _)| family).filter(possible);
+        let families = FAMILIES.into_iter().filter(possible);
         untried.extend(families.filter(|family| !had(*family)).map(Untried::Family));
         untried.extend(proven().all(|e| e.hits().is_empty()).then_some(Untried::CrashPoints));
         untried.extend(plan.load.rate.map(|_| Untried::FullRate));
@@ -179,8 +181,12 @@ impl Assessment<'_> {
     /// long and without a failover. The rest of the cluster may then not have noticed.
     pub(crate) fn unreached_failover_time(&self) -> Option<Duration> {
         let time = self.run.plan.system.failover_time?;
-        let families = [FaultFamily::Partition, FaultFamily::Crash, FaultFamily::Pause];
-        let outages = self.proven_faults().filter(|e| families.iter().any(|&f| acts_as(e, f)));
+        // A node that is only slowed down, or has one thread held, stays in service.
+        let outages = self.proven_faults().filter(|episode| {
+            acts_as(episode, FaultFamily::Partition)
+                || acts_as(episode, FaultFamily::Crash)
+                || !episode.absent_nodes().is_empty()
+        });
         let longest =
             outages.filter_map(|e| Some(e.heal?.time.saturating_sub(e.begin.time))).max()?;
         let replicated = self.run.plan.cluster.nodes.len() > 1;

@@ -46,7 +46,9 @@ pub(crate) fn history(script: &str) -> History {
         let (name, choice) = match word {
             "upgrade" => (word, step(Build::New)),
             "roll-back" => ("upgrade", step(Build::Old)),
-            _ => (word, json!(null)),
+            "partition" => (word, json!({ "family": "partition" })),
+            "kill" | "stop" => (word, json!({ "family": "crash" })),
+            _ => (word, json!({ "family": "disk" })),
         };
         let (effect, summary) = match word {
             "wrong-build" => (Effect::Indeterminate, "it runs the other build"),

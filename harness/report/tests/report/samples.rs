@@ -79,9 +79,14 @@ impl Script {
     }
 
     pub(crate) fn fault(&mut self, name: &str, from: u64, to: u64, node: &str, figures: &Value) {
+        let family = match name {
+            "kill" => "crash",
+            "disk-power-loss" => "power-loss",
+            other => other,
+        };
         for (action, at) in [("inject", from), ("heal", to)] {
             let mut event = json!({ "id": from, "lane": name, "action": action, "nodes": [node] });
-            event["choice"] = json!({ "target": "primaries" });
+            event["choice"] = json!({ "target": "primaries", "family": family });
             self.nemesis(at, OpType::Invoke, name, event.clone());
             event["effect"] = "proven".into();
             event["summary"] = format!("seen on {node}").into();
