@@ -70,6 +70,11 @@ fn failure(signature: &Signature) -> String {
         Guarantee::OneLeader => "has two leaders at once",
         Guarantee::Convergence => "has replicas that disagree",
         Guarantee::Recovery => "does not recover",
+        Guarantee::Progress => match AnomalyKind::from(&*signature.anomaly) {
+            AnomalyKind::NoCatchUp => "has a replica that does not catch up",
+            AnomalyKind::NeverQuiet => "keeps working while idle",
+            _ => "stops serving writes despite a healthy majority",
+        },
         _ => return format!("shows {}", signature.anomaly),
     };
     phrase.into()
