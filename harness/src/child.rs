@@ -70,7 +70,12 @@ pub(crate) fn run(
         let interrupted = level() as u32 > signals;
         if interrupted || Instant::now() >= deadline {
             cause.get_or_insert(if interrupted { Exit::Stopped } else { Exit::TimedOut });
-            let signal = if signals < 2 { Signal::SIGTERM } else { Signal::SIGKILL };
+            // The same signal twice in quick succession would count once.
+            let signal = match signals {
+                0 => Signal::SIGTERM,
+                1 => Signal::SIGINT,
+                _ => Signal::SIGKILL,
+            };
             kill(Pid::from_raw(child.id() as i32), signal)?;
             (deadline, signals) = (Instant::now() + GRACE.min(timeout), signals + 1);
         }

@@ -45,7 +45,7 @@
 //!     let dir = RunDir::create("results".as_ref(), &test.plan)?;
 //!
 //!     // Only threads that start after the lab can reach its nodes.
-//!     let (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len())?;
+//!     let (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
 //!     let (events, interrupt) = (Events::new(drop), Interrupt::new());
 //!     let run = runner::run(&test, &nodes, &dir, Keep::Never, &events, &interrupt);
 //!     let result = tokio::runtime::Runtime::new()?.block_on(run);

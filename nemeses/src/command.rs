@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use deposed_agent::Observation;
-use deposed_core::{Command, CustomFault, FaultFamily, InputError, Service};
+use deposed_core::{Command, CustomFault, FaultError, FaultFamily, InputError, Remote, Service};
 use deposed_history::FaultImpact;
 use serde_json::{Value, json};
 
@@ -32,6 +32,20 @@ pub(crate) fn kind(fault: &CustomFault) -> NemesisKind {
     }
 }
 
+/// Performs an [instantaneous](CustomFault::is_instantaneous) fault on a node, outside any run, and
+/// returns its evidence.
+///
+/// # Errors
+/// If the fault is not defined for the node, its `inject` fails, or its `verify` does not succeed in time.
+pub async fn perform_action(fault: &CustomFault, remote: &dyn Remote) -> Result<String> {
+    let node = &remote.node().name;
+    let undefined = || FaultError::NoTarget(format!("it is not defined for {node}"));
+    let scripts = fault.scripts.get(&**node).ok_or_else(undefined)?;
+    let commands = CommandFault(fault.clone());
+    commands.run(remote, "inject", &scripts.inject).await?;
+    Ok(eventually(fault.timeout, || commands.run(remote, "verify", &scripts.verify)).await?.summary)
+}
+
 struct CommandFault(CustomFault);
 
 #[derive(Default)]
@@ -45,10 +59,10 @@ struct Progress {
 
 impl CommandFault {
     /// Runs one of the commands. Its last line of output is the evidence.
-    async fn run(&self, node: &TargetNode, step: &str, script: &str) -> Result<Observation> {
+    async fn run(&self, remote: &dyn Remote, step: &str, script: &str) -> Result<Observation> {
         // Errors quote a script's first line, and the user's may contain a secret.
         let script = format!("# {step} {}\n{script}", self.0.name);
-        let output = node.remote.exec(Command::new(script).deadline(self.0.timeout)).await?;
+        let output = remote.exec(Command::new(script).deadline(self.0.timeout)).await?;
         let last_line = |bytes| {
             String::from_utf8_lossy(bytes)
                 .trim()
@@ -91,11 +105,11 @@ impl NodeFault for CommandFault {
     }
 
     async fn inject(&self, node: &TargetNode, _: &mut Progress) -> Result<()> {
-        self.run(node, "inject", &self.0.scripts[&node.name].inject).await.map(drop)
+        self.run(&*node.remote, "inject", &self.0.scripts[&node.name].inject).await.map(drop)
     }
 
     async fn verify(&self, node: &TargetNode, progress: &mut Progress) -> Result<Observation> {
-        let check = || self.run(node, "verify", &self.0.scripts[&node.name].verify);
+        let check = || self.run(&*node.remote, "verify", &self.0.scripts[&node.name].verify);
         match &progress.verified {
             Some(observation) if self.0.is_instantaneous() => Ok(observation.clone()),
             _ if std::mem::replace(&mut progress.waited, true) => check().await,
@@ -106,12 +120,13 @@ impl NodeFault for CommandFault {
     async fn heal(&self, node: &TargetNode, progress: &mut Progress) -> Result<Observation> {
         let scripts = &self.0.scripts[&node.name];
         if let Some(heal) = scripts.heal.as_ref().filter(|_| !progress.heal_succeeded) {
-            self.run(node, "heal", heal).await?;
+            self.run(&*node.remote, "heal", heal).await?;
             progress.heal_succeeded = true;
         }
         match (&scripts.verify_healed, &scripts.heal) {
             (Some(script), _) => {
-                eventually(self.0.timeout, || self.run(node, "verify_healed", script)).await
+                eventually(self.0.timeout, || self.run(&*node.remote, "verify_healed", script))
+                    .await
             }
             (None, Some(_)) => Ok(observed("the heal command succeeded", json!({}))),
             (None, None) => Ok(observed("nothing to undo", json!({}))),

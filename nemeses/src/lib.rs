@@ -31,6 +31,7 @@ mod target;
 pub mod watch;
 
 pub use agents::{AGENT_PROGRAM, Agents};
+pub use command::perform_action;
 pub use deposed_agent::{Observation, Process};
 pub use kind::{AT_CRASH_POINTS, Built, Exclusion, FaultArgs, NemesisKind, SharedState, Usage};
 pub use node_fault::{NodeFault, Scope, TargetNode, TargetService, adapt};

@@ -27,13 +27,25 @@ pub trait StateProbe: Send + Sync {
     /// Whether a node holds a replica, and so is asked.
     fn covers(&self, remote: &dyn Remote) -> bool;
 
-    /// Returns a node's position, and the digest of its data at that position. Returns `None` if
-    /// the node does not serve. Gives up by itself within seconds.
+    /// Returns a node's position, and the digest of its data at that position. Gives up by itself
+    /// within seconds.
+    ///
+    /// # Errors
+    /// The reason why there is no answer, which is usually that the node does not serve.
+    async fn try_state(
+        &self,
+        remote: &dyn Remote,
+        detail: StateDetail,
+    ) -> Result<(u64, Option<String>), String>;
+
+    /// Like [`Self::try_state`], for callers that expect some nodes not to serve.
     async fn state(
         &self,
         remote: &dyn Remote,
         detail: StateDetail,
-    ) -> Option<(u64, Option<String>)>;
+    ) -> Option<(u64, Option<String>)> {
+        self.try_state(remote, detail).await.ok()
+    }
 }
 
 /// Asks nodes concurrently, records each answer as it arrives, and returns the answers.

@@ -1,6 +1,7 @@
 //! The system under test: its services, its clients and its lifecycle on a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -244,6 +245,10 @@ pub struct SystemInfo {
     pub defaults: RunDefaults,
     /// The size of the smallest cluster that the store supports, if it is declared.
     pub min_nodes: Option<usize>,
+    /// The size of a lab node's data disk in GiB, if it is declared.
+    pub lab_disk_gib: Option<NonZeroU16>,
+    /// The time limit of an operation, if it is declared. It replaces that of any plan.
+    pub op_timeout: Option<Duration>,
     /// Option values, by name, that make rare work such as snapshots happen in a short run.
     pub stress: BTreeMap<String, String>,
     /// The time the store normally needs to replace a failed leader.

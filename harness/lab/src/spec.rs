@@ -1,5 +1,6 @@
 //! The configuration of a lab.
 
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,13 @@ impl Default for LabSpec {
 }
 
 impl LabSpec {
+    /// Enlarges the data disk to `gib` GiB, and the root disk too, which holds unpacked images.
+    pub fn reserve_disks(&mut self, gib: NonZeroU16) {
+        let mib = u64::from(gib.get()) << 10;
+        self.data_mib = self.data_mib.max(mib);
+        self.root_mib = self.root_mib.max(mib);
+    }
+
     pub(crate) fn check(&self) -> Result<(), LabError> {
         if self.nodes == 0 || self.nodes > MAX_NODES {
             return Err(LabError::Spec(format!(

@@ -1,15 +1,19 @@
-//! `deposed doctor`: checks whether a cluster is ready for a run.
+//! `deposed doctor`: checks whether this machine, or a cluster, is ready for a run.
 
-use anyhow::anyhow;
 use deposed_report::counted;
 
-use super::{Failure, note, out, with_progress};
+use super::{Failure, lab, note, out, sudo, with_progress};
 use crate::cluster::doctor::{State, examine, render};
 use crate::cluster::inventory::{ClusterArgs, Environment};
 use crate::plan::{self, Consent, Plan};
-use crate::{Registry, exit};
+use crate::{Registry, exit, runner};
 
-/// Check whether a cluster is ready for a run.
+/// The size of the lab that shows whether this machine can host one.
+const LAB_NODES: usize = 3;
+
+/// Check whether this machine, a cluster or a system's description is ready for a run.
+///
+/// Without arguments, starts a temporary lab as a run would, and examines that.
 ///
 /// Checks SSH access, privileges, addresses, clocks, disk space and leftovers on every node. Then
 /// it installs and starts the agent, and lists which faults are available and why the others are
@@ -38,32 +42,45 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     if args.trial.system.is_some() {
         return super::doctor_system::main(&args.trial, &args.cluster, args.json, registry);
     }
-    if !args.cluster.name_a_cluster() {
-        let advice = "name the cluster to examine, with --cluster or --nodes";
-        return Err(Failure::usage(anyhow!(advice)));
-    }
-    let inventory = args.cluster.inventory(&Environment::here()).map_err(Failure::usage)?;
-    for line in &inventory.notes {
-        note(line);
-    }
     let mut plan =
         Plan::new(args.for_system.as_deref().unwrap_or(deposed_workloads::REFERENCE_SYSTEM), 0);
     plan.faults.faults = vec!["none".into()];
-    plan.cluster.nodes = inventory.nodes.iter().map(|spec| spec.node.clone()).collect();
-    let system =
-        plan::validate(plan, registry, Consent { install: true, data_loss: false })?.system;
+    let consent = Consent { install: true, data_loss: false };
+    let (nodes, lab) = if args.cluster.name_a_cluster() {
+        let inventory = args.cluster.inventory(&Environment::here()).map_err(Failure::usage)?;
+        for line in &inventory.notes {
+            note(line);
+        }
+        (inventory.nodes, None)
+    } else {
+        sudo::ensure_root()?;
+        lab::ensure(&deposed_lab::packages::lab_requirements(), args.trial.no_install)?;
+        let info = registry.system(&plan.system.locator)?.summary()?.info;
+        runner::start_lab(LAB_NODES, &info).map(|(nodes, lab)| (nodes, Some(lab)))?
+    };
+    plan.cluster.nodes = nodes.iter().map(|spec| spec.node.clone()).collect();
+    let system = plan::validate(plan, registry, consent)?.system;
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-    let findings = with_progress(|notice| {
-        notice(&format!("examining {}", counted(inventory.nodes.len() as u64, "node")));
+    let mut findings = with_progress(|notice| {
+        notice(&format!("examining {}", counted(nodes.len() as u64, "node")));
         let preflight = args.for_system.is_some();
-        runtime.block_on(examine(&inventory.nodes, system, &registry.nemeses, preflight))
+        runtime.block_on(examine(&nodes, system, &registry.nemeses, preflight))
     });
+    if lab.is_some() {
+        // A lab's nodes are all alike, and only the faults that work there depend on this machine.
+        let first = &nodes[0].node.name;
+        findings
+            .retain(|it| it.state == State::Fail || (it.check == "faults" && it.node == *first));
+    }
+    let failed = findings.iter().any(|finding| finding.state == State::Fail);
     if args.json {
         let text = serde_json::to_string_pretty(&findings).map_err(Failure::bug)?;
         out(&format!("{text}\n"))?;
     } else {
         out(&render(&findings))?;
+        if lab.is_some() && !failed {
+            out("This machine can host a lab.\n")?;
+        }
     }
-    let failed = findings.iter().any(|finding| finding.state == State::Fail);
     Ok(if failed { exit::INFRASTRUCTURE } else { exit::VALID })
 }

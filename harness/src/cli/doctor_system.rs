@@ -1,12 +1,14 @@
 //! `deposed doctor SYSTEM`: starts a store and tries its client.
 
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use deposed_lab::MAX_NODES;
 
 use super::output::Steps;
 use super::values::pair;
-use super::{lab, out, signals, sudo, with_progress};
+use super::{lab, note, out, signals, sudo, with_progress};
 use crate::cluster::inventory::{ClusterArgs, Environment};
 use crate::event::{Event, Events};
 use crate::interrupt::Interrupt;
@@ -15,8 +17,8 @@ use crate::{Failure, Registry, exit, runner};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SystemArgs {
-    /// Instead of examining a cluster, start this system (a name or a system.toml) and try every
-    /// operation of its client, without faults. Uses a temporary lab unless a cluster is named
+    /// Instead of examining a cluster, start this system (a name or a system.toml) and try its
+    /// client, probes and administrative operations, without faults. Uses a temporary lab unless a cluster is named
     pub(super) system: Option<String>,
     /// Set an option of the system
     #[arg(long, requires = "system", value_name = "NAME=VALUE", value_parser = pair::<'=', String>)]
@@ -34,8 +36,8 @@ pub(super) struct SystemArgs {
     #[arg(long, requires = "system", value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
     lab_nodes: Option<u8>,
     /// Fail if packages are missing, instead of installing them
-    #[arg(long, requires = "system")]
-    no_install: bool,
+    #[arg(long)]
+    pub(super) no_install: bool,
     /// Allow emptying data directories that deposed did not create
     #[arg(long, requires = "system")]
     allow_data_loss: bool,
@@ -68,7 +70,7 @@ pub(super) fn main(
     if nodes.is_empty() {
         sudo::ensure_root()?;
         lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
-        (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len())?;
+        (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
     }
     let interrupt = Interrupt::new();
     let mut steps = Steps::default();
@@ -78,7 +80,7 @@ pub(super) fn main(
         _ => {}
     });
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-    let checks = runtime.block_on(async {
+    let runner::Conformance { checks, logs } = runtime.block_on(async {
         signals::listen(&interrupt, "the next run removes what is left".into())
             .map_err(Failure::infrastructure)?;
         runner::check_conformance(&test, &nodes, &events, &interrupt).await
@@ -95,5 +97,23 @@ pub(super) fn main(
             out(&format!("{}\n", line.trim_end()))?;
         }
     }
+    if !logs.is_empty() {
+        match keep(&logs) {
+            Ok(dir) => note(&format!("the store's logs are in {}", dir.display())),
+            Err(error) => note(&format!("cannot keep the store's logs: {error}")),
+        }
+    }
     Ok(if checks.iter().all(|check| check.passed) { exit::VALID } else { exit::INFRASTRUCTURE })
+}
+
+/// Writes the logs of each node to a new temporary directory, and returns that.
+fn keep(logs: &BTreeMap<String, String>) -> std::io::Result<PathBuf> {
+    let private = PermissionsExt::from_mode(0o700);
+    let dir =
+        tempfile::Builder::new().prefix("deposed-doctor-").permissions(private).tempdir()?.keep();
+    let _owned = sudo::UserOwned::new(&dir);
+    for (node, log) in logs {
+        std::fs::write(dir.join(format!("{node}.log")), format!("{log}\n"))?;
+    }
+    Ok(dir)
 }

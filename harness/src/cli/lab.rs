@@ -81,7 +81,8 @@ struct LabOptions {
     /// Refuse if packages are missing, instead of installing them
     #[arg(long)]
     no_install: bool,
-    /// Install this system's packages first, since nodes cannot reach a package registry
+    /// Install this system's packages first, since nodes cannot reach a package registry, and
+    /// make the disks as large as it needs
     #[arg(long = "for", value_name = "SYSTEM")]
     systems: Vec<String>,
 }
@@ -126,11 +127,14 @@ pub(super) fn ensure(
 impl LabOptions {
     /// Installs the required packages and returns the lab's configuration.
     fn spec(&self, registry: &Registry) -> Result<LabSpec, Failure> {
-        let spec = LabSpec { nodes: self.nodes, ..LabSpec::default() };
+        let mut spec = LabSpec { nodes: self.nodes, ..LabSpec::default() };
         let mut requirements = packages::lab_requirements();
         for system in &self.systems {
-            requirements
-                .extend(crate::runner::lab_requirements(&registry.system(system)?.summary()?.info));
+            let info = registry.system(system)?.summary()?.info;
+            requirements.extend(crate::runner::lab_requirements(&info));
+            if let Some(gib) = info.lab_disk_gib {
+                spec.reserve_disks(gib);
+            }
         }
         ensure(&requirements, self.no_install)?;
         Ok(spec)

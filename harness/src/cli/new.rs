@@ -89,9 +89,7 @@ fn describe_image(name: &str, image: &ImageReference, config: &ImageConfig) -> S
     let data = match config.volumes.iter().filter(is_plain).collect::<Vec<_>>()[..] {
         [] => format!("# image_data = \"/var/lib/{name}\""),
         [volume] => format!("image_data = \"{volume}\""),
-        ref volumes => {
-            format!("# The image has several volumes: {volumes:?}.\n# image_data = \"\"")
-        }
+        ref volumes => format!("image_data = {volumes:?}"),
     };
     let mut command = String::new();
     for (name, words) in [("ENTRYPOINT", &config.entrypoint), ("CMD", &config.cmd)] {

@@ -52,7 +52,8 @@ pub(super) struct PlanArgs {
     /// Where clients run; on a node they share its network faults [default: on-controller]
     #[arg(long, value_parser = ["on-controller", "on-nodes"], help_heading = "Workload")]
     clients: Option<String>,
-    /// Time after which an operation counts as indeterminate [default: 5s]
+    /// Time after which an operation counts as indeterminate, unless the system declares its own
+    /// [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
     op_timeout: Option<Duration>,
     /// Time that the healed store gets to serve again; its replicas get twice as long to agree

@@ -84,7 +84,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         return args.execute(&test, &nodes);
     }
     lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
-    let (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len())?;
+    let (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
     args.execute(&test, &nodes)
 }
 

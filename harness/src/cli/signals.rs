@@ -1,12 +1,17 @@
 //! Turns SIGINT, SIGTERM and SIGHUP into interrupts of a run.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::note;
 use crate::exit;
 use crate::interrupt::{Interrupt, InterruptLevel};
+
+/// The time within which a signal that comes again counts once. timeout(1), for one, signals the
+/// process and then its process group.
+const ECHO_TIME: Duration = Duration::from_millis(500);
 
 /// Installs the handlers. The first signal stops the run, the second skips everything but cleanup,
 /// and the third prints `advice` and exits.
@@ -18,6 +23,7 @@ pub(super) fn listen(interrupt: &Interrupt, advice: String) -> io::Result<()> {
     ];
     let interrupt = interrupt.clone();
     tokio::spawn(async move {
+        let mut last: Option<(&str, Instant)> = None;
         loop {
             let [int, term, hup] = &mut signals;
             let (name, code) = tokio::select! {
@@ -25,6 +31,10 @@ pub(super) fn listen(interrupt: &Interrupt, advice: String) -> io::Result<()> {
                 _ = term.2.recv() => (term.0, term.1),
                 _ = hup.2.recv() => (hup.0, hup.1),
             };
+            if last.is_some_and(|(same, at)| same == name && at.elapsed() < ECHO_TIME) {
+                continue;
+            }
+            last = Some((name, Instant::now()));
             if interrupt.level() == InterruptLevel::HealOnly {
                 note(&format!("exiting immediately; {advice}"));
                 std::process::exit(i32::from(code));

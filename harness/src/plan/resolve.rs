@@ -169,6 +169,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
     let definition = find_system(&plan, registry)?;
     let summary = definition.summary()?;
     apply_defaults(&mut plan, &summary.info.defaults);
+    plan.limits.op_timeout = summary.info.op_timeout.unwrap_or(plan.limits.op_timeout);
     if plan.workload.name != WorkloadPlan::ALL {
         registry.workload(&plan.workload.name)?;
     }
@@ -363,9 +364,9 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
     } else if plan.load.concurrency == 0 {
         plan.load.concurrency = CLIENTS_PER_NODE * nodes;
     }
-    // A store that is ready may still need a few elections before it serves.
-    let elections = system.info().failover_time.unwrap_or_default() * 3;
-    let recovery_time = elections.max(plan.limits.recovery_time());
+    // A store that is ready may still need a few elections, or a few slow operations, to serve.
+    let attempt = system.info().failover_time.max(system.info().op_timeout).unwrap_or_default();
+    let recovery_time = attempt.saturating_mul(3).max(plan.limits.recovery_time());
     plan.limits.recovery_time.get_or_insert(recovery_time);
     if plan.load.rate.is_some_and(|rate| !(rate.is_finite() && rate > 0.0)) {
         errors.push("--rate: expected a positive number, or max".into());
@@ -441,6 +442,17 @@ mod tests {
             let second = validate(stored, &registry, Consent::default()).unwrap().plan;
             assert_eq!(Plan { id: first.id.clone(), created: first.created, ..second }, first);
         }
+    }
+
+    #[test]
+    fn a_declared_operation_timeout_replaces_that_of_the_plan() {
+        let text = "schema = 2\nname = 'toy'\nsupports = ['read', 'write', 'cas']\n\
+            service = { start = 'toy', ready.run = 'true' }\n\
+            client = { run = ['toy-client'], op_timeout = '12s' }";
+        let registry = Registry::builtin().with_system_toml("toy", text);
+        let limits =
+            validate(Plan::new("toy", 1), &registry, Consent::default()).unwrap().plan.limits;
+        assert_eq!((limits.op_timeout.as_secs(), limits.recovery_time().as_secs()), (12, 36));
     }
 
     #[test]

@@ -1,10 +1,15 @@
 //! A trial of a system's description and client without faults, for `deposed doctor SYSTEM`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use deposed_core::{ClientFactory, Cluster, Primaries, Primary, SystemError};
+use deposed_core::{
+    ClientFactory, Cluster, Command, CustomFault, Primaries, Primary, StateDetail, StateProbe,
+    System, SystemError, quote,
+};
+use deposed_nemeses::perform_action;
 use deposed_workloads::client::exercise;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -17,6 +22,15 @@ use crate::cluster::inventory::NodeSpec;
 use crate::event::Events;
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::Test;
+
+/// The result of [`check_conformance`].
+#[derive(Debug)]
+pub struct Conformance {
+    /// The steps, in the order in which they were tried.
+    pub checks: Vec<ConformanceCheck>,
+    /// If a step failed, the last MiB of each of the store's logs, by node and with secrets redacted.
+    pub logs: BTreeMap<String, String>,
+}
 
 /// The result of one step of [`check_conformance`].
 #[derive(Debug, Serialize)]
@@ -31,10 +45,11 @@ pub struct ConformanceCheck {
 
 /// The least time that a store gets for its first election.
 const ELECTION_LIMIT: Duration = Duration::from_secs(15);
+const RETRY_PAUSE: Duration = Duration::from_millis(400);
 
 type Steps = Vec<(String, Result<String, String>)>;
 
-/// Sets the system up, performs every operation that it declares, and tears it down.
+/// Sets the system up, tries its client, probes and administrative operations, and tears it down.
 ///
 /// # Errors
 /// If the nodes cannot be reached, are in use, or fail the preflight.
@@ -43,7 +58,7 @@ pub async fn check_conformance(
     nodes: &[NodeSpec],
     events: &Events,
     interrupt: &Interrupt,
-) -> Result<Vec<ConformanceCheck>, Failure> {
+) -> Result<Conformance, Failure> {
     test.exposure_warning(nodes).into_iter().for_each(|warning| events.warn(warning));
     events.working("connecting to the nodes");
     let cluster = connect(nodes, events).await?;
@@ -52,27 +67,95 @@ pub async fn check_conformance(
         node_lock::acquire(&cluster, &test.plan.id).await?;
         let preflight = on_each(&cluster, |remote| test.system.preflight(&cluster, remote)).await;
         all(preflight.into_values())?.concat().into_iter().for_each(|warning| events.warn(warning));
-        let steps = interrupt.unless(InterruptLevel::Stop, try_system(&deployment, events)).await;
+        let tried = try_system(&deployment, test.plan.limits.op_timeout, events);
+        let steps = interrupt.unless(InterruptLevel::Stop, tried).await;
+        let mut logs = BTreeMap::new();
+        if steps.iter().flatten().any(|(_, result)| result.is_err()) {
+            logs = read_logs(&deployment).await;
+        }
         let mut steps = steps.unwrap_or_else(|| vec![("trial".into(), Err("interrupted".into()))]);
         events.working("tearing down");
         let teardown =
             all(on_each(&cluster, |remote| test.system.teardown(remote)).await.into_values());
         steps.push(("teardown".into(), teardown.map(|_| String::new()).map_err(|e| e.to_string())));
-        Ok::<_, Failure>(steps)
+        Ok::<_, Failure>((steps, logs))
     };
     let steps = tokio::select! {
         steps = trial => steps,
         never = node_lock::renew(&cluster, &test.plan.id) => match never {},
     };
     node_lock::release(&cluster, &test.plan.id).await;
-    let steps = steps.map_err(|error| {
+    let (steps, logs) = steps.map_err(|error| {
         Failure::infrastructure(anyhow!(test.redactor.text(&error.to_string())))
     })?;
     let checks = steps.into_iter().map(|(step, result)| {
         let (Ok(detail) | Err(detail)) = &result;
         ConformanceCheck { step, passed: result.is_ok(), detail: test.redactor.text(detail) }
     });
-    Ok(checks.collect())
+    let logs = logs.into_iter().map(|(node, log)| (node, test.redactor.text(&log)));
+    Ok(Conformance { checks: checks.collect(), logs: logs.collect() })
+}
+
+/// Returns the ends of all logs of each node, each under a line with its path.
+async fn read_logs(Deployment { cluster, system }: &Deployment) -> BTreeMap<String, String> {
+    on_each(cluster, |remote| async move {
+        let services = system.services(remote.node());
+        let paths =
+            services.iter().flat_map(|one| one.logs.iter().cloned().chain([one.log_file()]));
+        let patterns = quote(&Vec::from_iter(BTreeSet::from_iter(paths)).join("\n"));
+        let script = format!("IFS='\n' patterns={patterns}\ntail -v -c 1048576 -- $patterns");
+        let output = remote.exec(Command::new(script).idempotent()).await;
+        output.map_or_else(|error| error.to_string(), |output| output.text())
+    })
+    .await
+}
+
+fn election_limit(system: &dyn System) -> Duration {
+    system.info().failover_time.map_or(ELECTION_LIMIT, |time| ELECTION_LIMIT.max(time * 2))
+}
+
+/// Asks every replica for its state until it answers, and returns the positions.
+async fn try_state(
+    probe: &dyn StateProbe,
+    Deployment { cluster, system }: &Deployment,
+) -> Result<String, String> {
+    let (deadline, mut positions) = (Instant::now() + election_limit(&**system), Vec::new());
+    for remote in cluster.remotes().iter().filter(|remote| probe.covers(&***remote)) {
+        for detail in [StateDetail::Position, StateDetail::Digest] {
+            let position = loop {
+                match probe.try_state(&**remote, detail).await {
+                    Ok((position, _)) => break position,
+                    Err(error) if Instant::now() >= deadline => return Err(error),
+                    Err(_) => sleep(RETRY_PAUSE).await,
+                }
+            };
+            if detail == StateDetail::Position {
+                positions.push(format!("{} is at {position}", remote.node().name));
+            }
+        }
+    }
+    Ok(positions.join(", "))
+}
+
+/// Performs an administrative operation on one node, and waits for the store to be ready again.
+async fn try_operation(operation: &CustomFault, deployment: &Deployment) -> Result<String, String> {
+    let Deployment { cluster, system } = deployment;
+    let mut targets = Vec::from_iter(cluster.remotes());
+    targets.retain(|remote| operation.scripts.contains_key(&*remote.node().name));
+    if let (Some("primaries"), Some(discovery)) = (operation.target.as_deref(), system.primaries())
+    {
+        // An earlier operation may have moved the leadership.
+        let found = await_election(discovery, cluster, election_limit(&**system)).await;
+        let found = found.map_err(|error| error.to_string())?;
+        targets.retain(|remote| found.iter().any(|primary| primary.node == *remote.node()));
+    }
+    let target = targets.first().ok_or("no node that it applies to is a primary")?;
+    let evidence =
+        perform_action(operation, &***target).await.map_err(|error| error.to_string())?;
+    match deployment.await_recovery().await.into_values().next() {
+        Some(error) => Err(format!("afterwards, {error}")),
+        None => Ok(format!("on {}: {evidence}", target.node().name)),
+    }
 }
 
 /// Asks for the primaries until there is one, and returns the last answer.
@@ -87,11 +170,11 @@ async fn await_election(
         if answer.as_ref().is_ok_and(|found| !found.is_empty()) || Instant::now() >= deadline {
             return answer;
         }
-        sleep(Duration::from_millis(400)).await;
+        sleep(RETRY_PAUSE).await;
     }
 }
 
-async fn try_system(deployment: &Deployment, events: &Events) -> Steps {
+async fn try_system(deployment: &Deployment, op_timeout: Duration, events: &Events) -> Steps {
     let Deployment { cluster, system } = deployment;
     events.working(format!("starting {}", system.name()));
     if let Err(error) = deployment.setup(events).await {
@@ -105,8 +188,7 @@ async fn try_system(deployment: &Deployment, events: &Events) -> Steps {
         steps.push(("version".into(), version.map_err(|error| error.to_string())));
     }
     if let Some(discovery) = system.primaries() {
-        let limit =
-            system.info().failover_time.map_or(ELECTION_LIMIT, |time| ELECTION_LIMIT.max(time * 2));
+        let limit = election_limit(&**system);
         events.working("waiting for a primary");
         let found = await_election(discovery, cluster, limit).await;
         let primaries = found.clone().unwrap_or_default();
@@ -134,7 +216,7 @@ async fn try_system(deployment: &Deployment, events: &Events) -> Steps {
                 "client".into(),
                 Ok(format!("starts for every node; operations go to {}", targets[0].name)),
             ));
-            let results = exercise(&mut *client, system.supports()).await;
+            let results = exercise(&mut *client, system.supports(), op_timeout).await;
             client.close().await;
             let untried = system
                 .supports()
@@ -146,6 +228,27 @@ async fn try_system(deployment: &Deployment, events: &Events) -> Steps {
                 (op.to_owned(), result.map(|()| String::new()).map_err(|e| e.to_string()))
             }));
         }
+    }
+    if let Some(probe) = system.state_probe() {
+        events.working("trying [state]");
+        steps.push(("state".into(), try_state(probe, deployment).await));
+    }
+    let mut faults = Vec::from_iter(system.custom_faults());
+    faults.retain(|fault| !fault.scripts.is_empty());
+    // A deletion needs what a load has added.
+    faults.sort_by_key(|fault| fault.operation);
+    let mut untried = Vec::new();
+    for fault in faults {
+        // A store that deposed only attaches to may be in use.
+        if fault.operation.is_some() && fault.is_instantaneous() && !system.info().attached {
+            events.working(format!("trying the operation {}", fault.name));
+            steps.push((fault.name.clone(), try_operation(fault, deployment).await));
+        } else {
+            untried.push(&*fault.name);
+        }
+    }
+    if !untried.is_empty() {
+        events.warn(format!("doctor injects no faults; use `run --faults {}`", untried.join(",")));
     }
     steps
 }

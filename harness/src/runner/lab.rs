@@ -1,11 +1,12 @@
 //! Starts the embedded lab of a run.
 
+use deposed_core::SystemInfo;
 use deposed_lab::{Hub, Lab, LabSpec};
 
 use crate::Failure;
 use crate::cluster::inventory::{ClusterArgs, Environment, NodeSpec};
 
-/// Starts a lab and returns its nodes with a guard that removes it when dropped.
+/// Starts a lab for a system, and returns its nodes with a guard that removes it when dropped.
 ///
 /// The process moves into the lab's network namespace, so this must be called once, before any
 /// thread or async runtime is started.
@@ -13,8 +14,15 @@ use crate::cluster::inventory::{ClusterArgs, Environment, NodeSpec};
 /// # Errors
 /// If the number of nodes is not 1 to 9, the process is not root, a package
 /// that the lab itself needs is missing, or a node does not boot.
-pub fn start_lab(nodes: usize) -> Result<(Vec<NodeSpec>, (Lab, Hub)), Failure> {
-    let spec = LabSpec { nodes: nodes.try_into().map_err(Failure::usage)?, ..LabSpec::default() };
+pub fn start_lab(
+    nodes: usize,
+    system: &SystemInfo,
+) -> Result<(Vec<NodeSpec>, (Lab, Hub)), Failure> {
+    let mut spec =
+        LabSpec { nodes: nodes.try_into().map_err(Failure::usage)?, ..LabSpec::default() };
+    if let Some(gib) = system.lab_disk_gib {
+        spec.reserve_disks(gib);
+    }
     let hub = Hub::enter().map_err(Failure::infrastructure)?;
     let lab = Lab::up(&hub, &spec).map_err(Failure::infrastructure)?;
     let args = ClusterArgs { cluster: Some(lab.nodes_file()), ..ClusterArgs::default() };

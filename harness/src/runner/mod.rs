@@ -17,7 +17,7 @@ mod replicas;
 mod shutdown;
 
 pub use crate::plan::lab_requirements;
-pub use conformance::{ConformanceCheck, check_conformance};
+pub use conformance::{Conformance, ConformanceCheck, check_conformance};
 pub use deployment::connect;
 pub use heal::heal;
 pub use lab::start_lab;

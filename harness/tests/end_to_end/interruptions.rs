@@ -167,7 +167,9 @@ fn an_interrupted_run_is_healed_and_checked_and_a_second_interrupt_only_heals() 
     let start =
         || sandbox.start_recording(sandbox.deposed("run etcd --faults partition --lab-nodes 3"));
     let child = start();
-    signal(&child, "INT");
+    // As timeout(1) does, which means one interruption.
+    let twice = format!("kill -INT {0}; kill -INT {0}", child.id());
+    assert!(std::process::Command::new("sh").args(["-c", &twice]).status().unwrap().success());
     Finished::of(child.wait_with_output().unwrap()).exits(130).prints(&[
         "interrupted",
         "linearizable",
@@ -177,7 +179,7 @@ fn an_interrupted_run_is_healed_and_checked_and_a_second_interrupt_only_heals() 
     assert_eq!(sandbox.json("results.json")["ending"]["by"], "SIGINT");
 
     std::fs::remove_dir_all(sandbox.results()).unwrap();
-    // Two signals of the same kind may be merged into one.
+    // Two signals of the same kind would count as one.
     let child = start();
     signal(&child, "INT");
     signal(&child, "TERM");

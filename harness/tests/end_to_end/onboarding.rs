@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Finished, Sandbox};
 
 #[test]
 fn the_template_runs_as_it_is_and_doctor_explains_a_broken_client() {
@@ -14,11 +14,26 @@ fn the_template_runs_as_it_is_and_doctor_explains_a_broken_client() {
 
     let client = std::fs::read_to_string(sandbox.dir.path().join("toy/client.py")).unwrap();
     sandbox.write("toy/client.py", &client.replace("and not result", "and False"));
-    sandbox.run("doctor toy --lab-nodes 1").exits(3).prints(&[
+    let toml = std::fs::read_to_string(sandbox.dir.path().join("toy/system.toml")).unwrap();
+    let more = "[state]\nposition = 'echo 7'\n\
+        [faults.squeeze]\noperation = 'maintenance'\ninject = 'false'\nverify = 'true'";
+    sandbox.write("toy/system.toml", &(toml + more));
+    let mut doctor = sandbox.deposed("doctor toy --lab-nodes 1");
+    let doctor = Finished::of(doctor.env("TMPDIR", sandbox.dir.path()).output().unwrap());
+    let doctor = doctor.exits(3).prints(&[
         "ok    read",
         "FAIL  cas",
         "precondition",
+        "n1 is at 7",
+        "FAIL  squeeze",
     ]);
+    let logs = doctor.text.split_once("logs are in ").unwrap().1.lines().next().unwrap();
+    assert!(std::fs::read_to_string(format!("{logs}/n1.log")).unwrap().contains("==> /var/log"));
+}
+
+#[test]
+fn doctor_says_that_this_machine_can_host_a_lab() {
+    Sandbox::new().run("doctor").exits(0).prints(&["available: ", "can host a lab"]);
 }
 
 #[test]

@@ -33,6 +33,7 @@ fn the_postgres_client_works_with_tls_and_a_password() {
         ("CREATE USER deposed", "CREATE USER deposed PASSWORD $$sesame$$"),
         ("-D db -h", "-D db -c ssl=on -c ssl_cert_file=../tls.pem -c ssl_key_file=../tls.pem -h"),
         ("[logs]", &key_file),
+        ("FULL deposed.kv", "FULL deposed.deposed_{{ run_id }}"),
         (
             "table = \"kv\"",
             "table = 'deposed_{{ run_id }}'\npassword = 'sesame'\nca_file = 'cert.pem'\nserver_name = 'db'",

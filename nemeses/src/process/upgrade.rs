@@ -212,7 +212,7 @@ impl RollingUpgrade {
         let package = system.build(build).filter(|files| files.image.is_none());
         let packaged = package.and_then(|files| files.version.as_ref());
         if let Some((version, packaged)) = version.as_ref().zip(packaged)
-            && !version.contains(packaged)
+            && !version.contains(upstream_version(packaged))
         {
             ensure!(
                 system.build_version(remote, build.other()).await?.as_ref() != Some(version),
@@ -223,6 +223,11 @@ impl RollingUpgrade {
         let version = version.map_or(String::new(), |version| format!(", version {version}"));
         Ok(observed(format!("pid {pid} runs the {build} build{version}"), json!({})))
     }
+}
+
+/// Returns a package's version without what its distribution has added, which no program prints.
+fn upstream_version(packaged: &str) -> &str {
+    packaged.split(['-', '+', '~']).next().unwrap_or(packaged)
 }
 
 #[async_trait]
@@ -295,6 +300,13 @@ mod tests {
             taken.push(step);
         }
         Vec::from_iter(taken.iter().map(|(node, build)| format!("{node}:{build}"))).join(" ")
+    }
+
+    #[test]
+    fn a_program_need_not_print_the_revision_of_its_package() {
+        for packaged in ["3.5.16", "3.5.16-4+b1", "3.5.16+dfsg-1", "3.5.16~rc1-2"] {
+            assert_eq!(upstream_version(packaged), "3.5.16");
+        }
     }
 
     #[test]

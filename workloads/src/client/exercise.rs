@@ -9,8 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::operation::{Operation, split_key};
 use super::shapes::{SHAPES, check_reply, parse};
 
-/// The time allowed for one step, including retries of a read from a lagging replica.
-const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for which a read from a lagging replica is repeated.
 const MAX_LAG: Duration = Duration::from_secs(3);
 
 /// A reply that differs from the documented example.
@@ -29,16 +28,19 @@ pub struct Mismatch {
 pub async fn exercise(
     client: &mut dyn Client,
     supports: &OpSet,
+    op_timeout: Duration,
 ) -> Vec<(&'static str, Result<(), Mismatch>)> {
     let mut results = Vec::new();
     let mut token = 0;
+    // A step has two operations, or one that is repeated.
+    let limit = op_timeout.saturating_add(op_timeout.max(MAX_LAG));
     for shape in SHAPES.iter().filter(|shape| applies(&shape.example(), supports)) {
         let request =
             with_unused_keys(shape.request).replace(r#""token":7"#, &format!(r#""token":{token}"#));
         let op = Invocation::new(shape.name, parse(&request));
         let reply = with_unused_keys(shape.reply);
-        let result = timeout(STEP_TIMEOUT, step(client, &op, &reply)).await;
-        let result = result.unwrap_or_else(|_| Err(format!("got no reply in {STEP_TIMEOUT:?}")));
+        let result = timeout(limit, step(client, &op, &reply)).await;
+        let result = result.unwrap_or_else(|_| Err(format!("got no reply in {limit:?}")));
         let granted = |value| split_key(value)?.1.get("token")?.as_int();
         token = result.as_ref().ok().and_then(granted).unwrap_or(token);
         results

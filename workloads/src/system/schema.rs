@@ -2,6 +2,7 @@
 //! `harness/docs/system-toml.md` is the full reference.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
 use std::time::Duration;
 
 use deposed_core::{OpSet, Operation, Package, RunDefaults, SystemSource};
@@ -28,6 +29,14 @@ pub(super) enum ScalarValue {
     Integer(i64),
     Float(f64),
     Boolean(bool),
+}
+
+/// The templates of the directories in which an image keeps its data.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected a path or a list of paths")]
+pub(super) enum ImageData {
+    Whole(String),
+    Parts(Vec<String>),
 }
 
 /// Returns the JSON Schema of `system.toml`.
@@ -58,6 +67,8 @@ pub(super) struct SystemFile {
     pub(super) unauthenticated: bool,
     /// The size of the smallest cluster that the store supports.
     pub(super) min_nodes: Option<usize>,
+    /// The size of each lab node's data disk in GiB. The default is 1.
+    pub(super) lab_disk_gib: Option<NonZeroU16>,
     /// The role of the nodes that hold the data, if not all do.
     pub(super) replicas: Option<Spanned<String>>,
     /// The settings of a run without flags.
@@ -195,8 +206,9 @@ pub(super) struct ServiceSection {
     pub(super) unit: Option<Template>,
     /// The container image that the service runs in: a registry reference, or an archive.
     pub(super) image: Option<Spanned<String>>,
-    /// The directory of the image at which the data directory is mounted.
-    pub(super) image_data: Option<Template>,
+    /// The directory of the image at which the data directory is mounted, or a list of directories
+    /// that each get a part of it.
+    pub(super) image_data: Option<Spanned<ImageData>>,
     /// The command that starts the service on its existing data.
     pub(super) start: Option<Template>,
     /// The replacement for `start` at the first start.
@@ -311,7 +323,7 @@ pub(super) struct ClientSection {
     pub(super) on_nodes: Vec<Template>,
     /// The role whose nodes this applies to. The default is all nodes.
     pub(super) role: Option<Spanned<String>>,
-    /// The time limit of an operation. The default is `--op-timeout`.
+    /// The time limit of an operation in every command. It replaces `--op-timeout`.
     #[serde(with = "humantime_serde")]
     #[schemars(with = "Option<String>")]
     pub(super) op_timeout: Option<Duration>,

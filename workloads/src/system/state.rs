@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Command, Remote, StateDetail, StateProbe};
+use deposed_core::{Command, Remote, StateDetail, StateProbe, excerpt};
 use tokio::time::timeout;
 
 use super::described::DescribedSystem;
@@ -29,17 +29,24 @@ impl StateProbe for DescribedSystem {
         self.config(remote.node()).is_ok_and(|config| config.state.is_some())
     }
 
-    async fn state(
+    async fn try_state(
         &self,
         remote: &dyn Remote,
         detail: StateDetail,
-    ) -> Option<(u64, Option<String>)> {
-        let commands = self.config(remote.node()).ok()?.state.as_ref()?;
+    ) -> Result<(u64, Option<String>), String> {
+        let node = &remote.node().name;
+        let commands = self.config(remote.node()).ok().and_then(|config| config.state.as_ref());
+        let commands = commands.ok_or_else(|| format!("[state] does not apply to {node}"))?;
         let digest = commands.digest.as_ref().filter(|_| detail == StateDetail::Digest);
         let (script, limit) = digest
             .map_or((&commands.position, POSITION_TIMEOUT), |script| (script, DIGEST_TIMEOUT));
         let output = timeout(limit, remote.run(Command::new(script).deadline(limit))).await;
-        parse(&output.ok()?.ok()?, digest.is_some())
+        let output = output.map_err(|_| format!("{node}: no answer within {limit:?}"))?;
+        let output = output.map_err(|error| error.to_string())?;
+        parse(&output, digest.is_some()).ok_or_else(|| {
+            let expected = if digest.is_some() { "POSITION DIGEST" } else { "POSITION" };
+            format!("{node}: expected {expected}, but got {:?}", excerpt(&output, 100))
+        })
     }
 }
 

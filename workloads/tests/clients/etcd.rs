@@ -103,7 +103,9 @@ async fn every_operation_works_for_a_user_confined_to_the_prefix() {
         role grant-permission test --prefix readwrite run/,user grant-role test test,auth enable";
     setup.split(',').for_each(|command| etcd.etcdctl(command));
     let spec = etcd.spec(&[("user", "test"), ("password", "secret"), ("prefix", "run/")]);
-    for (name, result) in exercise(&mut *connect(&spec).await.unwrap(), &spec.supports).await {
+    for (name, result) in
+        exercise(&mut *connect(&spec).await.unwrap(), &spec.supports, spec.op_timeout).await
+    {
         assert_eq!(result, Ok(()), "{name}");
     }
     let mut outside = etcd.client(&[("user", "test"), ("password", "secret")]).await;

@@ -14,6 +14,9 @@ pub const CONTROLLER_V6: Ipv6Addr = v6(0xfe);
 /// An address on the bridge that nothing has, for stores that move a virtual IP.
 pub const SPARE_V4: Ipv4Addr = Ipv4Addr::new(10, 73, 0, 200);
 
+/// The nodes' default gateway. Nothing has this address, so no packet gets beyond the bridge.
+pub(crate) const GATEWAY_V4: Ipv4Addr = Ipv4Addr::new(10, 73, 0, 253);
+
 /// The name of every node's network interface.
 pub const NODE_INTERFACE: &str = "eth0";
 

@@ -24,7 +24,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::NODE_INTERFACE;
 use crate::error::{LabError, chain};
-use crate::network::address::{CONTROLLER_V4, PREFIX_V4, PREFIX_V6, node_name, node_v4, node_v6};
+use crate::network::address::{
+    CONTROLLER_V4, GATEWAY_V4, PREFIX_V4, PREFIX_V6, node_name, node_v4, node_v6,
+};
 use crate::network::hub;
 use crate::network::ip;
 use crate::node::capabilities;
@@ -201,7 +203,7 @@ fn without_passwords(accounts: &str) -> String {
     starred.collect()
 }
 
-/// Configures the node's interface. There is no default route.
+/// Configures the node's interface. Many stores find their own address by the default route.
 fn configure_network(boot: &Boot) -> Result<(), LabError> {
     let (v4, v6): (Ipv4Addr, Ipv6Addr) = (node_v4(boot.index), node_v6(boot.index));
     let mut lines =
@@ -210,6 +212,7 @@ fn configure_network(boot: &Boot) -> Result<(), LabError> {
         lines.push(format!("addr add {v6}/{PREFIX_V6} dev {NODE_INTERFACE} nodad"));
     }
     lines.push(format!("link set {NODE_INTERFACE} up"));
+    lines.push(format!("route add default via {GATEWAY_V4}"));
     ip::batch(&lines)
 }
 

@@ -212,9 +212,9 @@ fn mount_dev(dev: &Path, data_device: &Path) -> Result<(), LabError> {
     for (target, name) in [
         ("pts/ptmx", "ptmx"),
         ("/proc/self/fd", "fd"),
-        ("fd/0", "stdin"),
-        ("fd/1", "stdout"),
-        ("fd/2", "stderr"),
+        ("/proc/self/fd/0", "stdin"),
+        ("/proc/self/fd/1", "stdout"),
+        ("/proc/self/fd/2", "stderr"),
     ] {
         symlink(target, dev.join(name))
             .map_err(|error| LabError::path("create", dev.join(name), error))?;

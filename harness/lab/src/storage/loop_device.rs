@@ -2,10 +2,13 @@
 //!
 //! The loopdev-3 crate is not used because it needs bindgen and lacks the atomic `LOOP_CONFIGURE`.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
 use crate::error::LabError;
 
@@ -49,11 +52,12 @@ struct LoopConfig {
 impl LoopDevice {
     /// Attaches `image` to a free device.
     pub(crate) fn attach(image: &File) -> Result<LoopDevice, LabError> {
-        let control = open(Path::new("/dev/loop-control")).map_err(no_loop)?;
+        let control = open("loop-control", "misc", SFlag::S_IFCHR).map_err(no_loop)?;
         for _ in 0..ATTACH_ATTEMPTS {
             let number = ioctl(control.as_raw_fd(), LOOP_CTL_GET_FREE, 0).map_err(no_loop)?;
-            let path = PathBuf::from(format!("/dev/loop{number}"));
-            let device = open(&path).map_err(no_loop)?;
+            let name = format!("loop{number}");
+            let path = Path::new("/dev").join(&name);
+            let device = open(&name, "block", SFlag::S_IFBLK).map_err(no_loop)?;
             match configure(&device, image) {
                 Ok(()) => return Ok(LoopDevice { path, _open: device }),
                 Err(error) if error.raw_os_error() == Some(libc::EBUSY) => continue,
@@ -69,14 +73,27 @@ impl LoopDevice {
     }
 }
 
-fn open(path: &Path) -> io::Result<File> {
+/// Opens `/dev/NAME`, a device of the sysfs `class`. Creates the file if only the kernel has the
+/// device, as in a container, whose `/dev` is a copy from the time when it started.
+fn open(name: &str, class: &str, kind: SFlag) -> io::Result<File> {
+    let path = Path::new("/dev").join(name);
+    if !path.exists() {
+        let numbers = fs::read_to_string(format!("/sys/class/{class}/{name}/dev"))?;
+        let (major, minor) = numbers.trim().split_once(':').unwrap_or_default();
+        let number = |text: &str| text.parse::<u64>().map_err(io::Error::other);
+        let device = makedev(number(major)?, number(minor)?);
+        match mknod(&path, kind, Mode::S_IRUSR | Mode::S_IWUSR, device) {
+            Ok(()) | Err(Errno::EEXIST) => {}
+            Err(errno) => return Err(errno.into()),
+        }
+    }
     OpenOptions::new().read(true).write(true).open(path)
 }
 
 fn no_loop(source: io::Error) -> LabError {
     LabError::Kernel {
         attempted: "use loop devices for node disks".into(),
-        fix: "load the module (`modprobe loop`), and in a container share the host's /dev".into(),
+        fix: "load the module (`modprobe loop`), and run a container privileged".into(),
         source,
     }
 }

@@ -41,7 +41,8 @@ pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failu
         None => {
             sudo::ensure_root()?;
             lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;
-            runner::start_lab(store.nodes_max()).map(|(nodes, lab)| (nodes, Some(lab)))?
+            runner::start_lab(store.nodes_max(), test.system.info())
+                .map(|(nodes, lab)| (nodes, Some(lab)))?
         }
     };
     let worker = Worker {

@@ -25,6 +25,7 @@ fn install_neither_starts_nor_enables_services_and_updates_lists_only_if_needed(
     let fake = "#!/bin/sh\n\
         for word; do case $word in install | update) verb=$word;; esac; done\n\
         /usr/sbin/policy-rc.d; echo $verb policy=$? >> /tmp/calls\n\
+        [ $verb = update ] && mkdir /tmp/unlocked && echo E: Could not get lock && exit 100\n\
         [ $verb = update ] && touch /tmp/lists\n\
         [ ! -e /tmp/toy.deb ] || dpkg -i /tmp/toy.deb\n\
         [ -e /tmp/lists ]\n";
@@ -35,7 +36,10 @@ fn install_neither_starts_nor_enables_services_and_updates_lists_only_if_needed(
     let run = "PATH=/tmp/fake:$PATH sh -c \"$(cat /tmp/install.sh)\" install some-package && cat /tmp/calls";
 
     on_n1("rm -f /usr/sbin/policy-rc.d");
-    assert_eq!(on_n1(run), "install policy=101\nupdate policy=101\ninstall policy=101\n");
+    // The first update meets the lock of another.
+    let calls =
+        ["install", "update", "update", "install"].map(|verb| format!("{verb} policy=101\n"));
+    assert_eq!(on_n1(run), calls.concat());
     on_n1("test ! -e /usr/sbin/policy-rc.d");
 
     on_n1(

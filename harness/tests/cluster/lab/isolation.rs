@@ -38,6 +38,7 @@ fn node_has_its_own_name_processes_links_and_disks() {
         "*\n",
         "no password hash, no locked account"
     );
+    assert_eq!(on_n1("readlink /dev/stdout"), "/proc/self/fd/1\n");
     assert_eq!(on_n1("ls /run"), "lock\nsshd\nsshd.pid\n");
     assert_eq!(
         on_n1("cat /proc/1/environ | tr '\\0' '\\n' | cut -d= -f1"),
@@ -98,10 +99,9 @@ fn nodes_reach_each_other_and_nothing_else() {
     succeeded(lab.ssh("n1", &reach("n2-v6")));
     succeeded(lab.exec(&["bash", "-c", &reach("10.73.0.2")]));
     succeeded(lab.exec(&["bash", "-c", &reach("fd73::2")]));
-    for (node, routes) in [("n1", "ip route"), ("n2", "ip -6 route")] {
-        let routes = succeeded(lab.ssh(node, routes));
-        assert!(!routes.contains("default") && !routes.contains("via"), "{routes}");
-    }
+    // There is a default route, whose gateway does not exist.
+    assert!(succeeded(lab.ssh("n1", "ip route get 192.0.2.1")).contains("via 10.73.0.253"));
+    assert!(!lab.ssh("n1", "ping -c 1 -W 0.2 10.73.0.253").status.success());
     let links = succeeded(lab.ssh("n1", "ls /sys/class/net"));
     assert_eq!(links, "eth0\nlo\n");
     // A firewall of its own, which faults need.

@@ -129,6 +129,10 @@ impl Entered {
     }
 
     pub(super) fn entrypoint(&self, args: &[&str]) -> Result<ExitCode> {
+        // Images log to /proc/1/fd/1, where process 1 is their entry point. Not all of /proc/1 is
+        // replaced, since `pkill` would then take the node's init for the store. A kernel that
+        // refuses this mount must not keep the other images from starting.
+        let _ = bind("/proc/self/fd".as_ref(), "/proc/1/fd".as_ref());
         let Container { entrypoint, command, .. } = &self.container;
         let defaults = command.iter().filter(|_| args.is_empty());
         let words = entrypoint.iter().chain(defaults).map(String::as_str);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Client, ClientError, Endpoint, EndpointConfig, Probe, SettingError};
+use deposed_core::{Client, ClientError, Endpoint, EndpointConfig, Node, Probe, SettingError};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::watch;
@@ -24,6 +24,8 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_REPLY_BYTES: u64 = 16 << 20;
 const MAX_STDERR_LINE_BYTES: u64 = 4096;
 const STDERR_TAIL_LINES: usize = 20;
+/// The variables that list the hosts which HTTP and gRPC libraries reach without a proxy.
+const NO_PROXY: [&str; 2] = ["no_proxy", "NO_PROXY"];
 
 impl ClientSpec {
     /// Creates the endpoint for clients that run on the controller. It does not connect yet.
@@ -76,10 +78,13 @@ impl ProgramEndpoint {
     fn spawn(&self, process: u32) -> std::io::Result<ChildProgram> {
         let (program, arguments) = self.argv.split_first().ok_or(std::io::ErrorKind::NotFound)?;
         let marker = new_marker();
+        let inherited = NO_PROXY.iter().find_map(|name| std::env::var(name).ok());
+        let direct = no_proxy(&inherited.unwrap_or_default(), &self.spec.nodes);
         let mut child = Command::new(program)
             .args(arguments)
             .current_dir(self.dir.as_deref().unwrap_or(".".as_ref()))
             .env(MARKER, &marker)
+            .envs(NO_PROXY.map(|name| (name, &direct)))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -92,6 +97,22 @@ impl ProgramEndpoint {
         let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
         Ok(ChildProgram { stdin: child.stdin.take(), stdout, stderr_tail, child, marker })
     }
+}
+
+/// Adds the nodes to a value of `no_proxy`. No proxy can reach a lab, and on other clusters one would
+/// hide whether a request has reached the store.
+fn no_proxy(inherited: &str, nodes: &[Node]) -> String {
+    // It stands for all hosts only if it stands alone.
+    if inherited == "*" {
+        return inherited.into();
+    }
+    let mut hosts = Vec::from_iter(inherited.split_terminator(',').map(str::to_owned));
+    for node in nodes {
+        let addresses = [Some(node.addr), node.client_addr, node.spare_addr].into_iter().flatten();
+        hosts.extend(addresses.map(|address| address.to_string()));
+        hosts.push(node.name.to_string());
+    }
+    hosts.join(",")
 }
 
 struct ChildProgram {
@@ -187,5 +208,19 @@ async fn log_stderr(
             }
             tail.push_back(line);
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_are_reached_without_a_proxy() {
+        let spare_addr = Some([10, 0, 0, 9].into());
+        let nodes = [Node { spare_addr, ..Node::new("n1", [10, 0, 0, 1].into()) }];
+        assert_eq!(no_proxy("", &nodes), "10.0.0.1,10.0.0.9,n1");
+        assert_eq!(no_proxy(".corp", &nodes), ".corp,10.0.0.1,10.0.0.9,n1");
+        assert_eq!(no_proxy("*", &nodes), "*");
     }
 }

@@ -6,7 +6,8 @@ use deposed_core::{ImageMount, Service, ServiceImage, StoreBuild, SystemSource};
 
 use super::template::Renderer;
 use crate::system::described::NodeFile;
-use crate::system::schema::{SystemFile, locate};
+use crate::system::schema::{ImageData, SystemFile, locate};
+use crate::system::spanned::Spanned;
 use crate::system::{ImageReference, LoadError};
 
 /// Returns the image that the services of a description name.
@@ -76,8 +77,9 @@ pub(super) fn place(
             continue;
         };
         let section = at.get_ref();
-        let image_data = section.image_data.as_ref();
-        let image_data = image_data.map(|path| r.path(&format!("{field}.image_data"), path));
+        let volumes = section.image_data.as_ref().map_or_else(Vec::new, |declared| {
+            volumes(declared, service.data.as_deref(), &format!("{field}.image_data"), r)
+        });
         let runs_in_it = if is_declared { section.image.is_some() } else { !section.auxiliary };
         let Some(build) = build.filter(|_| runs_in_it) else { continue };
 
@@ -87,11 +89,9 @@ pub(super) fn place(
 
         let same = |path: &String| ImageMount { source: path.clone(), target: path.clone() };
         let mut mounts = Vec::from_iter(service.data.iter().chain([&service.log_dir]).map(same));
-        let data = service.data.clone().zip(image_data);
-        let data = data.map(|(source, target)| ImageMount { source, target });
         let mut logs = std::mem::take(&mut service.logs);
         for pattern in logs.iter_mut().filter(|pattern| !is_in_a_directory(pattern)) {
-            let mount = data.clone().filter(|data| is_below(pattern, &data.target));
+            let mount = volumes.iter().find(|volume| is_below(pattern, &volume.target)).cloned();
             let mount = mount.unwrap_or_else(|| {
                 let target = fixed_directory(pattern).to_owned();
                 ImageMount { source: service.image_log_dir(&target), target }
@@ -104,7 +104,7 @@ pub(super) fn place(
             mounts.push(mount);
         }
         service.logs = logs;
-        mounts.extend(data);
+        mounts.extend(volumes);
         let paths = files.iter().map(|file| &file.path);
         mounts.extend(paths.filter(|path| !is_in_a_directory(path)).map(same));
 
@@ -122,6 +122,29 @@ pub(super) fn place(
             mounts,
         });
     }
+}
+
+/// Returns the mounts that put an image's data into the data directory. Each of several volumes is
+/// kept there under its own path.
+fn volumes(
+    declared: &Spanned<ImageData>,
+    data: Option<&str>,
+    field: &str,
+    r: &mut Renderer<'_>,
+) -> Vec<ImageMount> {
+    let (paths, is_whole) = match declared.get_ref() {
+        ImageData::Whole(path) => (std::slice::from_ref(path), true),
+        ImageData::Parts(paths) => (&paths[..], false),
+    };
+    let mount = |path: &String| {
+        let target = r.path(field, &Spanned::new(declared.span(), path.clone()));
+        if target.split('/').any(|name| name == "..") {
+            r.error(field, declared, format!("write `{target}` without `..`"));
+        }
+        let source = format!("{}{}", data?, if is_whole { "" } else { &target });
+        Some(ImageMount { source, target })
+    };
+    paths.iter().filter_map(mount).collect()
 }
 
 fn is_below(path: &str, dir: &str) -> bool {

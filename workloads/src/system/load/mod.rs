@@ -167,6 +167,8 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
             .collect(),
         defaults: file.defaults.clone(),
         min_nodes: file.min_nodes,
+        lab_disk_gib: file.lab_disk_gib,
+        op_timeout: file.client.get_ref().op_timeout,
         stress: options::stress(file),
         failover_time: None,
         snapshot_after: None,

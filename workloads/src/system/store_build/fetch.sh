@@ -32,28 +32,34 @@ from_conda() {
     rm -rf "$dir/conda-meta"
 }
 
-# Runs an apt tool with sources and state of its own, leaving the machine's untouched.
+# Runs an apt tool with state of its own, leaving the machine's untouched. It reads the machine's
+# sources, unless there is a `sources.list` here.
 private() {
-    "$@" -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=- \
-        -o Dir::State::Lists="$work/lists" -o Dir::State::Status=/dev/null -o Dir::Cache="$work" \
+    [ ! -e sources.list ] || set -- "$@" -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=-
+    "$@" -o Dir::State::Lists="$work/lists" -o Dir::State::Status=/dev/null -o Dir::Cache="$work" \
         -o APT::Default-Release= -o Acquire::Languages=none
 }
 
+# Debian's mirrors serve all of its releases. On a derivative, only its own release is searched.
 from_debian() {
     [ $# -gt 0 ] || return 1
-    codename=$(. /etc/os-release && [ "$ID" = debian ] && echo "$VERSION_CODENAME")
+    command -v apt-get >/dev/null || note "Debian: this machine has no apt-get" || return
+    distribution=$(. /etc/os-release && echo "${NAME%% *}")
+    codename=$(. /etc/os-release && echo "${VERSION_CODENAME:-sid}")
     mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' \
         "Release: $codename" "Component: main" 2>/dev/null | grep -m 1 -i debian)
-    [ -n "$codename" ] && [ -n "$mirror" ] || note "Debian: apt has no Debian mirror on this machine" || return
+    [ "$distribution" = Debian ] || mirror=
     mkdir -p "$work/lists/partial" && cd "$work" || return 1
-    for suite in "$codename" stable testing unstable oldstable; do
-        progress "looking for $1 $version in Debian $suite"
-        echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >sources.list
-        private apt-get -qq --error-on=any update >log 2>&1 || note "Debian $suite: $(tail -n 1 log)" || continue
+    for suite in "$codename" ${mirror:+stable testing unstable oldstable}; do
+        release="$distribution $suite"
+        progress "looking for $1 $version in $release"
+        [ -z "$mirror" ] ||
+            echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $suite main" >sources.list
+        private apt-get -qq --error-on=any update >log 2>&1 || note "$release: $(tail -n 1 log)" || continue
         found=$(private apt-cache show --no-all-versions "$1" 2>/dev/null | sed -n 's/^Version: \([0-9]*:\)\{0,1\}//p')
         case $found- in
-            "$version"[-.+~]*) origin="Debian $suite" ;;
-            *) note "Debian $suite has ${found:-no $1}" || continue ;;
+            "$version"[-.+~]*) origin=$release ;;
+            *) note "$release has ${found:-no $1}" || continue ;;
         esac
         progress "fetching $1 $found from $origin"
         private apt-get -qq download "$@" >log 2>&1 || note "$origin: $(tail -n 1 log)" || return

@@ -58,6 +58,20 @@ fn directories_files_and_logs_are_mounted_in_the_image() {
 }
 
 #[test]
+fn several_volumes_share_the_data_directory() {
+    let text = "[services.db]\nimage = 'store'\nimage_data = ['/db', '/var/wal']\nREADY\n\
+        logs = ['/var/wal/*.log']";
+    let (db, data) = (services(text).unwrap().remove(0), "/var/lib/deposed/s/db");
+    assert_eq!(db.logs[0], format!("{data}/var/wal/*.log"));
+    let mounts = db.image.unwrap().mounts;
+    for target in ["/db", "/var/wal"] {
+        let mount = mounts.iter().find(|mount| mount.target == target).unwrap();
+        assert_eq!(mount.source, format!("{data}{target}"));
+    }
+    assert!(services(&text.replace("'/db'", "'/../db'")).is_err());
+}
+
+#[test]
 fn a_description_has_one_image() {
     let one = "[services.a]\nimage = './a.tar'\nREADY\n";
     assert_eq!(declared_image(&source(one)).unwrap().unwrap().to_string(), "/stores/s/a.tar");

@@ -52,7 +52,17 @@ chmod 755 "$policy"
 
 # needrestart would restart the running services whose libraries the installation upgrades.
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
-get() { apt-get -qq -y -o DPkg::Lock::Timeout=300 "$@" >&2 </dev/null 9>&-; }
+# apt can wait for dpkg's lock, but not for those of its package lists and its downloads.
+deadline=$(($(date +%s) + 300))
+get() {
+    until said=$(LANGUAGE=C apt-get -qq -y -o DPkg::Lock::Timeout=300 "$@" 2>&1 </dev/null 9>&-); do
+        case $said in
+        *'Could not get lock'*) [ "$(date +%s)" -lt $deadline ] && sleep 1 && continue ;;
+        esac
+        printf '%s\n' "$said" >&2
+        return 1
+    done
+}
 add() { get install --no-remove --no-upgrade --no-install-recommends "$@"; }
 # Updating the package lists is slow, and only needed if they are missing or outdated.
 add "$@" || { get update && add "$@"; }

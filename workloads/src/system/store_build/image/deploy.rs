@@ -72,7 +72,10 @@ pub(in crate::system) async fn deploy(
     }
     let container = serde_json::json!(container(image.config, &services)).to_string();
     remote.upload(container.as_bytes(), &format!("{dir}/container.json"), 0o600).await?;
-    let script = wrappers(dir, programs) + &log_directories(&services) + "sync -f .";
+    let script = wrappers(dir, programs)
+        + &volume_directories(&services)
+        + &log_directories(&services)
+        + "sync -f .";
     step(remote, "prepare the image", dir, &script).await.map(drop)
 }
 
@@ -157,6 +160,20 @@ fn wrappers(dir: &str, programs: &[String]) -> String {
         ));
     }
     lines.join("\n") + "\n"
+}
+
+/// The script that creates the parts of data directories that are mounted on their own. Like all that
+/// is there before the first start, they return after a wipe.
+fn volume_directories(services: &[&Service]) -> String {
+    let mut script = String::new();
+    for service in services {
+        let Some(data) = &service.data else { continue };
+        let mounts = service.image.iter().flat_map(|image| &image.mounts);
+        for mount in mounts.filter(|mount| mount.source == format!("{data}{}", mount.target)) {
+            script += &format!("mkdir -p {} || exit\n", quote(&mount.source));
+        }
+    }
+    script
 }
 
 /// The script that creates the directories which replace the image's own log directories. Any user

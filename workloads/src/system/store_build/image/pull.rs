@@ -11,6 +11,7 @@ use std::process::{Command, Stdio};
 
 use deposed_core::StoreBuild;
 use sha2::{Digest, Sha256};
+use tempfile::NamedTempFile;
 
 use super::manifest::Image;
 use super::{ImageReference, is_sha256};
@@ -19,6 +20,9 @@ use crate::system::LoadError;
 /// The location of images on nodes.
 const IMAGES_DIR: &str = "/opt/deposed/images";
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+/// The first bytes of other compressed files, and the programs that read them.
+const DECOMPRESSORS: [(&[u8], &str); 3] =
+    [(b"\x1f\x8b", "gzip"), (b"\xfd7zXZ", "xz"), (b"BZh", "bzip2")];
 
 /// Copies an image into the cache unless it is there, and announces a copy through `notice`. Blocks,
 /// and needs skopeo and the host's network.
@@ -72,7 +76,9 @@ fn cached(
             return Ok((cache.join(digest), digest.into()));
         }
     }
-    let (source, digest) = locate(reference, known)?;
+    let plain = decompress_archive(reference, &cache)
+        .map_err(|error| format!("decompress it in {}: {error}", cache.display()))?;
+    let (source, digest) = locate(plain.as_ref().map_or(reference, |(plain, _)| plain), known)?;
     let dir = cache.join(&digest);
     let failed = |error: io::Error| format!("write to {}: {error}", cache.display());
     // Parallel runs wait for one copy.
@@ -96,6 +102,37 @@ fn cache_directory() -> io::Result<PathBuf> {
     let base = base.ok_or_else(|| io::Error::other("set HOME or XDG_CACHE_HOME"))?;
     let cache = std::path::absolute(base.join("deposed/images"))?;
     DirBuilder::new().recursive(true).mode(0o700).create(&cache).map(|()| cache)
+}
+
+/// Decompresses an archive into a temporary file in `dir`, since skopeo 1.9 cannot. Returns the name
+/// of the image there and the file, or `None` if `reference` names no compressed file.
+fn decompress_archive(
+    reference: &ImageReference,
+    dir: &Path,
+) -> io::Result<Option<(ImageReference, NamedTempFile)>> {
+    let ImageReference::File { format, path } = reference else { return Ok(None) };
+    let text = path.to_string_lossy();
+    let (archive, name) = text.split_at(format.and(text.find(':')).unwrap_or(text.len()));
+    if !Path::new(archive).is_file() {
+        return Ok(None);
+    }
+    let mut compressed = BufReader::new(File::open(archive)?);
+    let (head, plain) = (compressed.fill_buf()?, NamedTempFile::new_in(dir)?);
+    if let Some((_, program)) = DECOMPRESSORS.iter().find(|(magic, _)| head.starts_with(magic)) {
+        let mut command = Command::new(program);
+        let output =
+            command.arg("-dc").stdin(File::open(archive)?).stdout(plain.reopen()?).output();
+        let output = output.map_err(|error| io::Error::other(format!("run {program}: {error}")))?;
+        if !output.status.success() {
+            return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim()));
+        }
+    } else if head.starts_with(&ZSTD_MAGIC) {
+        zstd::stream::copy_decode(compressed, plain.as_file())?;
+    } else {
+        return Ok(None);
+    }
+    let path = format!("{}{name}", plain.path().display()).into();
+    Ok(Some((ImageReference::File { format: *format, path }, plain)))
 }
 
 /// Returns skopeo's name for the image and its digest, which must be `known` if that is given.
@@ -200,5 +237,29 @@ fn advice(reason: &str) -> &'static str {
         "\nIf this machine cannot reach the registry, pass an archive from `docker save` instead"
     } else {
         ""
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compressed_archives_are_decompressed_and_keep_the_name_of_their_image() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = |name| dir.path().join(name);
+        fs::write(file("a.tar"), "layers").unwrap();
+        fs::write(file("a.tar.zst"), zstd::encode_all(&b"layers"[..], 1).unwrap()).unwrap();
+        assert!(Command::new("gzip").arg("-k").arg(file("a.tar")).status().unwrap().success());
+        let decompress = |text| {
+            let reference = ImageReference::parse(text, dir.path()).unwrap();
+            decompress_archive(&reference, dir.path()).unwrap()
+        };
+        assert!(decompress("a.tar").is_none());
+        for (text, name) in [("a.tar.zst", ""), ("docker-archive:a.tar.gz:store:1", ":store:1")] {
+            let (reference, plain) = decompress(text).unwrap();
+            assert_eq!(fs::read(&plain).unwrap(), b"layers");
+            assert!(reference.to_string().ends_with(&format!("{}{name}", plain.path().display())));
+        }
     }
 }

@@ -9,7 +9,7 @@ use crate::system::LoadError;
 
 /// skopeo's names for the formats of images in files.
 const FORMATS: [&str; 3] = ["oci-archive", "docker-archive", "oci"];
-const ARCHIVE_SUFFIXES: [&str; 3] = [".tar", ".tar.gz", ".tgz"];
+const ARCHIVE_SUFFIXES: [&str; 6] = [".tar", ".tar.gz", ".tgz", ".tar.xz", ".tar.bz2", ".tar.zst"];
 
 /// The name of an image. Its `Display` form means the same in any working directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
