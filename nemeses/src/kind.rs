@@ -7,6 +7,7 @@ use deposed_core::{FaultFamily, InputError, Nemesis, Node, System, TriggerSpec};
 use deposed_history::{Build, FaultImpact};
 
 use crate::agents::Agents;
+use crate::membership::Removed;
 use crate::process::tried::TriedPoints;
 use crate::syntax::Keyword;
 use crate::target::Target;
@@ -124,6 +125,8 @@ pub enum Usage {
     AnyNodes,
     /// On one node, which no other fault hits meanwhile. This is the default.
     OneNode,
+    /// On one node at a time and a minority in all, while the other nodes take any fault.
+    Minority,
     /// On one node, while the cluster is otherwise healthy.
     Alone,
     /// Around one node, on the link between two, and with each of these further arguments.
@@ -161,6 +164,8 @@ pub struct SharedState {
     pub agents: Agents,
     /// The nodes whose data has been wiped or corrupted.
     pub damaged: Arc<Mutex<BTreeSet<String>>>,
+    /// The nodes that a change of membership has taken out of the cluster.
+    pub removed: Removed,
     /// The steps of the run's upgrade so far: each node, and the build that it moved to.
     pub upgrade: Arc<Mutex<Vec<(String, Build)>>>,
     /// The crash points that have been tried and seen.

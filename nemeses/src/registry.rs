@@ -20,7 +20,7 @@ use crate::schedule::preset::Preset;
 use crate::schedule::scenario::{self, ScenarioLane};
 use crate::schedule::timing::Timing;
 use crate::syntax::{split, unknown};
-use crate::{Result, clock, command, disk, machine, network, process};
+use crate::{Result, clock, command, disk, machine, membership, network, process};
 
 /// The fault kinds that a run can name, in addition to those that its system defines.
 #[derive(Clone)]
@@ -43,6 +43,7 @@ impl Nemeses {
             vec![clock::kind()],
             disk::kinds(),
             machine::kinds(),
+            vec![membership::kind()],
         ];
         Self { kinds: kinds.concat() }
     }
@@ -139,6 +140,7 @@ impl Nemeses {
         let coordinator = Arc::new(Coordinator::new(
             cx.clone(),
             shared.agents,
+            shared.removed,
             timing,
             plan.schedule.clone(),
             file,

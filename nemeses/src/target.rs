@@ -90,10 +90,11 @@ impl Target {
         if view.bias == TargetBias::Followers {
             nodes.sort_by_key(|node| view.primaries.contains(node));
         }
+        let members = view.nodes.iter().filter(|node| !view.removed.contains(node)).count();
         match self {
             Self::One => nodes.truncate(1),
-            Self::Minority => nodes.truncate(minority(view.nodes.len())),
-            Self::Majority => nodes.truncate(majority(view.nodes.len())),
+            Self::Minority => nodes.truncate(minority(members)),
+            Self::Majority => nodes.truncate(majority(members)),
             Self::Primaries => nodes.retain(|node| view.primaries.contains(node)),
             Self::Nodes(names) => nodes.retain(|node| names.contains(node)),
             Self::Role(role) => nodes.retain(|node| view.roles.nodes(*role).contains(node)),
@@ -146,6 +147,14 @@ pub(crate) mod tests {
             let locked = view.available.remove(0);
             assert!(Target::SYMBOLIC.iter().all(|t| !t.select(&view, rng).contains(&locked)));
         }
+    }
+
+    #[test]
+    fn a_majority_is_one_of_the_current_members() {
+        let (rng, mut view) = (&mut ChaCha8Rng::seed_from_u64(1), view(5, TargetBias::Any));
+        view.removed = view.available.split_off(3);
+        let sizes = [Target::Minority, Target::Majority].map(|it| it.select(&view, rng).len());
+        assert_eq!(sizes, [1, 2]);
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(crate) fn history(script: &str) -> History {
         let injected = match word {
             "partition" => Some(FaultImpact::None),
             "slow-disk" => Some(FaultImpact::Restarts),
-            "kill" | "stop" | "upgrade" | "roll-back" => Some(FaultImpact::Stops),
+            "kill" | "stop" | "remove-member" | "upgrade" | "roll-back" => Some(FaultImpact::Stops),
             "disk-full" => Some(FaultImpact::FailsDisk),
             "corrupt" => Some(FaultImpact::CorruptsData),
             _ => None,

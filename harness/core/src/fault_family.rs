@@ -20,6 +20,8 @@ pub enum FaultFamily {
     Packets,
     /// Disks that are full, slow, failing or corrupt.
     Disk,
+    /// Nodes that leave the cluster and join it again.
+    Membership,
     /// Commands from the store's manual.
     Operation,
     /// Restarts on another build.
@@ -40,6 +42,7 @@ impl FaultFamily {
             Self::Clock => "clock jumps",
             Self::Packets => "slow network",
             Self::Disk => "disk errors",
+            Self::Membership => "membership changes",
             Self::Operation => "admin operations",
             Self::Upgrade => "upgrades",
             Self::Other => "other faults",
@@ -48,6 +51,9 @@ impl FaultFamily {
 
     /// Returns whether the family's faults take nodes out of the cluster while they last.
     pub const fn is_disruptive(self) -> bool {
-        matches!(self, Self::Partition | Self::Crash | Self::Pause | Self::PowerLoss)
+        matches!(
+            self,
+            Self::Partition | Self::Crash | Self::Pause | Self::PowerLoss | Self::Membership
+        )
     }
 }

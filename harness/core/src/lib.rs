@@ -15,6 +15,7 @@ mod lane;
 mod leadership;
 mod load_control;
 mod machine;
+mod membership;
 mod nemesis;
 mod observed;
 pub mod plan;
@@ -50,6 +51,7 @@ pub use lane::{EventSender, Lane, NemesisEvent, NotRecorded, Stop, StopSender};
 pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
 pub use load_control::{LoadControl, LoadOrder, ScenarioProgress};
 pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};
+pub use membership::{MEMBERSHIP_FAULT, Membership, MembershipScripts};
 pub use nemesis::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, Series, TargetBias,
 };

@@ -76,10 +76,10 @@ pub trait Nemesis: Send + Sync {
         name: &str,
     ) -> Result<(), FaultError>;
 
-    /// Returns whether the fault has struck on all its nodes. It is false only for a fault with a
+    /// Returns whether the fault has struck on all its nodes. It is false for a fault with a
     /// [`Trigger`](deposed_history::Trigger), which `inject` merely arms. The call is cheap enough to
     /// poll. `verify` ends the wait: it disarms a trigger that has not fired, and the fault is
-    /// [`Effect::Skipped`] if it fired nowhere.
+    /// [`Effect::Skipped`] if it fired nowhere. A change of membership has fired once it is over.
     ///
     /// # Errors
     /// If a node cannot be asked. That ends the wait.
@@ -103,6 +103,10 @@ pub trait Nemesis: Send + Sync {
         choice: &Choice,
         name: &str,
     ) -> Result<Evidence, FaultError>;
+
+    /// Ends what the fault may still do to the store, before the history says that healing has begun.
+    /// From then on, an exit of the store counts as a failure to restart.
+    async fn before_healing(&mut self) {}
 
     /// Removes the fault and collects evidence that it is gone. Repeated until that is proven.
     ///
@@ -173,6 +177,8 @@ pub struct ClusterView {
     pub nodes: Vec<String>,
     /// The nodes that no conflicting fault holds.
     pub available: Vec<String>,
+    /// The nodes that a change of membership has taken out of the cluster.
+    pub removed: Vec<String>,
     /// The nodes that claim to be leader, highest epoch first. In a store with several groups,
     /// those of the one group that this injection should target.
     pub primaries: Vec<String>,

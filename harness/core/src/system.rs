@@ -198,6 +198,11 @@ pub trait System: Send + Sync {
         None
     }
 
+    /// The way in which nodes leave and join, which enables the `remove-member` fault.
+    fn membership(&self) -> Option<&crate::Membership> {
+        None
+    }
+
     /// Faults specific to this system.
     fn custom_faults(&self) -> &[CustomFault] {
         &[]

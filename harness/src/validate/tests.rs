@@ -36,6 +36,7 @@ options.segment = { about = "writes in a segment", default = "100", stress = "2"
 service = { start = "exec toy", ports = { client = 7000 }, ready = { port = "client" } }
 primaries.run = "true"
 client.run = ["toy-client"]
+membership = { list = "toy members", remove = "toy remove {{ member.name }}" }
 faults.vacuum = { about = "free space", operation = "maintenance", inject = "true", verify = "true" }
 "#;
 

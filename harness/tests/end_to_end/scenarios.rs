@@ -43,6 +43,39 @@ fn a_former_leader_is_killed_while_it_starts_and_the_run_ends_with_the_scenario(
     assert_eq!(sandbox.json("plan.json")["faults"]["scenario"]["name"], "crash");
 }
 
+/// The defect keeps the majority of three members, so two of five can elect a leader of their own.
+#[test]
+fn a_cluster_that_shrinks_and_grows_again_exposes_a_wrong_majority() {
+    let sandbox = Sandbox::new();
+    let scenario = r#"
+        victim = "leader"
+        steps = [
+          { wait = "writes:10" },
+          { inject = "remove-member:running:victim", name = "first" },
+          { wait = "fired:first" },
+          { victim = "follower" },
+          { inject = "remove-member:stopped:victim", name = "second" },
+          { wait = "fired:second" },
+          { inject = "kill:all" },
+          { heal = "first" },
+          { heal = "second" },
+          { heal = "kill:all" },
+          { wait = "done:first" },
+          { wait = "done:second" },
+          { wait = "writes:10" },
+          { victim = "leader" },
+          { inject = "partition:spares" },
+          { wait = "4s" },
+        ]"#;
+    sandbox.write("shrink.toml", scenario);
+    let store = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv");
+    let run = format!("run {store} --lab-nodes 5 --scenario shrink.toml --op-timeout 1s --rate 60");
+    sandbox.run(&run).exits(0).prints(&["removed while running", "joined without its data"]);
+    sandbox.assert_proven_and_healed(&["remove-member", "kill"]);
+    assert_eq!(targets(&sandbox)["kill:all"].as_array().unwrap().len(), 3);
+    sandbox.run(&format!("{run} --set bug=majority-not-raised --recovery-time 3s")).exits(1);
+}
+
 #[test]
 fn a_scenario_that_ends_early_is_healed_and_not_valid() {
     let sandbox = Sandbox::new();

@@ -31,6 +31,7 @@ use super::timing::{QUICK_RESTART, Timing};
 use crate::Result;
 use crate::agents::Agents;
 use crate::kind::{AT_CRASH_POINTS, NemesisKind};
+use crate::membership::Removed;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 pub(super) const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -90,6 +91,7 @@ impl Fault {
 pub(crate) struct Coordinator {
     pub(super) cx: FaultContext,
     agents: Agents,
+    pub(super) removed: Removed,
     pub(super) timing: Timing,
     replay: Option<Vec<Injection>>,
     schedule_file: Mutex<File>,
@@ -108,6 +110,7 @@ impl Coordinator {
     pub(crate) fn new(
         cx: FaultContext,
         agents: Agents,
+        removed: Removed,
         timing: Timing,
         replay: Option<Vec<Injection>>,
         schedule_file: File,
@@ -115,6 +118,7 @@ impl Coordinator {
         Self {
             cx,
             agents,
+            removed,
             timing,
             replay,
             schedule_file: schedule_file.into(),
@@ -619,6 +623,7 @@ impl<'a> Driver<'a> {
         event: &FaultEvent,
         name: &str,
     ) -> Evidence {
+        self.fault.nemesis.before_healing().await;
         self.record(event, FaultAction::Heal, None).await;
         let mut final_attempts = 0;
         loop {
@@ -752,6 +757,7 @@ impl<'a> Driver<'a> {
             nodes,
             available,
             primaries,
+            removed: self.run.removed.nodes(),
             bias: TargetBias::default(),
             ..ClusterView::default()
         }

@@ -91,8 +91,17 @@ impl TargetLocks {
             use FaultFamily::{Clock, Pause};
             matches!((lock.family, kind.family), (Some(Clock), Pause) | (Some(Pause), Clock))
         };
+        // A change of membership stops, wipes and starts its node in an order that must not be disturbed.
+        let disturbs_change = |lock: &Lock| {
+            let families = [lock.family, Some(kind.family)];
+            families.contains(&Some(FaultFamily::Membership))
+                && !families.contains(&Some(FaultFamily::Clock))
+                && ![lock.exclusion, kind.exclusion]
+                    .iter()
+                    .any(|it| matches!(it, Exclusion::Cluster(_)))
+        };
         let conflicts = |lock: &Lock| match lock.exclusion {
-            _ if endangers_store(lock) => overlaps(lock),
+            _ if endangers_store(lock) || disturbs_change(lock) => overlaps(lock),
             Exclusion::Cluster(_) => lock.exclusion == kind.exclusion,
             exclusion => exclusion == Exclusion::Machines && overlaps(lock),
         };
@@ -219,6 +228,19 @@ mod tests {
         assert!(!locks.try_nest(3, kind("reject"), &nodes));
         assert!(locks.try_nest(3, kind("power-off"), &nodes[..1]));
         assert!(!locks.try_nest(4, kind("pause"), &nodes));
+    }
+
+    #[test]
+    fn a_node_that_leaves_the_cluster_takes_only_faults_of_the_network() {
+        let (kinds, node) = (crate::Nemeses::builtin(), ["n1".to_owned()]);
+        let kind = |name| kinds.kinds().iter().find(|kind| kind.name == name).unwrap();
+        for (other, may_nest) in [("kill", false), ("disk-error", false), ("partition", true)] {
+            for [first, second] in [["remove-member", other], [other, "remove-member"]] {
+                let locks = TargetLocks::default();
+                assert!(locks.try_nest(0, kind(first), &node));
+                assert_eq!(locks.try_nest(1, kind(second), &node), may_nest, "{first}, {second}");
+            }
+        }
     }
 
     #[test]

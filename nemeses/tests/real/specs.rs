@@ -26,7 +26,9 @@ fn validate(faults: &str, nodes: usize) -> Result<Vec<String>, String> {
 fn every_keyword_and_preset_is_accepted() {
     // The store has only one build. The tests of plans try `upgrade` on one that has two.
     assert_fails(validate("upgrade", 5), "--upgrade-to");
-    for kind in Nemeses::builtin().kinds().iter().filter(|kind| kind.name != "upgrade") {
+    assert_fails(validate("remove-member", 5), "add [membership]");
+    let needs_more = |kind: &NemesisKind| matches!(&*kind.name, "upgrade" | "remove-member");
+    for kind in Nemeses::builtin().kinds().iter().filter(|kind| !needs_more(kind)) {
         assert_eq!(validate(&kind.name, 5).unwrap(), [&*kind.name]);
         for word in kind.arguments.iter().map(|argument| argument.0).chain(["n1", "n1+n3"]) {
             validate(&format!("{}:{word}", kind.name), 5).unwrap();

@@ -9,10 +9,11 @@ use async_trait::async_trait;
 use deposed_checkers::Guarantees;
 use deposed_core::plan::{Claim, Protection};
 use deposed_core::{
-    Build, Client, ClientError, ClientFactory, Cluster, Command, CustomFault, Endpoint, NoAnswer,
-    Node, NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary, PrimaryClaim, Probe,
-    ProbeError, ReadRecords, Records, RecordsError, Remote, Service, StoreBuild, System,
-    SystemError, SystemInfo, Upgradable, UpgradePlan, excerpt, preflight_services, quote, run_step,
+    Build, Client, ClientError, ClientFactory, Cluster, Command, CustomFault, Endpoint, Membership,
+    NoAnswer, Node, NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary,
+    PrimaryClaim, Probe, ProbeError, ReadRecords, Records, RecordsError, Remote, Service,
+    StoreBuild, System, SystemError, SystemInfo, Upgradable, UpgradePlan, excerpt,
+    preflight_services, quote, run_step,
 };
 use deposed_history::Op;
 use tokio::sync::watch;
@@ -39,6 +40,8 @@ pub struct SystemSummary {
     pub options: BTreeMap<String, SystemOption>,
     /// The system's own faults. Loading adds their scripts.
     pub faults: Vec<CustomFault>,
+    /// The way in which nodes leave and join, if it is declared. Loading adds its scripts.
+    pub membership: Option<Membership>,
 }
 
 /// A `system.toml` rendered for the nodes of a cluster.
@@ -73,7 +76,7 @@ pub(super) struct NodeConfig {
     pub(super) version: Option<String>,
     pub(super) primaries: Option<PrimaryQuery>,
     pub(super) state: Option<StateCommands>,
-    /// The path and contents of the script behind the custom faults.
+    /// The path and contents of the script behind the custom faults and changes of membership.
     pub(super) fault_commands: Option<(String, String)>,
     pub(super) serves_clients: bool,
     pub(super) is_replica: bool,
@@ -446,6 +449,10 @@ impl System for DescribedSystem {
 
     fn state_probe(&self) -> Option<&dyn deposed_core::StateProbe> {
         self.nodes.iter().any(|config| config.state.is_some()).then_some(self)
+    }
+
+    fn membership(&self) -> Option<&Membership> {
+        self.summary.membership.as_ref()
     }
 
     fn custom_faults(&self) -> &[CustomFault] {

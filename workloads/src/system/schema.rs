@@ -102,6 +102,8 @@ pub(super) struct SystemFile {
     pub(super) primaries: Option<Spanned<PrimariesSection>>,
     /// The way to ask a replica for its position and a digest of its data.
     pub(super) state: Option<StateSection>,
+    /// The way in which nodes leave and join a running cluster.
+    pub(super) membership: Option<MembershipSection>,
     /// The client that performs the operations.
     pub(super) client: Spanned<ClientSection>,
     /// The store's own faults and administrative operations, by name.
@@ -306,6 +308,30 @@ pub(super) struct StateSection {
     pub(super) linearizable: bool,
     /// The role whose nodes this applies to. The default is all nodes.
     pub(super) role: Option<Spanned<String>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct MembershipSection {
+    /// A command that prints the name or address of each member, and fails if it may be out of date.
+    pub(super) list: Template,
+    /// A command that removes the node `member`. It runs on another member.
+    pub(super) remove: Template,
+    /// The same for adding it. Without one, a node joins by itself when it starts.
+    pub(super) add: Option<Template>,
+    /// Whether a node returns with an empty data directory, and so starts with `rejoin`.
+    #[serde(default)]
+    pub(super) wipe: bool,
+    /// Whether a node has to be stopped before it is removed.
+    #[serde(default)]
+    pub(super) stop_first: bool,
+    /// Whether a node has to run before it is added.
+    #[serde(default)]
+    pub(super) start_first: bool,
+    /// The time limit of each command. The default is `10s`.
+    #[serde(default, with = "humantime_serde")]
+    #[schemars(with = "Option<String>")]
+    pub(super) timeout: Option<Duration>,
 }
 
 #[derive(Default, Deserialize, JsonSchema)]

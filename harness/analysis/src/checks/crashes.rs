@@ -18,7 +18,7 @@ impl Checker for &Crashes {
             count => format!("{count} crashes"),
         };
         if self.excused > 0 {
-            summary += &format!(", besides {} that disk faults excuse", self.excused);
+            summary += &format!(", besides {} that faults excuse", self.excused);
         }
         let anomalies = self.found.iter().map(anomaly).collect();
         Analysis {

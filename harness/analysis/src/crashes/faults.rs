@@ -1,6 +1,6 @@
 //! Decides which crashes and deaths the injected faults account for.
 
-use deposed_core::{Death, ExitStatus, Span};
+use deposed_core::{Death, ExitStatus, MEMBERSHIP_FAULT, Span};
 use deposed_history::{Effect, Episode, FaultImpact, History, Moment, episodes};
 
 /// The time that a store may take to notice a disk error after the node was found ready again.
@@ -8,7 +8,7 @@ const NOTICE_NS: i64 = 2_000_000_000;
 /// The time after a restart in which a process that served nothing counts as still starting.
 const STARTING_NS: i64 = 10_000_000_000;
 
-/// The bearing of a disk fault on a crash.
+/// The bearing of a fault on a crash.
 pub(super) enum Excuse<'a> {
     /// No fault bears on the crash.
     None,
@@ -34,6 +34,15 @@ impl Faults {
 
     /// Judges a crash on `node` at some time in `at`.
     pub(super) fn excuse(&self, node: &str, at: Span) -> Excuse<'_> {
+        // Whatever ends a node that has been removed does the cluster no harm.
+        let is_out = |episode: &Episode| {
+            episode.fault == MEMBERSHIP_FAULT
+                && episode.effect() == Effect::Proven
+                && at.overlaps(Span { to_ns: time(episode.heal), ..active(episode) })
+        };
+        if self.stopping(node).any(is_out) {
+            return Excuse::Full;
+        }
         let mut excuse = Excuse::None;
         for episode in self.stopping(node).filter(|episode| episode.impact.excuses_crashes()) {
             let active = active(episode);
@@ -58,7 +67,10 @@ impl Faults {
                     episode.impact == FaultImpact::Stops && death.at.from_ns <= time(episode.heal);
                 // A node may well be unable to start while it is cut off or its peers are down.
                 let disturbed = self.0.iter().any(|other| {
-                    let held = Span { to_ns: time(other.heal), ..active(other) };
+                    // A node that joins needs peers that serve, and not only peers that run.
+                    let end =
+                        if episode.fault == MEMBERSHIP_FAULT { other.healed } else { other.heal };
+                    let held = Span { to_ns: time(end), ..active(other) };
                     other.id != episode.id && held.overlaps(death.at)
                 });
                 // An undo starts all services at once. The lane then starts them in order.

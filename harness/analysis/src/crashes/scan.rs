@@ -73,10 +73,11 @@ impl<'a> Scan<'a> {
         for (_, lines) in due {
             lines.get_or_insert_with(|| self.last.clone().into());
         }
-        if !patterns.shutdown.is_empty() && patterns.shutdown.is_match(&line.text) {
+        let is_shutdown = !patterns.shutdown.is_empty() && patterns.shutdown.is_match(&line.text);
+        if is_shutdown {
             self.shutdowns.push(written);
         }
-        let pattern = (patterns.crash.is_match(&line.text))
+        let pattern = (!is_shutdown && patterns.crash.is_match(&line.text))
             .then(|| patterns.crash.matches(&line.text).into_iter().next())
             .flatten()
             .map(|index| &patterns.crash.patterns()[index]);

@@ -26,7 +26,7 @@ impl Case<'_> {
         let mut plan = plan();
         plan.cluster.nodes = ["n1", "n2", "n3"].map(|n| Node::new(n, [10, 0, 0, 1].into())).into();
         plan.system.crash_patterns = vec!["^panic".into(), "^Traceback".into()];
-        plan.system.shutdown_patterns = vec!["^demoting".into()];
+        plan.system.shutdown_patterns = vec!["^demoting".into(), "no peers$".into()];
         let batches = (1..).zip(self.lines);
         let log = CollectedLog {
             node: "n1".into(),
@@ -84,6 +84,8 @@ fn only_a_fault_that_stops_a_service_accounts_for_its_death() {
         ("stop:n1 heal:n1", (0.5, 0), ""),
         ("stop:n1 heal:n1", (0.5, 143), ""),
         ("stop:n1 heal:n1", (0.5, 134), "unexpected-exit"),
+        ("remove-member:n1 heal:n1", (1.5, 1), ""),
+        ("remove-member:n1 heal:n1", (2.5, 1), "cannot-restart"),
         ("slow-disk:n1 heal:n1", (0.5, 137), ""),
         ("slow-disk:n1 heal:n1", (1.5, 1), "unexpected-exit"),
         ("kill:n1 heal:n1", (2.5, 1), "cannot-restart"),
@@ -96,6 +98,11 @@ fn only_a_fault_that_stops_a_service_accounts_for_its_death() {
 }
 
 #[test]
+fn a_line_that_announces_a_stop_is_no_crash() {
+    Case { lines: &[(1.0, "panic: no peers")], deaths: &[(1.5, 1)], ..Case::default() }.gives("");
+}
+
+#[test]
 fn a_disk_fault_excuses_a_crash_only_on_its_nodes_and_until_they_have_recovered() {
     for (script, time, expected) in [
         ("ok:n1 disk-full:n1 heal:n1", 1.0, "crash"),
@@ -104,6 +111,9 @@ fn a_disk_fault_excuses_a_crash_only_on_its_nodes_and_until_they_have_recovered(
         ("disk-full:n1 heal:n1", 13.0, "crash"),
         ("disk-full:n2 heal:n2", 1.0, "crash"),
         ("kill:n1 heal:n1", 1.0, "crash"),
+        ("remove-member:n1 heal:n1", 1.0, ""),
+        ("remove-member:n1 heal:n1", 2.5, "crash"),
+        ("remove-member:n2 heal:n2", 1.0, "crash"),
         ("corrupt:n1 heal:n1", 1.0, ""),
         ("corrupt:n1 heal:n1", 13.0, "gap"),
     ] {

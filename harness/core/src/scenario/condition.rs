@@ -36,7 +36,7 @@ pub enum Condition {
     Quiet,
     /// `fired:NAME`: the trigger of the named injection has fired.
     Fired(String),
-    /// `done:NAME`: the named administrative operation has ended.
+    /// `done:NAME`: the named administrative operation has ended, or the named member is back.
     Done(String),
 }
 

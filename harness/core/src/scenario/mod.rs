@@ -72,6 +72,8 @@ impl Scenario {
                 Step::Wait { any, .. } => {
                     for condition in any {
                         match condition {
+                            // The return of a member goes on after the step that heals it.
+                            Condition::Done(name) if self.injection(name, number).is_some() => {}
                             Condition::Fired(name) | Condition::Done(name)
                                 if !active.contains(&&**name) =>
                             {

@@ -196,6 +196,14 @@ impl Service {
         run_step(remote, "check the data directory", Command::new(script).idempotent()).await
     }
 
+    /// Empties the data directory, durably.
+    ///
+    /// # Errors
+    /// If the service is running, or the directory is not [ours](Self::owned_data).
+    pub async fn wipe(&self, remote: &dyn Remote) -> Result<(), SystemError> {
+        self.run(remote, "wipe").await.map(drop)
+    }
+
     /// Describes what a run does for this service, one step per entry.
     pub fn dry_run(&self) -> Vec<String> {
         let name = &self.name;

@@ -13,7 +13,7 @@ use crate::text::{self, counted};
 
 impl Report<'_> {
     /// Returns sentences on the injections that failed, on stops that were not graceful, on
-    /// partitions that may have leaked, and on crashes that a disk fault excuses.
+    /// partitions that may have leaked, and on crashes that a fault excuses.
     pub(crate) fn fault_caveats(&self) -> Vec<String> {
         let mut sentences = Vec::new();
         for FailedInjections { first, count, of } in self.failed_injections() {
@@ -57,7 +57,7 @@ impl Report<'_> {
             let quote =
                 crash.message.as_ref().map(|message| format!(": {}", text::cut(message, 300)));
             sentences.push(text::with_full_stop(&format!(
-                "Under a disk fault, which excuses it, {}{}",
+                "Under a fault that excuses it, {}{}",
                 crash.event,
                 quote.unwrap_or_default()
             )));

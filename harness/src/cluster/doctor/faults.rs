@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::FaultContext;
+use deposed_core::{FaultContext, MEMBERSHIP_FAULT};
 use deposed_history::UPGRADE_FAULT;
 use deposed_nemeses::{Nemeses, SharedState};
 use futures_util::future::join_all;
@@ -17,8 +17,9 @@ pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Finding> 
     let agents =
         join_all(cx.cluster.remotes().iter().map(|remote| shared.agents.start(remote))).await;
     let mut faults = Vec::new();
-    // There is no second build here, and an upgrade needs of a node only what `stop` does.
-    for kind in nemeses.kinds().iter().filter(|kind| kind.name != UPGRADE_FAULT) {
+    // These two need a real store, and of a node only what `stop` does.
+    let left_out = [UPGRADE_FAULT, MEMBERSHIP_FAULT];
+    for kind in nemeses.kinds().iter().filter(|kind| !left_out.contains(&&*kind.name)) {
         faults.push((&*kind.name, nemeses.prepare(&kind.name, cx, &shared).await.is_ok()));
     }
     let mut findings = Vec::new();

@@ -28,15 +28,18 @@ enum Excursion {
     CrashPoint,
     /// An [administrative operation](super::operations) meets a fault.
     Operation,
+    /// Nodes [leave the cluster and return](super::membership).
+    Membership,
 }
 
 impl Excursion {
     /// Every kind, with its name in the ledger and its share of the time.
-    const ALL: [(Self, &'static str, f64); 5] = [
+    const ALL: [(Self, &'static str, f64); 6] = [
         (Self::Mix, "mix", 25.0),
         (Self::Succession, "succession", 14.0),
         (Self::Outage, "outage", 10.0),
         (Self::CrashPoint, "crash point", 18.0),
+        (Self::Membership, "membership", 12.0),
         (Self::Operation, "operation", 8.0),
     ];
 }
@@ -60,6 +63,7 @@ impl Planner<'_> {
                 Excursion::Succession => self.succession(),
                 Excursion::Outage => self.outage(),
                 Excursion::CrashPoint => self.crash_point(),
+                Excursion::Membership => self.change_membership(),
                 Excursion::Operation => self.operation_under_fault(),
             }
             // One that is not possible here adds no step.

@@ -19,6 +19,7 @@
 mod crash_points;
 mod dwell;
 mod excursion;
+mod membership;
 mod moves;
 mod operations;
 mod progress;
@@ -83,7 +84,7 @@ struct Planner<'a> {
     tried: BTreeMap<String, BTreeSet<CrashPoint>>,
     /// The faults that are active, the oldest first.
     active: Vec<Made<'a>>,
-    /// The names of the operations that may still be running.
+    /// The names of the operations and changes of membership that may still be running.
     running: Vec<String>,
     last: Option<Made<'a>>,
     families: BTreeSet<FaultFamily>,
@@ -162,6 +163,10 @@ impl<'a> Planner<'a> {
     }
 
     fn is_possible(&self, relation: Relation, fault: &Fault, target: Target) -> bool {
+        // A change of membership takes long, so it has an excursion and a share of the time of its own.
+        if fault.family == FaultFamily::Membership {
+            return false;
+        }
         let needs_earlier = matches!(target, Target::SameNode | Target::LastNode);
         let Some(last) = self.last.as_ref().filter(|_| relation != Relation::AfterRecovery) else {
             return relation == Relation::AfterRecovery && !needs_earlier;

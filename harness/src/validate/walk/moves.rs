@@ -74,6 +74,7 @@ impl Target {
             }
             Usage::Alone => targets.truncate(2),
             Usage::OneNode => {}
+            Usage::Minority => targets = vec![targets[0], targets[1], Self::SameNode],
             Usage::AnyNodes => targets.extend([
                 Self::SameNode,
                 Self::Followers,

@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::members;
+use super::replicas;
 use crate::schedule::groups::{names, targeted};
 use crate::schedule::lane::Coordinator;
 
@@ -43,7 +43,7 @@ impl<'a> Cast<'a> {
         rule: Victim,
         is_walk: bool,
     ) -> Self {
-        let replicas = members(run.cx.cluster.nodes(), &*run.cx.system);
+        let replicas = replicas(run.cx.cluster.nodes(), &*run.cx.system);
         let (roles, leaders, returned) = Default::default();
         Self { run, events, rng, is_walk, rule, replicas, roles, leaders, returned }
     }
@@ -70,7 +70,8 @@ impl<'a> Cast<'a> {
             }
             Role::Partners | Role::Spares => {
                 let preferred = [self.await_leaders(holding).await, self.without(holding)].concat();
-                self.roles.divide(&self.replicas, &preferred, &mut self.rng);
+                let members = self.members();
+                self.roles.divide(&members, &preferred, &mut self.rng);
                 return Ok(());
             }
             Role::Victim => match self.find(self.rule, holding).await {
@@ -139,7 +140,7 @@ impl<'a> Cast<'a> {
         let deadline = Instant::now() + self.run.timing.failover_limit;
         // The standby of a pair takes over on its own.
         let may_elect = self.run.cx.system.primaries().is_some()
-            && self.without(holding).len() * 2 >= self.replicas.len();
+            && self.without(holding).len() * 2 >= self.members().len();
         loop {
             let leaders = self.observe_leaders(holding).await;
             if !leaders.is_empty() || !may_elect || Instant::now() >= deadline {
@@ -186,6 +187,11 @@ impl<'a> Cast<'a> {
     pub(super) fn free_remotes(&self, holding: &[String]) -> Vec<&'a dyn Remote> {
         let all = self.run.cx.cluster.remotes().iter().map(|remote| &**remote);
         all.filter(|remote| holding.iter().all(|node| *node != *remote.node().name)).collect()
+    }
+
+    /// Returns the replicas that no change of membership has removed.
+    fn members(&self) -> Vec<String> {
+        self.without(&self.run.removed.nodes())
     }
 
     fn without(&self, nodes: &[String]) -> Vec<String> {

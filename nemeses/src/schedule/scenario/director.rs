@@ -157,9 +157,10 @@ impl<'a> Director<'a> {
         {
             return Err(Obstacle::Skipped("the trigger before it has not fired".into()));
         }
-        let nodes = self.run.cx.node_names();
-        let (available, roles) = (nodes.clone(), self.cast.roles.clone());
-        let view = ClusterView { nodes, available, primaries, roles, ..ClusterView::default() };
+        let (nodes, removed) = (self.run.cx.node_names(), self.run.removed.nodes());
+        let (available, roles) = (injection.available(&nodes, &removed), self.cast.roles.clone());
+        let view =
+            ClusterView { nodes, available, removed, primaries, roles, ..ClusterView::default() };
         injection.orders.send_modify(|orders| orders.begin = Some(view));
         injection.reached(Stage::Pending).await;
         Ok(())
@@ -346,21 +347,21 @@ impl<'a> Director<'a> {
         loop {
             let was_undisturbed = locks.is_empty();
             match cx.system.ready(&**remote).await {
-                Ok(()) => return Ok(()),
+                Ok(()) if self.run.removed.nodes().iter().all(|out| out != node) => return Ok(()),
                 // No fault will restart it, and further moves would only bury the cause.
                 Err(deposed_core::SystemError::NotReady { .. })
                     if was_undisturbed && self.scenario.walk =>
                 {
                     return Err(Obstacle::Fatal(format!("{node} is down without a fault")));
                 }
-                Err(_) => sleep(POLL_INTERVAL).await,
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
     }
 
     /// Returns the nodes that active faults have taken out of service.
     fn holding(&self) -> Vec<String> {
-        self.handles().flat_map(Handle::holding).collect()
+        self.handles().flat_map(Handle::holding).chain(self.run.removed.nodes()).collect()
     }
 
     fn handles(&self) -> impl Iterator<Item = &Handle> {

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use deposed_core::scenario::Role;
-use deposed_core::{Choice, ClusterView, Effect, EventSender, Evidence, FaultError, Stop};
+use deposed_core::{
+    Choice, ClusterView, Effect, EventSender, Evidence, FaultError, FaultFamily, Stop,
+};
 use deposed_history::{FaultAction, FaultEvent};
 use serde_json::Value;
 use tokio::sync::{Mutex, watch};
@@ -57,6 +59,8 @@ pub(super) struct Handle {
     /// Whether the fault is a single event, which ends by itself.
     pub(super) is_operation: bool,
     pub(super) is_exploring: bool,
+    /// Whether healing needs a quorum, which only a later step may restore.
+    heals_in_background: bool,
     exclusion: Exclusion,
     pub(super) orders: watch::Sender<Orders>,
     pub(super) progress: watch::Receiver<Progress>,
@@ -76,6 +80,7 @@ impl Handle {
             names_primaries: fault.names_primaries,
             is_operation: fault.kind.instantaneous,
             is_exploring: fault.is_exploring,
+            heals_in_background: fault.kind.family == FaultFamily::Membership,
             exclusion: fault.kind.exclusion,
             progress: progress.subscribe(),
             orders,
@@ -102,6 +107,12 @@ impl Handle {
         if progress.stage == Stage::Active { progress.disabled.clone() } else { Vec::new() }
     }
 
+    /// Returns the nodes that the fault can hit. Only a fault of the network hits `removed` ones.
+    pub(super) fn available(&self, nodes: &[String], removed: &[String]) -> Vec<String> {
+        let is_on_links = matches!(self.exclusion, Exclusion::Cluster(_));
+        nodes.iter().filter(|node| is_on_links || !removed.contains(node)).cloned().collect()
+    }
+
     /// Returns whether the fault has a cluster-wide resource that `other` needs.
     pub(super) fn blocks(&self, other: &Self) -> bool {
         matches!(self.exclusion, Exclusion::Cluster(_))
@@ -124,10 +135,12 @@ impl Handle {
         }
     }
 
-    /// Heals or skips the injection, and waits until its fault is gone.
+    /// Heals or skips the injection, and waits until its fault is gone, unless that needs a quorum.
     pub(super) async fn end(&self) {
         self.orders.send_modify(|orders| orders.end = true);
-        self.reached(Stage::Removed).await;
+        if !self.heals_in_background {
+            self.reached(Stage::Removed).await;
+        }
     }
 }
 

@@ -156,7 +156,7 @@ impl Lane for ScenarioLane {
 }
 
 /// Returns the nodes that can have a role: those that run the store itself.
-fn members<'a>(nodes: impl IntoIterator<Item = &'a Node>, system: &dyn System) -> Vec<String> {
+fn replicas<'a>(nodes: impl IntoIterator<Item = &'a Node>, system: &dyn System) -> Vec<String> {
     nodes
         .into_iter()
         .filter(|node| system.is_replica(node))
@@ -188,7 +188,7 @@ pub(crate) fn errors(
             _ => {}
         }
     }
-    let (mut errors, size) = (scenario.errors(), members(nodes, system).len());
+    let (mut errors, size) = (scenario.errors(), replicas(nodes, system).len());
     for role in Role::ALL.into_iter().filter(|role| roles.contains(role)) {
         needs_leader |= matches!(role, Role::Leader | Role::Successor | Role::FormerLeader);
         if size < role.min_nodes() {

@@ -1,14 +1,17 @@
-//! Rendering of the faults that a `system.toml` defines.
+//! Rendering of the faults and the changes of membership that a `system.toml` defines.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use deposed_core::{CustomFault, FaultScripts, NodeState, quote};
+use deposed_core::{
+    CustomFault, FaultScripts, Membership, MembershipScripts, Node, NodeState, quote,
+};
 
-use super::template::Renderer;
+use super::template::{Renderer, node_value};
 use crate::system::schema::{IDENTIFIER_RULE, SystemFile, is_identifier};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Lists the faults of a file, without scripts.
 pub(super) fn declare(file: &SystemFile) -> Vec<CustomFault> {
@@ -26,16 +29,33 @@ pub(super) fn declare(file: &SystemFile) -> Vec<CustomFault> {
     faults.collect()
 }
 
-/// Adds the node's scripts to `faults`, and returns the path and contents of the file that they
-/// call. The commands are kept on the node because they may contain secrets.
+/// Returns the membership of a file, without scripts.
+pub(super) fn declare_membership(file: &SystemFile) -> Option<Membership> {
+    file.membership.as_ref().map(|section| Membership {
+        stop_first: section.stop_first,
+        start_first: section.start_first,
+        wipe: section.wipe,
+        timeout: section.timeout.unwrap_or(DEFAULT_MEMBERSHIP_TIMEOUT),
+        scripts: BTreeMap::new(),
+    })
+}
+
+/// Adds the node's scripts to `faults` and `membership`, and returns the path and contents of the
+/// file that they call. The commands are kept on the node because they may contain secrets.
 pub(super) fn render(
     file: &SystemFile,
+    nodes: &[Node],
     faults: &mut [CustomFault],
+    membership: Option<&mut Membership>,
     r: &mut Renderer<'_>,
 ) -> Option<(String, String)> {
     let state = NodeState::new(file.name.get_ref(), r.node);
     let path = state.path("faults/commands.sh");
     let mut cases = String::new();
+    let mut add_case = |case: &str, command: String| {
+        cases += &format!("{case}) eval {} ;;\n", quote(&command));
+        format!("sh -e {} {case}", quote(&path))
+    };
     for (fault, (name, at)) in faults.iter_mut().zip(&file.faults) {
         let section = at.get_ref();
         if !is_identifier(name) {
@@ -56,8 +76,7 @@ pub(super) fn render(
         }
         let mut add = |step: &str, template| {
             let command = r.command(&format!("faults.{name}.{step}"), template);
-            cases += &format!("{name}.{step}) eval {} ;;\n", quote(&command));
-            format!("sh -e {} {name}.{step}", quote(&path))
+            add_case(&format!("{name}.{step}"), command)
         };
         let scripts = FaultScripts {
             inject: add("inject", &section.inject),
@@ -73,6 +92,24 @@ pub(super) fn render(
                 .map(|verify| add("verify_healed", verify)),
         };
         fault.scripts.insert(r.node.name.to_string(), scripts);
+    }
+    if let Some((membership, section)) = membership.zip(file.membership.as_ref()) {
+        let list = add_case("membership/list", r.command("membership.list", &section.list));
+        let mut scripts = MembershipScripts { list, ..MembershipScripts::default() };
+        let this = r.node;
+        for (index, member) in nodes.iter().enumerate().filter(|(_, node)| *node != this) {
+            r.define("member", node_value((index, member)));
+            let mut script = |step: &str, template| {
+                let command = r.command(&format!("membership.{step}"), template);
+                add_case(&format!("membership/{step}/{index}"), command)
+            };
+            scripts.remove.insert(member.name.to_string(), script("remove", &section.remove));
+            if let Some(add) = &section.add {
+                scripts.add.insert(member.name.to_string(), script("add", add));
+            }
+        }
+        r.undefine("member");
+        membership.scripts.insert(this.name.to_string(), scripts);
     }
     let services = quote(&state.path("services"));
     let helper = format!("deposed_service() {{ sh {services}/\"$1.sh\" \"$2\"; }}");

@@ -12,7 +12,7 @@ mod template;
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::Guarantees;
-use deposed_core::{CustomFault, Node, NodeState, SystemInfo, SystemSource};
+use deposed_core::{Node, NodeState, SystemInfo, SystemSource};
 
 use super::described::{
     Contents, DescribedSystem, NodeConfig, NodeFile, PrimaryQuery, SystemSummary,
@@ -76,11 +76,11 @@ pub fn load_source(
         let mut r = Renderer::new(&file, nodes, index, &values, options);
         render_shared(&file, &mut summary.info, &mut guarantees, &mut r);
         (claims, protections) = (claims::render(&file, &mut r), claims::protections(&file, &mut r));
-        let mut config = render_node(&file, source, nodes, options, &mut summary.faults, &mut r);
+        let mut config = render_node(&file, source, nodes, options, &mut summary, &mut r);
         if let Some((config, options)) = config.as_mut().zip(upgraded.as_ref()) {
             let mut again = Renderer::new(&file, nodes, index, &values, options);
-            let faults = &mut summary.faults;
-            if let Some(new) = render_node(&file, source, nodes, options, faults, &mut again) {
+            if let Some(new) = render_node(&file, source, nodes, options, &mut summary, &mut again)
+            {
                 config.add_new_build(new, &NodeState::new(&summary.info.name, node));
             }
             r.errors.extend(again.errors);
@@ -177,7 +177,8 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         attached: file.is_attached(),
         allow_data_loss: options.allow_data_loss,
     };
-    SystemSummary { info, options: file.options.clone(), faults: faults::declare(file) }
+    let (faults, membership) = (faults::declare(file), faults::declare_membership(file));
+    SystemSummary { info, options: file.options.clone(), faults, membership }
 }
 
 /// Renders and validates the fields that apply to the whole cluster.
@@ -237,7 +238,7 @@ fn render_node(
     source: &SystemSource,
     nodes: &[Node],
     options: &SystemOptions,
-    custom_faults: &mut [CustomFault],
+    summary: &mut SystemSummary,
     r: &mut Renderer<'_>,
 ) -> Option<NodeConfig> {
     let (mut services, mut files) = services::render(file, options.allow_data_loss, r);
@@ -270,9 +271,10 @@ fn render_node(
         digest: state.digest.as_ref().map(|digest| r.command("state.digest", digest)),
         linearizable: state.linearizable,
     });
-    let fault_commands = faults::render(file, custom_faults, r);
     let is_replica =
         r.has_role(file.replicas.as_ref()) && services.iter().any(|service| !service.auxiliary);
+    let membership = summary.membership.as_mut().filter(|_| is_replica);
+    let fault_commands = faults::render(file, nodes, &mut summary.faults, membership, r);
     let serves_clients = r.has_role(file.client.get_ref().role.as_ref());
     let client_log = services.first_mut().map_or("/dev/null".to_owned(), |service| {
         let log = format!("{}/clients.log", service.log_dir);

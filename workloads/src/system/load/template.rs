@@ -211,7 +211,7 @@ fn shell_environment(mut environment: Environment<'static>) -> Environment<'stat
     environment
 }
 
-fn node_value((index, node): (usize, &Node)) -> Value {
+pub(super) fn node_value((index, node): (usize, &Node)) -> Value {
     let mut fields = BTreeMap::from([
         ("name", Value::from(&*node.name)),
         ("addr", Value::from(node.addr.to_string())),

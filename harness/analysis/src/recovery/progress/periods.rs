@@ -96,7 +96,7 @@ fn is_unsound(calls: &Calls<'_>, node: &str, time: Interval) -> bool {
 fn may_be_permanent(fault: &Episode) -> bool {
     match family(fault) {
         _ if fault.impact == FaultImpact::CorruptsData => true,
-        FaultFamily::Clock | FaultFamily::Upgrade => false,
+        FaultFamily::Clock | FaultFamily::Upgrade | FaultFamily::Membership => false,
         FaultFamily::Disk => fault.impact == FaultImpact::Stops,
         FaultFamily::Operation => fault.impact != FaultImpact::None,
         other => !ends_with_healing(other),

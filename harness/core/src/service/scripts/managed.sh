@@ -105,7 +105,7 @@ start() {
     lock
     running && return
     if [ -d "$data" ] && is_empty "$data"; then
-        find "$records/seed" -mindepth 1 -maxdepth 1 -exec cp -a -t "$data" {} + || exit 1
+        find "$records/seed" -mindepth 1 -maxdepth 1 -exec cp -a -t "$data" {} + && sync -f "$data" || exit 1
         launch rejoin_command
     else
         launch start_command

@@ -161,7 +161,7 @@ update_seed() {
 wipe() {
     real=$(owned_data) || exit 1
     ! running || die "stop $name before wiping its data"
-    empty_directory "$real"
+    empty_directory "$real" && sync -f "$real"
 }
 
 # Prints the files that match the log patterns. With an empty IFS, only globbing applies.

@@ -1,0 +1,234 @@
+//! Taking one node out of the cluster and back in, as a careful operator would.
+//!
+//! The exit status of `remove` or `add` decides nothing: a command that failed may have taken effect,
+//! or may do so later. Only a [`Poll`] of the other members does, and a command is repeated on one
+//! member after another until that agrees.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use deposed_core::{Command, FaultContext, FaultError, Membership, Service};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::Removed;
+use super::poll::{self, Poll};
+use crate::Result;
+use crate::evidence::sh;
+
+/// The time for which a removal is tried, besides two failovers.
+const REMOVAL_TIME: Duration = Duration::from_secs(20);
+/// The time after which an attempt to heal reports what it is waiting for.
+const ATTEMPT_TIME: Duration = Duration::from_secs(15);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The place of a node on its way back, which outlasts a failed attempt to heal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// It may or may not be a member, and still has its data.
+    Leaving,
+    /// It exited while joining. It may have half of a new member's data, so it has to leave again.
+    Abandoned,
+    /// It is known to be out, is stopped, and has been wiped if the system says so.
+    Out,
+    /// It has been started in order to join.
+    Joining,
+}
+
+/// The removal and return of one node.
+pub(super) struct Change {
+    cx: FaultContext,
+    membership: Arc<Membership>,
+    removed: Removed,
+    node: String,
+    turn: AtomicUsize,
+    /// The members on which `remove` has failed. One that is suspended may still hold the request,
+    /// and would remove the node again after its return. So it has to answer before then.
+    in_doubt: Mutex<BTreeSet<String>>,
+}
+
+/// Returns the services of the store itself on a node, in start order.
+pub(super) fn services(cx: &FaultContext, node: &str) -> Result<Vec<Service>> {
+    let mut services = cx.system.services(cx.remote(node)?.node());
+    services.retain(|service| !service.auxiliary);
+    services.sort_by_key(|service| service.stage);
+    Ok(services)
+}
+
+impl Change {
+    pub(super) fn new(
+        cx: FaultContext,
+        membership: Arc<Membership>,
+        removed: Removed,
+        node: &str,
+        first_turn: usize,
+    ) -> Self {
+        let (node, turn) = (node.to_owned(), first_turn.into());
+        Self { cx, membership, removed, node, turn, in_doubt: Mutex::default() }
+    }
+
+    /// Removes the node, after killing it if it is to be `stopped`. Returns the evidence.
+    pub(super) async fn remove(&self, stopped: bool) -> Result<String> {
+        if stopped {
+            self.stop().await?;
+        }
+        let failover_time = self.cx.system.info().failover_time.unwrap_or_default();
+        let deadline = Instant::now() + REMOVAL_TIME + failover_time * 2;
+        let state = if stopped { "stopped" } else { "running" };
+        loop {
+            match self.set_member(false).await {
+                Ok(witnesses) => {
+                    let node = &self.node;
+                    return Ok(format!(
+                        "{node} was removed while {state}; {witnesses} do not list it"
+                    ));
+                }
+                Err(error) if Instant::now() > deadline => return Err(error),
+                Err(_) => sleep(RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Goes on from `phase` until the node is a member. Returns the evidence.
+    pub(super) async fn bring_back(&self, phase: &mut Phase) -> Result<String> {
+        let deadline = Instant::now() + ATTEMPT_TIME;
+        loop {
+            match self.advance(phase).await {
+                Ok(Some(evidence)) => return Ok(evidence),
+                Ok(None) => {}
+                Err(error) if Instant::now() > deadline => return Err(error),
+                Err(_) => sleep(RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Tries to reach the next phase. Returns the evidence after the last.
+    async fn advance(&self, phase: &mut Phase) -> Result<Option<String>> {
+        let Self { cx, membership, node, .. } = self;
+        let remote = &**cx.remote(node)?;
+        match *phase {
+            Phase::Leaving | Phase::Abandoned => {
+                self.stop().await?;
+                if *phase == Phase::Abandoned {
+                    self.set_member(false).await?;
+                }
+                let poll = self.poll().await;
+                let decision = poll.decision(&self.in_doubt());
+                match decision {
+                    Some(false) => {}
+                    Some(true) if *phase == Phase::Leaving => {
+                        self.start().await?;
+                        return Ok(Some(format!("{node} is still a member, and keeps its data")));
+                    }
+                    _ => return Err(self.undecided(&poll)),
+                }
+                for service in services(cx, node)? {
+                    if membership.wipe && service.data.is_some() {
+                        service.wipe(remote).await?;
+                    }
+                }
+                *phase = Phase::Out;
+            }
+            Phase::Out => {
+                if !membership.start_first && !membership.scripts[node].add.is_empty() {
+                    self.set_member(true).await?;
+                }
+                self.start().await?;
+                *phase = Phase::Joining;
+            }
+            Phase::Joining => {
+                let listed = self.set_member(true).await;
+                if listed.is_ok() {
+                    // The lane judges a node that runs but does not become ready.
+                    let _ = cx.system.ready(remote).await;
+                }
+                if !self.is_running().await? {
+                    *phase = if membership.wipe { Phase::Abandoned } else { Phase::Out };
+                    return Err(FaultError::Contradicted(format!("{node} exited while joining")));
+                }
+                let data = if membership.wipe { "without" } else { "with" };
+                return Ok(Some(format!("{node} joined {data} its data; {} list it", listed?)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Runs `add` or `remove` once, unless that is needless. Returns the members that confirm the
+    /// result.
+    async fn set_member(&self, is_member: bool) -> Result<String> {
+        let conclude = |poll: &Poll| match poll.decision(&BTreeSet::new()) == Some(is_member) {
+            true => Ok(poll.saying(is_member).join(" ")),
+            false => Err(self.undecided(poll)),
+        };
+        let before = self.poll().await;
+        let candidates = before.saying(!is_member);
+        if candidates.is_empty() || conclude(&before).is_ok() {
+            return conclude(&before);
+        }
+        let via = candidates[self.turn.fetch_add(1, Ordering::Relaxed) % candidates.len()];
+        let scripts = &self.membership.scripts[via];
+        let (step, by_node) =
+            if is_member { ("add", &scripts.add) } else { ("remove", &scripts.remove) };
+        let Some(script) = by_node.get(&self.node) else { return conclude(&before) };
+        let result = poll::run(&self.cx, &self.membership, via, step, Command::new(script)).await;
+        if let Err(error) = result {
+            tracing::info!(node = self.node, "{error}");
+            if !is_member {
+                self.in_doubt().insert(via.to_owned());
+            }
+            return Err(error);
+        }
+        conclude(&self.poll().await)
+    }
+
+    /// Asks the members that are not being removed themselves.
+    async fn poll(&self) -> Poll {
+        let removed = self.removed.nodes();
+        let mut asking = Vec::new();
+        for asked in self.membership.scripts.keys().filter(|node| !removed.contains(node)) {
+            asking.push(async move {
+                let members = poll::members(&self.cx, &self.membership, asked).await;
+                (asked.clone(), members.ok().map(|members| members.contains(&self.node)))
+            });
+        }
+        Poll(join_all(asking).await.into_iter().collect())
+    }
+
+    fn undecided(&self, poll: &Poll) -> FaultError {
+        let [listing, others] = [true, false].map(|is_member| poll.saying(is_member).len());
+        let (node, asked) = (&self.node, poll.0.len());
+        FaultError::Contradicted(format!(
+            "of {asked} other members, {listing} list {node} and {others} do not"
+        ))
+    }
+
+    /// Kills the store on the node.
+    pub(super) async fn stop(&self) -> Result<()> {
+        for service in services(&self.cx, &self.node)?.iter().rev() {
+            sh(&**self.cx.remote(&self.node)?, service.stop_script()).await?;
+        }
+        Ok(())
+    }
+
+    async fn start(&self) -> Result<()> {
+        for service in services(&self.cx, &self.node)? {
+            sh(&**self.cx.remote(&self.node)?, service.start_script()).await?;
+        }
+        Ok(())
+    }
+
+    async fn is_running(&self) -> Result<bool> {
+        for service in services(&self.cx, &self.node)? {
+            if service.processes(&**self.cx.remote(&self.node)?).await?.processes.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn in_doubt(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.in_doubt.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

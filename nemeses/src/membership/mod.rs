@@ -1,0 +1,279 @@
+//! The `remove-member` fault: its injection removes a node from the cluster, and its healing adds the
+//! node back.
+//!
+//! Both need a quorum, which other faults may deny for a while. So the removal goes on in the
+//! background like an armed trigger, and a scenario does not wait for the healing. Until the node is
+//! ready again, it is among the [`Removed`] nodes and takes no other fault but those of the network.
+
+mod change;
+mod poll;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use async_trait::async_trait;
+use deposed_core::{
+    Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, FaultFamily, MEMBERSHIP_FAULT,
+    Membership, Nemesis,
+};
+use futures_util::future::join_all;
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use self::change::{Change, Phase};
+use crate::Result;
+use crate::evidence::on_nodes;
+use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind, Usage};
+use crate::syntax::{Keyword, option_index};
+use crate::target::{Target, minority};
+
+const OPTIONS: [Keyword; 2] = [
+    ("running", "remove the node while it runs"),
+    ("stopped", "kill the node first, as if it had failed"),
+];
+
+pub(crate) fn kind() -> NemesisKind {
+    let about = "remove a node from the cluster, then add it back";
+    let targets = Target::KEYWORDS.into_iter().filter(|it| matches!(it.0, "one" | "primaries"));
+    NemesisKind { arguments: targets.collect(), ..NemesisKind::new(MEMBERSHIP_FAULT, about, build) }
+        .with_options(&OPTIONS)
+        .used_as(FaultFamily::Membership, Usage::Minority)
+        .excluding(Exclusion::NodesAndTracer)
+        .destructive()
+}
+
+/// The nodes of a run that are leaving the cluster, out of it, or not yet ready after their return.
+#[derive(Clone, Default)]
+pub struct Removed(Arc<Mutex<BTreeSet<String>>>);
+
+impl Removed {
+    /// Returns the nodes, sorted by name.
+    pub(crate) fn nodes(&self) -> Vec<String> {
+        self.lock().iter().cloned().collect()
+    }
+
+    /// Adds a node, unless those that remain would be no majority of all `replicas`. They can then
+    /// finish any change alone, whichever of the others count as members.
+    fn reserve(&self, node: &str, replicas: usize) -> bool {
+        let mut nodes = self.lock();
+        nodes.len() < minority(replicas) && nodes.insert(node.to_owned())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn build(args: &FaultArgs<'_>) -> Built {
+    let membership = args.system.membership().ok_or_else(|| {
+        let name = args.system.name();
+        format!(
+            "{name} does not say how a node leaves and joins; add [membership] to its description"
+        )
+    })?;
+    let replicas = Vec::from_iter(membership.scripts.keys().cloned());
+    if replicas.len() < 3 {
+        let count = replicas.len();
+        return Err(format!("a majority must stay, which needs 3 replicas, not {count}").into());
+    }
+    if args.qualifier.is_some() {
+        return Err("this fault acts on whole nodes and cannot target a service".into());
+    }
+    let (option, target) = args.option_and_target(&OPTIONS);
+    let stopped = option.map(|word| option_index(word, &OPTIONS)).transpose()?.map(|at| at == 1);
+    if membership.stop_first && stopped == Some(false) {
+        return Err("the system's [membership] has `stop_first`, so use `stopped`".into());
+    }
+    let target = target.map(|text| Target::parse(text, &replicas)).transpose()?;
+    match &target {
+        None | Some(Target::One | Target::Primaries | Target::Role(_)) => {}
+        Some(Target::Nodes(names)) if names.len() == 1 => {}
+        Some(_) => {
+            return Err("an injection removes one node; use `one`, `primaries` or a name".into());
+        }
+    }
+    let mut start_scripts = BTreeMap::<String, String>::new();
+    for node in args.nodes {
+        for service in args.system.services(node) {
+            // A store that does not start must not make the undo fail.
+            let script = format!("({}) || true\n", service.start_script());
+            start_scripts.entry(node.name.to_string()).or_default().push_str(&script);
+        }
+    }
+    Ok(Box::new(RemoveMember {
+        start_scripts,
+        stopped: stopped.or(membership.stop_first.then_some(true)),
+        membership: Arc::new(membership.clone()),
+        target,
+        removed: args.shared.removed.clone(),
+        active: None,
+    }))
+}
+
+struct RemoveMember {
+    membership: Arc<Membership>,
+    target: Option<Target>,
+    /// Whether the node is killed first, unless each injection draws that.
+    stopped: Option<bool>,
+    /// The script that starts the services of each node.
+    start_scripts: BTreeMap<String, String>,
+    removed: Removed,
+    active: Option<Injection>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Parameters {
+    target: String,
+    stopped: bool,
+    /// The place among the other members at which the turns to run a command begin.
+    first_turn: usize,
+}
+
+struct Injection {
+    change: Arc<Change>,
+    /// The task that removes the node, until its result is in `evidence`.
+    removal: JoinSet<Result<String>>,
+    evidence: Result<String>,
+    phase: Phase,
+}
+
+impl Injection {
+    /// Waits until the node is out, or the attempts to remove it have been given up.
+    async fn finish_removal(&mut self) {
+        if let Some(Ok(result)) = self.removal.join_next().await {
+            self.evidence = result;
+        }
+    }
+}
+
+#[async_trait]
+impl Nemesis for RemoveMember {
+    async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
+        let replicas = Vec::from_iter(self.membership.scripts.keys().cloned());
+        if self.membership.wipe {
+            on_nodes(&replicas, |node| async move {
+                for service in change::services(cx, node)?.iter().filter(|it| it.data.is_some()) {
+                    let owned = service.owned_data(&**cx.remote(node)?).await;
+                    owned.map_err(|error| FaultError::Unsupported(error.to_string()))?;
+                }
+                Ok(())
+            })
+            .await?;
+        }
+        // A list that left out a member would make us delete that member's data.
+        let asking = replicas.iter().map(|node| poll::members(cx, &self.membership, node));
+        let lists = join_all(Vec::from_iter(asking)).await;
+        let problem = match lists.iter().flatten().next() {
+            _ if lists.iter().flatten().any(|members| *members == replicas) => return Ok(()),
+            Some(members) => format!("it names only {}", members.join(" ")),
+            None => {
+                lists.into_iter().find_map(Result::err).map_or(String::new(), |e| e.to_string())
+            }
+        };
+        Err(FaultError::Unsupported(format!(
+            "`membership.list` must print the name or address of every member, but {problem}"
+        )))
+    }
+
+    fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
+        let replicas = &self.membership.scripts;
+        let mut view = view.clone();
+        view.available.retain(|node| replicas.contains_key(node));
+        let target = self.target.clone().unwrap_or_else(|| match Target::draw(&view, rng) {
+            Target::Primaries => Target::Primaries,
+            _ => Target::One,
+        });
+        let mut nodes = target.select(&view, rng);
+        nodes.truncate(1);
+        if nodes.is_empty() {
+            return Err(FaultError::NoTarget(format!("no available node matches `{target}`")));
+        }
+        let parameters = json!(Parameters {
+            target: target.to_string(),
+            stopped: self.stopped.unwrap_or_else(|| rng.random()),
+            first_turn: rng.random_range(0..replicas.len() - 1),
+        });
+        Ok(Choice { nodes, parameters })
+    }
+
+    fn disabled_nodes(&self, _: &ClusterView, choice: &Choice) -> Vec<String> {
+        choice.nodes.clone()
+    }
+
+    /// Without the controller, a node can only be started again. It cannot have itself added.
+    fn undo_scripts(&self, choice: &Choice) -> Vec<(String, String)> {
+        let script = |node: &String| Some((node.clone(), self.start_scripts.get(node)?.clone()));
+        choice.nodes.iter().filter_map(script).collect()
+    }
+
+    async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
+        let Parameters { stopped, first_turn, .. } = Parameters::deserialize(&choice.parameters)?;
+        let replicas = &self.membership.scripts;
+        let node = match &choice.nodes[..] {
+            [node] if replicas.contains_key(node) => node,
+            _ => return Err(FaultError::NoTarget(format!("{name} must name one replica"))),
+        };
+        if !self.removed.reserve(node, replicas.len()) {
+            return Err(FaultError::NoTarget("a majority of the replicas must stay".into()));
+        }
+        let (membership, removed) = (self.membership.clone(), self.removed.clone());
+        let change = Arc::new(Change::new(cx.clone(), membership, removed, node, first_turn));
+        let (mut removal, remover) = (JoinSet::new(), change.clone());
+        removal.spawn(async move { remover.remove(stopped).await });
+        let evidence = Err(FaultError::Contradicted("the removal was cut off".into()));
+        self.active = Some(Injection { change, removal, evidence, phase: Phase::Leaving });
+        Ok(())
+    }
+
+    async fn has_fired(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<bool> {
+        let Some(injection) = &mut self.active else { return Ok(true) };
+        if let Some(Ok(result)) = injection.removal.try_join_next() {
+            injection.evidence = result;
+        }
+        Ok(injection.removal.is_empty())
+    }
+
+    async fn verify(&mut self, _: &FaultContext, _: &Choice, _: &str) -> Result<Evidence> {
+        let Some(injection) = &mut self.active else { return Ok(nothing_changed(Effect::Skipped)) };
+        injection.finish_removal().await;
+        Ok(Evidence::new(Effect::Proven, injection.evidence.clone()?))
+    }
+
+    async fn before_healing(&mut self) {
+        if let Some(injection) = &mut self.active {
+            injection.finish_removal().await;
+            // Healing tries again, and reports the error.
+            let _ = injection.change.stop().await;
+        }
+    }
+
+    async fn heal(&mut self, _: &FaultContext, choice: &Choice, _: &str) -> Result<Evidence> {
+        let Some(injection) = &mut self.active else { return Ok(nothing_changed(Effect::Proven)) };
+        let summary = injection.change.bring_back(&mut injection.phase).await?;
+        self.removed.lock().retain(|node| !choice.nodes.contains(node));
+        self.active = None;
+        Ok(Evidence::new(Effect::Proven, summary))
+    }
+}
+
+fn nothing_changed(effect: Effect) -> Evidence {
+    Evidence::new(effect, "no node is out")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_minority_is_out_at_a_time() {
+        for (replicas, expected) in [(2, 0), (3, 1), (4, 1), (5, 2)] {
+            let removed = Removed::default();
+            let reserved = ["n1", "n1", "n2", "n3"].map(|node| removed.reserve(node, replicas));
+            assert_eq!(reserved.into_iter().filter(|&it| it).count(), expected);
+            assert_eq!(removed.nodes().len(), expected);
+        }
+    }
+}
