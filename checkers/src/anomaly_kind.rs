@@ -169,6 +169,10 @@ anomaly_kinds! {
     DigestMismatch = "digest-mismatch" breaks [Convergence];
     /// A node's committed position went back.
     PositionRegression = "position-regression" breaks [Durability];
+    /// The store returned a value that the client could not parse, and so cannot have written.
+    GarbledValue = "garbled-value" breaks [Integrity];
+    /// A node gave up on damaged data, although the system declares that it repairs damage.
+    DamageNotRepaired = "damage-not-repaired" breaks [Damage];
     /// A node's log reports a crash.
     Crash = "crash" breaks [NoCrash];
     /// A service exited by itself.

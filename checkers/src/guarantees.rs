@@ -43,6 +43,8 @@ pub enum Guarantee {
     OneLeader,
     /// Replicas converge.
     Convergence,
+    /// Damage to the data of a minority is neither served nor spread.
+    Damage,
     /// The store recovers from faults.
     Recovery,
     /// A healthy majority makes progress.
@@ -55,7 +57,7 @@ pub enum Guarantee {
 
 impl Guarantee {
     /// All guarantees, in the order in which tables list them.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Durability,
         Self::LinearizableReads,
         Self::Linearizability,
@@ -70,6 +72,7 @@ impl Guarantee {
         Self::Fencing,
         Self::OneLeader,
         Self::Convergence,
+        Self::Damage,
         Self::Recovery,
         Self::Progress,
         Self::NoCrash,
@@ -98,6 +101,7 @@ impl Guarantee {
             Self::Fencing => "Stale tokens are fenced",
             Self::OneLeader => "One leader at a time",
             Self::Convergence => "Replicas converge",
+            Self::Damage => "Damage is not served or spread",
             Self::Recovery => "The store recovers from faults",
             Self::Progress => "A healthy majority makes progress",
             Self::NoCrash => "No service crashes",
@@ -122,6 +126,7 @@ impl Guarantee {
             Self::Fencing => &["fencing", "validated_tokens"],
             Self::OneLeader => &["lease"],
             Self::Convergence => &["convergence"],
+            Self::Damage => &["damage", "repairs_damage", "survives_amnesia"],
             Self::Recovery => &[],
             Self::Progress => &["progress"],
             Self::NoCrash => &[],
@@ -165,6 +170,17 @@ pub struct Guarantees {
     /// catch up, and an idle store becomes quiet, each within the recovery time.
     #[serde(skip_serializing_if = "Clone::clone")]
     pub progress: bool,
+    /// Damage to the files of a minority changes nothing that clients or other nodes see. A node
+    /// may refuse to run on it.
+    #[serde(skip_serializing_if = "Clone::clone")]
+    pub damage: bool,
+    /// A damaged node also repairs itself from its peers, and serves again. Off by default.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub repairs_damage: bool,
+    /// No write is lost even if a node with an empty disk meets only nodes that are behind. Off by
+    /// default, because in plain Raft and Paxos they form a majority that has forgotten the write.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub survives_amnesia: bool,
     /// Resources validate each token with the lock service, and so reject it as soon as a newer
     /// one is granted. Off by default, because fencing does not require it.
     pub validated_tokens: bool,
@@ -194,8 +210,8 @@ pub enum GuaranteeError {
     /// No guarantee or assumption has this name.
     #[error(
         "unknown guarantee `{0}`; expected mutex, fencing, lease, linearizable_reads, durability, \
-         writes_once, convergence, progress, validated_tokens, fifo, clock_error, clock_drift, \
-         consistency or guard.RESOURCE"
+         writes_once, convergence, progress, damage, repairs_damage, survives_amnesia, \
+         validated_tokens, fifo, clock_error, clock_drift, consistency or guard.RESOURCE"
     )]
     UnknownName(String),
     /// The value does not suit the name.
@@ -224,6 +240,7 @@ impl Default for Guarantees {
             writes_once: None,
             convergence: true,
             progress: true,
+            damage: true,
             ..Self::NONE
         }
     }
@@ -240,6 +257,9 @@ impl Guarantees {
         writes_once: Some(false),
         convergence: false,
         progress: false,
+        damage: false,
+        repairs_damage: false,
+        survives_amnesia: false,
         validated_tokens: false,
         fifo: false,
         clock_error_ms: 0,
@@ -287,6 +307,9 @@ impl Guarantees {
             "writes_once" => self.writes_once = Some(flag?),
             "convergence" => self.convergence = flag?,
             "progress" => self.progress = flag?,
+            "damage" => self.damage = flag?,
+            "repairs_damage" => self.repairs_damage = flag?,
+            "survives_amnesia" => self.survives_amnesia = flag?,
             "validated_tokens" => self.validated_tokens = flag?,
             "fifo" => self.fifo = flag?,
             "lease" if flag.is_ok() => self.lease = flag.ok(),
@@ -329,6 +352,7 @@ impl Guarantees {
             ("writes_once", self.checks_writes_once()),
             ("convergence", self.convergence),
             ("progress", self.progress),
+            ("damage", self.damage),
         ];
         all.into_iter().filter(|(_, checked)| !checked).map(|(name, _)| name).collect()
     }
@@ -344,6 +368,7 @@ impl Guarantees {
             Guarantee::OneLeader => !self.checks_leases(),
             Guarantee::Convergence => !self.convergence,
             Guarantee::Progress => !self.progress,
+            Guarantee::Damage => !self.damage,
             _ => false,
         }
     }
@@ -355,9 +380,10 @@ impl Guarantees {
         let name = name.trim().replace('-', "_");
         let is_checked =
             |by: &Guarantee| *by == Guarantee::Other || by.settings().contains(&&*name);
-        // Every run checks convergence and progress, whatever its workload.
+        // Every run checks these, whatever its workload.
+        let general = [Guarantee::Convergence, Guarantee::Damage, Guarantee::Progress];
         if value.trim().eq_ignore_ascii_case("false")
-            || tested.iter().chain(&[Guarantee::Convergence, Guarantee::Progress]).any(is_checked)
+            || tested.iter().chain(&general).any(is_checked)
         {
             return None;
         }

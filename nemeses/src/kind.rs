@@ -1,12 +1,12 @@
 //! The description of a kind of fault: its name, its properties and its constructor.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use deposed_core::{FaultFamily, InputError, Nemesis, Node, System, TriggerSpec};
 use deposed_history::{Build, FaultImpact};
 
 use crate::agents::Agents;
+use crate::disk::damage::DamageLog;
 use crate::membership::Removed;
 use crate::process::tried::TriedPoints;
 use crate::syntax::Keyword;
@@ -131,6 +131,8 @@ pub enum Usage {
     Alone,
     /// Around one node, on the link between two, and with each of these further arguments.
     Links(&'static [&'static str]),
+    /// On one node of three or more, which is then made to lead, unless the system waives `damage`.
+    Damage,
     /// Only at crash points.
     AtCrashPoints,
     /// Once for each replica, without a target, and each time while the cluster is otherwise healthy.
@@ -162,10 +164,10 @@ pub enum Exclusion {
 pub struct SharedState {
     /// The node agents.
     pub agents: Agents,
-    /// The nodes whose data has been wiped or corrupted.
-    pub damaged: Arc<Mutex<BTreeSet<String>>>,
     /// The nodes that a change of membership has taken out of the cluster.
     pub removed: Removed,
+    /// The damage that has been done to the store's data.
+    pub damage: DamageLog,
     /// The steps of the run's upgrade so far: each node, and the build that it moved to.
     pub upgrade: Arc<Mutex<Vec<(String, Build)>>>,
     /// The crash points that have been tried and seen.

@@ -34,6 +34,7 @@ pub mod watch;
 pub use agents::{AGENT_PROGRAM, Agents};
 pub use command::perform_action;
 pub use deposed_agent::{Observation, Process};
+pub use disk::damage::DamageLog;
 pub use kind::{AT_CRASH_POINTS, Built, Exclusion, FaultArgs, NemesisKind, SharedState, Usage};
 pub use membership::Removed;
 pub use node_fault::{NodeFault, Scope, TargetNode, TargetService, adapt};

@@ -121,7 +121,8 @@ impl Nemeses {
         run_dir: &Path,
     ) -> Result<Vec<Box<dyn Lane>>> {
         let tried = TriedPoints::new(plan.tried.clone());
-        let shared = SharedState { tried, ..SharedState::default() };
+        let damage = crate::DamageLog::new(plan.corruptions.clone());
+        let shared = SharedState { tried, damage, ..SharedState::default() };
         let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
         let (mut faults, timing) = self
             .resolve(plan, &nodes, &*cx.system, time_limit, &shared)
@@ -137,14 +138,8 @@ impl Nemeses {
         let file = std::fs::File::create(&path).map_err(|error| {
             FaultError::Unsupported(format!("cannot create {}: {error}", path.display()))
         })?;
-        let coordinator = Arc::new(Coordinator::new(
-            cx.clone(),
-            shared.agents,
-            shared.removed,
-            timing,
-            plan.schedule.clone(),
-            file,
-        ));
+        let coordinator =
+            Arc::new(Coordinator::new(cx.clone(), shared, timing, plan.schedule.clone(), file));
         let cx = &crate::memo::memoized(cx);
         if let Some(scenario) = plan.scenario.clone() {
             return Ok(vec![Box::new(

@@ -72,6 +72,9 @@ impl<'a> Assessment<'a> {
             findings.clear();
         }
         findings.iter_mut().for_each(|finding| finding.narrow(run.plan));
+        findings.iter_mut().for_each(|finding| crate::damage::attribute(finding, &run, &faults));
+        // That may have waived some, and violations come first.
+        findings.sort_by_key(|finding| finding.status != Status::Violation);
         let service = Service::new(&run);
         let timeline = Timeline::new(&run, &faults, &service);
         let metrics = Metrics::new(&run, &service, &timeline, &findings);
@@ -105,9 +108,21 @@ impl<'a> Assessment<'a> {
             return Verdict::Unknown;
         }
         let guarantees = self.guarantees.iter().map(|result| result.standing.verdict());
-        let checks = self.analyses().map(|analysis| analysis.verdict);
+        let checks = self.analyses().map(|analysis| self.verdict_of(analysis));
         let gaps = self.gaps.iter().map(|_| Verdict::Unknown);
         guarantees.chain(checks).chain(gaps).max().unwrap_or(Verdict::Unknown)
+    }
+
+    /// Returns a checker's verdict without the violations that are waived as the effects of damage.
+    fn verdict_of(&self, analysis: &Analysis) -> Verdict {
+        let own = || self.findings.iter().filter(|it| std::ptr::eq(it.analysis, analysis));
+        let is_waived = own().any(|finding| finding.damage.is_some())
+            && own().all(|finding| finding.status != Status::Violation);
+        match (is_waived, analysis.undecided.is_empty()) {
+            (false, _) => analysis.verdict,
+            (true, true) => Verdict::Valid,
+            (true, false) => Verdict::Unknown,
+        }
     }
 
     /// Returns the result of each checker.

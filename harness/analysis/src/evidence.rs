@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use deposed_checkers::Guarantee;
-use deposed_core::{Function, SUSPENSION_OPTION};
+use deposed_core::{Function, SUSPENSION_OPTION, damages_data};
 use deposed_history::fencing::{LogEvent, final_phase};
 use deposed_history::{Call, Effect, History, Outcome, Position, state_samples};
 
@@ -31,7 +31,11 @@ pub(crate) fn weigh(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standi
     // These are judged after the last fault, whenever their operations ran.
     let is_cumulative =
         matches!(guarantee, Guarantee::Durability | Guarantee::WritesOnce | Guarantee::NoCrash);
-    let faults = proven_faults(assessment, if is_cumulative { u64::MAX } else { end });
+    let mut faults = proven_faults(assessment, if is_cumulative { u64::MAX } else { end });
+    if guarantee == Guarantee::Damage {
+        let damage = || assessment.faults.iter().filter(|fault| damages_data(fault));
+        faults.retain(|name, _| damage().any(|fault| fault.fault == *name));
+    }
     let periods = FaultPeriods::new(&assessment.faults);
     let under_fault =
         calls.iter().filter(|call| periods.contain(history.op(call.invocation()).time()));
@@ -238,6 +242,13 @@ fn testing<'h>(assessment: &Assessment<'h>, guarantee: Guarantee) -> (Vec<&'h Ca
             let start = final_phase(history).unwrap_or(Position::NEVER);
             let finals = ok().filter(|call| call.invocation() > start);
             (finals.collect(), Gap::new("no operation succeeded in the final phase"))
+        }
+        Guarantee::Damage => {
+            let damage = assessment.faults.iter().filter(|fault| damages_data(fault));
+            let mut proven = damage.filter(|fault| fault.effect() == Effect::Proven);
+            let start = proven.next().map_or(Position::NEVER, |fault| fault.begin.position);
+            let later = ok().filter(|call| call.invocation() > start);
+            (later.collect(), Gap::new("no operation succeeded after proven damage"))
         }
         Guarantee::Linearizability
         | Guarantee::Isolation

@@ -23,10 +23,12 @@ const FAMILIES: [FaultFamily; 7] = [
     FaultFamily::Packets,
 ];
 
-/// Returns whether a recorded injection has the effect of a family. A power loss is also a crash.
+/// Returns whether a recorded injection has the effect of a family. A power loss is also a crash,
+/// and damage a disk fault.
 pub fn acts_as(episode: &Episode, wanted: FaultFamily) -> bool {
     let own = family(episode);
-    own == wanted || (own, wanted) == (FaultFamily::PowerLoss, FaultFamily::Crash)
+    use FaultFamily::{Crash, Damage, Disk, PowerLoss};
+    own == wanted || matches!((own, wanted), (PowerLoss, Crash) | (Damage, Disk))
 }
 
 /// Returns the family that an injection's fault declared. One that this build lacks is `Other`.

@@ -22,6 +22,8 @@ pub struct Finding<'a> {
     pub guarantees: Vec<Guarantee>,
     /// The workload that shows it, if the run has several and one does.
     pub workload: Option<&'a str>,
+    /// The id of the injection from whose damage to the store's files it can follow.
+    pub damage: Option<u64>,
     /// The result of the checker that found it.
     pub analysis: &'a Analysis,
     /// The effect on the verdict.
@@ -198,6 +200,7 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         kind,
         guarantees: kind.guarantees().into(),
         workload: None,
+        damage: None,
         analysis,
         status,
         count,

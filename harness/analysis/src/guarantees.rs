@@ -84,9 +84,11 @@ impl Standing {
 /// Decides the workload's guarantees, those of every run, and any other that a finding breaks.
 pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
     let findings = assessment.findings.iter().filter(|f| f.status != Status::Permitted);
+    let damage = assessment.faults.iter().filter(|fault| deposed_core::damages_data(fault));
     let rows: BTreeSet<Guarantee> = (assessment.run.plan.workload.guarantees.iter().copied())
         .chain([Guarantee::Recovery, Guarantee::NoCrash])
         .chain(assessment.run.plan.system.failover_time.map(|_| Guarantee::Progress))
+        .chain(damage.map(|_| Guarantee::Damage))
         .chain(assessment.analyses().filter_map(|analysis| analysis.guarantee))
         .chain(assessment.gaps.iter().filter_map(|gap| gap.guarantee))
         .chain(findings.flat_map(|finding| finding.guarantees.iter().copied()))

@@ -12,6 +12,7 @@ mod caveats;
 mod checks;
 mod counts;
 mod crashes;
+mod damage;
 mod evidence;
 mod exposure;
 mod finding_record;

@@ -79,6 +79,10 @@ pub(crate) fn history(script: &str) -> History {
             }
             _ if injected.is_some() => ops.extend(fault(FaultAction::Inject, json!(null))),
             "heal" => ops.extend(fault(FaultAction::Heal, json!(null))),
+            "refused" | "reverted" | "caught-up" | "kept" => {
+                ops.extend(fault(FaultAction::Heal, json!({ node: { "outcome": word } })))
+            }
+            "garbled" => ops.extend(client(OpType::Fail, "garbled: 1x")),
             "wrong-build" => ops.extend(fault(FaultAction::Hold, json!(null)).into_iter().skip(1)),
             "no-restart" => ops
                 .extend(fault(FaultAction::Heal, json!({ node: { "failed_restart": "bad log" } }))),

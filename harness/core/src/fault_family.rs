@@ -18,10 +18,12 @@ pub enum FaultFamily {
     Clock,
     /// Packets that are lost or late.
     Packets,
-    /// Disks that are full, slow, failing or corrupt.
+    /// Disks that are full, slow or failing.
     Disk,
     /// Nodes that leave the cluster and join it again.
     Membership,
+    /// Files that are corrupt or gone.
+    Damage,
     /// Commands from the store's manual.
     Operation,
     /// Restarts on another build.
@@ -43,6 +45,7 @@ impl FaultFamily {
             Self::Packets => "slow network",
             Self::Disk => "disk errors",
             Self::Membership => "membership changes",
+            Self::Damage => "damaged data",
             Self::Operation => "admin operations",
             Self::Upgrade => "upgrades",
             Self::Other => "other faults",

@@ -16,6 +16,10 @@ pub const SUSPENSION_OPTION: &str = "suspend-one-in";
 /// as damaged or missing.
 pub const DAMAGED: &str = "damaged: ";
 
+/// The beginning of the `error` of an operation to which the store returned a value that the client
+/// cannot parse, and so cannot have written.
+pub const GARBLED: &str = "garbled: ";
+
 /// The function of an operation, as the `f` of a history records it.
 ///
 /// Operations with any other `f` are checked and counted, but are neither reads nor writes to the

@@ -5,6 +5,7 @@ mod activity;
 mod client;
 mod clock_error;
 mod cluster;
+mod damage;
 mod endpoint;
 mod excerpt;
 mod fault_family;
@@ -37,6 +38,7 @@ pub use activity::{AcknowledgedWrite, Activity, Prolongation};
 pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use clock_error::wrong_times;
 pub use cluster::{Cluster, Node};
+pub use damage::{DamageOutcome, corruption_of, damages_data};
 pub use deposed_history::{Build, CrashPoint, PointCall, Trigger, TriggerSpec, When};
 pub use endpoint::{
     ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, ReadRecords,
@@ -44,7 +46,7 @@ pub use endpoint::{
 };
 pub use excerpt::{TRUNCATED, excerpt};
 pub use fault_family::FaultFamily;
-pub use function::{Answer, DAMAGED, Function, LOCKED, SUSPENSION_OPTION};
+pub use function::{Answer, DAMAGED, Function, GARBLED, LOCKED, SUSPENSION_OPTION};
 pub use generator::{Context, Generator, Next, Thread};
 pub use input_error::InputError;
 pub use lane::{EventSender, Lane, NemesisEvent, NotRecorded, Stop, StopSender};

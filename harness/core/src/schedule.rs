@@ -39,6 +39,10 @@ pub struct FaultPlan {
     /// missing list is empty. A point that fires is in its list for the rest of the run.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tried: BTreeMap<String, BTreeSet<CrashPoint>>,
+    /// How often earlier runs have damaged each kind of file, by the option that does so, such as
+    /// `flip=wal/#.log`. `corrupt` chooses among the kinds that were damaged least.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub corruptions: BTreeMap<String, u32>,
 }
 
 impl FaultPlan {

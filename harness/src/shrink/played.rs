@@ -37,7 +37,8 @@ impl Played<'_> {
     }
 
     /// Returns the scenario as it was played, within some positions: without the steps that
-    /// were skipped or never reached, and with the crash points at which its triggers fired.
+    /// were skipped or never reached, and with the crash points at which its triggers fired and
+    /// the kinds of file that were damaged.
     pub(crate) fn within(&self, positions: Range<usize>) -> Option<Scenario> {
         let mut scenario = self.scenario.clone();
         for injection in self.applied() {
@@ -45,6 +46,13 @@ impl Played<'_> {
                 (scenario.steps.get_mut(injection.step), &injection.hit)
             {
                 *fault = format!("{} {hit}", fault.split(' ').next().unwrap_or_default());
+            }
+            if let (Some(Step::Inject { fault, .. }), Some(option)) =
+                (scenario.steps.get_mut(injection.step), &injection.corruption)
+                && let Some((_, target)) = fault.rsplit_once(':')
+                && !target.starts_with(option.split('=').next().unwrap_or_default())
+            {
+                *fault = format!("{}:{option}:{target}", injection.fault);
             }
         }
         let applied = BTreeSet::from_iter(self.applied().map(|injection| injection.step));

@@ -28,6 +28,9 @@ pub(crate) struct Ledger {
     pub(super) seen: BTreeSet<CrashPoint>,
     /// Those at which a fault has struck in a trial that was not `unknown`.
     pub(super) tested: BTreeSet<CrashPoint>,
+    /// How often each kind of file was damaged, by the option of `corrupt` that does so.
+    #[serde(default)]
+    pub(super) corruptions: BTreeMap<String, u32>,
     /// For each fault, its injections and the milliseconds that it took to apply and heal them.
     overheads: BTreeMap<String, (u64, u64)>,
     /// For each kind of excursion, how many were played and the milliseconds that they took.
@@ -88,6 +91,9 @@ impl Ledger {
                 if injection.effect != Effect::Skipped && injection.hit.is_none() {
                     let (count, ms) = self.overheads.entry(injection.fault.clone()).or_default();
                     (*count, *ms) = (*count + 1, *ms + injection.overhead_ms);
+                }
+                if let Some(option) = &injection.corruption {
+                    *self.corruptions.entry(option.clone()).or_default() += 1;
                 }
                 match (record.trial.entries.get(&injection.step), injection.point()) {
                     (Some(Entry::CrashPoint { site, .. }), Some(point)) => {

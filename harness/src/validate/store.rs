@@ -54,6 +54,8 @@ pub(super) struct Layout {
     pub(super) has_leader: bool,
     /// The time within which the store must make progress, if it promises to.
     pub(super) progress_bound: Option<Duration>,
+    /// As [`Guarantees::survives_amnesia`].
+    pub(super) survives_amnesia: bool,
     pub(super) faults: Vec<Fault>,
 }
 
@@ -76,6 +78,7 @@ impl Layout {
             replicas,
             has_leader,
             progress_bound,
+            survives_amnesia: plan.system.guarantees.survives_amnesia,
             faults: Vec::new(),
         };
         for kind in registry.nemeses.kinds_for(&**system) {
@@ -128,6 +131,12 @@ impl Layout {
         match kind.usage {
             Usage::NoFault => return Ok(None),
             Usage::LeftOut(reason) => return Err(reason.into()),
+            Usage::Damage if !plan.system.guarantees.damage => {
+                return Err("the guarantee `damage` is waived".into());
+            }
+            Usage::Damage if self.replicas < 3 => {
+                return Err("only a minority is damaged, which takes three replicas".into());
+            }
             Usage::Series => check(&kind.name, None)?,
             Usage::AtCrashPoints => at_crash_points.clone()?,
             _ if targets.iter().any(|target| accepts(target).is_ok()) => {}

@@ -86,6 +86,7 @@ fn play(store: &Store, Recipe { faults, .. }: &Recipe) -> Outcome {
             family,
             effect,
             hit,
+            corruption: None,
             overlapped,
             begin_ms,
             overhead_ms,
@@ -189,6 +190,25 @@ fn a_validation_tries_every_family_size_and_crash_point() {
     assert_eq!(card.depth.cluster_sizes, [1, 3, 5]);
     assert_eq!((card.depth.crash_points_tried, card.depth.crash_points_seen), (12, 12));
     assert!(card.depth.moves_tried * 4 > card.depth.moves * 3, "{:?}", card.depth);
+}
+
+#[test]
+fn walks_damage_data_only_as_far_as_the_system_claims_to_survive_it() {
+    let specs = |settings: &[&str]| {
+        let mut test = test_of("toy");
+        settings.iter().for_each(|setting| test.plan.system.guarantees.apply(setting).unwrap());
+        let base = Plan { cluster: test.plan.cluster.clone(), ..Plan::new("toy", 1) };
+        let mut store = Store::new(&test, &base, Consent::default(), false);
+        store.layouts.truncate(1);
+        let records = simulate_with(&store, 20 * MINUTE, &Ledger::default(), |_, _| {});
+        let scenarios = records.iter().filter_map(|it| it.trial.recipe.faults.scenario.as_ref());
+        let mut specs = BTreeSet::from_iter(scenarios.flat_map(|it| it.faults().map(String::from)));
+        specs.retain(|spec| spec.starts_with("corrupt") || spec.starts_with("wipe"));
+        Vec::from_iter(specs)
+    };
+    assert_eq!(specs(&["damage=false"]), [""; 0]);
+    assert_eq!(specs(&[]), ["corrupt:victim", "wipe:victim"]);
+    assert!(specs(&["survives_amnesia=true"]).contains(&"wipe:at-once:victim".into()));
 }
 
 #[test]

@@ -68,6 +68,29 @@ fn a_corrupted_log_on_one_node_is_tolerated() {
     sandbox.assert_proven_and_healed(&["corrupt"]);
 }
 
+/// A correct Raft store loses writes if a node with an empty disk meets one that is behind. So `wipe`
+/// lets the other nodes catch up first, unless it is told not to.
+#[test]
+fn an_empty_disk_loses_writes_only_beside_a_node_that_is_behind() {
+    let run = |wipe: &str, early: &str, late: &str| {
+        let sandbox = Sandbox::new();
+        let scenario = format!(
+            r#"steps = [
+                {{ inject = "kill:spares" }}, {{ wait = "writes:20" }}, {{ inject = "kill:victim" }}, {early}
+                {{ inject = "{wipe}:victim", name = "damage" }}, {{ wait = "fired:damage" }},
+                {{ inject = "kill:partners" }}, {late} {{ heal = "kill:victim" }}, {{ wait = "writes:20" }},
+                {{ heal = "kill:partners" }}, {{ wait = "ready:others" }}, {{ heal = "damage" }},
+            ]"#
+        );
+        let file = sandbox.write("amnesia.toml", &scenario);
+        let store = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv");
+        sandbox.run(&format!("run {store} --workload set --scenario {}", file.display()))
+    };
+    let heal = r#"{ heal = "kill:spares" },"#;
+    run("wipe", heal, "").exits(0).prints(&["Damage is not served or spread"]);
+    run("wipe:at-once", "", heal).exits(1).prints(&["Damage is not served or spread", "lost"]);
+}
+
 /// The store's own fencing kills a paused leader. The pause must still count as proven and healed.
 #[test]
 fn a_paused_leader_has_its_power_cut() {

@@ -1,34 +1,102 @@
-//! The `corrupt` and `wipe` faults: kill the store, damage its data, and restart it on the result.
+//! The `corrupt` and `wipe` faults: kill the store, damage its data, and run it on the result.
 //!
-//! A store that refuses to run on the damaged data gets the original back, so that the run can
-//! continue. A run damages at most a minority of nodes, unless `corrupt` is given a target.
+//! A damaged node may forget votes and acknowledgements, and no quorum protocol survives that at any
+//! moment: together with a node that is behind, it forms a majority that lacks a committed write. Two
+//! rules keep the fault fair.
+//!
+//! - The node stays down until the others have acknowledged writes without it. Whatever it had
+//!   acknowledged is then on a majority of intact nodes, and any election that it voted in is over.
+//!   The same holds before it gets its original data back, which makes it forget too.
+//! - It counts against the limit of a minority until its [`DamageOutcome`] ends the damage.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_agent::disk::{self, Corruption};
+use deposed_agent::disk::{self, Corruption, FileChoice, Remedy};
 use deposed_agent::{Observation, Spec};
-use deposed_core::{FaultError, Service, quote};
+use deposed_core::scenario::Role;
+use deposed_core::{Activity, DamageOutcome, FaultError, Service, StateDetail, quote};
+use futures_util::future::join_all;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
 
 use crate::Result;
 use crate::evidence::ensure;
 use crate::kind::{Built, FaultArgs};
 use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
 use crate::syntax::{Keyword, option_index, split};
-use crate::target::{Target, minority};
+use crate::target::{Target, majority, minority};
 
 pub(super) const OPTIONS: [Keyword; 2] = [
     ("flip", "flip one bit, in any file or as in flip=*.wal"),
     ("truncate", "cut off the end of any file, or as in truncate=*.db"),
 ];
-/// The time that the store gets to become ready on damaged data.
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const WIPE_OPTIONS: [Keyword; 1] =
+    [("at-once", "start the node again although the others may lack writes that it had")];
+
+/// The time that a store gets for an election and some writes, in failovers and at least.
+const PATIENCE: (u32, Duration) = (3, Duration::from_secs(10));
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A run's memory of the damage that it has done. Clones share it.
+#[derive(Clone, Default)]
+pub struct DamageLog(Arc<Mutex<Log>>);
+
+#[derive(Default)]
+struct Log {
+    /// The nodes that count as damaged.
+    nodes: BTreeSet<String>,
+    /// Those among them that were [`DamageOutcome::Kept`]. Undoing a later fault does not help them.
+    kept: BTreeSet<String>,
+    /// As [`FaultPlan::corruptions`](deposed_core::FaultPlan::corruptions), with those of this run.
+    corruptions: BTreeMap<String, u32>,
+    activity: Activity,
+}
+
+impl DamageLog {
+    /// The writes that the other nodes must acknowledge before a damaged one is started.
+    pub const WRITES_WITHOUT_NODE: usize = 3;
+
+    pub(crate) fn new(corruptions: BTreeMap<String, u32>) -> Self {
+        Self(Arc::new(Mutex::new(Log { corruptions, ..Log::default() })))
+    }
+
+    /// Lets the faults see the writes of the run's clients. Until then, they wait for none.
+    pub(crate) fn watch(&self, activity: &Activity) {
+        self.log().activity = activity.clone();
+    }
+
+    fn log(&self) -> MutexGuard<'_, Log> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note_outcome(&self, node: &str, outcome: DamageOutcome) {
+        let mut log = self.log();
+        match outcome {
+            DamageOutcome::Kept => _ = log.kept.insert(node.to_owned()),
+            DamageOutcome::CaughtUp => _ = log.kept.remove(node),
+            _ => {}
+        }
+        if !log.kept.contains(node) {
+            log.nodes.remove(node);
+        }
+    }
+
+    /// Begins to wait for writes without a node that is down. The task tells if they came in time.
+    fn await_writes(&self, node: &TargetNode) -> JoinHandle<bool> {
+        let (activity, limit) = (self.log().activity.clone(), patience(node));
+        tokio::spawn(async move {
+            let writes = activity.writes_through(None, &[], Self::WRITES_WITHOUT_NODE);
+            timeout(limit, writes).await.is_ok()
+        })
+    }
+}
 
 pub(super) fn corrupt(args: &FaultArgs<'_>) -> Built {
     let (option, target) = args.option_and_target(&OPTIONS);
@@ -37,30 +105,53 @@ pub(super) fn corrupt(args: &FaultArgs<'_>) -> Built {
     if files.is_empty() {
         return Err("expected a file pattern, as in flip=*.wal".into());
     }
-    let mut choices =
-        vec![Corruption::Flip { files: files.clone() }, Corruption::Truncate { files }];
-    if option.is_some() {
-        choices = vec![choices.remove(option_index(name, &OPTIONS)?)];
-    }
-    let max_nodes = if target.is_some() { usize::MAX } else { minority(replicas(args)).max(1) };
-    adapt(Damage { choices, max_nodes, damaged: args.shared.damaged.clone() }, args, target)
+    let both = [Corruption::Flip { files: files.clone() }, Corruption::Truncate { files }];
+    let choices = match option {
+        Some(_) => vec![both[option_index(name, &OPTIONS)?].clone()],
+        // Truncations of a file are much alike, while each flip hits another field.
+        None => vec![both[0].clone(), both[0].clone(), both[1].clone()],
+    };
+    let mut damage = Damage::new(choices, args);
+    // Whoever names nodes, or more than a minority, gets them.
+    damage.max_nodes = match target.map(|it| Target::parse(it, &args.node_names())).transpose()? {
+        Some(Target::Nodes(_)) => usize::MAX,
+        Some(target) if size(&target, replicas(args)) > damage.minority => usize::MAX,
+        _ => damage.minority.max(1),
+    };
+    adapt(damage, args, target)
 }
 
 pub(super) fn wipe(args: &FaultArgs<'_>) -> Built {
-    let (count, max_nodes) = (replicas(args), minority(replicas(args)));
-    let damage =
-        Damage { choices: vec![Corruption::Wipe], max_nodes, damaged: args.shared.damaged.clone() };
-    let nemesis = adapt(damage, args, args.argument)?;
-    match Target::parse(args.argument.unwrap_or("one"), &args.node_names())? {
-        Target::One | Target::Minority if max_nodes > 0 => Ok(nemesis),
-        // The nodes of a role are known only later, and are then held to the limit.
-        Target::Role(_) if max_nodes > 0 => Ok(nemesis),
-        Target::Nodes(names) if names.len() <= max_nodes => Ok(nemesis),
-        _ => Err(format!(
+    let (option, target) = args.option_and_target(&WIPE_OPTIONS);
+    option.map(|option| option_index(option, &WIPE_OPTIONS)).transpose()?;
+    let damage = Damage { at_once: option.is_some(), ..Damage::new(vec![Corruption::Wipe], args) };
+    let (count, max_nodes) = (replicas(args), damage.max_nodes);
+    let nemesis = adapt(damage, args, target)?;
+    let target = Target::parse(target.unwrap_or("one"), &args.node_names())?;
+    if max_nodes == 0 || size(&target, count) > max_nodes {
+        return Err(format!(
             "a majority must keep its data: at most {max_nodes} of {count} nodes can be wiped"
         )
-        .into()),
+        .into());
     }
+    Ok(nemesis)
+}
+
+/// Returns the number of nodes that a target usually has among this many replicas.
+fn size(target: &Target, replicas: usize) -> usize {
+    match target {
+        Target::All => replicas,
+        Target::Majority => majority(replicas),
+        Target::Minority | Target::Role(Role::Spares) => minority(replicas),
+        Target::Role(Role::Others) => replicas.saturating_sub(1),
+        Target::Role(Role::Partners) => replicas / 2,
+        Target::Nodes(names) => names.len(),
+        Target::One | Target::Primaries | Target::Role(_) => 1,
+    }
+}
+
+fn patience(node: &TargetNode) -> Duration {
+    (node.cx.system.info().failover_time.unwrap_or_default() * PATIENCE.0).max(PATIENCE.1)
 }
 
 /// Counts the nodes that hold data of the targeted service.
@@ -74,27 +165,152 @@ fn replicas(args: &FaultArgs<'_>) -> usize {
 
 struct Damage {
     choices: Vec<Corruption>,
+    /// The size of the largest minority of the replicas.
+    minority: usize,
+    /// The most nodes that may count as damaged.
     max_nodes: usize,
-    damaged: Arc<Mutex<BTreeSet<String>>>,
+    /// Whether the node is started without waiting for the others.
+    at_once: bool,
+    log: DamageLog,
+}
+
+/// The progress of an injection on one node.
+#[derive(Default)]
+struct State {
+    /// The wait for writes without the node, while it lasts.
+    waiting: Option<JoinHandle<bool>>,
+    /// The evidence of the damage. It is collected once, before the store can change the file.
+    evidence: Option<Result<Observation>>,
+    /// The result of letting the store run on the damage.
+    start: Option<Result<()>>,
+    /// Whether it was ready on the damage when healing began.
+    was_ready: Option<bool>,
 }
 
 /// The change that the agent reports having made.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Change {
-    Byte { file: String, offset: u64, is: u64 },
-    Length { file: String, is: u64 },
+    Byte { file: String, kind: String, offset: u64, is: u64 },
+    Length { file: String, kind: String, is: u64 },
     Everything {},
+}
+
+impl Damage {
+    fn new(choices: Vec<Corruption>, args: &FaultArgs<'_>) -> Self {
+        let (minority, log) = (minority(replicas(args)), args.shared.damage.clone());
+        Self { choices, minority, max_nodes: minority, at_once: false, log }
+    }
+
+    fn file_choice(&self, node: &TargetNode, corruption: &Corruption) -> FileChoice {
+        let (prefix, pattern) = match corruption {
+            Corruption::Flip { files } => ("flip=", &**files),
+            Corruption::Truncate { files } => ("truncate=", &**files),
+            Corruption::Wipe => ("wipe", "*"),
+        };
+        let mut choice = FileChoice { nodes: node.cx.node_names(), ..FileChoice::default() };
+        if pattern == "*" {
+            choice.spared.extend(node.services.iter().flat_map(|it| it.service.unverified.clone()));
+        }
+        for (option, &times) in &self.log.log().corruptions {
+            choice.tried.extend(option.strip_prefix(prefix).map(|kind| (kind.to_owned(), times)));
+        }
+        choice
+    }
+
+    /// Confirms the change that the agent reports, and notes the kind of file.
+    async fn inspect(&self, node: &TargetNode) -> Result<Observation> {
+        let mut observation = node.observe().await?;
+        let change = Change::deserialize(&observation.figures["change"])
+            .map_err(|_| FaultError::Contradicted("the agent reports no change".into()))?;
+        let (script, expected, option) = match change {
+            Change::Byte { file, kind, offset, is } => {
+                let script = format!("od -An -tu1 -j {offset} -N 1 {}", quote(&file));
+                (script, is, Some(format!("flip={kind}")))
+            }
+            Change::Length { file, kind, is } => {
+                (format!("stat -c %s {}", quote(&file)), is, Some(format!("truncate={kind}")))
+            }
+            Change::Everything {} => (format!("ls -A {} | wc -l", quote(&node.data)), 0, None),
+        };
+        let found = node.sh(&script).await?;
+        ensure!(found.parse() == Ok(expected), "`{script}` prints {found}, not {expected}");
+        if let Some(option) = option {
+            *self.log.log().corruptions.entry(option.clone()).or_default() += 1;
+            observation.figures["option"] = option.into();
+        }
+        Ok(observation)
+    }
+
+    /// Starts the store on the damage as soon as that is fair.
+    async fn begin(node: &TargetNode, waiting: Option<JoinHandle<bool>>) -> Result<()> {
+        if let Some(waiting) = waiting
+            && !waiting.await.unwrap_or(false)
+        {
+            // The healing of another fault must not start it on the damage either.
+            node.undo().await?;
+            return Err(FaultError::Contradicted(format!(
+                "the other nodes acknowledged too few writes within {:?}, so this one got its data \
+                 back: it may have the only copy of some",
+                patience(node)
+            )));
+        }
+        // A store that another fault has stopped is started when that one is healed.
+        if !node.processes().is_empty() {
+            node.sh(node.start_script()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the store is ready on the damage. If not, it is left stopped, which tells
+    /// the agent to restore the original data.
+    async fn try_store(&self, node: &TargetNode) -> Result<bool> {
+        // Joining with an empty disk can fail for want of peers, and the old data may be of no use
+        // to a node that has begun to join. So that gets another attempt.
+        if node.processes().is_empty() || self.choices == [Corruption::Wipe] {
+            node.sh(node.start_script()).await?;
+        }
+        if node.cx.system.ready(&*node.remote).await.is_ok() {
+            return Ok(true);
+        }
+        node.sh(node.script(Service::stop_script)).await?;
+        // If the others cannot do without the node, only its return can help them.
+        if node.parameter("waits").unwrap_or(false) {
+            let _ = self.log.await_writes(node).await;
+        }
+        Ok(false)
+    }
+}
+
+/// Waits until a node has the position that its peers have now. False if that cannot be seen.
+async fn catches_up(node: &TargetNode) -> bool {
+    let Some(probe) = node.cx.system.state_probe() else { return false };
+    let position =
+        |remote| async move { Some(probe.state(remote, StateDetail::Position).await?.0) };
+    let all = node.cx.cluster.remotes().iter().map(|remote| &**remote);
+    let peers = all.filter(|it| *it.node().name != *node.name && probe.covers(*it));
+    let positions = join_all(Vec::from_iter(peers.map(position))).await;
+    let Some(goal) = positions.into_iter().flatten().max() else { return false };
+    let reaching = async {
+        while position(&*node.remote).await < Some(goal) {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    timeout(patience(node), reaching).await.is_ok()
 }
 
 #[async_trait]
 impl NodeFault for Damage {
-    /// Whether the store has been tried on the damaged data.
-    type State = bool;
+    type State = State;
     const SCOPE: Scope = Scope::Directory;
+    const NEEDS_PROCESSES: bool = false;
+
+    fn disables_node(&self) -> bool {
+        false
+    }
 
     fn reserve(&self, nodes: &[String]) -> bool {
-        let mut damaged = self.damaged.lock().unwrap_or_else(PoisonError::into_inner);
+        let damaged = &mut self.log.log().nodes;
         let added = nodes.iter().filter(|node| !damaged.contains(*node)).count();
         let allowed = damaged.len() + added <= self.max_nodes;
         if allowed {
@@ -103,56 +319,70 @@ impl NodeFault for Damage {
         allowed
     }
 
-    fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
+    fn draw(&self, nodes: &[String], rng: &mut ChaCha8Rng) -> Value {
         let corruption = &self.choices[rng.random_range(0..self.choices.len())];
-        json!({ "corruption": corruption, "seed": rng.random::<u32>() })
+        let waits = !self.at_once && nodes.len() <= self.minority;
+        json!({ "corruption": corruption, "seed": rng.random::<u32>(), "waits": waits })
     }
 
-    async fn inject(&self, node: &TargetNode, _: &mut bool) -> Result<()> {
+    async fn inject(&self, node: &TargetNode, state: &mut State) -> Result<()> {
+        // `harm` is the field's name in older schedules.
+        let corruption = node.parameter("harm").or_else(|_| node.parameter("corruption"))?;
         let damage = disk::Damage {
             data: node.data.clone().into(),
-            // `harm` is the field's name in older schedules.
-            corruption: node.parameter("harm").or_else(|_| node.parameter("corruption"))?,
+            choice: self.file_choice(node, &corruption),
+            corruption,
             seed: node.parameter("seed")?,
             stop: node.script(Service::stop_script),
             start: node.start_script(),
             runs: node.script(Service::running_script),
         };
-        node.apply(Spec::Damage(damage)).await
-    }
-
-    async fn verify(&self, node: &TargetNode, _: &mut bool) -> Result<Observation> {
-        let observation = node.observe().await?;
-        let change = Change::deserialize(&observation.figures["change"])
-            .map_err(|_| FaultError::Contradicted("the agent reports no change".into()))?;
-        let (script, expected) = match change {
-            Change::Byte { file, offset, is } => {
-                (format!("od -An -tu1 -j {offset} -N 1 {}", quote(&file)), is)
-            }
-            Change::Length { file, is } => (format!("stat -c %s {}", quote(&file)), is),
-            Change::Everything {} => (format!("ls -A {} | wc -l", quote(&node.data)), 0),
-        };
-        let found = node.sh(&script).await?;
-        ensure!(found.parse() == Ok(expected), "`{script}` prints {found}, not {expected}");
-        Ok(observation)
-    }
-
-    async fn heal(&self, node: &TargetNode, tried: &mut bool) -> Result<Observation> {
-        if !std::mem::replace(tried, true) {
-            node.sh(node.start_script()).await?;
-            let ready = tokio::time::timeout(READY_TIMEOUT, node.cx.system.ready(&*node.remote));
-            // The agent restores the original data for a store that is not running.
-            if !matches!(ready.await, Ok(Ok(()))) {
-                node.sh(node.script(Service::stop_script)).await?;
-            }
+        node.apply(Spec::Damage(damage)).await?;
+        state.evidence = Some(self.inspect(node).await);
+        if node.parameter("waits").unwrap_or(false) {
+            state.waiting = Some(self.log.await_writes(node));
         }
-        let observation = node.undo().await?;
+        Ok(())
+    }
+
+    /// A scenario goes on during the wait, so that it can choose the writes.
+    async fn has_fired(&self, _: &TargetNode, state: &mut State) -> Result<bool> {
+        Ok(state.waiting.as_ref().is_none_or(JoinHandle::is_finished))
+    }
+
+    async fn verify(&self, node: &TargetNode, state: &mut State) -> Result<Observation> {
+        let unchanged = || FaultError::Contradicted("nothing was changed".into());
+        let observation = state.evidence.clone().ok_or_else(unchanged)??;
+        let start = match state.start.take() {
+            Some(start) => start,
+            None => Self::begin(node, state.waiting.take()).await,
+        };
+        state.start.insert(start).clone().map(|()| observation)
+    }
+
+    async fn heal(&self, node: &TargetNode, state: &mut State) -> Result<Observation> {
+        let has_begun = matches!(state.start, Some(Ok(())));
+        if has_begun && state.was_ready.is_none() {
+            state.was_ready = Some(self.try_store(node).await?);
+        }
+        let mut observation = node.undo().await?;
         let (parent, name) = node.data.rsplit_once('/').unwrap_or_default();
         let backup = quote(&format!("{parent}/.deposed-backup-{name}"));
         ensure!(
             node.sh(format!("ls -d {backup}; true")).await?.is_empty(),
             "the backup {backup} still exists"
         );
-        Ok(observation)
+        let (outcome, story) = match Remedy::deserialize(&observation.figures["remedy"]).ok() {
+            Some(Remedy::Restored) | None if !has_begun => {
+                (DamageOutcome::Untried, "the store was not started on the damage")
+            }
+            Some(Remedy::Restored) => (DamageOutcome::Refused, "the store gave up"),
+            Some(Remedy::Reverted) => (DamageOutcome::Reverted, "the store ran"),
+            _ if catches_up(node).await => (DamageOutcome::CaughtUp, "the store caught up"),
+            _ => (DamageOutcome::Kept, "the store was not seen to catch up"),
+        };
+        self.log.note_outcome(&node.name, outcome);
+        observation.summary = format!("{story}, and {}", observation.summary);
+        Ok(Observation { figures: json!(outcome), ..observation })
     }
 }

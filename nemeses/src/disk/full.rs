@@ -30,6 +30,7 @@ async fn is_writable(node: &TargetNode) -> Result<bool> {
 impl NodeFault for DiskFull {
     type State = ();
     const SCOPE: Scope = Scope::Disk;
+    const NEEDS_PROCESSES: bool = false;
 
     fn disables_node(&self) -> bool {
         false

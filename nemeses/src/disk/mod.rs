@@ -1,6 +1,6 @@
 //! Disk faults. They act only on a data directory that deposed created or was handed.
 
-mod damage;
+pub(crate) mod damage;
 mod full;
 mod io;
 mod power_loss;
@@ -11,13 +11,8 @@ use deposed_history::FaultImpact;
 
 use crate::kind::{NemesisKind as Kind, Usage};
 use crate::node_fault::adapt;
-use crate::target::Target;
-
-const DAMAGE: Usage = Usage::LeftOut("few stores promise to survive damaged or deleted files");
 
 pub(crate) fn kinds() -> Vec<Kind> {
-    let wipe = Kind::new("wipe", "delete the data of a minority of nodes", damage::wipe)
-        .used_as(FaultFamily::Disk, DAMAGE);
     let kinds = [
         (
             FaultImpact::Stops,
@@ -57,9 +52,14 @@ pub(crate) fn kinds() -> Vec<Kind> {
             FaultImpact::CorruptsData,
             Kind::new("corrupt", "flip a bit in a data file, or truncate one", damage::corrupt)
                 .with_options(&damage::OPTIONS)
-                .used_as(FaultFamily::Disk, DAMAGE),
+                .used_as(FaultFamily::Damage, Usage::Damage),
         ),
-        (FaultImpact::FailsDisk, Kind { arguments: Target::KEYWORDS[..2].to_vec(), ..wipe }),
+        (
+            FaultImpact::CorruptsData,
+            Kind::new("wipe", "delete the data of a minority of nodes", damage::wipe)
+                .with_options(&damage::WIPE_OPTIONS)
+                .used_as(FaultFamily::Damage, Usage::Damage),
+        ),
     ];
     let declare = |(impact, kind): (FaultImpact, Kind)| {
         let family =

@@ -265,9 +265,10 @@ impl<F: NodeFault> Adapter<F> {
     async fn find_footprints(&mut self) {
         let mut searches = Vec::new();
         for (node, _) in &self.active {
-            // A fault that is armed while the store is down has to find evidence of its own.
-            let is_armed_early = F::SCOPE == Scope::Disk && node.processes().is_empty();
-            if !is_armed_early && !matches!(self.footprints.get(&node.name), Some(Ok(()))) {
+            // A fault that strikes while the store is down has to find evidence of its own.
+            if !node.processes().is_empty()
+                && !matches!(self.footprints.get(&node.name), Some(Ok(())))
+            {
                 searches.push(async { (node.name.clone(), node.ensure_footprint().await) });
             }
         }

@@ -30,7 +30,8 @@ use super::rotation::Rotation;
 use super::timing::{QUICK_RESTART, Timing};
 use crate::Result;
 use crate::agents::Agents;
-use crate::kind::{AT_CRASH_POINTS, NemesisKind};
+use crate::disk::damage::DamageLog;
+use crate::kind::{AT_CRASH_POINTS, NemesisKind, SharedState};
 use crate::membership::Removed;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
@@ -92,6 +93,7 @@ pub(crate) struct Coordinator {
     pub(super) cx: FaultContext,
     agents: Agents,
     pub(super) removed: Removed,
+    damage: DamageLog,
     pub(super) timing: Timing,
     replay: Option<Vec<Injection>>,
     schedule_file: Mutex<File>,
@@ -109,8 +111,7 @@ pub(crate) struct Coordinator {
 impl Coordinator {
     pub(crate) fn new(
         cx: FaultContext,
-        agents: Agents,
-        removed: Removed,
+        SharedState { agents, damage, removed, .. }: SharedState,
         timing: Timing,
         replay: Option<Vec<Injection>>,
         schedule_file: File,
@@ -119,6 +120,7 @@ impl Coordinator {
             cx,
             agents,
             removed,
+            damage,
             timing,
             replay,
             schedule_file: schedule_file.into(),
@@ -237,6 +239,7 @@ impl<'a> Driver<'a> {
         stop: Stop,
     ) -> Self {
         let (rng, start) = (stream(seed, index), Instant::now());
+        run.damage.watch(events.activity());
         Self {
             fault,
             run,

@@ -82,7 +82,7 @@ fn errors_say_what_was_expected_and_are_reported_together() {
         ("disk-error:raed", "did you mean `read`?"),
         ("slow-disk:2h:one", "from 1ms to 60s"),
         ("corrupt:flip=", "file pattern"),
-        ("wipe:primaries", "a majority must keep"),
+        ("wipe:majority", "a majority must keep"),
         ("wipe:n1+n2", "at most 1 of 3"),
         ("memory:1M", "from 4M"),
         ("pause after sync *", "only `kill` or `hold` or `disk-power-loss` can wait for a trigger"),

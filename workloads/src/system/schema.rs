@@ -235,6 +235,8 @@ pub(super) struct ServiceSection {
     pub(super) logs: Vec<Template>,
     /// The readiness check: one of `port`, `run` and `client`.
     pub(super) ready: Option<Spanned<ReadySection>>,
+    /// Patterns of the paths in `data` that have no checksum, and that `corrupt` leaves alone.
+    pub(super) unverified: Vec<String>,
     /// Whether setup starts it on one node at a time.
     pub(super) sequential: bool,
     /// Whether the main process only supervises its children.

@@ -2,6 +2,7 @@
 
 mod convergence;
 mod crashes;
+mod damage;
 mod one_leader;
 mod positions;
 mod progress;
@@ -44,6 +45,12 @@ pub fn checkers<'a>(
     }
     if !recovery.violations().is_empty() {
         checkers.push(Box::new(recovery::Violations { recovery, guarantees }));
+    }
+    if damage::GarbledValues::reports(history).next().is_some() {
+        checkers.push(Box::new(damage::GarbledValues));
+    }
+    if guarantees.damage && guarantees.repairs_damage {
+        checkers.push(Box::new(damage::Repairs));
     }
     if state_samples(history).is_some() {
         checkers.push(Box::new(positions::Positions { limit, guarantees, record }));

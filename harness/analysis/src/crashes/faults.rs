@@ -1,6 +1,6 @@
 //! Decides which crashes and deaths the injected faults account for.
 
-use deposed_core::{Death, ExitStatus, MEMBERSHIP_FAULT, Span};
+use deposed_core::{DamageOutcome, Death, ExitStatus, MEMBERSHIP_FAULT, Span, damages_data};
 use deposed_history::{Effect, Episode, FaultImpact, History, Moment, episodes};
 
 /// The time that a store may take to notice a disk error after the node was found ready again.
@@ -49,7 +49,7 @@ impl Faults {
             if at.overlaps(Span { to_ns: active.to_ns.saturating_add(NOTICE_NS), ..active }) {
                 return Excuse::Full;
             }
-            if episode.impact == FaultImpact::CorruptsData && active.from_ns <= at.to_ns {
+            if is_damage_left(episode, node) && active.from_ns <= at.to_ns {
                 excuse = Excuse::Possible(episode);
             }
         }
@@ -110,10 +110,15 @@ pub(crate) fn excuses_outage(episode: &Episode, node: &str, deaths: &[Death]) ->
     let is_restart = |death: &Death| death.node == node && death.at.to_ns >= time(episode.applied);
     episode.nodes.iter().any(|name| name == node)
         && match episode.impact {
-            FaultImpact::CorruptsData => true,
+            FaultImpact::CorruptsData => is_damage_left(episode, node),
             FaultImpact::FailsDisk => !deaths.iter().any(is_restart),
             _ => false,
         }
+}
+
+/// Whether a fault damaged the data of a node, and was not seen to be undone or repaired.
+fn is_damage_left(episode: &Episode, node: &str) -> bool {
+    damages_data(episode) && !DamageOutcome::of(episode, node).is_some_and(|it| it.ends_damage())
 }
 
 /// The time of a step. One that the run never reached lies at infinity.

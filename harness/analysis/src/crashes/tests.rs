@@ -199,6 +199,19 @@ fn the_excuse_of_a_full_disk_ends_with_a_restart_after_healing() {
 }
 
 #[test]
+fn the_excuse_of_damage_ends_once_that_is_undone_or_repaired() {
+    for (script, time, expected) in [
+        ("corrupt:n1 refused:n1 ok:n1", 1.5, ""),
+        ("corrupt:n1 refused:n1 ok:n1", 30.0, "unexpected-exit"),
+        ("corrupt:n1 reverted:n1 ok:n1", 30.0, "unexpected-exit"),
+        ("corrupt:n1 caught-up:n1 ok:n1", 30.0, "unexpected-exit"),
+        ("corrupt:n1 kept:n1 ok:n1", 30.0, "gap"),
+    ] {
+        Case { script, deaths: &[(time, 1)], ..Case::default() }.gives(expected);
+    }
+}
+
+#[test]
 fn an_excused_crash_is_quoted_once_for_each_message() {
     let lines = &[(0.5, "panic: page 1"), (1.0, "panic: page 2"), (1.5, "panic: nil pointer")];
     let script = "disk-full:n1 heal:n1";

@@ -22,6 +22,9 @@ pub struct Injected {
     /// The crash point at which it struck, if it waited for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hit: Option<Trigger>,
+    /// The option with which `corrupt` would damage the same kind of file again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub corruption: Option<String>,
     /// Whether it was proven, and in effect at the same time as another that was.
     pub overlapped: bool,
     /// Its start, in milliseconds since the start of the trial's workload.
@@ -46,6 +49,7 @@ impl Injected {
                 family: family(&episode.fault),
                 effect,
                 hit: episode.hits().pop().map(|(_, hit)| hit.trigger()),
+                corruption: deposed_core::corruption_of(episode).map(String::from),
                 overlapped: effect == Effect::Proven && spans.iter().any(overlaps),
                 begin_ms: episode.begin.time / NS_PER_MS,
                 overhead_ms: (applying + healing) / NS_PER_MS,

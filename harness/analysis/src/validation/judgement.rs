@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
+use deposed_core::FaultFamily;
 use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
@@ -140,6 +141,12 @@ impl TrialResult<'_> {
             untested.columns.remove(&column);
             for GuaranteeResult { guarantee, standing } in self.guarantees {
                 let outcome = match standing {
+                    // Other faults do not put it to the test.
+                    _ if *guarantee == Guarantee::Damage
+                        && column != Column::Family(FaultFamily::Damage) =>
+                    {
+                        continue;
+                    }
                     &Standing::Held { operations, .. } => {
                         Cell::Held { trials: 1, operations, injections: injections.clone() }
                     }

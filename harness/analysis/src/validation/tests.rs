@@ -50,6 +50,7 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         family,
         effect: Effect::Proven,
         hit: None,
+        corruption: None,
         overlapped: false,
         begin_ms: 0,
         overhead_ms: 0,

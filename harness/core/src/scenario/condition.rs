@@ -24,7 +24,7 @@ pub enum Condition {
     /// `failover`: a node leads that did not lead when the scenario began, when its victim was last
     /// chosen, or when this condition was last met.
     Failover,
-    /// `ready:ROLE`: all services on the nodes of a role are ready.
+    /// `ready:ROLE`: all services on the nodes of a role are ready, or have given up on damaged data.
     Ready(Role),
     /// `progress`: a write was acknowledged since the step began, or none can be expected because
     /// of the faults or the load.

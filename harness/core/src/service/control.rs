@@ -43,6 +43,9 @@ pub struct Service {
     pub capabilities: Vec<String>,
     /// The data and working directory. Teardown deletes it, except for a unit.
     pub data: Option<String>,
+    /// Patterns of the paths in `data` that the store takes on trust, such as its configuration.
+    /// `corrupt` leaves them alone unless it is given a pattern of its own.
+    pub unverified: Vec<String>,
     /// Whether the user has handed over the data directory, even if deposed did not create it.
     pub allow_data_loss: bool,
     /// The directory of `NAME.log`, which receives the service's output. Setup empties it.
@@ -115,6 +118,7 @@ impl Service {
             user: None,
             capabilities: Vec::new(),
             data: Some(format!("/var/lib/deposed/{system}")),
+            unverified: Vec::new(),
             allow_data_loss: false,
             log_dir: format!("/var/log/deposed/{system}"),
             logs: Vec::new(),

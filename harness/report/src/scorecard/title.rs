@@ -69,6 +69,7 @@ fn failure(signature: &Signature) -> String {
         Guarantee::Fencing => "breaks fencing",
         Guarantee::OneLeader => "has two leaders at once",
         Guarantee::Convergence => "has replicas that disagree",
+        Guarantee::Damage => "does not repair damage",
         Guarantee::Recovery => "does not recover",
         Guarantee::Progress => match AnomalyKind::from(&*signature.anomaly) {
             AnomalyKind::NoCatchUp => "has a replica that does not catch up",
@@ -97,6 +98,12 @@ fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
     let predicate = match (family, name) {
         (FaultFamily::Partition, _) => format!("{is} cut off"),
         (FaultFamily::PowerLoss, "disk-power-loss" | "power-off") => format!("lose{s} power"),
+        (_, "wipe") => format!("lose{s} all data"),
+        (_, "corrupt") => match fault.split([':', '=']).collect::<Vec<_>>()[..] {
+            [_, "flip", kind, _] => format!("get{s} a flipped bit in {kind}"),
+            [_, "truncate", kind, _] => format!("lose{s} the end of {kind}"),
+            _ => format!("get{s} a damaged file"),
+        },
         (_, "kill") => format!("{is} killed"),
         (_, "stop") => format!("{is} stopped"),
         (_, "pause" | "freeze" | "node-freeze") => format!("{is} paused"),

@@ -2,8 +2,8 @@
 
 use deposed_analysis::{Finding, Standing, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee};
-use deposed_core::FaultFamily;
 use deposed_core::plan::{Claim, Plan, Protection};
+use deposed_core::{FaultFamily, damages_data};
 
 use super::{Report, glossary};
 use crate::text::{self, counted};
@@ -44,6 +44,9 @@ impl Report<'_> {
                 || all_of(FaultFamily::Crash) && self.timeline.failovers.is_empty())
         {
             general = Some(glossary::SYNC);
+        }
+        if finding.damage.is_some() && nearby.iter().any(|fault| damages_data(fault)) {
+            general = Some(glossary::CHECKSUMS);
         }
         let mut sentences = Vec::new();
         let held = general.as_ref().and_then(|general| self.held(general.shown_by?));

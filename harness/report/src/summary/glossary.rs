@@ -43,6 +43,11 @@ pub(super) const SYNC: Protection = advice(
     "Acknowledge a write only once it is synced to disk, on a quorum if it is replicated, and \
      recover every synced write at restart.",
 );
+pub(super) const CHECKSUMS: Protection = advice(
+    "Verify a checksum on all that is read from disk, and keep a node that has lost data from \
+     serving until its peers have repaired it. If the manual has a procedure for a node with an \
+     empty disk, declare it as `rejoin`. If the store promises none of this, waive `damage`.",
+);
 const CRASH: Protection = advice(
     "No failover mechanism addresses this. Look for the message among the store's known bugs, and \
      otherwise report it to the vendor with the run directory.",
@@ -276,6 +281,16 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "No node would read data that the store had acknowledged, after all faults were healed.",
             DEFECT,
         ),
+        Kind::GarbledValue => (
+            "garbled value{s}",
+            "The store returned a value that the client could not parse, and so cannot have written.",
+            DEFECT,
+        ),
+        Kind::DamageNotRepaired => (
+            "failure{s} to repair damage",
+            "A node gave up on damaged data, although the system declares that it repairs damage.",
+            DEFECT,
+        ),
         Kind::Crash => {
             ("crash{es}", "A service logged a crash, and no injected fault excuses it.", CRASH)
         }
@@ -367,6 +382,8 @@ pub(crate) fn property(checker: &str) -> &'static str {
         "progress" => {
             "A healthy majority serves writes, replicas catch up, and an idle store becomes quiet."
         }
+        "garbled-values" => "Clients can parse every value that the store returns.",
+        "repairs" => "A node with damaged data serves again without getting its data back.",
         "linearizable" => {
             "Each key behaves like a single copy. Relations between keys are not checked."
         }

@@ -2,7 +2,7 @@
 
 use deposed_analysis::{Ending, Finding, Grade, Status, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
-use deposed_core::FaultFamily;
+use deposed_core::{FaultFamily, corruption_of};
 
 use super::Report;
 use super::{glossary, settings};
@@ -55,7 +55,20 @@ impl Report<'_> {
         let nearby = finding.nearby_faults(&self.faults);
         let mut impact = phrase(finding);
         impact.extend(finding.workload.map(|name| format!(" in the {name} workload")));
-        if self.faults.is_empty() {
+        let damage = self.faults.iter().find(|fault| Some(fault.id) == finding.damage);
+        // Damage can show long afterwards, when the faults nearby say little.
+        if let Some(damage) = damage {
+            let nodes = text::list(&damage.nodes);
+            impact += &match corruption_of(damage).and_then(|option| option.split_once('=')) {
+                Some(("flip", kind)) => format!(" after a bit flipped in {kind} on {nodes}"),
+                Some((_, kind)) => format!(" after {kind} was truncated on {nodes}"),
+                None if damage.fault == "wipe" => format!(" after the disk of {nodes} was emptied"),
+                None => format!(" after the data of {nodes} was damaged"),
+            };
+            if finding.is_loss() && !nearby.is_empty() && !nearby.contains(&damage) {
+                impact += &format!(" and {}", text::fault::circumstance(&nearby, true));
+            }
+        } else if self.faults.is_empty() {
             impact += " without any fault";
         } else if finding.precedes(&self.faults) {
             impact += ", starting before the first fault";

@@ -30,17 +30,20 @@ enum Excursion {
     Operation,
     /// Nodes [leave the cluster and return](super::membership).
     Membership,
+    /// The data of one node is [damaged](super::damage), and that node is made to lead.
+    Damage,
 }
 
 impl Excursion {
     /// Every kind, with its name in the ledger and its share of the time.
-    const ALL: [(Self, &'static str, f64); 6] = [
+    const ALL: [(Self, &'static str, f64); 7] = [
         (Self::Mix, "mix", 25.0),
         (Self::Succession, "succession", 14.0),
         (Self::Outage, "outage", 10.0),
         (Self::CrashPoint, "crash point", 18.0),
         (Self::Membership, "membership", 12.0),
         (Self::Operation, "operation", 8.0),
+        (Self::Damage, "damage", 12.0),
     ];
 }
 
@@ -65,6 +68,7 @@ impl Planner<'_> {
                 Excursion::CrashPoint => self.crash_point(),
                 Excursion::Membership => self.change_membership(),
                 Excursion::Operation => self.operation_under_fault(),
+                Excursion::Damage => self.damage_a_minority(),
             }
             // One that is not possible here adds no step.
             if self.steps.len() > start {

@@ -17,6 +17,7 @@
 //! store or a bug: durations and counts are drawn from wide ranges, scaled by the failover time.
 
 mod crash_points;
+mod damage;
 mod dwell;
 mod excursion;
 mod membership;
@@ -124,7 +125,8 @@ pub(super) fn plan(request: &Request<'_>, ledger: &Ledger, rng: &mut ChaCha8Rng)
         tried.insert("seen".into(), ledger.seen);
     }
     let scenario = Scenario { name: "walk".into(), walk: true, steps, ..Scenario::default() };
-    Walk { faults: FaultPlan { scenario: Some(scenario), tried, ..FaultPlan::default() }, entries }
+    let (scenario, corruptions) = (Some(scenario), ledger.corruptions);
+    Walk { faults: FaultPlan { scenario, tried, corruptions, ..FaultPlan::default() }, entries }
 }
 
 impl<'a> Planner<'a> {
@@ -157,7 +159,7 @@ impl<'a> Planner<'a> {
     }
 
     fn candidates(&self, relation: Relation) -> Vec<(&'a Fault, Target)> {
-        let faults = self.request.faults.iter();
+        let faults = self.request.faults.iter().filter(|fault| fault.usage != Usage::Damage);
         let all = faults.flat_map(|&fault| fault.targets.iter().map(move |&it| (fault, it)));
         all.filter(|&(fault, target)| self.is_possible(relation, fault, target)).collect()
     }

@@ -72,7 +72,7 @@ impl Target {
             Usage::LeftOut(_) | Usage::NoFault | Usage::AtCrashPoints | Usage::Series => {
                 return Vec::new();
             }
-            Usage::Alone => targets.truncate(2),
+            Usage::Alone | Usage::Damage => targets.truncate(2),
             Usage::OneNode => {}
             Usage::Minority => targets = vec![targets[0], targets[1], Self::SameNode],
             Usage::AnyNodes => targets.extend([

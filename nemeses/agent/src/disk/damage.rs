@@ -1,11 +1,9 @@
 //! Corruption of a stopped store's data: a flipped bit, a truncated file or a wiped directory.
 //!
-//! The original data is backed up beside the data directory. To heal, the controller first starts
-//! the store on the corrupted data and waits for it. If the store is running when the undo arrives,
-//! it has recovered and the backup is discarded; otherwise the backup is restored. The watchdog
-//! cannot check readiness, so it always restores, unless the store is running and has written to
-//! the corrupted file.
+//! The original data is backed up beside the data directory, and the controller starts the store on
+//! the damage. The undo depends on how the store has taken it: see [`Remedy`].
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, MetadataExt, chown};
@@ -18,11 +16,15 @@ use serde_json::json;
 use wildmatch::WildMatch;
 
 use crate::sys::files::{read_json, write_json};
-use crate::sys::tool::run_script;
+use crate::sys::tool::{Tool, run_script};
+use crate::trace::subject;
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
 
-/// The maximum number of used bytes that truncation removes.
-const TRUNCATE_MAX: u64 = 64 << 10;
+/// The most bytes that are copied to back up a whole data directory.
+const COPY_MAX: u64 = 1 << 30;
+
+/// The bytes around a flipped bit that must be unchanged for it to be flipped back.
+const PAGE: u64 = 4096;
 
 const BLOCK: u64 = 64 << 10;
 
@@ -34,7 +36,8 @@ const FILES_MAX: usize = 100_000;
 pub enum Corruption {
     /// A bit of a file is flipped.
     Flip {
-        /// A pattern for paths in the data directory. `*` matches any text and `?` one byte.
+        /// A pattern for paths in the data directory, or for their kinds. `*` matches any text and
+        /// `?` one byte.
         files: String,
     },
     /// The end of a file is cut off.
@@ -46,13 +49,41 @@ pub enum Corruption {
     Wipe,
 }
 
-/// Damages the data of a store.
+/// The preferences by which a file is chosen. Files are of one *kind* if their paths differ only in
+/// numbers and names, as for crash points. A kind is drawn first, so that rare ones get their turn.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileChoice {
+    /// Patterns of the paths to leave alone.
+    pub spared: Vec<String>,
+    /// How often each kind has been damaged in this way. One of the least damaged is chosen.
+    pub tried: BTreeMap<String, u32>,
+    /// The names of the cluster's nodes.
+    pub nodes: Vec<String>,
+}
+
+/// What the undo of a [`Damage`] has done. It is the figure `remedy` of its observation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Remedy {
+    /// The store was not running, so it got the data that it had before the damage.
+    Restored,
+    /// The store was running and had left the damaged bytes alone, so only they were put right. It
+    /// keeps what it has written since.
+    Reverted,
+    /// The store was running and had written over the damage, so nothing was changed.
+    Nothing,
+}
+
+/// Damages the data of a store, and leaves it stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Damage {
     /// The store's data directory.
     pub data: PathBuf,
     /// The kind of corruption.
     pub corruption: Corruption,
+    /// The preferences among the files.
+    #[serde(default)]
+    pub choice: FileChoice,
     /// The random seed that selects the file and offset.
     pub seed: u64,
     /// An idempotent script for `/bin/sh` that kills the store and returns when it is gone.
@@ -75,27 +106,37 @@ pub struct DamageUndo {
 
 /// A modification, recorded in the backup directory before it is made.
 ///
-/// Corruption preserves a file's mtime (`written`), so a different mtime means that the store has
+/// Truncation preserves a file's mtime (`written`), so a different mtime means that the store has
 /// written to the file since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Change {
-    Byte { file: PathBuf, written: SystemTime, offset: u64, was: u8, is: u8 },
-    Length { file: PathBuf, written: SystemTime, was: u64, is: u64 },
+    Byte { file: PathBuf, kind: String, offset: u64, was: u8, is: u8 },
+    Length { file: PathBuf, kind: String, written: SystemTime, was: u64, is: u64 },
     Everything { files: usize },
 }
 
-impl Change {
-    /// Whether a file has been written to since it was damaged.
-    fn was_overwritten(&self) -> bool {
-        match self {
-            Self::Byte { file, written, .. } | Self::Length { file, written, .. } => {
-                fs::metadata(file)
-                    .and_then(|found| found.modified())
-                    .is_ok_and(|now| now != *written)
+impl FileChoice {
+    fn spares(&self, file: &Path) -> bool {
+        self.spared.iter().any(|pattern| WildMatch::new(pattern).matches(&file.to_string_lossy()))
+    }
+
+    /// Draws one of some relative paths, and returns it with its kind.
+    fn draw(&self, files: Vec<PathBuf>, pattern: &str, rng: &mut Rng) -> Option<(PathBuf, String)> {
+        let (pattern, mut kinds) = (WildMatch::new(pattern), BTreeMap::<_, Vec<_>>::new());
+        for file in files.into_iter().filter(|file| !self.spares(file)) {
+            let path = file.to_string_lossy();
+            // A kind must be usable in the specification of a fault, where these separate the parts.
+            let kind = subject::of_path(&path, &self.nodes).replace([':', '@'], "#");
+            if pattern.matches(&path) || pattern.matches(&kind) {
+                kinds.entry(kind).or_default().push(file);
             }
-            Self::Everything { .. } => false,
         }
+        let times = |kind: &String| self.tried.get(kind).copied().unwrap_or(0);
+        let least = kinds.keys().map(times).min()?;
+        kinds.retain(|kind, _| times(kind) == least);
+        let (kind, files) = rng.choice(kinds)?;
+        Some((rng.choice(files)?, kind))
     }
 }
 
@@ -154,6 +195,32 @@ fn used(file: &File) -> io::Result<u64> {
     Ok(0)
 }
 
+/// Draws the offset of a byte that holds data, given a file's [`used`] length. Pages are padded with
+/// zeroes too, so a zero is taken only if the draws find nothing else.
+fn draw_offset(file: &Path, used: u64, rng: &mut Rng) -> io::Result<u64> {
+    for _ in 0..1000 {
+        let offset = rng.u64(..used);
+        if byte_at(file, offset)? != 0 {
+            return Ok(offset);
+        }
+    }
+    Ok(used - 1)
+}
+
+/// Returns whether a file is its original with one byte changed, in the page around that byte. Data
+/// that was appended since does not count.
+fn is_page_unchanged(file: &Path, original: &Path, offset: u64, is: u8) -> io::Result<bool> {
+    let original = File::open(original)?;
+    let start = offset / PAGE * PAGE;
+    let mut expected = vec![0; used(&original)?.saturating_sub(start).min(PAGE) as usize];
+    let mut found = expected.clone();
+    original.read_exact_at(&mut expected, start)?;
+    File::open(file)?.read_exact_at(&mut found, start)?;
+    let Some(byte) = expected.get_mut((offset - start) as usize) else { return Ok(false) };
+    *byte = is;
+    Ok(found == expected)
+}
+
 /// Copies a file durably, with its length, owner, mode and mtime.
 fn copy(from: &File, to: &Path) -> io::Result<()> {
     let found = from.metadata()?;
@@ -179,9 +246,9 @@ impl DamageUndo {
         self.backup.join("data")
     }
 
-    /// Returns the marker file by which `undo` tells `prove_undone` that it restored the backup.
-    fn restored(&self) -> PathBuf {
-        self.backup.with_extension("restored")
+    /// Returns the file by which `undo` tells `prove_undone` its [`Remedy`].
+    fn remedy_file(&self) -> PathBuf {
+        self.backup.with_extension("remedy")
     }
 
     fn failed<E: std::fmt::Display>(&self, what: &str) -> impl Fn(E) -> AgentError + use<E> {
@@ -202,43 +269,71 @@ impl DamageUndo {
     }
 
     /// Backs up and corrupts the data. The store must be stopped.
-    fn damage(&self, corruption: &Corruption, rng: &mut Rng) -> io::Result<()> {
+    fn damage(&self, Damage { corruption, choice, seed, .. }: &Damage) -> io::Result<()> {
         fs::create_dir_all(&self.backup)?;
+        let (all, rng) = (files_below(&self.data)?, &mut Rng::with_seed(*seed));
         let pattern = match corruption {
-            Corruption::Wipe => return self.wipe(),
+            Corruption::Wipe if all.iter().all(|file| choice.spares(file)) => {
+                return Err(io::Error::other("the store has no file there"));
+            }
+            Corruption::Wipe => return self.wipe(all.len()),
             Corruption::Flip { files } | Corruption::Truncate { files } => files,
         };
-        let mut files = files_below(&self.data)?;
+        let mut files = all.clone();
         files.retain(|file| {
-            WildMatch::new(pattern).matches(&file.to_string_lossy())
-                // Another link to the file may lie outside the data directory.
-                && fs::metadata(self.data.join(file)).is_ok_and(|found| found.nlink() == 1)
+            // Another link to the file may lie outside the data directory.
+            fs::metadata(self.data.join(file)).is_ok_and(|found| found.nlink() == 1)
                 && File::open(self.data.join(file))
                     .and_then(|file| used(&file))
                     .is_ok_and(|n| n > 0)
         });
-        if files.is_empty() {
+        let Some((file, kind)) = choice.draw(files, pattern, rng) else {
             let reason =
                 format!("no file matching `{pattern}` contains data and has no other hard link");
             return Err(io::Error::other(reason));
-        }
-        let file = self.data.join(&files[rng.usize(..files.len())]);
+        };
+        let file = self.data.join(file);
         let open = File::options().read(true).write(true).open(&file)?;
         copy(&open, &self.old_file())?;
+        self.copy_directory(&all)?;
         let (used, written) = (used(&open)?, open.metadata()?.modified()?);
         if let Corruption::Flip { .. } = corruption {
-            let offset = rng.u64(..used);
+            let offset = draw_offset(&file, used, rng)?;
             let was = byte_at(&file, offset)?;
             let is = was ^ (1 << rng.u64(..8));
-            self.record(&Change::Byte { file, written, offset, was, is })?;
+            self.record(&Change::Byte { file, kind, offset, was, is })?;
             open.write_all_at(&[is], offset)?;
         } else {
-            let (was, is) = (length(&file)?, used - 1 - rng.u64(..used.min(TRUNCATE_MAX)));
-            self.record(&Change::Length { file, written, was, is })?;
+            // Every order of magnitude is as likely, from one byte to the whole file.
+            let lost = ((used + 1) as f64).powf(rng.f64()) as u64;
+            let (was, is) = (length(&file)?, used - lost.clamp(1, used));
+            self.record(&Change::Length { file, kind, written, was, is })?;
             open.set_len(is)?;
         }
         open.set_modified(written)?;
         open.sync_all()
+    }
+
+    /// Backs up the whole directory, since a store may change other files before it gives up, and
+    /// the one original would then not fit them. That has to do if the directory is large, or if
+    /// its entries cannot be moved to the backup.
+    fn copy_directory(&self, files: &[PathBuf]) -> io::Result<()> {
+        let (device, mut bytes) = (fs::metadata(&self.backup)?.dev(), 0);
+        for file in files {
+            let found = fs::metadata(self.data.join(file))?;
+            bytes += found.blocks() * 512;
+            if found.dev() != device || bytes > COPY_MAX {
+                return Ok(());
+            }
+        }
+        let copy = self.backup.join("copy");
+        let [from, to] = [&self.data, &copy].map(|path| path.to_string_lossy());
+        let script = r#"cp -a --sparse=always "$0" "$1" && sync -f "$1""#;
+        if Tool::new("/bin/sh").args(["-c", script, &from, &to]).succeeds() {
+            return fs::rename(copy, self.old_data());
+        }
+        let _ = fs::remove_dir_all(copy);
+        Ok(())
     }
 
     /// Returns the name of the backup while entries are being moved into or out of it.
@@ -247,39 +342,76 @@ impl DamageUndo {
     }
 
     /// Empties the data directory in place, because its identity is the proof of ownership.
-    fn wipe(&self) -> io::Result<()> {
-        self.record(&Change::Everything { files: files_below(&self.data)?.len() })?;
+    fn wipe(&self, files: usize) -> io::Result<()> {
+        self.record(&Change::Everything { files })?;
         move_entries(&self.data, &self.partial_data())?;
         fs::rename(self.partial_data(), self.old_data())
     }
 
     /// Restores the backup. Safe to repeat after an interruption at any point.
     fn restore(&self) -> io::Result<()> {
-        match self.change() {
-            Some(Change::Byte { file, .. } | Change::Length { file, .. })
-                if self.old_file().exists() =>
-            {
-                // The backup may be on another file system, so copy first and rename afterwards.
-                let mut beside = file.clone().into_os_string();
-                beside.push(".deposed-old");
-                copy(&File::open(self.old_file())?, beside.as_ref())?;
-                fs::rename(beside, &file)?;
-                file.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())?;
-            }
-            Some(Change::Everything { .. }) => {
-                if self.old_data().exists() {
-                    let discarded = self.backup.join("discarded");
-                    let _ = fs::remove_dir_all(&discarded);
-                    move_entries(&self.data, &discarded)?;
-                    fs::rename(self.old_data(), self.partial_data())?;
-                }
-                if self.partial_data().exists() {
-                    move_entries(&self.partial_data(), &self.data)?;
-                }
-            }
-            _ => {}
+        let Some(change) = self.change() else { return Ok(()) };
+        if self.old_data().exists() {
+            let discarded = self.backup.join("discarded");
+            let _ = fs::remove_dir_all(&discarded);
+            move_entries(&self.data, &discarded)?;
+            fs::rename(self.old_data(), self.partial_data())?;
         }
-        Ok(())
+        match change {
+            _ if self.partial_data().exists() => move_entries(&self.partial_data(), &self.data),
+            Change::Byte { file, .. } | Change::Length { file, .. } => self.restore_file(&file),
+            Change::Everything { .. } => Ok(()),
+        }
+    }
+
+    fn restore_file(&self, file: &Path) -> io::Result<()> {
+        // The backup may be on another file system, so copy first and rename afterwards.
+        let mut beside = file.to_owned().into_os_string();
+        beside.push(".deposed-old");
+        copy(&File::open(self.old_file())?, beside.as_ref())?;
+        fs::rename(beside, file)?;
+        file.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    }
+
+    /// Returns the change if it is still there as it was made.
+    fn untouched_change(&self) -> Option<Change> {
+        self.change().filter(|change| match change {
+            Change::Byte { file, offset, is, .. } => {
+                fs::symlink_metadata(file).is_ok_and(|found| found.is_file())
+                    && is_page_unchanged(file, &self.old_file(), *offset, *is).unwrap_or(false)
+            }
+            Change::Length { file, written, is, .. } => fs::symlink_metadata(file)
+                .is_ok_and(|found| found.len() == *is && found.modified().ok() == Some(*written)),
+            Change::Everything { .. } => false,
+        })
+    }
+
+    /// Takes back the change and nothing else, if it is untouched. The store must be stopped.
+    fn revert(&self) -> io::Result<Remedy> {
+        match self.untouched_change() {
+            Some(Change::Byte { file, offset, was, .. }) => {
+                let open = File::options().write(true).open(file)?;
+                open.write_all_at(&[was], offset)?;
+                open.sync_all()?;
+            }
+            Some(Change::Length { file, .. }) => self.restore_file(&file)?,
+            _ => return Ok(Remedy::Nothing),
+        }
+        Ok(Remedy::Reverted)
+    }
+
+    /// Applies the remedy that suits the state of the store, which it may leave stopped.
+    fn remedy(&self) -> Result<Remedy> {
+        if !self.runs() {
+            run_script(&self.stop)?;
+            self.restore().map_err(self.failed("restore"))?;
+            Ok(Remedy::Restored)
+        } else if self.untouched_change().is_some() {
+            run_script(&self.stop)?;
+            self.revert().map_err(self.failed("revert the damage to"))
+        } else {
+            Ok(Remedy::Nothing)
+        }
     }
 }
 
@@ -310,7 +442,7 @@ impl Primitive for Damage {
 
     fn apply(&self, undo: &DamageUndo) -> Result<()> {
         run_script(&undo.stop)?;
-        undo.damage(&self.corruption, &mut Rng::with_seed(self.seed)).map_err(undo.failed("damage"))
+        undo.damage(self).map_err(undo.failed("damage"))
     }
 
     fn prove(&self, undo: &DamageUndo) -> Result<Observation> {
@@ -333,22 +465,13 @@ impl Primitive for Damage {
         Ok(Observation { holds, summary, figures: json!({ "change": change }) })
     }
 
-    /// Discards the backup if the store is running: the controller stops one that is not ready.
-    fn accept(undo: &DamageUndo) -> Result<()> {
-        match undo.backup.exists() && undo.runs() {
-            true => fs::remove_dir_all(&undo.backup).map_err(undo.failed("delete the backup of")),
-            false => Ok(()),
-        }
-    }
-
     fn undo(undo: &DamageUndo) -> Result<()> {
         if undo.backup.exists() {
-            let overwritten = undo.change().is_some_and(|change| change.was_overwritten());
-            if !(overwritten && undo.runs()) {
-                run_script(&undo.stop)?;
-                undo.restore().map_err(undo.failed("restore"))?;
-                let _ = fs::write(undo.restored(), "");
-            }
+            let remedy = undo.remedy()?;
+            // The disk may be full until the backup is gone.
+            let _ = write_json(&undo.remedy_file(), &remedy);
+            // Without this record, a backup that is half deleted is never restored.
+            let _ = fs::remove_file(undo.change_file());
             fs::remove_dir_all(&undo.backup).map_err(undo.failed("delete the backup of"))?;
         }
         run_script(&undo.start)
@@ -356,16 +479,42 @@ impl Primitive for Damage {
 
     fn prove_undone(undo: &DamageUndo) -> Result<Observation> {
         let gone = !undo.backup.exists();
-        let restored = fs::remove_file(undo.restored()).is_ok();
+        let remedy: Option<Remedy> = read_json(&undo.remedy_file());
+        let _ = fs::remove_file(undo.remedy_file());
         Ok(Observation {
             holds: gone,
-            summary: match (gone, restored) {
-                (false, _) => "the backup has not been removed",
-                (true, true) => "the store did not start, so its data was restored",
-                (true, false) => "the store started, and its data may still be damaged",
+            summary: match remedy {
+                _ if !gone => "the backup has not been removed",
+                Some(Remedy::Restored) => "its original data was restored",
+                Some(Remedy::Reverted) => "the damage was still there, and was put right",
+                Some(Remedy::Nothing) => "it has written over the damage",
+                None => "the backup is gone",
             }
             .into(),
-            figures: json!({}),
+            figures: json!({ "remedy": remedy }),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_least_damaged_kind_is_drawn_however_few_files_it_has() {
+        let files = ["wal/01.log", "wal/02.log", "wal/03.log", "vote", "store.conf"];
+        let drawn = |pattern: &str, tried: &[&str]| {
+            let tried = tried.iter().map(|kind| (kind.to_string(), 1)).collect();
+            let choice = FileChoice { spared: vec!["*.conf".into()], tried, nodes: Vec::new() };
+            let draw = |seed| {
+                choice.draw(files.map(PathBuf::from).into(), pattern, &mut Rng::with_seed(seed))
+            };
+            let paths = (0..100).filter_map(draw).map(|(file, _)| file.display().to_string());
+            Vec::from_iter(std::collections::BTreeSet::from_iter(paths))
+        };
+        assert_eq!(drawn("*", &["wal/#.log"]), ["vote"]);
+        assert_eq!(drawn("*", &["vote"]), files[..3]);
+        assert_eq!(drawn("wal/#.log", &["wal/#.log"]), files[..3]);
+        assert_eq!(drawn("*", &["vote", "wal/#.log"]).len(), 4);
     }
 }

@@ -8,7 +8,7 @@ mod layer;
 mod power_cut;
 mod reach;
 
-pub use damage::{Corruption, Damage};
+pub use damage::{Corruption, Damage, FileChoice, Remedy};
 pub use footprint::Footprint;
 pub use full::DiskFull;
 pub use layer::{IoFault, IoKind, Layer};

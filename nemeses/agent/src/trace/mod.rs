@@ -9,7 +9,7 @@ mod listing;
 mod operation;
 mod permission;
 mod service;
-mod subject;
+pub(crate) mod subject;
 mod tracer;
 mod untried;
 

@@ -21,7 +21,7 @@ const MESSAGE_FIELDS: [&str; 6] = [
 ];
 
 /// Replaces numbers, identifiers, random names and the names of `nodes` in a path by `#`.
-pub(super) fn of_path(path: &str, nodes: &[String]) -> String {
+pub(crate) fn of_path(path: &str, nodes: &[String]) -> String {
     let path = blank_names(path, nodes);
     let mut subject = String::new();
     let mut rest = path.as_str();

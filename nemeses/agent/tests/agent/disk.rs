@@ -291,6 +291,7 @@ fn damage(machine: &Machine, corruption: Corruption, seed: u64) -> Spec {
     Spec::Damage(Damage {
         data: machine.path().join("data/store"),
         corruption,
+        choice: Default::default(),
         seed,
         stop: there("rm -f runs; echo stopped >>log"),
         start: there("echo started >>log; echo >runs"),
@@ -301,7 +302,7 @@ fn damage(machine: &Machine, corruption: Corruption, seed: u64) -> Spec {
 }
 
 #[test]
-fn corruption_is_reverted_only_if_the_store_fails() {
+fn the_original_data_comes_back_whether_or_not_the_store_fails() {
     let machine = Machine::new();
     let mut node = machine.agent();
     machine.sh("mkdir data/store; printf right >data/store/file; echo other >data/store/other");
@@ -330,9 +331,9 @@ fn corruption_is_reverted_only_if_the_store_fails() {
     assert!(flips.len() > 1, "{flips:?}");
     let seen = node.apply(damage(&machine, Corruption::Flip { files: "oth*".into() }, 1));
     assert!(seen.summary.contains("/other is 0x"), "{}", seen.summary);
-    start(&machine);
+    machine.sh("echo >runs; echo more >>data/store/other");
     node.undo();
-    assert!(!whole(&machine).contains("other"), "harmless corruption stays");
+    assert_eq!(whole(&machine), "right\nother\nmore", "a store that runs keeps its writes");
     for nothing in ["none", "zeroes"] {
         machine.sh("truncate -s 1M data/store/zeroes");
         let refusal =
@@ -355,7 +356,7 @@ fn preallocated_space_is_not_corrupted() {
         {
             node.apply(damage(&machine, corruption, seed));
             assert_ne!(machine.sh("head -c 5 data/store/file"), "right");
-            machine.sh("echo >runs; truncate -s 50M data/store/file");
+            machine.sh("echo >runs; truncate -s 50M data/store/file; echo >data/store/later");
             node.undo();
             let seen = machine.sh("cmp copy data/store/file && stat -c '%s %u %g' data/store/file");
             assert_eq!(seen, format!("{} 7 8", 40 << 20));
@@ -383,7 +384,8 @@ fn watchdog_restores_data_unless_it_was_overwritten() {
         (Corruption::Flip { files: "*".into() }, "echo mine >data/store/other", "mine"),
         (Corruption::Truncate { files: "*".into() }, "true", "other"),
         (Corruption::Truncate { files: "*".into() }, "printf mine >>data/store/other", "mine"),
-        (Corruption::Wipe, "echo mine >data/store/other", "other"),
+        (Corruption::Wipe, "echo mine >data/store/other", "mine"),
+        (Corruption::Wipe, "echo mine >data/store/other; rm runs", "other"),
     ] {
         machine.sh("echo other >data/store/other");
         let mut node = machine.agent();
@@ -410,7 +412,6 @@ fn wipe_empties_the_directory_in_place() {
     node.kill_agent();
     node.end_lease();
     until("it is undone", || node.is_clean());
-    // Without a controller to confirm readiness, the watchdog restores the backup.
     let left = machine.sh("ls -A data | grep -v lost+found; ls -A data/store; tail -n 1 log");
     assert_eq!(left, "store\nfile\nstarted");
 }

@@ -112,7 +112,15 @@ impl<'a> Director<'a> {
     }
 
     async fn take(&mut self, position: usize) -> Result<(), Obstacle> {
-        let taken = match &self.scenario.steps[position] {
+        let step = &self.scenario.steps[position];
+        // What a walk has planned for a damaged node is pointless once that has exited.
+        if self.scenario.walk
+            && matches!(step, Step::Inject { .. } | Step::Wait { .. } | Step::Lead { .. })
+            && let Some(node) = self.exited_on_damage().await
+        {
+            return Err(Obstacle::Skipped(format!("{node} has given up on its damaged data")));
+        }
+        let taken = match step {
             Step::Inject { .. } => self.inject(position, 0).await,
             Step::Heal { name } => {
                 let injection = self.scenario.injection(name, position);
@@ -348,6 +356,12 @@ impl<'a> Director<'a> {
             let was_undisturbed = locks.is_empty();
             match cx.system.ready(&**remote).await {
                 Ok(()) if self.run.removed.nodes().iter().all(|out| out != node) => return Ok(()),
+                // A store is right to refuse damaged data.
+                Err(deposed_core::SystemError::NotReady { .. })
+                    if self.damaged().iter().any(|it| it == node) =>
+                {
+                    return Ok(());
+                }
                 // No fault will restart it, and further moves would only bury the cause.
                 Err(deposed_core::SystemError::NotReady { .. })
                     if was_undisturbed && self.scenario.walk =>
@@ -362,6 +376,26 @@ impl<'a> Director<'a> {
     /// Returns the nodes that active faults have taken out of service.
     fn holding(&self) -> Vec<String> {
         self.handles().flat_map(Handle::holding).chain(self.run.removed.nodes()).collect()
+    }
+
+    /// Returns the nodes that should be running on damaged data.
+    fn damaged(&self) -> Vec<String> {
+        let holding = self.holding();
+        self.handles().flat_map(Handle::damaged).filter(|node| !holding.contains(node)).collect()
+    }
+
+    /// Returns one of those on which a service has exited.
+    async fn exited_on_damage(&self) -> Option<String> {
+        let cx = &self.run.cx;
+        for node in self.damaged() {
+            let remote = &**cx.cluster.remote(&node)?;
+            for service in cx.system.services(remote.node()) {
+                if service.processes(remote).await.is_ok_and(|set| set.processes.is_empty()) {
+                    return Some(node);
+                }
+            }
+        }
+        None
     }
 
     fn handles(&self) -> impl Iterator<Item = &Handle> {

@@ -7,7 +7,7 @@ use deposed_core::scenario::Role;
 use deposed_core::{
     Choice, ClusterView, Effect, EventSender, Evidence, FaultError, FaultFamily, Stop,
 };
-use deposed_history::{FaultAction, FaultEvent};
+use deposed_history::{FaultAction, FaultEvent, FaultImpact};
 use serde_json::Value;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
@@ -37,6 +37,8 @@ pub(super) struct Progress {
     pub(super) disabled: Vec<String>,
     /// The nodes that it keeps entirely out of the cluster, if that is all that it does.
     pub(super) absent: Vec<String>,
+    /// The nodes whose store runs on damaged data while the fault is active.
+    damaged: Vec<String>,
     /// The reason why the scenario cannot go on.
     pub(super) failure: Option<String>,
 }
@@ -111,6 +113,12 @@ impl Handle {
     pub(super) fn available(&self, nodes: &[String], removed: &[String]) -> Vec<String> {
         let is_on_links = matches!(self.exclusion, Exclusion::Cluster(_));
         nodes.iter().filter(|node| is_on_links || !removed.contains(node)).cloned().collect()
+    }
+
+    /// Returns the nodes that have been started on the fault's damage, until it is healed.
+    pub(super) fn damaged(&self) -> Vec<String> {
+        let progress = self.progress.borrow();
+        if progress.stage == Stage::Active { progress.damaged.clone() } else { Vec::new() }
     }
 
     /// Returns whether the fault has a cluster-wide resource that `other` needs.
@@ -208,6 +216,9 @@ impl Task<'_> {
         let disabled = driver.fault.nemesis.disabled_nodes(&view, &planned.choice);
         let absent = driver.absent_nodes(&planned.choice);
         link.progress.send_modify(|it| (it.disabled, it.absent) = (disabled, absent));
+        if driver.fault.kind.impact == FaultImpact::CorruptsData {
+            link.progress.send_modify(|it| it.damaged.clone_from(&planned.choice.nodes));
+        }
         let (event, name) = driver.announce(&planned).await;
         let mut injection = Injection { driver, link, planned, event, name, is_optional };
         let effect = match injection.driver.fault.kind.instantaneous {

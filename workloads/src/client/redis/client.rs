@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::connection::{Connection, query};
 use super::errors::classify;
 use super::sentinel::{Master, Sentinels};
+use crate::client::driver::decode;
 use crate::client::driver::nodes;
 use crate::client::operation::Operation;
 
@@ -175,19 +176,26 @@ impl MasterLink {
                 json!({ "id": id, "node": self.node, "epoch": self.master.epoch })
             }
             Operation::ReadLog { key } => {
-                let ids: Vec<String> = self.read(cmd("LRANGE").arg(key).arg(0).arg(-1)).await?;
+                let ids: Vec<Vec<u8>> = self.read(cmd("LRANGE").arg(key).arg(0).arg(-1)).await?;
+                let ids = Vec::from_iter(ids.iter().map(|id| String::from_utf8_lossy(id)));
                 json!({ "values": ids, "node": self.node, "epoch": self.master.epoch })
             }
             Operation::SetAdd(n) => none(self.write(cmd("SADD").arg("set").arg(n)).await?),
-            Operation::SetRead => self.read::<Vec<i64>>(cmd("SMEMBERS").arg("set")).await?.into(),
+            Operation::SetRead => {
+                let members: Vec<Vec<u8>> = self.read(cmd("SMEMBERS").arg("set")).await?;
+                json!(Vec::from_iter(members.iter().map(decode)))
+            }
             Operation::CounterAdd(n) => {
                 none(self.write(cmd("INCRBY").arg("counter").arg(n)).await?)
             }
             Operation::CounterRead => {
-                self.read::<Option<i64>>(cmd("GET").arg("counter")).await?.unwrap_or(0).into()
+                let stored: Option<Vec<u8>> = self.read(cmd("GET").arg("counter")).await?;
+                json!(stored.map_or(0.into(), decode))
             }
             Operation::Enqueue(n) => none(self.write(cmd("RPUSH").arg("queue").arg(n)).await?),
-            Operation::Dequeue => self.write::<Option<i64>>(cmd("LPOP").arg("queue")).await?.into(),
+            Operation::Dequeue => {
+                json!(self.write::<Option<Vec<u8>>>(cmd("LPOP").arg("queue")).await?.map(decode))
+            }
             _ => return Err(Operation::unsupported(op)),
         })
     }

@@ -192,7 +192,9 @@ impl<S: Session> Statements<'_, S> {
     }
 
     async fn balance(&mut self, account: i64) -> Result<i64, ClientError> {
-        Ok(self.get(&format!("account/{account}")).await?.as_int().unwrap_or(0))
+        let stored = self.get(&format!("account/{account}")).await?;
+        let balance = if stored.is_nil() { Some(0) } else { stored.as_int() };
+        balance.ok_or_else(|| ClientError::Definite(format!("{}{stored}", deposed_core::GARBLED)))
     }
 
     async fn get(&mut self, key: &str) -> Result<Value, ClientError> {

@@ -3,7 +3,10 @@
 use std::io;
 use std::time::Duration;
 
-use deposed_core::{Client, ClientError, ClientKind, EndpointConfig, Invocation, ProbeError};
+use crate::client::shapes::check_reply;
+use deposed_core::{
+    Client, ClientError, ClientKind, EndpointConfig, GARBLED, Invocation, ProbeError,
+};
 use deposed_history::Value;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -51,6 +54,11 @@ pub async fn serve_client(
             },
         };
         send(match result {
+            // A built-in client passes on what it cannot parse. That is no error in the protocol.
+            Ok(value) if check_reply(&op, Some(value.clone())).is_err() => {
+                let value = deposed_core::excerpt(&value.to_string(), 200);
+                json!({ "id": id, "type": "info", "error": format!("{GARBLED}{value}") })
+            }
             Ok(value) => {
                 let server = client.as_ref().and_then(|client| client.server());
                 let mut reply = server.map_or(json!({}), |server| json!(server.to_value()));

@@ -74,6 +74,12 @@ pub(super) fn render(
         r.undefine("log");
     }
     files.extend(file.files.iter().map(|section| config_file(section, r)));
+    // No store can tell that a bit of its configuration has flipped.
+    for service in &mut present {
+        let Some(data) = &service.data else { continue };
+        let inside = files.iter().filter_map(|it| it.path.strip_prefix(data)?.strip_prefix('/'));
+        service.unverified.extend(inside.map(String::from));
+    }
     (present, files)
 }
 
@@ -134,6 +140,7 @@ fn commands(
         }
         service.capabilities.push(name.clone());
     }
+    service.unverified.clone_from(&section.unverified);
     service.sequential = section.sequential;
     service.supervised = section.supervised;
     service.auxiliary = section.auxiliary;

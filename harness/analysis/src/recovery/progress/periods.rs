@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use deposed_core::FaultFamily;
+use deposed_core::{DamageOutcome, FaultFamily};
 use deposed_history::{Effect, Episode, FaultImpact, episodes};
 
 use super::ends_with_healing;
@@ -95,7 +95,8 @@ fn is_unsound(calls: &Calls<'_>, node: &str, time: Interval) -> bool {
 /// Returns whether a fault may leave its nodes damaged, or outside the cluster, for good.
 fn may_be_permanent(fault: &Episode) -> bool {
     match family(fault) {
-        _ if fault.impact == FaultImpact::CorruptsData => true,
+        _ if fault.impact == FaultImpact::CorruptsData => (fault.nodes.iter())
+            .any(|node| !DamageOutcome::of(fault, node).is_some_and(DamageOutcome::ends_damage)),
         FaultFamily::Clock | FaultFamily::Upgrade | FaultFamily::Membership => false,
         FaultFamily::Disk => fault.impact == FaultImpact::Stops,
         FaultFamily::Operation => fault.impact != FaultImpact::None,
