@@ -85,9 +85,9 @@ impl TargetLocks {
     pub(super) fn try_nest(&self, lane: u32, kind: &NemesisKind, nodes: &[String]) -> bool {
         let mut state = self.state();
         let overlaps = |lock: &Lock| lock.nodes.iter().any(|node| nodes.contains(node));
-        // A clock fault runs code in the store through ptrace. In a process that is suspended, that
-        // can be cut off halfway, and the store then dies of a SIGTRAP that is no defect of its own.
-        let endangers_store = |lock: &Lock| {
+        // A clock fault is proven and healed by running code in the store. A frozen process runs none,
+        // and one that is paused must not run.
+        let is_clock_and_pause = |lock: &Lock| {
             use FaultFamily::{Clock, Pause};
             matches!((lock.family, kind.family), (Some(Clock), Pause) | (Some(Pause), Clock))
         };
@@ -101,7 +101,7 @@ impl TargetLocks {
                     .any(|it| matches!(it, Exclusion::Cluster(_)))
         };
         let conflicts = |lock: &Lock| match lock.exclusion {
-            _ if endangers_store(lock) || disturbs_change(lock) => overlaps(lock),
+            _ if is_clock_and_pause(lock) || disturbs_change(lock) => overlaps(lock),
             Exclusion::Cluster(_) => lock.exclusion == kind.exclusion,
             exclusion => exclusion == Exclusion::Machines && overlaps(lock),
         };

@@ -182,6 +182,25 @@ fn stopped_process_stays_stopped() {
 }
 
 #[test]
+fn frozen_process_survives_a_call_that_it_cannot_make() {
+    let mut watch = Watch::new("");
+    let pid = watch.child.id();
+    let mounts = std::fs::read_to_string("/proc/mounts").unwrap();
+    let mount = mounts.lines().find(|line| line.contains(" cgroup2 ")).expect("cgroup v2");
+    let mount = PathBuf::from(mount.split(' ').nth(1).unwrap());
+    let group = mount.join(format!("deposed-test-{pid}"));
+    std::fs::create_dir(&group).unwrap();
+    std::fs::write(group.join("cgroup.procs"), pid.to_string()).unwrap();
+    std::fs::write(group.join("cgroup.freeze"), "1").unwrap();
+    let reading = vdso::read_clock(pid);
+    // Leaving the cgroup thaws the process.
+    std::fs::write(mount.join("cgroup.procs"), pid.to_string()).unwrap();
+    std::fs::remove_dir(&group).unwrap();
+    assert!(reading.unwrap_err().to_string().contains("frozen"));
+    watch.assert_ahead(0);
+}
+
+#[test]
 fn failed_patch_leaves_the_process_intact() {
     let mut watch = Watch::new("");
     let pid = watch.child.id();

@@ -18,7 +18,9 @@ pub enum Error {
     NotAllowed { pid: u32, tracer: u32 },
     #[error("process {pid} cannot be patched: {reason}")]
     Unsupported { pid: u32, reason: String },
-    #[error("a thread of process {pid} does not stop: it is blocked on disk I/O or in vfork")]
+    #[error(
+        "a thread of process {pid} does not stop: it is frozen, or blocked on disk I/O or in vfork"
+    )]
     Stuck { pid: u32 },
     #[error("process {pid} was inside a clock function whenever it was stopped")]
     Busy { pid: u32 },

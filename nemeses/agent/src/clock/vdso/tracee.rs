@@ -58,6 +58,42 @@ fn wait(tid: Tid, within: Duration) -> io::Result<Option<Wait>> {
     }
 }
 
+/// Brings a thread that was resumed, and did not trap as expected, to a stop in which its registers
+/// can be restored. `state` is the result of the last [`wait`].
+///
+/// A thread that is frozen or starved would otherwise run the injected code after the tracer has
+/// gone, and die of its SIGTRAP. So this has no time limit. It takes long only if the freezer has
+/// struck between the trap and its report.
+fn take_back(pid: u32, tid: Tid, mut state: Option<Wait>) -> io::Result<()> {
+    if state.is_none() {
+        ptrace::interrupt(tid)?;
+    }
+    let mut owes_stop = false;
+    loop {
+        match state {
+            None | Some(Wait::Running) => {}
+            Some(Wait::Gone) => return Ok(()),
+            Some(stop) => {
+                owes_stop |= stop == Wait::Signal(libc::SIGSTOP);
+                if !has_pending_trap(pid, tid) {
+                    break;
+                }
+                // The signal is reported before the thread executes anything.
+                ptrace::resume(tid, 0)?;
+            }
+        }
+        state = wait(tid, CALL_TIMEOUT)?;
+    }
+    if owes_stop { ptrace::signal(pid, tid, libc::SIGSTOP) } else { Ok(()) }
+}
+
+fn has_pending_trap(pid: u32, tid: Tid) -> bool {
+    let status = fs::read_to_string(format!("/proc/{pid}/task/{tid}/status")).unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigPnd:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (libc::SIGTRAP - 1)) != 0)
+}
+
 /// Stopped threads of a process. They resume on drop.
 pub(super) struct Stopped {
     pid: u32,
@@ -153,8 +189,9 @@ impl Stopped {
             let left = (|| {
                 for _ in 0..STEPS_MAX {
                     ptrace::step(tid)?;
-                    if wait(tid, CALL_TIMEOUT)? != Some(Wait::Signal(libc::SIGTRAP)) {
-                        return Ok(false);
+                    let state = wait(tid, CALL_TIMEOUT)?;
+                    if state != Some(Wait::Signal(libc::SIGTRAP)) {
+                        return take_back(self.pid, tid, state).map(|()| false);
                     }
                     if !hit(arch::position(&ptrace::registers(tid)?).0) {
                         return Ok(true);
@@ -310,7 +347,9 @@ impl Borrowed<'_> {
                 Some(Wait::Stop) => {}
                 Some(Wait::Gone) => return Err(Error::Gone { pid: self.stopped.pid }),
                 Some(Wait::Running) | None => {
-                    return Err(Error::Stuck { pid: self.stopped.pid });
+                    let pid = self.stopped.pid;
+                    take_back(pid, self.tid, None).map_err(self.failed("stop a thread"))?;
+                    return Err(Error::Stuck { pid });
                 }
             }
             start(self.tid).map_err(self.failed("resume a thread"))?;
