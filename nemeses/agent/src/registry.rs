@@ -110,6 +110,8 @@ primitives! {
     Cut(crate::network::cut::Cut),
     /// A cut that comes and goes.
     Flap(crate::network::flap::Flap),
+    /// A cut whose packets are delivered when it ends.
+    Delay(crate::network::nfqueue::Delay),
     /// Processes are frozen by the kernel.
     Freeze(crate::process::freeze::Freeze),
     /// Processes run a part of the time only.

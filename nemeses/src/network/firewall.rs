@@ -17,6 +17,8 @@ pub(super) enum Mode {
     Reject,
     /// Alternate between dropping and passing.
     Flap,
+    /// Keep them in a queue, and deliver them when the fault is healed.
+    Delay,
 }
 
 impl Mode {
@@ -26,6 +28,7 @@ impl Mode {
             Self::Drop => "DEPOSED",
             Self::Reject => "DEPOSED-REJECT",
             Self::Flap => "DEPOSED-FLAP",
+            Self::Delay => "DEPOSED-DELAY",
         }
     }
 }
@@ -58,9 +61,11 @@ pub(super) async fn blocked_packets(
     mode: Mode,
 ) -> Result<BTreeMap<IpAddr, u64>> {
     let (chain, table) = (mode.chain(), mode.chain().to_lowercase());
-    let script = format!(
-        "nft -n list chain inet {table} cut || {{ iptables -w 5 -vS {chain}; ip6tables -w 5 -vS {chain}; }}; true"
-    );
+    let list = format!("for tool in iptables ip6tables; do $tool -w 5 -vS {chain}");
+    let script = match mode {
+        Mode::Delay => format!("{list} -t mangle; done; true"),
+        _ => format!("nft -n list chain inet {table} cut || {list}; done; true"),
+    };
     Ok(parse_counters(&sh(remote, script).await?))
 }
 
@@ -69,7 +74,7 @@ fn parse_counters(rules: &str) -> BTreeMap<IpAddr, u64> {
     for rule in rules
         .to_lowercase()
         .lines()
-        .filter(|rule| rule.contains(" drop") || rule.contains(" reject"))
+        .filter(|rule| [" drop", " reject", " nfqueue"].iter().any(|it| rule.contains(it)))
     {
         let after = |names: &[&str]| {
             rule.split_whitespace().skip_while(|word| !names.contains(word)).nth(1)

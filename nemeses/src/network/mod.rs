@@ -19,7 +19,11 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
     let partition = |name, about, mode| NemesisKind {
         arguments: grudge::Shape::KEYWORDS.to_vec(),
         family: FaultFamily::Partition,
-        usage: Usage::Links(if mode == Mode::Drop { SHAPES } else { &[] }),
+        usage: Usage::Links(match mode {
+            Mode::Drop => SHAPES,
+            Mode::Delay => &["one-way"],
+            Mode::Reject | Mode::Flap => &[],
+        }),
         exclusion: Exclusion::Cluster("firewall"),
         is_outage: mode != Mode::Flap,
         ..NemesisKind::new(name, about, move |args| partition::build(mode, args))
@@ -37,6 +41,7 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
         ),
         partition("reject", "reset connections between nodes", Mode::Reject),
         partition("flap", "cut and restore links about once a second", Mode::Flap),
+        partition("delay", "keep packets back, and deliver them when healed", Mode::Delay),
         NemesisKind {
             family: FaultFamily::Packets,
             usage: Usage::Links(&[]),

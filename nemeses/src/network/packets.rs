@@ -51,6 +51,11 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
     }
     let (option, target) = args.option_and_target(&OPTIONS);
     let (target, peers) = match target.and_then(|text| text.split_once('/')) {
+        Some((one, other)) if one.contains("..") || other.contains("..") => {
+            return Err(
+                "give either links, as in n1..n2+n1..n3, or two sides, as in n1/n2+n3".into()
+            );
+        }
         Some((one, other)) => (Some(one), Some(Target::parse(other, &nodes)?)),
         None => (target, None),
     };
@@ -219,11 +224,15 @@ async fn is_shaping(cx: &FaultContext, node: &str) -> Result<bool> {
 
 /// Pings over each link from `node`, which also gives idle links packets to act on.
 async fn check_delay(cx: &FaultContext, node: &str, fault: &Degradation) -> Result<()> {
+    // ping goes on waiting for the replies that were lost.
+    let limit = (1.2 + 2.0 * (fault.shape.delay_ms + fault.shape.jitter_ms) / 1e3).min(6.0);
     let mut script = String::new();
     for (_, to) in fault.links.iter().filter(|(from, _)| from == node) {
         // -U measures in user space, so that the time in a receiver's queue is included.
         let address = cx.remote(to)?.node().addr;
-        script += &format!("timeout -s INT 6 ping -Unq -c 8 -i 0.1 -W 2 {address} | grep ^rtt &\n");
+        script += &format!(
+            "timeout -s INT {limit:.1} ping -Unq -c 8 -i 0.02 -W 2 {address} | grep ^rtt &\n"
+        );
     }
     // Jitter and reordering lower the mean.
     let minimum = (fault.shape.delay_ms - fault.shape.jitter_ms) / 2.0;

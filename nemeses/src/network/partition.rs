@@ -1,4 +1,4 @@
-//! The `partition`, `reject` and `flap` faults, which cut links with firewall rules.
+//! The `partition`, `reject`, `flap` and `delay` faults, which cut links with firewall rules.
 //!
 //! The evidence is the store's own traffic; no probes are sent while the fault is active. A cut is
 //! proven if the rules blocked packets on the store's ports or in its own IP protocols, and
@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use deposed_agent::nfqueue::Delay;
 use deposed_agent::{Backend, BlockAction, Cut, Flap, Port, Protocol, Spec};
 use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis};
 use rand_chacha::ChaCha8Rng;
@@ -76,13 +77,18 @@ impl Partitioner {
         self.port.map_or_else(|| self.topology.store_ports.clone(), |port| [port].into())
     }
 
+    fn backend(&self, node: &str) -> Backend {
+        let preferred = self.topology.hosts[node].firewall.filter(|_| self.mode != Mode::Delay);
+        preferred.unwrap_or(Backend::Iptables)
+    }
+
     fn spec(&self, receiver: &str, grudge: &Grudge) -> Spec {
         let (topology, host) = (&self.topology, &self.topology.hosts[receiver]);
         let sources = grudge.senders(receiver).flat_map(|sender| topology.addresses(sender));
         let mut roaming = topology.roaming(receiver, |sender| grudge.drops(receiver, sender));
         roaming.addresses.retain(|ip| ip.is_ipv4() || host.filters_ipv6);
         let cut = Cut {
-            backend: host.firewall.unwrap_or(Backend::Iptables),
+            backend: self.backend(receiver),
             chain: self.mode.chain().to_owned(),
             exemptions: grudge
                 .senders(receiver)
@@ -101,6 +107,7 @@ impl Partitioner {
         match self.mode {
             Mode::Drop | Mode::Reject => Spec::Cut(cut),
             Mode::Flap => Spec::Flap(Flap { cut, cut_ms: FLAP_PHASE_MS, pass_ms: FLAP_PHASE_MS }),
+            Mode::Delay => Spec::Delay(Delay { cut }),
         }
     }
 
@@ -121,7 +128,7 @@ impl Partitioner {
             let packets: u64 =
                 self.topology.addresses(sender).iter().filter_map(|ip| counters.get(ip)).sum();
             total += packets;
-            figures[receiver]["backend"] = json!(self.topology.hosts[receiver].firewall);
+            figures[receiver]["backend"] = json!(self.backend(receiver));
             figures[receiver]["dropped"][sender] = packets.into();
         }
         if self.mode != Mode::Flap && self.port.is_none() {
@@ -175,6 +182,10 @@ impl Nemesis for Partitioner {
         let has_ipv6 = |node: &str| self.topology.addresses(node).iter().any(|ip| ip.is_ipv6());
         let ipv6_links = self.topology.hosts.keys().filter(|node| has_ipv6(node)).count() > 1;
         for (node, host) in &self.topology.hosts {
+            if self.mode == Mode::Delay && !host.has_iptables {
+                let reason = format!("{node}: only iptables can queue packets; install iptables");
+                return Err(FaultError::Unsupported(reason));
+            }
             let problem = match host.firewall {
                 None => "neither nft nor iptables works",
                 Some(_) if ipv6_links && has_ipv6(node) && !host.filters_ipv6 => {
@@ -273,7 +284,11 @@ impl Nemesis for Partitioner {
             agents.on(cx.remote(node)?).await?.verify(name).await
         })
         .await?;
-        let verb = if self.mode == Mode::Reject { "rejected" } else { "dropped" };
+        let verb = match self.mode {
+            Mode::Drop | Mode::Flap => "dropped",
+            Mode::Reject => "rejected",
+            Mode::Delay => "kept back",
+        };
         let summary = format!(
             "{cut}: {total} of the store's packets {verb} on {} links",
             grudge.links().count()
@@ -283,16 +298,16 @@ impl Nemesis for Partitioner {
 
     async fn heal(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
         let this = &*self;
-        on_nodes(&choice.nodes, |node| async move {
+        let delivered = on_nodes(&choice.nodes, |node| async move {
             let remote = cx.remote(node)?;
-            this.agents.on(remote).await?.undo(name).await?;
+            let undone = this.agents.on(remote).await?.undo(name).await?;
             ensure!(
                 blocked_packets(&**remote, this.mode).await?.is_empty(),
                 "the firewall rules are still present"
             );
-            Ok(())
-        })
-        .await?;
+            Ok(undone.figures["delivered"].as_u64().unwrap_or(0))
+        });
+        let delivered: u64 = delivered.await?.values().sum();
         let pinged = on_nodes(&choice.nodes, |node| async move {
             let mut peers = this.pingable.get(node).cloned().unwrap_or_default();
             peers.retain(|peer| peer != node && choice.nodes.contains(peer));
@@ -303,10 +318,13 @@ impl Nemesis for Partitioner {
             Ok(peers.len())
         });
         let links: usize = pinged.await?.values().sum();
-        let summary = match links {
+        let mut summary = match links {
             0 => "rules removed; ping did not work before the fault either".into(),
             links => format!("rules removed, {links} links answer ping"),
         };
+        if self.mode == Mode::Delay {
+            summary.insert_str(0, &format!("{delivered} packets delivered, "));
+        }
         Ok(Evidence::new(Effect::Proven, summary))
     }
 }

@@ -173,6 +173,28 @@ async fn reject_flap_and_single_ports_behave_as_described() {
 }
 
 #[tokio::test]
+async fn delayed_packets_arrive_in_order_when_the_fault_is_healed() {
+    let (net, cx) = cluster(3).await;
+    let mut delay = Fault::proven("delay:n1/n2", &cx).await;
+    let intact = [(1, "10.99.0.3")];
+    assert_eq!(net.pingable(&[(2, "10.99.0.1"), (1, "fd99::2"), intact[0]]), intact);
+    // Nothing sends a datagram again, and its sender is gone by the time that it arrives.
+    let receive = "my $s = IO::Socket::INET->new(Proto => q(udp), LocalPort => 7005); $| = 1; \
+        print q(up); for (1..5) { $s->recv(my $data, 9); print $data }";
+    let script = format!("timeout 60 perl -MIO::Socket::INET -e '{receive}' >/run/got 2>&1 &");
+    net.node(1).sh(&script);
+    let received = || net.node(1).sh("cat /run/got");
+    until("the receiver is up", || received() == "up").await;
+    net.node(2).sh("bash -c 'for n in 1 2 3 4 5; do printf $n >/dev/udp/10.99.0.1/7005; done'");
+    delay.verify().await.unwrap();
+    assert_eq!(received(), "up");
+    let healed = delay.heal().await.unwrap().summary;
+    assert!(healed.contains("packets delivered") && !healed.starts_with('0'), "{healed}");
+    until("all have arrived", || received() == "up12345").await;
+    until_clean(&net).await;
+}
+
+#[tokio::test]
 async fn unsuitable_nodes_are_refused() {
     let (net, cx) = cluster(2).await;
     for (change, expected) in [

@@ -79,6 +79,7 @@ fn errors_say_what_was_expected_and_are_reported_together() {
         ("packets:loss=10%+dely=5ms", "did you mean `delay`?"),
         ("packets:loss=200%", "percentage"),
         ("packets:loss:n1..n9", "`n9`"),
+        ("packets:loss:n1..n2/n3", "either links"),
         ("disk-error:raed", "did you mean `read`?"),
         ("slow-disk:2h:one", "from 1ms to 60s"),
         ("corrupt:flip=", "file pattern"),

@@ -13,6 +13,12 @@ const HOOKS: [&str; 2] = ["INPUT", "FORWARD"];
 /// The maximum number of duplicate jumps to remove.
 const JUMPS_MAX: u32 = 8;
 
+/// Returns the table of the rules. A packet that leaves a queue skips the rest of its table, and must
+/// still pass the host's filter.
+const fn table(rules: &RuleSet) -> &'static str {
+    if rules.queue.is_some() { "mangle" } else { "filter" }
+}
+
 /// An address family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Family {
@@ -37,15 +43,20 @@ impl Family {
         }
     }
 
-    /// Returns whether `chain` exists.
-    fn has(self, chain: &str) -> bool {
-        Tool::new(self.tool()).args(["-w", "5", "-S", chain]).succeeds()
+    /// Runs iptables on the table of `rules`, and returns whether it succeeded.
+    fn run(self, rules: &RuleSet, args: &[&str]) -> bool {
+        Tool::new(self.tool()).args(["-w", "5", "-t", table(rules)]).args(args).succeeds()
     }
 
-    /// Starts a transaction on the table `filter`.
-    fn transact(self, lines: &str) -> Result<Running> {
+    /// Returns whether the chain of `rules` exists.
+    fn has(self, rules: &RuleSet) -> bool {
+        self.run(rules, &["-S", &rules.chain])
+    }
+
+    /// Starts a transaction on the table of `rules`.
+    fn transact(self, rules: &RuleSet, lines: &str) -> Result<Running> {
         let restore = Tool::new(self.restore()).args(["-w", "5", "--noflush"]);
-        restore.input(format!("*filter\n{lines}COMMIT\n")).start()
+        restore.input(format!("*{}\n{lines}COMMIT\n", table(rules))).start()
     }
 
     /// Returns whether a rule applies to this family.
@@ -54,11 +65,11 @@ impl Family {
     }
 
     /// Returns the input for `iptables-restore`.
-    fn lines(self, cut: &Cut) -> String {
+    fn lines(self, cut: &Cut, queue: Option<u16>) -> String {
         let chain = &cut.chain;
         let mut text = format!(":{chain} - [0:0]\n");
         for rule in rules(cut).iter().filter(|rule| self.has_rule(rule)) {
-            let _ = writeln!(text, "-A {chain}{}", self.line(rule));
+            let _ = writeln!(text, "-A {chain}{}", self.line(rule, queue));
         }
         for hook in HOOKS {
             let _ = writeln!(text, "-I {hook} 1 -j {chain}");
@@ -66,7 +77,7 @@ impl Family {
         text
     }
 
-    fn line(self, rule: &Rule) -> String {
+    fn line(self, rule: &Rule, queue: Option<u16>) -> String {
         let source = rule.source.map_or(String::new(), |source| format!(" -s {source}"));
         let link = match rule.link {
             None => String::new(),
@@ -89,9 +100,10 @@ impl Family {
                 " -p ipv6-icmp --icmpv6-type port-unreachable".into()
             }
         };
+        let queue = queue.map(|number| format!("NFQUEUE --queue-num {number} --queue-bypass"));
         let verdict = match rule.verdict {
             Verdict::Pass => "RETURN",
-            Verdict::Drop => "DROP",
+            Verdict::Drop => queue.as_deref().unwrap_or("DROP"),
             Verdict::Reset => "REJECT --reject-with tcp-reset",
             Verdict::Unreachable => "REJECT",
         };
@@ -100,11 +112,12 @@ impl Family {
 }
 
 /// Installs the rules for both families concurrently.
-pub(super) fn apply(cut: &Cut) -> Result<()> {
+pub(super) fn apply(cut: &Cut, rules: &RuleSet) -> Result<()> {
     let cuts =
         |family: &Family| cut.sources.iter().any(|ip| ip.is_ipv6() == (*family == Family::V6));
     let families = Family::ALL.into_iter().filter(cuts);
-    let started: Vec<_> = families.map(|family| family.transact(&family.lines(cut))).collect();
+    let started: Vec<_> =
+        families.map(|family| family.transact(rules, &family.lines(cut, rules.queue))).collect();
     let mut done = Ok(());
     for running in started {
         done = done.and(running.and_then(Running::end).map(drop));
@@ -117,20 +130,20 @@ pub(super) fn undo(undo: &RuleSet) {
     let chain = &undo.chain;
     let jumps = HOOKS.map(|hook| format!("-D {hook} -j {chain}\n")).concat();
     let removal = format!("{jumps}-F {chain}\n-X {chain}\n");
-    let started = Family::ALL.map(|family| (family, family.transact(&removal)));
+    let started = Family::ALL.map(|family| (family, family.transact(undo, &removal)));
     for (family, running) in started {
         if running.and_then(Running::end).is_err() {
-            remove_step_by_step(family, chain);
+            remove_step_by_step(family, undo);
         }
     }
 }
 
 /// Removes a chain in an unknown state, such as half-created or disabled.
-fn remove_step_by_step(family: Family, chain: &str) {
-    if !family.has(chain) {
+fn remove_step_by_step(family: Family, undo: &RuleSet) {
+    if !family.has(undo) {
         return;
     }
-    let iptables = |args: &[&str]| Tool::new(family.tool()).args(["-w", "5"]).args(args).succeeds();
+    let (chain, iptables) = (&*undo.chain, |args: &[&str]| family.run(undo, args));
     for hook in HOOKS {
         let mut jumps = 0;
         while jumps < JUMPS_MAX && iptables(&["-D", hook, "-j", chain]) {
@@ -142,15 +155,15 @@ fn remove_step_by_step(family: Family, chain: &str) {
 }
 
 pub(super) fn exists(undo: &RuleSet) -> bool {
-    Family::ALL.iter().any(|family| family.has(&undo.chain))
+    Family::ALL.iter().any(|family| family.has(undo))
 }
 
 pub(super) fn set_enabled(undo: &RuleSet, enabled: bool) -> Result<()> {
     let action = if enabled { "-I" } else { "-D" };
     let chain = &undo.chain;
     let jumps = HOOKS.map(|hook| format!("{action} {hook} -j {chain}\n")).concat();
-    for family in Family::ALL.into_iter().filter(|family| family.has(chain)) {
-        family.transact(&jumps)?.end()?;
+    for family in Family::ALL.into_iter().filter(|family| family.has(undo)) {
+        family.transact(undo, &jumps)?.end()?;
     }
     Ok(())
 }
@@ -164,14 +177,14 @@ mod tests {
     #[test]
     fn each_family_gets_only_its_own_addresses() {
         assert_eq!(
-            Family::V4.lines(&cut()),
+            Family::V4.lines(&cut(), None),
             ":DEPOSED - [0:0]\n\
              -A DEPOSED -s 10.0.0.2 -p tcp --dport 2222 -j RETURN\n\
              -A DEPOSED -s 10.0.0.2 -j DROP\n\
              -I INPUT 1 -j DEPOSED\n-I FORWARD 1 -j DEPOSED\n"
         );
         assert_eq!(
-            Family::V6.lines(&Cut { action: BlockAction::Reject, ..cut() }),
+            Family::V6.lines(&Cut { action: BlockAction::Reject, ..cut() }, None),
             ":DEPOSED - [0:0]\n\
              -A DEPOSED -s fd00::2 -p tcp --sport 22 -j RETURN\n\
              -A DEPOSED -p tcp --tcp-flags RST RST -j RETURN\n\

@@ -162,9 +162,16 @@ pub struct Cut {
 pub struct RuleSet {
     backend: Backend,
     chain: String,
+    /// The netfilter queue that gets the packets which would be dropped.
+    queue: Option<u16>,
 }
 
 impl RuleSet {
+    /// Makes the rules queue packets rather than drop them, which only the iptables backend can.
+    pub(crate) fn with_queue(self, queue: u16) -> Self {
+        Self { backend: Backend::Iptables, queue: Some(queue), ..self }
+    }
+
     fn table(&self) -> String {
         self.chain.to_lowercase()
     }
@@ -200,13 +207,13 @@ impl Primitive for Cut {
                 format!("the chain {:?} does not belong to deposed", self.chain),
             ));
         }
-        Ok(RuleSet { backend: self.backend, chain: self.chain.clone() })
+        Ok(RuleSet { backend: self.backend, chain: self.chain.clone(), queue: None })
     }
 
     fn apply(&self, rules: &RuleSet) -> Result<()> {
-        match self.backend {
+        match rules.backend {
             Backend::Nft => nft::apply(self, rules),
-            Backend::Iptables => iptables::apply(self),
+            Backend::Iptables => iptables::apply(self, rules),
         }
     }
 

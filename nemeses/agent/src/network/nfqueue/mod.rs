@@ -3,6 +3,7 @@
 //! Packets are queued on arrival. On the sending side they would stay charged to their socket and
 //! throttle TCP. If the holder dies, packets bypass the queue.
 
+mod delay;
 mod duplicate;
 mod pump;
 mod queues;
@@ -20,6 +21,7 @@ use crate::network::netem::{PeerLink, validation_error};
 use crate::sys::files::{read_json, write_json};
 use crate::sys::tool::Tool;
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
+pub use delay::Delay;
 use duplicate::MARK;
 use pump::{Counts, pump};
 
@@ -88,15 +90,7 @@ impl Primitive for Nfqueue {
         if let Some(error) = validation_error(&self.links) {
             return Err(AgentError::new("degrade links", error));
         }
-        // The file is missing until some queue has been bound.
-        let taken = fs::read_to_string("/proc/net/netfilter/nfnetlink_queue").unwrap_or_default();
-        let taken: Vec<u16> =
-            taken.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok()).collect();
-        let wanted = self.links.len() as u16;
-        let free = QUEUES
-            .step_by(usize::from(wanted))
-            .find(|first| !taken.iter().any(|queue| (*first..first + wanted).contains(queue)))
-            .ok_or_else(|| AgentError::new("find a queue of packets", "all are in use"))?;
+        let free = free_queues(self.links.len() as u16)?;
         Ok(NfqueueUndo {
             first_queue: free,
             counts: state.volatile().join(format!("queue-{free}.counts")),
@@ -142,7 +136,7 @@ impl Primitive for Nfqueue {
                 })
                 .collect();
             if !idle.is_empty() && Instant::now() < deadline {
-                std::thread::sleep(Duration::from_millis(50));
+                std::thread::sleep(Duration::from_millis(10));
                 continue;
             }
             let summaries: Vec<String> =
@@ -189,6 +183,18 @@ impl Primitive for Nfqueue {
             figures: json!({}),
         })
     }
+}
+
+/// Returns the first of `wanted` consecutive queue numbers that are not in use.
+fn free_queues(wanted: u16) -> Result<u16> {
+    // The file is missing until some queue has been bound.
+    let taken = fs::read_to_string("/proc/net/netfilter/nfnetlink_queue").unwrap_or_default();
+    let taken: Vec<u16> =
+        taken.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok()).collect();
+    QUEUES
+        .step_by(usize::from(wanted))
+        .find(|first| !taken.iter().any(|queue| (*first..first + wanted).contains(queue)))
+        .ok_or_else(|| AgentError::new("find a queue of packets", "all are in use"))
 }
 
 fn counts(undo: &NfqueueUndo) -> BTreeMap<u16, Counts> {

@@ -14,7 +14,7 @@ use crate::network::netem::{Link, Shape, Verdict};
 /// The maximum number of packets received between two releases.
 const BATCH: u32 = 64;
 
-const PUBLISH_INTERVAL: Duration = Duration::from_millis(200);
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The packet counters of a link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
