@@ -172,6 +172,8 @@ pub struct SharedState {
     pub upgrade: Arc<Mutex<Vec<(String, Build)>>>,
     /// The crash points that have been tried and seen.
     pub tried: TriedPoints,
+    /// Whether the faults are those of a walk.
+    pub is_walk: bool,
 }
 
 /// The input to a nemesis constructor: a specification `FAULT[:ARGUMENT][@QUALIFIER] [TRIGGER]` in

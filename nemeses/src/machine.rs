@@ -18,6 +18,8 @@ use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
 
 /// The time after which a node that has not answered over SSH counts as down.
 const SSH_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The same in a lab, where the state of the node's processes is the stronger evidence.
+const LAB_SSH_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub(crate) fn kinds() -> Vec<NemesisKind> {
     let kind = |name, about, hold| NemesisKind {
@@ -81,7 +83,9 @@ impl NodeFault for MachineFault {
     }
 
     async fn verify(&self, node: &TargetNode, outage: &mut Outage) -> Result<Observation> {
-        let answer = node.remote.run(Command::new(":").deadline(SSH_TIMEOUT).idempotent()).await;
+        let is_lab = self.0 == Hold::Frozen || control(&*node.remote)?.look().await?.loss.is_some();
+        let patience = if is_lab { LAB_SSH_TIMEOUT } else { SSH_TIMEOUT };
+        let answer = node.remote.run(Command::new(":").deadline(patience).idempotent()).await;
         ensure!(answer.is_err(), "SSH still answers");
         let machine = control(&*node.remote)?.look().await?;
         ensure!(machine.held == Some(self.0), "the machine was released early");

@@ -122,7 +122,8 @@ impl Nemeses {
     ) -> Result<Vec<Box<dyn Lane>>> {
         let tried = TriedPoints::new(plan.tried.clone());
         let damage = crate::DamageLog::new(plan.corruptions.clone());
-        let shared = SharedState { tried, damage, ..SharedState::default() };
+        let is_walk = plan.scenario.as_ref().is_some_and(|scenario| scenario.walk);
+        let shared = SharedState { tried, damage, is_walk, ..SharedState::default() };
         let nodes: Vec<Node> = cx.cluster.nodes().cloned().collect();
         let (mut faults, timing) = self
             .resolve(plan, &nodes, &*cx.system, time_limit, &shared)

@@ -35,7 +35,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
         .used_as(Crash, Usage::OneNode)
         .restarting(),
         Kind::new("stop", "stop the store gracefully, then restart it", |args| {
-            adapt(stop::GracefulStop, args, args.argument)
+            adapt(stop::GracefulStop::new(args), args, args.argument)
         })
         .causing_outage()
         .used_as(Crash, Usage::OneNode)

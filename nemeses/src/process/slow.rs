@@ -11,18 +11,29 @@ use crate::evidence::{ensure, observed};
 use crate::network::sockets::require_ss;
 use crate::node_fault::{NodeFault, TargetNode};
 
+/// The most samples that are taken while the fault is active. They span several periods.
 const SAMPLES: usize = 20;
+/// The samples after it was healed, which span more than one period.
+const HEALED_SAMPLES: usize = 7;
 
 /// Proven if the main process is stopped in most samples but still gets scheduled.
 pub(super) struct Slow;
 
-/// Counts the samples, spread over several periods, in which the main process is stopped.
-async fn stopped_samples(node: &TargetNode) -> Result<usize> {
+/// Takes up to `most` samples of the main process, until it was stopped in half of [`SAMPLES`].
+/// Returns the number in which it was stopped, and the number taken.
+async fn sample(node: &TargetNode, most: usize) -> Result<(usize, usize)> {
     let pid = node.processes()[0].pid;
     let script = format!(
-        "for _ in $(seq {SAMPLES}); do grep -s '^State:.T' /proc/{pid}/status; sleep 0.017; done"
+        r#"taken=0 stopped=0
+        while [ $((taken += 1)) -le {most} ] && [ $stopped -lt {enough} ]; do
+            stat=; read -r stat </proc/{pid}/stat
+            case ${{stat##*) }} in T*) echo T && stopped=$((stopped + 1)) ;; *) echo - ;; esac
+            sleep 0.017
+        done"#,
+        enough = SAMPLES / 2
     );
-    Ok(node.sh(script).await?.lines().count())
+    let output = node.sh(script).await?;
+    Ok((output.matches('T').count(), output.lines().count()))
 }
 
 #[async_trait]
@@ -45,9 +56,9 @@ impl NodeFault for Slow {
 
     async fn verify(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {
         let before = statuses(node).await?;
-        let stopped = stopped_samples(node).await?;
+        let (stopped, taken) = sample(node, SAMPLES).await?;
         let after = statuses(node).await?;
-        ensure!(stopped >= SAMPLES / 2, "stopped in only {stopped} of {SAMPLES} samples");
+        ensure!(stopped >= SAMPLES / 2, "stopped in only {stopped} of {taken} samples");
         let ran = after
             .iter()
             .any(|(pid, now)| before.get(pid).is_none_or(|then| then.switches != now.switches));
@@ -55,15 +66,15 @@ impl NodeFault for Slow {
         node.ensure_ports_belong_to(&Vec::from_iter(after.into_keys())).await?;
         node.observe().await?;
         Ok(observed(
-            format!("stopped in {stopped} of {SAMPLES} samples"),
-            json!({ "stopped": stopped, "samples": SAMPLES }),
+            format!("stopped in {stopped} of {taken} samples"),
+            json!({ "stopped": stopped, "samples": taken }),
         ))
     }
 
     async fn heal(&self, node: &TargetNode, (): &mut ()) -> Result<Observation> {
         let observation = node.undo().await?;
-        let stopped = stopped_samples(node).await?;
-        ensure!(stopped == 0, "still stopped in {stopped} of {SAMPLES} samples");
+        let (stopped, taken) = sample(node, HEALED_SAMPLES).await?;
+        ensure!(stopped == 0, "still stopped in {stopped} of {taken} samples");
         Ok(observation)
     }
 }

@@ -135,21 +135,21 @@ impl NodeFault for Step {
 
     /// The node starts again on whichever build it has by then.
     fn undo_script(&self, node: &str, services: &[Service], parameters: &Value) -> Option<String> {
-        GracefulStop.undo_script(node, services, parameters)
+        GracefulStop::PATIENT.undo_script(node, services, parameters)
     }
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
-        GracefulStop.check(node).await
+        GracefulStop::PATIENT.check(node).await
     }
 
     async fn inject(&self, node: &TargetNode, state: &mut StepState) -> Result<()> {
-        GracefulStop.inject(node, &mut state.ended).await?;
+        GracefulStop::PATIENT.inject(node, &mut state.ended).await?;
         state.may_switch = true;
         Ok(())
     }
 
     async fn verify(&self, node: &TargetNode, state: &mut StepState) -> Result<Observation> {
-        GracefulStop.verify(node, &mut state.ended).await
+        GracefulStop::PATIENT.verify(node, &mut state.ended).await
     }
 
     async fn heal(&self, node: &TargetNode, state: &mut StepState) -> Result<Observation> {
@@ -159,7 +159,7 @@ impl NodeFault for Step {
             lock(&self.0).push((node.name.clone(), build));
             state.may_switch = false;
         }
-        GracefulStop.heal(node, &mut state.ended).await
+        GracefulStop::PATIENT.heal(node, &mut state.ended).await
     }
 }
 

@@ -275,16 +275,20 @@ impl Service {
     }
 
     /// Asks the service to stop, with [`Service::stop`] or else SIGTERM, and waits until it has.
-    /// Whatever is left after [`Termination::GRACE_PERIOD`] is killed.
+    /// Whatever is left after `grace`, in whole seconds, is killed.
     ///
     /// # Errors
     /// If the node is unreachable, or a process survives SIGKILL.
-    pub async fn terminate(&self, remote: &dyn Remote) -> Result<Termination, SystemError> {
-        let grace = Termination::GRACE_PERIOD;
+    pub async fn terminate(
+        &self,
+        remote: &dyn Remote,
+        grace: Duration,
+    ) -> Result<Termination, SystemError> {
+        let limit = grace + Termination::GRACE_PERIOD * 2;
         let script = self.control(&format!("terminate {}", grace.as_secs()));
         let step = format!("stop {}", self.name);
-        let output = run_step(remote, &step, Command::new(script).deadline(grace * 3)).await?;
-        Ok(Termination::parse(&output))
+        let output = run_step(remote, &step, Command::new(script).deadline(limit)).await?;
+        Ok(Termination::parse(&output, grace))
     }
 
     /// Selects the services that have ports, or all if none has. Only these can show which build of

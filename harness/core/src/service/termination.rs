@@ -12,24 +12,24 @@ pub struct Termination {
     pub command_succeeded: Option<bool>,
     /// Whether any of its processes got SIGTERM.
     pub signalled: bool,
-    /// Whether processes were left after [`Termination::GRACE_PERIOD`], and got SIGKILL.
-    pub killed: bool,
+    /// The grace period, if processes were left after it and got SIGKILL.
+    pub killed_after: Option<Duration>,
     /// The exit status of the main process, if it could be seen.
     pub status: Option<ExitStatus>,
 }
 
 impl Termination {
-    /// The time that a service gets to stop, which is also the default of Kubernetes.
+    /// The usual time that a service gets to stop, which is also the default of Kubernetes.
     pub const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-    /// Parses the output of `terminate` in the control script.
-    pub(super) fn parse(text: &str) -> Self {
+    /// Parses the output of `terminate` in the control script, which was given `grace`.
+    pub(super) fn parse(text: &str, grace: Duration) -> Self {
         let mut termination = Self::default();
         for line in text.lines() {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["command", status] => termination.command_succeeded = Some(status == "0"),
                 ["signalled"] => termination.signalled = true,
-                ["killed"] => termination.killed = true,
+                ["killed"] => termination.killed_after = Some(grace),
                 ["exit", status, _] => {
                     termination.status = status.parse().ok().map(ExitStatus::from_shell);
                 }
@@ -44,20 +44,16 @@ impl Termination {
 impl fmt::Display for Termination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let request = match (self.command_succeeded, self.signalled) {
-            (None, false) if !self.killed => return f.write_str("was not running"),
+            (None, false) if self.killed_after.is_none() => return f.write_str("was not running"),
             (None, _) => "SIGTERM",
             (Some(true), _) => "its stop command",
             (Some(false), true) => "SIGTERM, after its stop command failed",
             (Some(false), false) => "its stop command, which failed",
         };
+        if let Some(grace) = self.killed_after {
+            return write!(f, "needed SIGKILL: it did not stop within {grace:?} of {request}");
+        }
         match self.status {
-            _ if self.killed => {
-                write!(
-                    f,
-                    "needed SIGKILL: it did not stop within {:?} of {request}",
-                    Self::GRACE_PERIOD
-                )
-            }
             Some(ExitStatus::Code(0) | ExitStatus::Signal(15)) | None => {
                 write!(f, "stopped on {request}")
             }
@@ -79,7 +75,7 @@ mod tests {
             ("command 1\nsignalled", "stopped on SIGTERM, after its stop command failed"),
             ("signalled\nkilled", "needed SIGKILL: it did not stop within 30s of SIGTERM"),
         ] {
-            assert_eq!(Termination::parse(output).to_string(), expected);
+            assert_eq!(Termination::parse(output, Termination::GRACE_PERIOD).to_string(), expected);
         }
     }
 }

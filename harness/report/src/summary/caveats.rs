@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use deposed_analysis::{Caveat, FailedInjections, Untried};
 use deposed_checkers::Verdict;
 use deposed_core::FaultFamily;
-use deposed_core::Termination;
 use deposed_history::Episode;
 
 use super::Report;
@@ -35,11 +34,10 @@ impl Report<'_> {
             let nodes =
                 Vec::from_iter(BTreeSet::from_iter(&killed).into_iter().map(ToString::to_string));
             sentences.push(format!(
-                "{} on {} took more than {} s and ended in SIGKILL. If the store needs more than \
+                "{} on {} took too long and ended in SIGKILL. If the store needs more than \
                  SIGTERM to stop, give its service a `stop` command that ends it.",
                 counted(killed.len() as u64, "graceful stop"),
-                text::list(&nodes),
-                Termination::GRACE_PERIOD.as_secs()
+                text::list(&nodes)
             ));
         }
         let isolated = self.writes_while_isolated();

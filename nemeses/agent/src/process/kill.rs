@@ -1,12 +1,17 @@
 //! Killing a service with SIGKILL. The undo starts it again.
 
+use std::time::Duration;
+
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::sys::process::signal_all;
+use crate::sys::process::{signal_all, wait_until};
 use crate::sys::tool::run_script;
 use crate::{Observation, Primitive, Process, Result, StateDir};
+
+/// The time that killed processes get to exit, so that the stop script need not list them repeatedly.
+const EXIT_TIME: Duration = Duration::from_millis(20);
 
 /// Kills all processes of a service. The scripts are idempotent and run in `/bin/sh`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +37,7 @@ impl Primitive for Kill {
     fn apply(&self, _: &String) -> Result<()> {
         self.suppress_restart.as_deref().map_or(Ok(()), run_script)?;
         signal_all(&self.processes, Signal::SIGKILL)?;
+        wait_until(EXIT_TIME, || self.processes.iter().all(|process| !process.is_alive()));
         run_script(&self.stop)
     }
 

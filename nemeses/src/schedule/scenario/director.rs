@@ -242,6 +242,12 @@ impl<'a> Director<'a> {
         within: Option<Duration>,
         position: usize,
     ) -> Result<(), Obstacle> {
+        // A leader that stays in service, as it does if its fault was skipped, rarely loses its role.
+        let is_away = |leader| self.holding().contains(leader);
+        if self.scenario.walk && any == [Condition::Failover] && !self.incumbent.iter().all(is_away)
+        {
+            return Err(Obstacle::Skipped("no fault keeps the leader out of service".into()));
+        }
         for condition in any {
             if let Some(role) = condition.role() {
                 self.cast.assign(role, &self.holding()).await.map_err(Obstacle::Skipped)?;

@@ -67,7 +67,8 @@ async fn a_node_runs_the_build_that_it_has_selected() {
         };
         system.select_build(f.remote(), build).await.unwrap();
         assert!(uses(other).await && !uses(selected).await, "it has not been restarted");
-        let ended = service.terminate(f.remote()).await.unwrap();
+        let ended =
+            service.terminate(f.remote(), deposed_core::Termination::GRACE_PERIOD).await.unwrap();
         assert_eq!(ended.to_string(), "ended with exit code 3 on SIGTERM");
         // The file returns after a wipe, too.
         f.sh(&format!("rm data/*; {}", service.start_script())).await;

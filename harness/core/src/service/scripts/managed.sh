@@ -27,11 +27,12 @@ cgroup_directory() {
 
 remove_cgroup() {
     locate
-    [ ! -d "$cgroup" ] || find "$cgroup" -depth -type d -exec rmdir {} + 2>/dev/null
+    [ ! -d "$cgroup" ] || rmdir "$cgroup" 2>/dev/null ||
+        find "$cgroup" -depth -type d -exec rmdir {} + 2>/dev/null
 }
 
 lock() {
-    mkdir -p "$run" && exec 9>"$run/lock" && flock -w 20 9 || die "cannot lock $run/lock"
+    { [ -d "$run" ] || mkdir -p "$run"; } && exec 9>"$run/lock" && flock -w 20 9 || die "cannot lock $run/lock"
 }
 
 # Becomes the service, running the command in the variable named $1.

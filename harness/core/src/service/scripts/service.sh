@@ -13,8 +13,14 @@ records=$state/services/$name
 list() {
     locate
     {
-        if [ -n "$cgroup" ]; then find "$cgroup" -name cgroup.procs -exec cat {} +; else marked; fi
-        cat /proc/[0-9]*/stat
+        # Every fault lists the processes several times, so the usual case starts few programs.
+        set -- "$cgroup"/*/cgroup.procs
+        if [ -z "$cgroup" ]; then
+            marked
+        elif [ -e "$1" ]; then
+            find "$cgroup" -name cgroup.procs -exec cat {} +
+        fi
+        exec cat ${cgroup:+"$cgroup/cgroup.procs"} /proc/[0-9]*/stat
     } 2>/dev/null | awk -v main="$main" -v main_ticks="$main_ticks" '
         NF == 1 { if ($1 > 1) member[$1]; next }
         {
@@ -75,7 +81,8 @@ listening() { [ -n "$(listeners "$1")" ] || die "nothing listens on port $1"; }
 
 kill_all() {
     rounds=0
-    while pids=$(list | cut -d ' ' -f 1) && [ -n "$pids" ]; do
+    while members=$(list) && [ -n "$members" ]; do
+        pids=$(echo "$members" | cut -d ' ' -f 1)
         [ $((rounds += 1)) -le 200 ] || die "$name still has processes after SIGKILL:" $pids
         kill -KILL $pids 2>/dev/null
         if [ $rounds -le 3 ]; then sleep 0.005; else sleep 0.05; fi
