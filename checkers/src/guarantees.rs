@@ -103,7 +103,7 @@ impl Guarantee {
             Self::Convergence => "Replicas converge",
             Self::Damage => "Damage is not served or spread",
             Self::Recovery => "The store recovers from faults",
-            Self::Progress => "A healthy majority makes progress",
+            Self::Progress => "A majority makes progress",
             Self::NoCrash => "No service crashes",
             Self::Other => "Properties of custom checkers",
         }

@@ -296,6 +296,13 @@ pub struct Host {
 }
 
 impl Plan {
+    /// Returns the time within which a healthy majority must make progress, if the system has a
+    /// failover time. It is the recovery time, unless that was set below its default.
+    pub fn progress_bound(&self) -> Option<Duration> {
+        let elections = self.system.failover_time? * 3;
+        Some(elections.max(Limits::RECOVERY_TIME).max(self.limits.recovery_time()))
+    }
+
     /// Creates the default plan for a registered system or the path of a `system.toml`.
     pub fn new(system: impl Into<String>, seed: u64) -> Self {
         let system = SystemPlan { locator: system.into(), ..SystemPlan::default() };

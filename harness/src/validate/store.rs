@@ -71,8 +71,7 @@ impl Layout {
         let Test { plan, system, registry, .. } = test;
         let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
         let has_leader = system.primaries().is_some();
-        let is_promised = plan.system.guarantees.progress && plan.system.failover_time.is_some();
-        let progress_bound = is_promised.then(|| plan.limits.recovery_time());
+        let progress_bound = plan.progress_bound().filter(|_| plan.system.guarantees.progress);
         let mut layout = Self {
             nodes: plan.cluster.nodes.len(),
             replicas,

@@ -39,9 +39,8 @@ pub fn checkers<'a>(
     ];
     let recovery = Recovery::new(plan, record, history, crashes);
     if recovery.lapses().any(|(_, lapse)| lapse.excuse.is_none()) {
-        let (recovery, recovery_ns) =
-            (recovery.clone(), plan.limits.recovery_time().as_nanos() as u64);
-        checkers.push(Box::new(progress::Violations { recovery, recovery_ns, guarantees }));
+        let (recovery, bound) = (recovery.clone(), plan.progress_bound().unwrap_or_default());
+        checkers.push(Box::new(progress::Violations { recovery, bound, guarantees }));
     }
     if !recovery.violations().is_empty() {
         checkers.push(Box::new(recovery::Violations { recovery, guarantees }));

@@ -1,15 +1,16 @@
 //! Presents the lapses of progress for which the store is to blame as the anomalies of a checker.
 
+use std::time::Duration;
+
 use deposed_checkers::{Analysis, Anomaly, Budget, Checker, Guarantee, Guarantees};
 use deposed_history::History;
 
-use crate::SECOND;
 use crate::recovery::Recovery;
 
 /// The checker for `no-progress`, `no-catch-up` and `never-quiet`.
 pub(super) struct Violations<'a> {
     pub(super) recovery: Recovery,
-    pub(super) recovery_ns: u64,
+    pub(super) bound: Duration,
     pub(super) guarantees: &'a Guarantees,
 }
 
@@ -25,9 +26,9 @@ impl Checker for Violations<'_> {
             let times = violations().filter(|(other, _)| *other == subject).count();
             let mut sentences = lapse.sentences.clone();
             sentences.push(format!(
-                "No fault began or ended meanwhile, the machines were not starved, and the recovery \
-                 time is {} s. This happened {times} times in the run.",
-                self.recovery_ns / SECOND
+                "No fault began or ended meanwhile, the machines were not starved, and the store is \
+                 allowed {} s. This happened {times} times in the run.",
+                self.bound.as_secs()
             ));
             anomalies.push(Anomaly {
                 kind: subject.lapse_kind(),

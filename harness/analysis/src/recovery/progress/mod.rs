@@ -116,17 +116,15 @@ struct Progress<'a> {
     calls: &'a Calls<'a>,
     /// Disjoint and in order.
     periods: Vec<Period<'a>>,
-    /// The recovery time in nanoseconds.
+    /// The least length of a lapse, in nanoseconds.
     bound: u64,
 }
 
 /// Returns the result for the writes, and one for each other subject that had a lapse. A system
 /// without a failover time states no bound, and gets none.
 pub(super) fn results(calls: &Calls<'_>) -> Vec<RecoveryResult> {
-    if calls.plan.system.failover_time.is_none() {
-        return Vec::new();
-    }
-    let bound = calls.plan.limits.recovery_time().as_nanos() as u64;
+    let Some(bound) = calls.plan.progress_bound() else { return Vec::new() };
+    let bound = bound.as_nanos() as u64;
     let progress = Progress { calls, periods: periods::find(calls), bound };
     let (served, stalls) = progress.writes();
     let mut results = Vec::new();

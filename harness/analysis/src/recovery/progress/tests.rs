@@ -181,7 +181,9 @@ fn a_stall_is_a_violation_only_if_it_is_long_and_recurs() {
     assert_eq!(Story::new().twice(stuck_after_restart).outcome(), "violated, 2 no-progress");
     assert_eq!(stuck_after_restart(Story::new()).outcome(), "not tested, Once");
     let brief = |story: Story| story.bounce("n1").refuse(&NODES, 14).serve();
-    assert_eq!(Story::new().twice(brief).outcome(), "held");
+    let mut impatient = Story::new().twice(brief);
+    impatient.plan.limits.recovery_time = Some(Duration::from_secs(1));
+    assert_eq!(impatient.outcome(), "held");
     let uninterrupted = |story: Story| story.inject("crash", "n1").heal().refuse(&NODES, 20);
     assert_eq!(Story::new().twice(uninterrupted).outcome(), "not tested, Once");
 }
