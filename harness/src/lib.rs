@@ -61,6 +61,7 @@ pub mod cli;
 pub mod cluster;
 pub mod event;
 pub mod exit;
+mod export;
 mod failure;
 pub mod interpreter;
 pub mod interrupt;

@@ -72,8 +72,8 @@ pub use shell::quote;
 pub use spelling::{check_anomaly_name, closest};
 pub use state::{StateDetail, StateProbe, sample_states};
 pub use system::{
-    CustomFault, FaultScripts, OpSet, Operation, RunDefaults, StoreBuild, System, SystemInfo,
-    SystemSource,
+    Configuration, CustomFault, FaultScripts, OpSet, Operation, RunDefaults, StoreBuild, System,
+    SystemInfo, SystemSource,
 };
 pub use upgrade::{BuildChoice, Upgradable, UpgradePlan};
 pub use workload::{Generators, MixedWorkload, Workload, WorkloadOption, WorkloadOptions};

@@ -66,6 +66,11 @@ pub trait System: Send + Sync {
         Vec::new()
     }
 
+    /// What setup writes and runs on `node` besides its services, for a bug report.
+    fn configuration(&self, _node: &Node) -> Configuration {
+        Configuration::default()
+    }
+
     /// Makes every check that can refuse a run, without changing the node. Returns warnings.
     ///
     /// # Errors
@@ -227,6 +232,19 @@ pub trait System: Send + Sync {
             self.name()
         )))
     }
+}
+
+/// The configuration of one node, as it was rendered. It may contain secrets.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Configuration {
+    /// The contents of the text files that are written, by their paths on the node.
+    pub files: BTreeMap<String, String>,
+    /// The commands that run as root before the first start.
+    pub install: Vec<String>,
+    /// The command that runs as root on one node, once all services are ready.
+    pub init: Option<String>,
+    /// The argument list of the client program on the controller. Empty for a built-in client.
+    pub client: Vec<String>,
 }
 
 /// The properties of a [`System`] that are the same on every node.

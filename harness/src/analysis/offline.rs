@@ -1,11 +1,16 @@
 //! Checks a finished run and writes its results and reports.
 
 use anyhow::anyhow;
-use deposed_analysis::{Assessment, Check, Crashes, Ending, LogExcerpt, LogReader, Run, checkers};
+use deposed_analysis::{
+    Assessment, Check, Crashes, Ending, LogExcerpt, LogReader, Run, Signature,
+    Status as FindingStatus, checkers,
+};
 use deposed_checkers::Checker;
+use deposed_core::Span;
 use deposed_core::plan::Plan;
 use deposed_history::{History, ReadOptions};
-use deposed_report::{Line, Report, ShrinkSummary};
+use deposed_report::{KEY_HISTORY_FILE, Line, OutputFile, Report, ShrinkSummary};
+use regex::Regex;
 
 use super::check::{load_history, run_checker};
 use super::logs::{self, Selection};
@@ -15,6 +20,8 @@ use crate::{Failure, Registry};
 
 /// The number of log lines that reports show, which all logs share.
 const EXCERPT_LINES_MAX: usize = 360;
+/// The number of lines that the history of a key shows from each log.
+const KEY_LINES_MAX: usize = 2_000;
 
 /// A checked run: all inputs of its reports.
 #[derive(Debug)]
@@ -27,10 +34,12 @@ pub struct Analyzed {
     pub history: History,
     /// The result of each checker.
     pub checks: Vec<Check>,
-    record: RunRecord,
+    pub(crate) record: RunRecord,
     crashes: Crashes,
     logs: Vec<LogExcerpt>,
-    shrink: Option<ShrinkSummary>,
+    pub(crate) shrink: Option<ShrinkSummary>,
+    /// The name of the anomaly that leads the reports, if not the most important one.
+    subject: Option<String>,
 }
 
 /// Checks a run against `plan`, normally [`RunDir::plan`]. Writes nothing. If `only` is not empty,
@@ -108,13 +117,10 @@ pub fn analyze(
         .map(|checker| run_checker(&history, &**checker, &plan.limits, events))
         .collect();
     let (dir, logs, shrink) = (dir.clone(), Vec::new(), read_shrink(dir, events));
-    let mut analyzed = Analyzed { dir, plan, history, checks, record, crashes, logs, shrink };
-    let focus = analyzed.checks.iter().any(has_finding).then(|| analyzed.report().focus());
-    if let Some(window) = focus.flatten() {
-        let limit = EXCERPT_LINES_MAX / analyzed.record.logs.len().max(1);
-        let selection = Selection { window, filter: &|_| true, fold: true, limit };
-        // The search for crashes has reported the logs that cannot be read.
-        analyzed.logs = analyzed.excerpts(|_| true, &selection, &Events::new(drop));
+    let mut analyzed =
+        Analyzed { dir, plan, history, checks, record, crashes, logs, shrink, subject: None };
+    if analyzed.checks.iter().any(has_finding) {
+        analyzed.logs = analyzed.logs_around_finding();
     }
     Ok(analyzed)
 }
@@ -150,13 +156,64 @@ impl Analyzed {
             crashes: results.crashes,
             logs: results.logs,
             shrink: read_shrink(dir, events),
+            subject: None,
         })
+    }
+
+    /// Makes one of the run's findings the main finding of its reports.
+    pub(crate) fn lead_with(&mut self, finding: &Signature) {
+        let nodes = Vec::from_iter(self.plan.cluster.nodes.iter().map(|node| &*node.name));
+        // Crashes of one kind are one finding of a report, which shows the first.
+        let is_other = |line: &str| finding.clone().with_message(line, &nodes) != *finding;
+        self.crashes.found.sort_by_cached_key(|crash| {
+            let status = crash.status.map(|status| status.to_string());
+            is_other(crash.message.as_ref().or(status.as_ref()).unwrap_or(&crash.event))
+        });
+        for check in &mut self.checks {
+            let anomalies = &mut check.analysis.anomalies;
+            anomalies.sort_by_cached_key(|one| is_other(one.key.as_ref().unwrap_or(&one.summary)));
+        }
+        self.subject = Some(finding.anomaly.clone());
+        self.logs = self.logs_around_finding();
+    }
+
+    fn logs_around_finding(&self) -> Vec<LogExcerpt> {
+        let Some(window) = self.report().focus() else { return Vec::new() };
+        let limit = EXCERPT_LINES_MAX / self.record.logs.len().max(1);
+        let selection = Selection { window, filter: &|_| true, fold: true, limit };
+        // The search for crashes has reported the logs that cannot be read.
+        self.excerpts(|_| true, &selection, &Events::new(drop))
+    }
+
+    /// Renders all files of a `report` on this run, including the history of a violated key.
+    pub(crate) fn files(&self, report: &Report<'_>) -> Vec<OutputFile> {
+        let mut files = report.files();
+        if let Some(key) = report.violated_key() {
+            // A log is full of numbers that are not keys.
+            let is_name = key.contains(char::is_alphabetic);
+            let word =
+                Regex::new(&format!(r"\b{}\b", regex::escape(&key))).ok().filter(|_| is_name);
+            let logs = word.map(|word| {
+                let window = Span { from_ns: i64::MIN, to_ns: i64::MAX };
+                let filter = &|line: &str| word.is_match(line);
+                let selection = Selection { window, filter, fold: false, limit: KEY_LINES_MAX };
+                self.excerpts(|_| true, &selection, &Events::new(drop))
+            });
+            let text = report.key_history(&key, logs.as_deref());
+            files.push(OutputFile { name: KEY_HISTORY_FILE.into(), text });
+        }
+        files
     }
 
     /// Builds the report, which has the verdict.
     pub fn report(&self) -> Report<'_> {
         let Self { plan, record, history, crashes, checks, logs, shrink, .. } = self;
-        let assessment = Assessment::new(Run { plan, record, history, crashes, checks });
+        let mut assessment = Assessment::new(Run { plan, record, history, crashes, checks });
+        if let Some(anomaly) = &self.subject {
+            assessment.findings.sort_by_key(|finding| {
+                finding.kind.as_str() != anomaly || finding.status == FindingStatus::Permitted
+            });
+        }
         Report { assessment, logs, shrink: shrink.as_ref() }
     }
 
@@ -190,7 +247,7 @@ impl Analyzed {
     /// If a file cannot be written. Each is replaced atomically, so earlier ones stay readable.
     pub fn write(&self) -> Result<Vec<Line>, Failure> {
         let (dir, report) = (&self.dir, self.report());
-        for file in report.files() {
+        for file in self.files(&report) {
             dir.write(&file.name, file.text.as_bytes())?;
         }
         dir.set_status(Status::Analysed)?;

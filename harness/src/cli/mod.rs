@@ -8,6 +8,7 @@ mod completions;
 mod convert;
 mod doctor;
 mod doctor_system;
+mod export;
 mod heal;
 mod lab;
 mod list;
@@ -68,6 +69,7 @@ enum Command {
     Check(check::Args),
     Shrink(shrink::Args),
     Bisect(bisect::Args),
+    Export(export::Args),
     Report(report::Args),
     Logs(logs::Args),
     Compare(compare::Args),
@@ -120,6 +122,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Check(args) => check::main(&args, &registry),
         Command::Shrink(args) => shrink::main(&args, &registry),
         Command::Bisect(args) => bisect::main(&args),
+        Command::Export(args) => export::main(&args, &registry),
         Command::Report(args) => report::main(&args),
         Command::Logs(args) => logs::main(&args),
         Command::Compare(args) => compare::main(&args),

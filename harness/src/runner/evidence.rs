@@ -1,14 +1,17 @@
-//! Keeps the state of the store after a violation, before teardown deletes it.
+//! Keeps the state of the store after a violation or a hang, before teardown deletes it.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use deposed_analysis::Results;
+use deposed_checkers::Guarantee;
 use deposed_core::{Command, Remote, Service, StateDetail, quote};
 use serde_json::json;
 
 use super::deployment::{Deployment, on_each};
+use crate::redact::Redactor;
 use crate::run_dir::RunDir;
 
 /// The largest archive of one data directory, after compression.
@@ -46,6 +49,39 @@ pub(super) async fn keep(deployment: &Deployment, dir: &RunDir) -> (usize, Vec<S
                     format!("the data of {} on {node} was not kept: {error}", service.name)
                 }));
             }
+        }
+        results
+    });
+    let results: Vec<_> = results.await.into_values().flatten().collect();
+    (results.iter().flatten().count(), results.into_iter().filter_map(Result::err).collect())
+}
+
+/// Whether some part of the store did not serve at the end of a run, or failed to make progress.
+pub(super) fn is_hung(results: &Results) -> bool {
+    let mut violations = results.findings.iter().filter(|finding| finding.is_violation());
+    results.recovery.results.iter().any(|result| result.failure().is_some())
+        || violations.any(|finding| finding.signature.guarantee() == Guarantee::Progress)
+}
+
+/// Saves the stacks of each running service that declares how, as
+/// `evidence/<node>/<service>-stacks.txt`. Returns their number, and a message for each failure.
+///
+/// All nodes are asked, because the one that fails its clients may be waiting for another.
+pub(super) async fn keep_stacks(
+    Deployment { cluster, system }: &Deployment,
+    dir: &RunDir,
+    redactor: &Redactor,
+) -> (usize, Vec<String>) {
+    let results = on_each(cluster, |remote| async move {
+        let mut results = Vec::new();
+        for service in system.services(remote.node()) {
+            let name = format!("{}-stacks.txt", service.name);
+            let saved = match service.dump_stacks(remote).await {
+                Ok(None) => continue,
+                Ok(Some(text)) => save(remote, dir, &name, redactor.text(&text).as_bytes()),
+                Err(error) => Err(error.into()),
+            };
+            results.push(saved.map_err(|error| format!("{name} was not kept: {error}")));
         }
         results
     });

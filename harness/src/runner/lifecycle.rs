@@ -232,14 +232,16 @@ impl Runner<'_> {
         if result.verdict == Some(Verdict::Invalid) {
             self.keep_evidence().await;
         }
-        let Deployment { cluster, system } = &self.deployment;
         if self.keep == Keep::Always
             || self.keep == Keep::OnViolation && result.verdict == Some(Verdict::Invalid)
         {
-            return self
-                .events
-                .warn(format!("{} was left running because of --keep", system.name()));
+            let name = self.deployment.system.name();
+            return self.events.warn(format!("{name} was left running because of --keep"));
         }
+        if result.verdict != Some(Verdict::Valid) {
+            self.keep_stacks().await;
+        }
+        let Deployment { cluster, system } = &self.deployment;
         if let Some(run) = self.checked.take() {
             let stop = shutdown::shut_down(&self.deployment, &mut self.follower, &run, self.events);
             if let Some(Some(again)) = self.interrupt.unless(InterruptLevel::HealOnly, stop).await {
@@ -522,6 +524,24 @@ impl Runner<'_> {
             self.interrupt.unless(InterruptLevel::HealOnly, keeping).await.unwrap_or_default();
         problems.into_iter().for_each(|problem| self.events.warn(problem));
         done(&format!("data directories kept in evidence/: {kept}"));
+    }
+
+    /// Saves the stacks of a store that has stopped serving, until the next interrupt.
+    async fn keep_stacks(&mut self) {
+        let Deployment { cluster, system } = &self.deployment;
+        let is_declared =
+            cluster.nodes().flat_map(|node| system.services(node)).any(|it| it.stacks.is_some());
+        if !is_declared || !self.dir.results().is_ok_and(|results| evidence::is_hung(&results)) {
+            return;
+        }
+        // A dump can look like a crash, or end the process, so the logs are not checked again.
+        self.checked = None;
+        let done = self.events.step("stacks");
+        let keeping = evidence::keep_stacks(&self.deployment, self.dir, &self.test.redactor);
+        let (kept, problems) =
+            self.interrupt.unless(InterruptLevel::HealOnly, keeping).await.unwrap_or_default();
+        problems.into_iter().for_each(|problem| self.events.warn(problem));
+        done(&format!("stack dumps kept in evidence/: {kept}"));
     }
 
     /// Completes the run directory, then checks it exactly as `deposed check` would.

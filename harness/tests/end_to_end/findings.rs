@@ -37,6 +37,8 @@ fn stale_reads_stop_a_run_with_fail_fast() {
     let anomalies = checks.iter().flat_map(|check| check["analysis"]["anomalies"].as_array());
     let names: Vec<&str> = anomalies.flatten().map(|a| a["name"].as_str().unwrap()).collect();
     assert!(names.contains(&"stale-read"), "{names:?}");
+    let history = std::fs::read_to_string(sandbox.latest().join("key-history.txt")).unwrap();
+    assert!(history.contains("[T1] process") && history.contains("partition"), "{history}");
 }
 
 /// Redis does not promise durability, so the loss is reported but permitted. The run is repeated if

@@ -68,6 +68,29 @@ fn assert_in_every_report(sandbox: &Sandbox, text: &str) {
     }
 }
 
+/// Exports the latest run, and follows its issue in an empty directory. No file may have any of the
+/// `private` words.
+fn assert_export_replays(sandbox: &Sandbox, private: &[&str], finding: &str) {
+    sandbox.write("toy/notes.txt", "not for the vendor");
+    sandbox.run("export latest --out out").exits(0).prints(&["issue.md", "system/client.pl"]);
+    let issue = fs::read_to_string(sandbox.dir.path().join("out/issue.md")).unwrap();
+    assert!(issue.contains(finding), "{issue}");
+    let unpack = issue.lines().find(|line| line.starts_with("tar ")).unwrap();
+    let replay = issue.lines().find(|line| line.starts_with("deposed ")).unwrap();
+    let elsewhere = tempfile::tempdir().unwrap();
+    let shell = |script: &str| {
+        let (out, deposed) = (sandbox.dir.path().join("out"), env!("CARGO_BIN_EXE_deposed"));
+        let script = format!("cp {}/*.tar.gz . && {unpack} && {script}", out.display());
+        let mut command = sandbox.command("sh".as_ref(), "-c");
+        command.arg(script.replace("deposed run", &format!("{deposed} run")));
+        Finished::of(command.current_dir(elsewhere.path()).output().unwrap())
+    };
+    for word in private.iter().chain(&["not for the vendor"]) {
+        shell(&format!("! grep -rF '{word}' .")).exits(0);
+    }
+    shell(replay).exits(1).prints(&[finding]);
+}
+
 #[test]
 fn a_broken_client_stops_the_run_and_is_not_blamed_on_the_store() {
     let sandbox = Sandbox::new();
@@ -115,6 +138,11 @@ fn a_store_that_dies_or_fails_to_restart_is_not_valid() {
 fn writes_that_fail_in_part_after_the_last_fault_are_not_valid() {
     let sandbox = Sandbox::new();
     write_store(&sandbox, ":", "");
+    // Like a Go program, the store answers SIGQUIT with what looks like a crash, and exits.
+    let dumps = "trap 'echo panic: goroutine 1; exit 2' QUIT; sleep 600 & wait";
+    let service = "[service]\nstop = 'true'\nstacks = 'kill -QUIT $MAINPID'";
+    sandbox
+        .write("toy/system.toml", &SYSTEM.replace("DEFECT", dumps).replace("[service]", service));
     // As if one shard of three came back read-only.
     let refusal = r#"
         $healed ||= !system 'grep', '-q', '"action":"heal"', '../results/latest/history.jsonl';
@@ -129,15 +157,21 @@ fn writes_that_fail_in_part_after_the_last_fault_are_not_valid() {
              --time 5s --recovery-time 2s")
         .exits(2)
         .prints(&["writes kept failing", "read-only shard"]);
+    let stacks = fs::read_to_string(sandbox.latest().join("evidence/n1/toy-stacks.txt")).unwrap();
+    assert!(stacks.contains("goroutine 1"), "{stacks}");
+    sandbox.run("check latest").exits(2);
 }
 
 #[test]
 fn a_crash_is_a_violation_at_the_first_start_and_at_the_last_stop() {
     let sandbox = Sandbox::new();
     run_store(&sandbox, "echo no such flag; exit 2", "", "--faults none").exits(3);
-    run_store(&sandbox, "echo panic: at once; exit 2", "", "--faults none")
+    let local = sandbox.dir.path().join("toy").display().to_string();
+    let panics = format!("echo panic: at once, {{{{ options.password }}}} {local}/x; exit 2");
+    run_store(&sandbox, &panics, "", "--faults none --set password=hunter2")
         .exits(1)
         .prints(&["panic: at once", "during setup"]);
+    assert_export_replays(&sandbox, &["hunter2", &local], "panic: at once");
 
     let stop = "[service]\nstop = 'echo panic: leaked'";
     sandbox.write("toy/system.toml", &SYSTEM.replace("DEFECT", ":").replace("[service]", stop));

@@ -9,10 +9,10 @@ use async_trait::async_trait;
 use deposed_checkers::Guarantees;
 use deposed_core::plan::{Claim, Protection};
 use deposed_core::{
-    Build, Client, ClientError, ClientFactory, Cluster, Command, CustomFault, Endpoint, Membership,
-    NoAnswer, Node, NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary,
-    PrimaryClaim, Probe, ProbeError, ReadRecords, Records, RecordsError, Remote, Service,
-    StoreBuild, System, SystemError, SystemInfo, Upgradable, UpgradePlan, excerpt,
+    Build, Client, ClientError, ClientFactory, Cluster, Command, Configuration, CustomFault,
+    Endpoint, Membership, NoAnswer, Node, NodeClock, NodeState, Package, Primaries,
+    PrimariesAnswer, Primary, PrimaryClaim, Probe, ProbeError, ReadRecords, Records, RecordsError,
+    Remote, Service, StoreBuild, System, SystemError, SystemInfo, Upgradable, UpgradePlan, excerpt,
     preflight_services, quote, run_step,
 };
 use deposed_history::Op;
@@ -346,6 +346,23 @@ impl System for DescribedSystem {
             }));
         }
         steps.into_iter().collect()
+    }
+
+    fn configuration(&self, node: &Node) -> Configuration {
+        let Ok(config) = self.config(node) else { return Configuration::default() };
+        let files = config.files.iter().filter_map(|file| match &file.contents {
+            Contents::Text(text) => Some((file.path.clone(), text.clone())),
+            Contents::Upload(_) => None,
+        });
+        Configuration {
+            files: files.collect(),
+            install: config.install.clone(),
+            init: config.init.clone(),
+            client: match &config.client.source {
+                ClientSource::Program { argv, .. } => argv.clone(),
+                ClientSource::BuiltIn { .. } => Vec::new(),
+            },
+        }
     }
 
     async fn preflight(

@@ -219,6 +219,8 @@ pub(super) struct ServiceSection {
     pub(super) rejoin: Option<Template>,
     /// The command for a graceful shutdown.
     pub(super) stop: Option<Template>,
+    /// The command that makes the hung process `$MAINPID` print its threads' stacks.
+    pub(super) stacks: Option<Template>,
     /// The environment variables of these commands.
     pub(super) env: BTreeMap<String, Scalar>,
     /// The account that runs the service and owns its files. The default is root.

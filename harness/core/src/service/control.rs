@@ -35,6 +35,8 @@ pub struct Service {
     pub rejoin: Option<String>,
     /// The command for a graceful shutdown, by a fault or at teardown. Remaining processes are killed.
     pub stop: Option<String>,
+    /// The command that makes the process `$MAINPID` show its threads' stacks. It may end the process.
+    pub stacks: Option<String>,
     /// The existing systemd unit to attach to, instead of running the commands above.
     pub unit: Option<String>,
     /// The user that runs the service and owns its directories. The default is root.
@@ -114,6 +116,7 @@ impl Service {
             bootstrap: None,
             rejoin: None,
             stop: None,
+            stacks: None,
             unit: None,
             user: None,
             capabilities: Vec::new(),
@@ -241,6 +244,7 @@ impl Service {
             ("restart it", restart),
             ("restart it without data", self.rejoin.as_ref()),
             ("stop it", self.stop.as_ref()),
+            ("dump its stacks if the store hangs", self.stacks.as_ref()),
         ];
         steps.extend(
             commands
@@ -272,6 +276,22 @@ impl Service {
     /// [`SystemError::Remote`] if the node is unreachable or the service cannot be stopped.
     pub async fn shut_down(&self, remote: &dyn Remote) -> Result<(), SystemError> {
         self.run(remote, "shut_down").await.map(drop)
+    }
+
+    /// Runs [`Service::stacks`], and returns what it and the service have printed in response. The
+    /// service may be dead afterwards. Returns `None` if it has no such command, is a systemd unit or
+    /// is not running.
+    ///
+    /// # Errors
+    /// [`SystemError::Remote`] if the node is unreachable.
+    pub async fn dump_stacks(&self, remote: &dyn Remote) -> Result<Option<String>, SystemError> {
+        if self.stacks.is_none() || self.unit.is_some() {
+            return Ok(None);
+        }
+        let command = Command::new(self.control("dump_stacks")).deadline(Duration::from_secs(45));
+        let output =
+            run_step(remote, &format!("dump the stacks of {}", self.name), command).await?;
+        Ok(Some(output).filter(|output| !output.is_empty()))
     }
 
     /// Asks the service to stop, with [`Service::stop`] or else SIGTERM, and waits until it has.
@@ -363,6 +383,7 @@ impl Service {
             ("bootstrap_command", or_start(&self.bootstrap)),
             ("rejoin_command", or_start(&self.rejoin)),
             ("stop_command", optional(&self.stop)),
+            ("stacks_command", optional(&self.stacks)),
         ];
         variables.map(|(name, value)| format!("{name}={}\n", quote(&value))).concat()
     }

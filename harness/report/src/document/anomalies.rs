@@ -10,6 +10,7 @@ use deposed_history::Episode;
 use super::model::{Block, Style, Text};
 use crate::plot;
 use crate::summary::headline::phrase;
+use crate::summary::key_history::KEY_HISTORY_FILE;
 use crate::summary::witness::{Witness, abridge};
 use crate::summary::{Report, glossary};
 use crate::text::{self, sentence};
@@ -83,6 +84,11 @@ fn witness(report: &Report<'_>, index: usize) -> Vec<Block> {
             ]
         }
     };
+    if let Some(key) = report.violated_key().filter(|_| index == 0) {
+        blocks.push(Block::Note(format!(
+            "{KEY_HISTORY_FILE} has every operation on {key}, and the log lines that name it."
+        )));
+    }
     let mut seen = BTreeSet::from([&first.summary]);
     let others: Vec<_> = others.iter().filter(|other| seen.insert(&other.summary)).collect();
     let summaries =
@@ -127,7 +133,7 @@ pub(super) fn crash_time(report: &Report<'_>, crash: &Crash) -> Option<String> {
 }
 
 /// Gives the time of a crash, and quotes the log.
-fn crash_details(report: &Report<'_>, crash: &Crash) -> Vec<Block> {
+pub(super) fn crash_details(report: &Report<'_>, crash: &Crash) -> Vec<Block> {
     let when = crash_time(report, crash);
     let mut lines: Vec<_> = crash
         .lines

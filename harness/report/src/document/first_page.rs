@@ -210,7 +210,7 @@ fn what_broke(report: &Report<'_>, main: &Finding<'_>) -> String {
     sentences.join(" ")
 }
 
-fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
+pub(super) fn circumstances(report: &Report<'_>, finding: &Finding<'_>) -> String {
     let (nearby, all) = (finding.nearby_faults(&report.faults), report.faults.len() as u64);
     let crash = report.run.crashes.found.iter().find(|crash| crash.kind == *finding.kind);
     if all > 0

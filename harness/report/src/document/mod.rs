@@ -5,6 +5,7 @@ pub(crate) mod comparison;
 mod details;
 pub(crate) mod explorer;
 mod first_page;
+pub(crate) mod issue;
 pub(crate) mod model;
 pub(crate) mod scorecard;
 

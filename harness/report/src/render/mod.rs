@@ -6,7 +6,7 @@ mod markdown;
 pub(crate) mod picture;
 pub(crate) mod terminal;
 
-use crate::document::{self, model::Document};
+use crate::document::{self, issue::Issue, model::Document};
 use crate::scorecard::{SCORECARD_FILE, Scorecard, ScorecardComparison};
 use crate::summary::Report;
 use crate::summary::comparison::Comparison;
@@ -33,6 +33,11 @@ impl Report<'_> {
         ];
         files.extend(pages(&document::report(self), "report"));
         files
+    }
+
+    /// Renders `issue.md`: the main finding, for a maintainer of the store who does not know deposed.
+    pub fn issue(&self, issue: &Issue) -> String {
+        markdown::render(&document::issue::document(self, issue), "issue").0
     }
 
     /// Renders `results.json`, with sorted keys.

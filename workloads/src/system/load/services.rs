@@ -130,6 +130,7 @@ fn commands(
     service.bootstrap = command("bootstrap", &section.bootstrap);
     service.rejoin = command("rejoin", &section.rejoin);
     service.stop = command("stop", &section.stop);
+    service.stacks = command("stacks", &section.stacks);
     service.user = section.user.as_ref().map(|user| r.text(&format!("{field}.user"), user));
     for capability in &section.capabilities {
         let (name, field) = (capability.get_ref(), format!("{field}.capabilities"));
@@ -154,6 +155,7 @@ fn commands(
         let managed =
             [&section.start, &section.bootstrap, &section.rejoin, &section.stop, &section.user];
         if managed.iter().any(|key| key.is_some())
+            || section.stacks.is_some()
             || section.image.is_some()
             || !exports.is_empty()
             || !section.files.is_empty()
@@ -161,7 +163,7 @@ fn commands(
             r.error(
                 field,
                 at,
-                "`unit` excludes start, bootstrap, rejoin, stop, user, env, files and image",
+                "`unit` excludes start, bootstrap, rejoin, stop, stacks, user, env, files and image",
             );
         }
     } else if section.start.is_none() && section.image.is_none() {

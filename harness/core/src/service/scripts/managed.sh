@@ -122,6 +122,18 @@ shut_down() {
     stop
 }
 
+# Prints the output of the `stacks` command, and then what the service has logged since it began.
+dump_stacks() {
+    pid=$(list | head -n 1 | cut -d ' ' -f 1)
+    [ -n "$pid" ] || return 0
+    size=$(stat -c %s "$log_file") || exit 1
+    echo "The stacks of $name, process $pid:"
+    MAINPID=$pid timeout -s KILL 20 sh -c "$stacks_command" </dev/null 2>&1 | head -c 4000000
+    # A signal is handled some time after it was sent.
+    sleep 2
+    tail -c "+$((size + 1))" "$log_file" | head -c 4000000
+}
+
 release() {
     shut_down
     remove_cgroup || { sleep 1 && remove_cgroup; } || die "cannot remove the cgroup $cgroup"

@@ -1,0 +1,51 @@
+//! `deposed export`: writes a bug report on one finding.
+
+use std::path::PathBuf;
+
+use super::output::{lines, stderr_events};
+use super::{ResultsArgs, out};
+use crate::export::{Reproduction, export};
+use crate::{Failure, Registry, exit};
+
+/// Write a bug report for the store's maintainers: an issue.md, and an archive that replays it.
+///
+/// The archive has the system's description and client, the test and the evidence, without secrets
+/// and local paths. Read both before you send them.
+///
+///   deposed export latest
+///   deposed export latest --finding lost-acked-write --include client_lib.py
+///   deposed export 87d2484e --out bug
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(super) struct Args {
+    /// The id of a finding in a scorecard, or a run's directory, id, or `latest`
+    #[arg(value_name = "FINDING", default_value = "latest")]
+    target: String,
+    /// Which finding of the run, by its anomaly's name or its id [default: the run's first]
+    #[arg(long, value_name = "NAME|ID")]
+    finding: Option<String>,
+    /// A further file or directory that the client needs, relative to the system.toml
+    #[arg(long, value_name = "PATH")]
+    include: Vec<PathBuf>,
+    /// The directory for the two files [default: one below RESULTS/exports]
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    #[command(flatten)]
+    results: ResultsArgs,
+}
+
+pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
+    let results = &args.results.results;
+    let reproduction = Reproduction::find(results, &args.target, args.finding.as_deref())?;
+    let dir = args.out.clone().unwrap_or_else(|| results.join("exports").join(reproduction.name()));
+    let exported = export(&reproduction, &args.include, &dir, registry, &stderr_events())?;
+    let mut summary = vec![
+        format!("issue    {}", exported.issue.display()),
+        format!("archive  {} ({} KiB)", exported.archive.display(), exported.bytes.div_ceil(1024)),
+    ];
+    if !exported.system_files.is_empty() {
+        summary.push(format!("with     {}", exported.system_files.join(" ")));
+    }
+    out(&lines(summary))?;
+    Ok(exit::VALID)
+}

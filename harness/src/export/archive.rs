@@ -1,0 +1,149 @@
+//! The files of an export, none of which has a secret or a local path.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::path::PathBuf;
+
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use regex::bytes::{Captures, Regex};
+
+use crate::redact::Redactor;
+
+/// A filter that removes secrets and local paths.
+pub(super) struct Scrubber {
+    redactor: Redactor,
+    /// A pattern for each path, the longest first, and its replacement.
+    paths: Vec<(Regex, &'static str)>,
+}
+
+impl Scrubber {
+    /// Creates a filter for absolute paths, each with the text that replaces it. One as short as
+    /// `/root` says nothing about this machine and may well occur on the nodes, so it stays.
+    pub(super) fn new(redactor: Redactor, mut paths: Vec<(PathBuf, &'static str)>) -> Self {
+        paths.retain(|(path, _)| path.is_absolute() && path.components().count() > 2);
+        paths.sort_by_key(|(path, _)| Reverse(path.as_os_str().len()));
+        let paths = paths.into_iter().map(|(path, replacement)| {
+            let path = regex::escape(path.to_string_lossy().trim_end_matches('/'));
+            let whole = Regex::new(&format!(r"{path}((?-u:[^\w-])|$)"));
+            (whole.expect("the path was escaped"), replacement)
+        });
+        Self { redactor, paths: paths.collect() }
+    }
+
+    fn bytes(&self, bytes: &[u8]) -> Vec<u8> {
+        let mut bytes = bytes.to_vec();
+        for (path, replacement) in &self.paths {
+            let replace = |found: &Captures<'_>| [replacement.as_bytes(), &found[1]].concat();
+            bytes = path.replace_all(&bytes, replace).into_owned();
+        }
+        self.redactor.bytes(&bytes).into_owned()
+    }
+
+    pub(super) fn text(&self, text: &str) -> String {
+        String::from_utf8_lossy(&self.bytes(text.as_bytes())).into_owned()
+    }
+}
+
+/// The files of an archive by their paths in it. The only way in leads through a [`Scrubber`].
+pub(super) struct Archive {
+    pub(super) scrubber: Scrubber,
+    files: BTreeMap<String, File>,
+    /// The files that had something private which could not be removed.
+    pub(super) left_out: Vec<String>,
+}
+
+struct File {
+    contents: Vec<u8>,
+    is_executable: bool,
+}
+
+impl Archive {
+    pub(super) const fn new(scrubber: Scrubber) -> Self {
+        Self { scrubber, files: BTreeMap::new(), left_out: Vec::new() }
+    }
+
+    /// Adds text, in any encoding. Returns its length in bytes after scrubbing.
+    pub(super) fn add_text(&mut self, path: &str, text: impl AsRef<[u8]>) -> usize {
+        let contents = self.scrubber.bytes(text.as_ref());
+        let length = contents.len();
+        self.files.insert(path.into(), File { contents, is_executable: false });
+        length
+    }
+
+    /// Adds a file of any kind. Only text survives an edit, so other files with private contents are
+    /// left out. Returns whether it had any.
+    pub(super) fn add_file(&mut self, path: &str, contents: Vec<u8>, is_executable: bool) -> bool {
+        let mut unpacked = Vec::new();
+        let is_packed = GzDecoder::new(&contents[..]).read_to_end(&mut unpacked).is_ok();
+        let plain = if is_packed { &unpacked } else { &contents };
+        let scrubbed = self.scrubber.bytes(plain);
+        let is_private = scrubbed != *plain;
+        if is_private && (is_packed || contents.contains(&0)) {
+            self.left_out.push(path.into());
+        } else {
+            let contents = if is_private { scrubbed } else { contents };
+            self.files.insert(path.into(), File { contents, is_executable });
+        }
+        is_private
+    }
+
+    pub(super) fn paths(&self) -> impl Iterator<Item = &String> {
+        self.files.keys()
+    }
+
+    /// Writes a `.tar.gz` with all files below the directory `root`. They have no owner, and the
+    /// modification time `mtime`, in seconds since 1970.
+    pub(super) fn write(&self, root: &str, mtime: u64, output: impl Write) -> io::Result<()> {
+        let mut tar = tar::Builder::new(GzEncoder::new(output, Compression::default()));
+        for (path, File { contents, is_executable }) in &self.files {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(contents.len() as u64);
+            header.set_mode(if *is_executable { 0o755 } else { 0o644 });
+            header.set_uid(0);
+            header.set_gid(0);
+            header.set_mtime(mtime);
+            tar.append_data(&mut header, format!("{root}/{path}"), &contents[..])?;
+        }
+        tar.into_inner()?.finish()?.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn archive() -> Archive {
+        let paths = [("/home/ann", "~"), ("/home/ann/store/", "system"), ("/root", "~")];
+        let paths = paths.map(|(path, replacement)| (path.into(), replacement));
+        Archive::new(Scrubber::new(Redactor::new(&["hunter2".into()]), paths.into()))
+    }
+
+    #[test]
+    fn whole_paths_are_replaced_and_the_longest_wins() {
+        let text = "/home/ann/store/c.py /home/anna /root/x hunter2 '/home/ann' /home/ann";
+        assert_eq!(
+            archive().scrubber.text(text),
+            "system/c.py /home/anna /root/x [redacted] '~' ~"
+        );
+    }
+
+    #[test]
+    fn a_private_file_that_cannot_be_edited_is_left_out() {
+        let packed = |text: &str| {
+            let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+            encoder.write_all(text.repeat(50).as_bytes()).unwrap();
+            encoder.finish().unwrap()
+        };
+        let mut archive = archive();
+        archive.add_file("program", b"\0/home/ann/src".into(), true);
+        archive.add_file("private.gz", packed("hunter2 "), false);
+        archive.add_file("public.gz", packed("nothing "), false);
+        archive.add_file("script", b"login hunter2".into(), true);
+        assert_eq!(archive.left_out, ["program", "private.gz"]);
+        assert_eq!(Vec::from_iter(archive.paths()), ["public.gz", "script"]);
+        assert_eq!(archive.files["script"].contents, b"login [redacted]");
+    }
+}

@@ -1,0 +1,156 @@
+//! Turns the plan of a run into one that another machine can run from an unpacked archive.
+
+use std::path::{Path, PathBuf};
+
+use deposed_core::plan::Plan;
+use deposed_core::{BuildChoice, StoreBuild};
+use deposed_workloads::ImageReference;
+
+use crate::plan::embedded_lab;
+use crate::redact::REDACTED;
+
+/// The description's directory in an archive.
+pub(super) const SYSTEM_DIR: &str = "system";
+
+/// A plan that names nothing on this machine.
+pub(super) struct Portable {
+    pub(super) plan: Plan,
+    /// The flags that `deposed run` needs besides the plan.
+    pub(super) flags: Vec<String>,
+    /// Sentences on what the user has to provide.
+    pub(super) needs: Vec<String>,
+    /// The local paths that the original plan named, each with its replacement.
+    pub(super) paths: Vec<(PathBuf, &'static str)>,
+}
+
+impl Portable {
+    /// Converts a plan. `is_attached` says that its store cannot be deployed in a lab.
+    pub(super) fn new(original: &Plan, is_attached: bool) -> Self {
+        let plan = Plan { argv: Vec::new(), ..original.clone() };
+        let mut portable = Self { plan, flags: Vec::new(), needs: Vec::new(), paths: Vec::new() };
+        portable.move_description();
+        portable.move_builds();
+        portable.choose_cluster(is_attached);
+        for (name, _) in original.system.set.iter().filter(|(_, value)| value.contains(REDACTED)) {
+            portable.flags.push(format!("--set {name}=YOUR_SECRET"));
+        }
+        portable
+    }
+
+    fn move_description(&mut self) {
+        let system = &mut self.plan.system;
+        let Some(source) = &mut system.source else {
+            return self.needs.push(format!(
+                "{} is defined in Rust, so the test needs a build of deposed that includes it.",
+                system.name
+            ));
+        };
+        let dir = source.dir.take();
+        let is_redacted = source.text.contains(REDACTED);
+        // The replay's deposed has the whole text of a bundled description.
+        if is_redacted && dir.is_none() {
+            return;
+        }
+        if is_redacted {
+            self.needs.push(format!(
+                "Replace {REDACTED} in {SYSTEM_DIR}/system.toml by your own values."
+            ));
+        }
+        self.paths.extend(dir.map(|dir| (dir, SYSTEM_DIR)));
+        source.label = format!("{SYSTEM_DIR}/system.toml");
+        system.locator.clone_from(&source.label);
+    }
+
+    fn move_builds(&mut self) {
+        let Self { plan, needs, paths, .. } = self;
+        let system = &mut plan.system;
+        let mut replace = |path: &Path, by: &'static str, what: &str| {
+            paths.push((path.into(), by));
+            needs.push(format!("The archive does not include {what}. Put yours at {by}."));
+            by
+        };
+        let image_file = |image: &str| match ImageReference::parse(image, "/".as_ref()) {
+            Ok(ImageReference::File { path, .. }) => Some(path),
+            _ => None,
+        };
+        if let Some(path) = &mut system.path {
+            *path = replace(path, "./build", "the build of the store").into();
+        }
+        if let Some(path) = system.image.as_deref().and_then(image_file) {
+            system.image = Some(replace(&path, "./image.tar", "the image of the store").into());
+        }
+        if let Some(upgrade) = &mut system.upgrade {
+            if let Some(path) = upgrade.to.path() {
+                upgrade.to =
+                    BuildChoice::Path(replace(path, "./new-build", "the second build").into());
+            } else if let Some(path) = upgrade.to.image().and_then(image_file) {
+                upgrade.to = BuildChoice::Image(
+                    replace(&path, "./new-image.tar", "the second image").into(),
+                );
+            }
+        }
+        let second = system.upgrade.iter_mut().flat_map(|upgrade| &mut upgrade.build);
+        for StoreBuild { dir, node_dir, .. } in system.build.iter_mut().chain(second) {
+            // A fetched version has the same directory on every machine, and commands refer to it.
+            if dir != Path::new(node_dir) {
+                paths.push((std::mem::replace(dir, "./build".into()), "./build"));
+            }
+        }
+        if system.build.is_none()
+            && plan.system_version().is_some()
+            && plan.system.uploads_sha256.is_none()
+        {
+            needs.push(
+                "The test runs the version of the store that your distribution packages.".into(),
+            );
+        }
+    }
+
+    fn choose_cluster(&mut self, is_attached: bool) {
+        let cluster = &mut self.plan.cluster;
+        if cluster.is_embedded() {
+            return;
+        }
+        let file = std::mem::replace(&mut cluster.origin, "cluster.toml".into());
+        self.paths.push((file.into(), "cluster.toml"));
+        let names = Vec::from_iter(cluster.nodes.iter().map(|node| &*node.name));
+        let lab = embedded_lab(names.len().try_into().unwrap_or(u8::MAX));
+        // Schedules and scenarios refer to nodes by name.
+        if !is_attached && lab.nodes.iter().map(|node| &*node.name).eq(names.iter().copied()) {
+            self.flags.push(format!("--lab-nodes {}", names.len()));
+        } else {
+            self.flags.push("--cluster cluster.toml".into());
+            let store = if is_attached { ", on which the store is running" } else { "" };
+            self.needs.push(format!(
+                "Write a cluster.toml for machines with the names {}{store}.",
+                names.join(", ")
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_core::SystemSource;
+
+    use super::*;
+
+    #[test]
+    fn a_portable_plan_names_no_local_file_and_says_what_replaces_each() {
+        let mut plan = Plan { cluster: embedded_lab(3), ..Plan::new("/home/ann/toy", 1) };
+        plan.argv = vec!["/home/ann/bin/deposed".into()];
+        plan.cluster.origin = "/home/ann/hosts.toml".into();
+        let (label, dir) = ("/home/ann/toy/system.toml".into(), Some("/home/ann/toy".into()));
+        plan.system.source = Some(SystemSource { label, text: String::new(), dir });
+        plan.system.path = Some("/home/ann/out".into());
+        plan.system.upgrade = Some(BuildChoice::Image("/home/ann/new.tar".into()).into());
+        plan.system.set.insert("password".into(), REDACTED.into());
+
+        let portable = Portable::new(&plan, false);
+        let text = serde_json::json!(portable.plan).to_string();
+        assert!(!text.contains("/home"), "{text}");
+        assert_eq!(portable.flags, ["--lab-nodes 3", "--set password=YOUR_SECRET"]);
+        assert_eq!(portable.needs.len(), 2, "{:?}", portable.needs);
+        assert_eq!(Portable::new(&plan, true).flags[0], "--cluster cluster.toml");
+    }
+}
