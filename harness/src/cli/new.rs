@@ -12,9 +12,10 @@ use crate::plan::{Consent, fetch_image};
 use crate::{Failure, exit};
 
 /// The files to write. In them, `mystore` stands for the name of the system.
-const TEMPLATE: [(&str, &str); 3] = [
+const TEMPLATE: [(&str, &str); 4] = [
     ("system.toml", include_str!("../../template/system.toml")),
     ("client.py", include_str!("../../template/client.py")),
+    ("deposed_client.py", include_str!("../../template/deposed_client.py")),
     ("server.py", include_str!("../../template/server.py")),
 ];
 
@@ -51,8 +52,9 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
             note(&format!("{error}\nThe description lacks the image's ports and volume."));
             ImageConfig::default()
         });
-        let (client, text) = TEMPLATE[1];
-        std::fs::write(args.name.join(client), text).map_err(failed)?;
+        for (file, text) in TEMPLATE.iter().filter(|(file, _)| file.ends_with("client.py")) {
+            std::fs::write(args.name.join(file), text).map_err(failed)?;
+        }
         let description = describe_image(&name, &image, &config);
         std::fs::write(args.name.join("system.toml"), description).map_err(failed)?;
         out(&format!(

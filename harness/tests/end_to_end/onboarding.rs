@@ -50,3 +50,12 @@ fn a_plan_from_elsewhere_runs_no_command_without_consent() {
     sandbox.run(&format!("{run} --trust-plan")).prints(&["ready"]);
     sandbox.run(run).prints(&["ready"]);
 }
+
+#[test]
+fn the_python_module_reports_fail_only_if_nothing_can_have_happened() {
+    let sandbox = Sandbox::new();
+    sandbox.run("new toy").exits(0);
+    sandbox.write("toy/classification.py", include_str!("classification.py"));
+    let mut python = sandbox.command("python3".as_ref(), "toy/classification.py");
+    Finished::of(python.output().unwrap()).exits(0);
+}

@@ -1,0 +1,101 @@
+"""The part of a deposed client that is the same for every store: the protocol, and what errors mean.
+
+The protocol and all operations are described in harness/docs/client-protocol.md.
+"""
+
+import functools
+import json
+import socket
+import sys
+
+# The operations that change nothing, so that any error is a definite failure.
+READS = {"read", "watch", "set-read", "counter-read", "bank-read", "ready", "primaries"}
+
+
+class Fail(Exception):
+    """Raise this only if the operation certainly had no effect, and never will."""
+
+
+class Unknown(Exception):
+    """Raise this if the operation may have taken effect, or may still."""
+
+
+class Session:
+    """The conversation with deposed. Iterating over it yields the requests, each of which needs a reply.
+
+    `host` is the address of this client's node, `nodes` lists all nodes, and `settings` holds the
+    strings of `[client] settings`.
+    """
+
+    def __init__(self, supports):
+        hello = json.loads(sys.stdin.readline())
+        self.node, self.nodes, self.settings = hello["node"], hello["nodes"], hello["settings"]
+        self.host = self.node.get("client_addr", self.node["addr"])
+        self._has_connected = False
+        # Whatever else the program prints goes to the log, where it cannot be taken for a reply.
+        self._replies, sys.stdout = sys.stdout, sys.stderr
+        self._send({"hello": 1, "supports": supports})
+
+    def __iter__(self):
+        for line in sys.stdin:
+            self._has_connected = False
+            yield json.loads(line)
+
+    def reply(self, request, reply):
+        """Answers a request with a dictionary that has a `type`, and perhaps a `value` or an `error`."""
+        self._send({"id": request["id"], **reply})
+
+    def connect(self, port, timeout):
+        """Returns a TCP connection to the node, on which each step may take `timeout` seconds.
+
+        If an operation cannot make its first connection, it has certainly failed. So do not call this
+        after the operation has sent something in another way, such as on a connection that you keep.
+        """
+        is_first, self._has_connected = not self._has_connected, True
+        try:
+            return socket.create_connection((self.host, int(port)), timeout)
+        except OSError as error:
+            raise (Fail if is_first else Unknown)(f"connect: {error}") from error
+
+    def http(self, port, method, path, body=None, *, timeout, headers=None, expect=()):
+        """Sends one request on a new connection, without a proxy, a redirection or a retry.
+
+        Returns the status and the bytes of the body, if the status is 2xx or in `expect`. Any other
+        leaves the outcome unknown: only your store's manual can say that an error had no effect.
+        """
+        import http.client  # It is slow to load, and a client starts anew after each `info`.
+
+        connection = http.client.HTTPConnection(self.host, int(port))
+        with self.connect(port, timeout) as connection.sock:
+            connection.request(method, path, body, headers or {})
+            try:
+                response = connection.getresponse()
+                status, content = response.status, response.read()
+            except http.client.HTTPException as error:
+                raise Unknown(repr(error)) from error
+        if status // 100 != 2 and status not in expect:
+            raise Unknown(f"HTTP {status}: {content[:200].decode(errors='replace')}")
+        return status, content
+
+    def _send(self, message):
+        print(json.dumps(message), file=self._replies, flush=True)
+
+
+def classified(perform):
+    """Makes `perform(session, operation, value)` return a reply.
+
+    What it returns is the value of an `ok` reply; `None` repeats the request's. `Fail` becomes `fail`.
+    `Unknown`, and errors of the network or in parsing an answer, become `info`, or `fail` for a read.
+    """
+
+    @functools.wraps(perform)
+    def reply(session, operation, value):
+        try:
+            result = perform(session, operation, value)
+        except Fail as error:
+            return {"type": "fail", "error": str(error)}
+        except (Unknown, OSError, EOFError, ValueError) as error:
+            return {"type": "fail" if operation in READS else "info", "error": str(error) or repr(error)}
+        return {"type": "ok", "value": value if result is None else result}
+
+    return reply
