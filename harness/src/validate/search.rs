@@ -103,7 +103,7 @@ impl<'a> Search<'a> {
         let is_own = |trial: &Trial| trial.purpose == Purpose::Faultless;
         let layout = &self.store.layouts[0];
         let (workloads, concurrency) = match self.records.iter().any(|it| is_own(&it.trial)) {
-            false => (self.workloads(findings, rng), 0),
+            false => (self.workloads(findings, false, rng), 0),
             true => self.one_workload(is_own, layout, rng),
         };
         let time = (self.budget / 100).clamp(FAULTLESS_TIME.0, FAULTLESS_TIME.1).min(most);
@@ -145,7 +145,7 @@ impl<'a> Search<'a> {
         let walk = walk::plan(&request, &self.earlier.clone().with(self.records), rng);
 
         let (workloads, concurrency) = match is_first || rng.random_bool(0.85) {
-            true => (self.workloads(findings, rng), 0),
+            true => (self.workloads(findings, true, rng), 0),
             false => self.one_workload(is_walk, layout, rng),
         };
         let mut settings = self.store.stress.clone();
@@ -249,7 +249,12 @@ impl<'a> Search<'a> {
     }
 
     /// The workloads that can run together, without most of those that spoil a trial.
-    fn workloads(&self, findings: &[Finding<'_>], rng: &mut ChaCha8Rng) -> Vec<String> {
+    fn workloads(
+        &self,
+        findings: &[Finding<'_>],
+        has_faults: bool,
+        rng: &mut ChaCha8Rng,
+    ) -> Vec<String> {
         let names = |select: &mut dyn FnMut(&StoreWorkload) -> bool| {
             Vec::from_iter(
                 self.store.workloads.iter().filter(|it| select(it)).map(|it| it.name.clone()),
@@ -270,6 +275,7 @@ impl<'a> Search<'a> {
                 it.suspects().is_empty() && it.main.workload.as_ref() == Some(&workload.name)
             };
             findings.iter().filter(shows).any(|finding| rng.random_bool(finding.frequency()))
+                || has_faults && !workload.is_conclusive && rng.random_bool(0.9)
                 || self.was_inconclusive(workload) && rng.random_bool(0.7)
         };
         let kept = names(&mut |workload| group.contains(&workload.name) && !spoils(workload));

@@ -43,6 +43,9 @@ pub(super) struct StoreWorkload {
     pub(super) guarantees: Vec<Guarantee>,
     /// Whether it can run beside others.
     pub(super) mixes: bool,
+    /// Whether it can be `valid` under faults. A dequeue that times out may have taken any element,
+    /// unless dequeues are acknowledged.
+    pub(super) is_conclusive: bool,
 }
 
 /// The store on a cluster of one size.
@@ -181,6 +184,8 @@ impl Store {
                     name: name.into(),
                     guarantees,
                     mixes: workload.mixes(),
+                    is_conclusive: !workload.requires().contains("dequeue")
+                        || info.supports.contains("ack"),
                 });
                 continue;
             };

@@ -56,6 +56,17 @@ impl Faults {
         excuse
     }
 
+    /// Whether all faults that can excuse a crash at that time made calls fail, and left the node its
+    /// data and its place in the cluster.
+    pub(super) fn only_disk_fails(&self, node: &str, at: Span) -> bool {
+        let is_near = |episode: &&Episode| {
+            let active = active(episode);
+            at.overlaps(Span { to_ns: active.to_ns.saturating_add(NOTICE_NS), ..active })
+        };
+        let mut near = self.stopping(node).filter(is_near);
+        near.all(|episode| !damages_data(episode) && episode.fault != MEMBERSHIP_FAULT)
+    }
+
     /// Whether a fault ended the process, or kept it from starting.
     pub(super) fn account_for(&self, death: &Death) -> bool {
         let mut overlapping = self.stopping(&death.node).filter(|e| active(e).overlaps(death.at));

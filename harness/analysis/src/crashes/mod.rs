@@ -33,6 +33,13 @@ use scan::{CrashReport, Patterns, Scan};
 const LAST_WORDS_NS: i64 = 5_000_000_000;
 /// The time that an announced shutdown may take.
 const SHUTDOWN_NS: i64 = 60_000_000_000;
+/// The words in which the runtimes of Go, Java, .NET and Python report the use of a null pointer.
+const NULL_DEREFERENCES: [&str; 4] = [
+    "nil pointer dereference",
+    "NullPointerException",
+    "NullReferenceException",
+    "'NoneType' object",
+];
 /// The most crashes that are listed. All are counted.
 const LISTED_MAX: usize = 16;
 
@@ -318,6 +325,12 @@ impl Judge<'_> {
     fn add(&mut self, crash: Crash, at: Span) {
         match self.faults.excuse(&crash.node, at) {
             Excuse::None => self.result.found.push(crash),
+            // A store may give up on a failing disk, but it does not follow a null pointer on purpose.
+            Excuse::Full
+                if crash.is_null_dereference() && self.faults.only_disk_fails(&crash.node, at) =>
+            {
+                self.result.found.push(crash);
+            }
             Excuse::Full => self.add_excused(crash),
             Excuse::Possible(Episode { fault, .. }) => {
                 let reason = format!(
@@ -355,6 +368,12 @@ impl Judge<'_> {
 }
 
 impl Crash {
+    fn is_null_dereference(&self) -> bool {
+        self.message
+            .as_ref()
+            .is_some_and(|it| NULL_DEREFERENCES.iter().any(|text| it.contains(text)))
+    }
+
     /// A crash about which nothing but the node is known.
     pub(crate) fn on(node: &str) -> Self {
         Self {

@@ -98,6 +98,13 @@ fn only_a_fault_that_stops_a_service_accounts_for_its_death() {
 }
 
 #[test]
+fn a_failing_disk_does_not_excuse_a_null_pointer_but_damaged_data_does() {
+    let lines = &[(1.0, "panic: runtime error: invalid memory address or nil pointer dereference")];
+    Case { script: "disk-full:n1 heal:n1", lines, ..Case::default() }.gives("crash");
+    Case { script: "corrupt:n1 heal:n1", lines, ..Case::default() }.gives("");
+}
+
+#[test]
 fn a_line_that_announces_a_stop_is_no_crash() {
     Case { lines: &[(1.0, "panic: no peers")], deaths: &[(1.5, 1)], ..Case::default() }.gives("");
 }

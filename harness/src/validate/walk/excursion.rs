@@ -12,8 +12,8 @@ use super::moves::Relation;
 use super::{Planner, Target};
 use crate::validate::ledger::Entry;
 
-/// The factor by which a kind of excursion is preferred until one has been played.
-const UNPLAYED: f64 = 4.0;
+/// The factor by which a kind of excursion is preferred until one has been played or planned.
+const UNPLAYED: f64 = 8.0;
 
 /// A kind of excursion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,8 +55,13 @@ impl Planner<'_> {
             let share = if is_urgent { share * 2.5 } else { share };
             let weight = match self.ledger.usual_time(name) {
                 Some(time) => share / time.as_secs_f64(),
-                None => share * UNPLAYED / (self.request.failover_time * 3).as_secs_f64(),
+                None => share / (self.request.failover_time * 3).as_secs_f64(),
             };
+            let is_planned =
+                |entry: &Entry| matches!(entry, Entry::Excursion { kind } if kind == name);
+            let is_new =
+                self.ledger.usual_time(name).is_none() && !self.entries.values().any(is_planned);
+            let weight = if is_new { weight * UNPLAYED } else { weight };
             (kind, name, weight)
         }));
         while let Ok(&(kind, name, _)) = kinds.choose_weighted(self.rng, |it| it.2) {
