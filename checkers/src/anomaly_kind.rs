@@ -65,6 +65,8 @@ anomaly_kinds! {
     LostAckedWrite = "lost-acked-write" breaks [Durability, Linearizability];
     /// An acknowledged element is missing from a set, a queue or a list.
     LostElement = "lost-element" breaks [Durability];
+    /// A key ended with a value that an acknowledged delete had removed.
+    ResurrectedValue = "resurrected-value" breaks [Durability];
     /// A read returned a write that was never acknowledged, and was later undone.
     RolledBackRead = "rolled-back-read" breaks [Linearizability];
     /// A read missed a write that was acknowledged before it began.
@@ -80,7 +82,7 @@ anomaly_kinds! {
     /// A read returned a value before it was written.
     FutureRead = "future-read" breaks [Linearizability, Isolation];
     /// A register had a value that was never written.
-    ReadOfUnwrittenValue = "read-of-unwritten-value" breaks [Linearizability];
+    ReadOfUnwrittenValue = "read-of-unwritten-value" breaks [Linearizability, Integrity];
     /// Two reads of one list disagree about its earlier elements.
     IncompatibleOrder = "incompatible-order" breaks [Isolation, Linearizability];
     /// One write id took effect twice.
@@ -119,7 +121,7 @@ anomaly_kinds! {
     UnexpectedKey = "unexpected-key" breaks [Isolation];
     /// A read of a bank did not return integer balances.
     NotBalances = "not-balances" breaks [Isolation];
-    /// A watcher skipped a write.
+    /// A watcher skipped a write or a delete.
     MissingEvent = "missing-event" breaks [ChangeEvents];
     /// A watcher received one write twice.
     DuplicateEvent = "duplicate-event" breaks [ChangeEvents];

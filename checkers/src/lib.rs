@@ -50,8 +50,8 @@ pub use fencing::{FENCING_ANOMALIES, Fencing};
 pub use figures::{DualLeaderWindow, Figures, Occurrences};
 pub use guarantees::{Guarantee, GuaranteeError, Guarantees};
 pub use invariants::{
-    Bank, CounterBounds, LeaseExpiry, QueueOrder, SetFull, TotalQueue, TxnDurability, UniqueIds,
-    Watch,
+    Bank, CounterBounds, LastWrite, LeaseExpiry, QueueOrder, SetFull, TotalQueue, TxnDurability,
+    UniqueIds, Watch,
 };
 pub use linearizable::{Linearizable, ModelKind, Registers};
 pub use metrics::{Staleness, Stats};

@@ -8,7 +8,7 @@ import collections, itertools, json, sys, time
 
 SUPPORTS = """read write cas watch append acquire renew release fenced-write put-leased list-txn
 register-txn bank-transfer bank-read set-add set-read counter-add counter-read enqueue
-dequeue""".split()
+dequeue delete write-text read-text replica-txn""".split()
 
 registers, expiries, holders = {}, {}, {}
 lists = collections.defaultdict(list)
@@ -22,7 +22,7 @@ class Fail(Exception):
 
 def transaction_step(f, step):
     match f, step:
-        case "list-txn", ["r", key, _]:
+        case "list-txn" | "replica-txn", ["r", key, _]:
             return ["r", key, list(lists[key])]
         case "register-txn", ["r", key, _]:
             return ["r", key, registers.get(key)]
@@ -40,13 +40,13 @@ def perform(f, value):
             return [key, {"values": lists[key]}]
         case "read", ["volume", _]:
             return ["volume", {"last": registers.get("volume")}]
-        case "read", [key, _]:
+        case "read" | "read-text", [key, _]:
             expired = key in expiries and expiries[key] < time.monotonic()
             return [key, None if expired else registers.get(key)]
         case "cas", [key, [old, _]] if registers.get(key) != old:
             raise Fail("precondition")
-        case ("write", [key, new]) | ("cas", [key, [_, new]]):
-            registers[key] = new
+        case ("write" | "write-text" | "delete", [key, new]) | ("cas", [key, [_, new]]):
+            registers[key] = new  # It is None for a delete.
             lists[key].append([next(revisions), new])
         case "watch", [key, {"after": after}]:
             return [key, {"after": after, "events": [e for e in lists[key] if e[0] > after]}]
@@ -68,7 +68,7 @@ def perform(f, value):
             numbers[key], registers[key] = token or 0, id
         case "put-leased", [key, {"lease_ms": lease_ms}]:
             registers[key], expiries[key] = 1, time.monotonic() + lease_ms / 1000
-        case "list-txn" | "register-txn", steps:
+        case "list-txn" | "replica-txn" | "register-txn", steps:
             return [transaction_step(f, step) for step in steps]
         case "bank-transfer", {"from": source, "to": target, "amount": amount}:
             numbers.update({source: -amount, target: amount})

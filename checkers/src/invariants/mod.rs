@@ -5,6 +5,7 @@
 mod bank;
 mod by_value;
 mod counter_bounds;
+mod last_write;
 mod lease_expiry;
 mod queue_order;
 mod set_full;
@@ -18,6 +19,7 @@ mod watch;
 
 pub use bank::Bank;
 pub use counter_bounds::CounterBounds;
+pub use last_write::LastWrite;
 pub use lease_expiry::LeaseExpiry;
 pub use queue_order::QueueOrder;
 pub use set_full::SetFull;

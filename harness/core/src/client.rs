@@ -24,6 +24,8 @@ pub struct Invocation {
     /// [`Invocation::ACK`] of it. That is sent before the client's next operation, and so only if
     /// the result was recorded. An operation with an unknown result is thus recorded as `fail`.
     pub then_ack: bool,
+    /// The number of bytes by which a [text value](crate::text_value) is padded.
+    pub padding: usize,
 }
 
 impl Invocation {
@@ -33,7 +35,7 @@ impl Invocation {
     /// Creates an invocation that is recorded under its own name.
     pub fn new(name: impl Into<Arc<str>>, value: Value) -> Self {
         let name = name.into();
-        Self { f: name.clone(), name, value, then_suspend: false, then_ack: false }
+        Self { f: name.clone(), name, value, then_suspend: false, then_ack: false, padding: 0 }
     }
 
     /// Sets the function recorded in the history.

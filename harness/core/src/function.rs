@@ -32,6 +32,8 @@ pub enum Function {
     Watch,
     /// Sets a register.
     Write,
+    /// Removes a register.
+    Delete,
     /// Sets a register if it has an expected value.
     Cas,
     /// Sets a register under a new lease.
@@ -77,6 +79,7 @@ impl Function {
             "read" => Self::Read,
             "watch" => Self::Watch,
             "write" => Self::Write,
+            "delete" => Self::Delete,
             "cas" => Self::Cas,
             "put-leased" => Self::PutLeased,
             "append" => Self::Append,

@@ -31,6 +31,7 @@ mod shell;
 mod spelling;
 mod state;
 mod system;
+pub mod text_value;
 mod upgrade;
 mod workload;
 

@@ -274,6 +274,8 @@ pub struct SystemInfo {
     pub op_timeout: Option<Duration>,
     /// Option values, by name, that make rare work such as snapshots happen in a short run.
     pub stress: BTreeMap<String, String>,
+    /// Values, by option, that select other common ways to use the store than its defaults.
+    pub alternatives: BTreeMap<String, Vec<String>>,
     /// The time the store normally needs to replace a failed leader.
     pub failover_time: Option<Duration>,
     /// The number of writes after which a replica that has missed them needs a snapshot.

@@ -107,7 +107,8 @@ fn systems(registry: &Registry) -> Result<Vec<Entry>, Failure> {
                 format!(" ({})", option.values.join(" | "))
             };
             let stress = option.stress.iter().map(|value| format!(" [stress: {value}]"));
-            let about = option.about.clone() + &String::from_iter(stress);
+            let others = option.alternatives.iter().map(|value| format!(" [alternative: {value}]"));
+            let about = option.about.clone() + &String::from_iter(stress.chain(others));
             details.push(format!("--set {name}={}{values}: {about}", option.default));
         }
         Ok((name.clone(), info.about.clone(), details))

@@ -1,19 +1,27 @@
 //! The generator of the main phase, at the plan's rate and under the load that a scenario has set.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use deposed_core::generator::{Stagger, WITHHELD};
 use deposed_core::scenario::Load;
+use deposed_core::text_value::WRITE_TEXT;
 use deposed_core::{
     Answer, ChaCha8Rng, Context, Function, Generator, Invocation, LoadControl, LoadOrder, Next,
     Thread,
 };
 use deposed_history::{Op, OpType, Process, Value};
+use rand::RngExt;
 
 /// The operations that one poll may withhold before it gives the generator a rest.
 const WITHHELD_MAX: usize = 8;
 /// The length of that rest, in nanoseconds.
 const REST_NS: u64 = 10_000_000;
+/// The binary logarithms of the least and the greatest size of a large value: 1 KiB and 512 KiB. Many
+/// stores limit a request to a megabyte.
+const LARGE_SIZE_BITS: Range<f64> = 10.0..19.0;
+/// The bytes of padding after which a [`Load::Large`] goes on with small values.
+const PADDING_MAX: usize = 16 << 20;
 
 /// Passes on the operations of a workload that the current [`Load`] allows, and paces them.
 pub(super) struct Steered(Stagger<Filtered>);
@@ -27,6 +35,8 @@ struct Filtered {
     /// For [`Load::Writes`]: the thread of the write in flight, and the writes acknowledged so far.
     writer: Option<Thread>,
     written: usize,
+    /// For [`Load::Large`]: the bytes of padding so far.
+    padded: usize,
 }
 
 impl Steered {
@@ -37,8 +47,8 @@ impl Steered {
         control: LoadControl,
         nodes: Vec<Arc<str>>,
     ) -> Self {
-        let (order, writer, written) = Default::default();
-        let filtered = Filtered { workload, control, nodes, order, writer, written };
+        let (order, writer, written, padded) = Default::default();
+        let filtered = Filtered { workload, control, nodes, order, writer, written, padded };
         Self(filtered.stagger(rate.unwrap_or(f64::INFINITY)))
     }
 }
@@ -49,9 +59,10 @@ impl Generator for Steered {
         let order = filtered.control.order();
         if order.number != filtered.order.number {
             (filtered.order, filtered.writer, filtered.written) = (order, None, 0);
+            filtered.padded = 0;
         }
         match filtered.order.load {
-            Load::Full | Load::Burst(_) | Load::Idle => filtered.next(cx, rng),
+            Load::Full | Load::Large | Load::Burst(_) | Load::Idle => filtered.next(cx, rng),
             Load::Normal | Load::Reads | Load::Writes(_) => self.0.next(cx, rng),
         }
     }
@@ -64,10 +75,17 @@ impl Generator for Steered {
 impl Filtered {
     fn allows(&self, op: &Invocation) -> bool {
         match self.order.load {
-            Load::Normal | Load::Full => true,
+            Load::Normal | Load::Full | Load::Large => true,
             Load::Idle => false,
             Load::Reads => !writes(&op.f, &op.value),
             Load::Writes(_) | Load::Burst(_) => writes(&op.f, &op.value),
+        }
+    }
+
+    fn pad(&mut self, op: &mut Invocation, rng: &mut ChaCha8Rng) {
+        if self.order.load == Load::Large && &*op.name == WRITE_TEXT && self.padded < PADDING_MAX {
+            op.padding = rng.random_range(LARGE_SIZE_BITS).exp2() as usize;
+            self.padded += op.padding;
         }
     }
 
@@ -102,8 +120,9 @@ impl Generator for Filtered {
         for _ in 0..WITHHELD_MAX {
             match self.workload.next(cx, rng) {
                 Next::Op { op, thread } if !self.allows(&op) => self.withhold(cx, thread, op),
-                Next::Op { op, thread } => {
+                Next::Op { mut op, thread } => {
                     self.writer = Some(thread);
+                    self.pad(&mut op, rng);
                     return Next::Op { op, thread };
                 }
                 other => return other,
@@ -131,7 +150,6 @@ mod tests {
 
     use deposed_core::generator::{Reply, Simulation, from_fn, simulate};
     use deposed_core::scenario::Role;
-    use rand::RngExt;
 
     use super::*;
 
@@ -155,6 +173,27 @@ mod tests {
             });
         let invocations = ops.iter().filter(|op| op.kind == OpType::Invoke);
         invocations.map(|op| (op.f.to_string(), op.process.client_id().unwrap().0 % 2)).collect()
+    }
+
+    #[test]
+    fn a_large_load_pads_text_values_until_it_has_written_enough() {
+        let paddings = |load| {
+            let (control, mut paddings) = (LoadControl::default(), Vec::new());
+            control.set(load, None);
+            let workload = from_fn(|_, _| Some(Invocation::new(WRITE_TEXT, Value::Nil)));
+            let mut steered = Steered::new(workload.boxed(), None, control, vec!["n0".into()]);
+            let simulation = Simulation { threads: 1, seed: 1, ops_max: 1000 };
+            simulate(&mut steered, simulation, |op, _, _| {
+                paddings.push(op.padding);
+                Reply { after: Duration::from_millis(1), kind: OpType::Ok, value: Value::Nil }
+            });
+            paddings.retain(|&padding| padding > 0);
+            paddings
+        };
+        assert!(paddings(Load::Full).is_empty());
+        let large = paddings(Load::Large);
+        assert!(large.iter().any(|&size| size < 4096) && large.iter().any(|&size| size > 250_000));
+        assert!((PADDING_MAX..PADDING_MAX + (1 << 19)).contains(&large.iter().sum()));
     }
 
     #[test]

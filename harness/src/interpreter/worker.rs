@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use deposed_core::{Client, ClientError, ClientFactory, Invocation, Node, Thread};
+use deposed_core::{Client, ClientError, ClientFactory, Invocation, Node, Thread, text_value};
 use deposed_history::{Server, Value};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc as requests;
@@ -172,7 +172,7 @@ impl WorkerTask {
                     Err(error) => return Err(error),
                 }
             }
-            client.invoke(&request.op).await
+            text_value::invoke(&mut **client, &request.op).await
         })
         .await;
         if let Ok(Ok(value)) = &result

@@ -7,6 +7,8 @@ use anyhow::anyhow;
 use chrono::Utc;
 use deposed_checkers::{AnomalyKind, Guarantee, Guarantees};
 use deposed_core::plan::{ClusterPlan, PLAN_SCHEMA, Plan, WorkloadPlan};
+use deposed_core::scenario::{Load, Step};
+use deposed_core::text_value::{READ_TEXT, WRITE_TEXT};
 use deposed_core::{
     BuildChoice, MixedWorkload, Node, RunDefaults, StoreBuild, System, Workload, WorkloadOptions,
 };
@@ -23,7 +25,8 @@ use super::image::{fetch_image, selected_image};
 use crate::redact::{REDACTED, Redactor};
 use crate::{Failure, RegisteredSystem, Registry};
 
-const DEFAULT_WORKLOAD: &str = "register";
+/// The workloads for a system that names none: the first that its client supports.
+const DEFAULT_WORKLOADS: [&str; 2] = ["register", "overwrite"];
 const DEFAULT_FAULTS: [&str; 3] = ["partition", "kill", "pause"];
 const CLIENTS_PER_NODE: usize = 3;
 
@@ -168,7 +171,14 @@ pub(crate) fn uploads_checksum(system: &dyn System) -> Option<String> {
 pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result<Test, Failure> {
     let definition = find_system(&plan, registry)?;
     let summary = definition.summary()?;
-    apply_defaults(&mut plan, &summary.info.defaults);
+    let is_supported = |name: &&str| {
+        registry
+            .workloads
+            .get(name)
+            .is_some_and(|it| it.requires().is_subset(&summary.info.supports))
+    };
+    let fallback = DEFAULT_WORKLOADS.into_iter().find(is_supported).unwrap_or(DEFAULT_WORKLOADS[0]);
+    apply_defaults(&mut plan, &summary.info.defaults, fallback);
     plan.limits.op_timeout = summary.info.op_timeout.unwrap_or(plan.limits.op_timeout);
     if plan.workload.name != WorkloadPlan::ALL {
         registry.workload(&plan.workload.name)?;
@@ -228,14 +238,14 @@ fn find_system(plan: &Plan, registry: &Registry) -> Result<RegisteredSystem, Fai
     })
 }
 
-fn apply_defaults(plan: &mut Plan, defaults: &RunDefaults) {
+fn apply_defaults(plan: &mut Plan, defaults: &RunDefaults, fallback_workload: &str) {
     plan.schema = PLAN_SCHEMA;
     plan.id = format!("{:06x}", rand::random::<u32>() >> 8);
     plan.created = Utc::now();
     plan.deposed = crate::VERSION.into();
     plan.environment = None;
     if plan.workload.name.is_empty() {
-        plan.workload.name = defaults.workload.as_deref().unwrap_or(DEFAULT_WORKLOAD).into();
+        plan.workload.name = defaults.workload.as_deref().unwrap_or(fallback_workload).into();
     }
     if plan.faults.faults.is_empty()
         && plan.faults.schedule.is_none()
@@ -378,6 +388,7 @@ fn resolve_workload(plan: &mut Plan, system: &dyn System, workload: &dyn Workloa
     plan.workload.tests_failover = workload.tests_failover();
     errors.extend(plan.select_guarantees(workload, &plan.system.guarantee_overrides.clone()));
     errors.extend(queue_error(plan, system, workload));
+    errors.extend(large_load_error(plan, system, workload));
     let lacking: Vec<_> = workload.requires().difference(system.supports()).cloned().collect();
     if !lacking.is_empty() {
         errors.push(format!(
@@ -397,6 +408,19 @@ fn queue_error(plan: &Plan, system: &dyn System, workload: &dyn Workload) -> Opt
         "writes_once=true cannot be checked with a client that supports `ack`: an element is \
          rightly delivered again if its acknowledgement is lost; remove one of the two"
             .into()
+    })
+}
+
+/// Refuses a scenario whose `large` load would write nothing large. A walk has to suit any workload.
+fn large_load_error(plan: &Plan, system: &dyn System, workload: &dyn Workload) -> Option<String> {
+    let scenario = plan.faults.scenario.as_ref().filter(|scenario| !scenario.walk)?;
+    let has_text = workload.writes_text()
+        && [WRITE_TEXT, READ_TEXT].iter().all(|name| system.supports().contains(*name));
+    (scenario.steps.contains(&Step::Load(Load::Large)) && !has_text).then(|| {
+        format!(
+            "the load `large` needs the workload overwrite, and a client that supports {WRITE_TEXT} \
+             and {READ_TEXT}; add them, or use the load `full`"
+        )
     })
 }
 
@@ -428,6 +452,7 @@ fn fault_errors(plan: &Plan, system: &dyn System, registry: &Registry) -> Vec<St
 mod tests {
     use deposed_checkers::Stats;
     use deposed_core::ClientKind;
+    use deposed_core::scenario::Scenario;
     use deposed_nemeses::NemesisKind;
 
     use super::*;
@@ -495,6 +520,29 @@ mod tests {
             assert_eq!(is_accepted(r#""ack""#, "queue", guarantee), guarantee == "fifo=true");
             assert!(!is_accepted("", "set", guarantee));
         }
+    }
+
+    #[test]
+    fn a_store_without_cas_is_overwritten_and_large_values_need_text() {
+        let workload = |more: &str, load| {
+            let text = format!(
+                r#"schema = 2
+                name = "toy"
+                supports = ["read", "write", {more}]
+                service = {{ start = "toy", ports = {{ a = 7000 }}, ready = {{ port = "a" }} }}
+                client.run = ["toy-client"]"#
+            );
+            let mut plan = Plan::new("toy", 1);
+            let steps = vec![Step::Load(load), Step::inject("kill:victim")];
+            plan.faults.scenario = Some(Scenario { steps, ..Scenario::default() });
+            let registry = Registry::builtin().with_system_toml("toy", &text);
+            let test = validate(plan, &registry, Consent::default());
+            test.map_or_else(|error| error.to_string(), |test| test.plan.workload.name)
+        };
+        assert_eq!(workload(r#""cas""#, Load::Full), "register");
+        assert_eq!(workload("", Load::Full), "overwrite");
+        assert_eq!(workload(r#""write-text", "read-text""#, Load::Large), "overwrite");
+        assert!(workload("", Load::Large).contains("the load `large` needs"));
     }
 
     #[test]

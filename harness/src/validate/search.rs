@@ -152,6 +152,14 @@ impl<'a> Search<'a> {
         if !is_first && rng.random_bool(0.2) {
             settings.retain(|_, _| rng.random());
         }
+        for (name, values) in &self.store.alternatives {
+            if !is_first
+                && rng.random()
+                && let Some(value) = values.iter().choose(rng)
+            {
+                settings.insert(name.clone(), value.clone());
+            }
+        }
         self.avoid_findings(&mut settings, findings, rng);
         let recipe = Recipe {
             workloads,

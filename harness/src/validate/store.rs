@@ -28,6 +28,8 @@ pub(crate) struct Store {
     pub(super) workloads: Vec<StoreWorkload>,
     /// The stress values of the options that the user has not set.
     pub(super) stress: BTreeMap<String, String>,
+    /// The alternative values of those options.
+    pub(super) alternatives: BTreeMap<String, Vec<String>>,
     /// The clusters to test, that of the user's size first.
     pub(super) layouts: Vec<Layout>,
     pub(super) failover_time: Duration,
@@ -206,15 +208,17 @@ impl Store {
                 layouts.push(Layout::new(&test, &mut BTreeMap::new()));
             }
         }
-        let mut stress = info.stress.clone();
-        stress.retain(|name, _| !plan.system.set.contains_key(name) && !info.attached);
+        let is_free = |name: &String| !plan.system.set.contains_key(name) && !info.attached;
+        let (mut stress, mut alternatives) = (info.stress.clone(), info.alternatives.clone());
+        stress.retain(|name, _| is_free(name));
+        alternatives.retain(|name, _| is_free(name));
         let mut left_out = Vec::new();
         for (noun, reasons) in [("workload", no_workloads), ("fault", no_faults)] {
             left_out
                 .extend(reasons.into_iter().map(|(why, names)| Omission::of(noun, &names, why)));
         }
         let failover_time = info.failover_time.unwrap_or(DEFAULT_FAILOVER_TIME);
-        Self { workloads, stress, layouts, failover_time, left_out }
+        Self { workloads, stress, alternatives, layouts, failover_time, left_out }
     }
 
     /// The number of nodes that the trials need.

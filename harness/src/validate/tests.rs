@@ -33,6 +33,7 @@ failover_time = "3s"
 min_nodes = 1
 options.batch = { about = "writes in a batch", default = "100", stress = "1" }
 options.segment = { about = "writes in a segment", default = "100", stress = "2" }
+options.session = { about = "client option", default = "no", alternatives = ["yes"] }
 service = { start = "exec toy", ports = { client = 7000 }, ready = { port = "client" } }
 primaries.run = "true"
 client.run = ["toy-client"]
@@ -209,6 +210,14 @@ fn walks_damage_data_only_as_far_as_the_system_claims_to_survive_it() {
     assert_eq!(specs(&["damage=false"]), [""; 0]);
     assert_eq!(specs(&[]), ["corrupt:victim", "wipe:victim"]);
     assert!(specs(&["survives_amnesia=true"]).contains(&"wipe:at-once:victim".into()));
+}
+
+#[test]
+fn walks_use_both_the_default_and_the_alternative_of_an_option() {
+    let records = simulate(|_, _| {});
+    let walks = records.iter().filter(|record| record.trial.purpose == Purpose::Walk);
+    let uses = Vec::from_iter(walks.map(|it| it.trial.recipe.settings.contains_key("session")));
+    assert!(!uses[0] && uses.contains(&true) && uses[1..].contains(&false), "{uses:?}");
 }
 
 #[test]

@@ -32,6 +32,15 @@ pub trait Driver: Probe {
     /// If the node cannot be reached or refuses the connection. Either way, the operation that
     /// needed the connection fails definitely.
     async fn open(&self) -> Result<Box<dyn Connection>, DriverError>;
+
+    /// Opens the connection for `replica-txn`: one to this node, whatever its role. A driver whose
+    /// [`Self::open`] seeks the primary has to override this.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    async fn open_replica(&self) -> Result<Box<dyn Connection>, DriverError> {
+        self.open().await
+    }
 }
 
 /// An open connection to a store.
@@ -170,7 +179,11 @@ impl DriverEndpoint {
 impl Endpoint for DriverEndpoint {
     async fn connect(&self, _process: u32) -> Result<Box<dyn Client>, ClientError> {
         let connection = Attempt::new(self.timeout).query(self.driver.open()).await?;
-        Ok(Box::new(DriverClient { endpoint: self.clone(), connection: Some(connection) }))
+        Ok(Box::new(DriverClient {
+            endpoint: self.clone(),
+            connection: Some(connection),
+            replica: None,
+        }))
     }
 
     fn probe(&self) -> Option<&dyn Probe> {
@@ -181,26 +194,28 @@ impl Endpoint for DriverEndpoint {
 struct DriverClient {
     endpoint: DriverEndpoint,
     connection: Option<Box<dyn Connection>>,
-}
-
-impl DriverClient {
-    async fn perform(&mut self, op: &Invocation) -> Result<Value, ClientError> {
-        let mut attempt = Attempt::new(self.endpoint.timeout);
-        let mut connection = match self.connection.take().filter(|open| open.is_usable()) {
-            Some(connection) => connection,
-            None => attempt.query(self.endpoint.driver.open()).await?,
-        };
-        let result = connection.perform(op, &mut attempt).await;
-        self.connection = (!attempt.broken).then_some(connection);
-        result
-    }
+    /// The connection from [`Driver::open_replica`].
+    replica: Option<Box<dyn Connection>>,
 }
 
 #[async_trait]
 impl Client for DriverClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
-        let result = self.perform(op).await;
-        if self.connection.is_none() {
+        let (driver, mut attempt) = (&self.endpoint.driver, Attempt::new(self.endpoint.timeout));
+        let on_replica = matches!(Operation::parse(op), Ok(Operation::ReplicaTxn(_)));
+        let slot = if on_replica { &mut self.replica } else { &mut self.connection };
+        let perform = async {
+            let mut connection = match slot.take().filter(|open| open.is_usable()) {
+                Some(connection) => connection,
+                None if on_replica => attempt.query(driver.open_replica()).await?,
+                None => attempt.query(driver.open()).await?,
+            };
+            let result = connection.perform(op, &mut attempt).await;
+            *slot = (!attempt.broken).then_some(connection);
+            result
+        };
+        let result = perform.await;
+        if slot.is_none() {
             sleep(FAILURE_DELAY).await;
         }
         Ok(Operation::complete(op, result?))

@@ -49,10 +49,12 @@ pub async fn exercise(
     results
 }
 
-/// Moves an example to a register and a log that no run reaches, since a store may keep its data
+/// Moves an example to keys that no run reaches, since a store may keep its data
 /// where setup does not empty it.
 fn with_unused_keys(example: &str) -> String {
-    example.replace(r#""k0""#, r#""k999999""#).replace(r#""log-0""#, r#""log-999999""#)
+    ["k", "log-", "object-"].iter().fold(example.into(), |text: String, prefix| {
+        text.replace(&format!(r#""{prefix}0""#), &format!(r#""{prefix}999999""#))
+    })
 }
 
 /// Whether a client supports an example and the earlier ones that it builds on.
@@ -61,6 +63,8 @@ fn applies(op: &Invocation, supports: &OpSet) -> bool {
     has(&op.name)
         && match split_key(&op.value) {
             Some(("k0", _)) => has("write"),
+            Some(("object-0", _)) => has("write-text"),
+            None if &*op.name == "replica-txn" => has("list-txn"),
             Some(("log-0", _)) => has("append"),
             Some(("lock-0", _)) => has("acquire"),
             Some(("volume", _)) => has("fenced-write") && !has("acquire"),
@@ -97,6 +101,8 @@ fn may_lag(operation: &Operation<'_>) -> bool {
     matches!(
         operation,
         Read { .. }
+            | ReadText { .. }
+            | ReplicaTxn(_)
             | ReadLog { .. }
             | ReadVolume
             | BankRead { .. }

@@ -1,5 +1,6 @@
 //! A typed view of the bundled workloads' operations, for clients written in Rust.
 
+use deposed_core::text_value::{READ_TEXT, WRITE_TEXT};
 use deposed_core::{ClientError, Invocation};
 use deposed_history::Value;
 
@@ -20,6 +21,12 @@ pub enum Operation<'a> {
     Read { key: &'a str },
     /// `write` to a register.
     Write { key: &'a str, value: i64 },
+    /// `write-text` to a register. The text has only ASCII letters, digits and `-`, and may be large.
+    WriteText { key: &'a str, text: &'a str },
+    /// `read-text` of a register. The result is its text as it is stored, or nil if it does not exist.
+    ReadText { key: &'a str },
+    /// `delete` of a register. It succeeds if the register does not exist, too.
+    Delete { key: &'a str },
     /// `cas`: set a register to `new` if it holds `old`, or else fail the precondition.
     Cas { key: &'a str, old: i64, new: i64 },
     /// `append` of a unique id to a log. The optional result is `{id, node, epoch}`.
@@ -41,6 +48,8 @@ pub enum Operation<'a> {
     PutLeased { key: &'a str, lease_ms: i64 },
     /// `list-txn`, in which writes append. The result has one list of elements per read.
     ListTxn(Vec<MicroOp>),
+    /// `replica-txn`: a `list-txn` that only reads, on the client's own node even if that is a replica.
+    ReplicaTxn(Vec<MicroOp>),
     /// `register-txn`. The result has one value, or nil, per read.
     RegisterTxn(Vec<MicroOp>),
     /// `bank-transfer` between two different accounts. Balances start at 0 and may be negative.
@@ -63,7 +72,7 @@ pub enum Operation<'a> {
     /// the element in the store until then.
     Ack(i64),
     /// `watch` for changes of a register after a revision. The result is
-    /// `{after, events: [[revision, value], ...]}`.
+    /// `{after, events: [[revision, value], ...]}`, with nil as the value of a delete.
     Watch { key: &'a str, after: i64 },
 }
 
@@ -95,6 +104,7 @@ impl<'a> Operation<'a> {
         let steps = || value.as_list()?.iter().map(MicroOp::decode).collect::<Option<_>>();
         Some(match name {
             "list-txn" => Self::ListTxn(steps()?),
+            "replica-txn" => Self::ReplicaTxn(steps()?),
             "register-txn" => Self::RegisterTxn(steps()?),
             "bank-transfer" => {
                 Self::BankTransfer { from: int("from")?, to: int("to")?, amount: int("amount")? }
@@ -122,6 +132,9 @@ impl<'a> Operation<'a> {
             ("read", _) if key == VOLUME => Self::ReadVolume,
             ("read", _) => Self::Read { key },
             ("write", _) => Self::Write { key, value: argument.as_int()? },
+            (WRITE_TEXT, _) => Self::WriteText { key, text: argument.as_str()? },
+            (READ_TEXT, _) => Self::ReadText { key },
+            ("delete", _) => Self::Delete { key },
             ("cas", Some([old, new])) => Self::Cas { key, old: old.as_int()?, new: new.as_int()? },
             ("append", _) => Self::Append { key, id: id()? },
             ("acquire", _) => Self::Acquire { lock: key },
@@ -138,7 +151,9 @@ impl<'a> Operation<'a> {
 
     /// Builds the value that [`deposed_core::Client::invoke`] returns from an operation's result.
     pub fn complete(op: &Invocation, result: Value) -> Value {
-        if let ("list-txn" | "register-txn", Some(steps)) = (&*op.name, op.value.as_list()) {
+        if let ("list-txn" | "replica-txn" | "register-txn", Some(steps)) =
+            (&*op.name, op.value.as_list())
+        {
             let mut reads = result.as_list().unwrap_or_default().iter();
             let fill = |step: &Value| match step.as_list() {
                 Some([f, key, Value::Nil]) => {

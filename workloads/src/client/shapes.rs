@@ -39,6 +39,10 @@ pub(super) static SHAPES: &[Shape] = &[
     shape("read", r#"["k0",null]"#, r#"["k0",3]"#, |_, result| int_or_nil(result)),
     shape("watch", r#"["k0",{"after":0}]"#, r#"["k0",{"after":0,"events":[[2,3]]}]"#, events),
     shape("cas", r#"["k0",[3,4]]"#, "", Value::eq),
+    shape("delete", r#"["k0",null]"#, "", Value::eq),
+    shape("write-text", r#"["object-0","5-4-c0fe"]"#, "", Value::eq),
+    shape("read-text", r#"["object-0",null]"#, r#"["object-0","5-4-c0fe"]"#,
+        |_, result| result.is_nil() || text(result)),
     shape("append", r#"["log-0",{"id":"a1","value":1}]"#, "", acknowledgement),
     shape("read", r#"["log-0",null]"#, r#"["log-0",{"values":["a1"]}]"#, |_, result| log(result)),
     shape("acquire", r#"["lock-0",null]"#, GRANT, grant),
@@ -51,7 +55,8 @@ pub(super) static SHAPES: &[Shape] = &[
         |_, result| result.get("lease_ms").is_some_and(int)),
     shape("list-txn", r#"[["r",1,null],["append",1,5],["r",1,null]]"#,
         r#"[["r",1,[]],["append",1,5],["r",1,[5]]]"#,
-        |steps, result| transaction(steps, result, |read| read.is_nil() || list_of(read, int))),
+        list_transaction),
+    shape("replica-txn", r#"[["r",1,null]]"#, r#"[["r",1,[5]]]"#, list_transaction),
     shape("register-txn", r#"[["r",2,null],["w",2,5],["r",2,null]]"#,
         r#"[["r",2,null],["w",2,5],["r",2,5]]"#,
         |steps, result| transaction(steps, result, int_or_nil)),
@@ -167,13 +172,19 @@ fn grant(_: &Value, result: &Value) -> bool {
 
 fn events(argument: &Value, result: &Value) -> bool {
     let after = |value: &Value| value.get("after")?.as_int();
-    let event = |event: &Value| matches!(event.as_list(), Some([Value::Int(_), Value::Int(_)]));
+    let event = |event: &Value| {
+        matches!(event.as_list(), Some([Value::Int(_), Value::Int(_) | Value::Nil]))
+    };
     after(result) >= after(argument) && result.get("events").is_some_and(|all| list_of(all, event))
 }
 
 fn balances(argument: &Value, result: &Value) -> bool {
     let count = result.as_list().map(|balances| balances.len() as i64);
     list_of(result, int) && count == argument.get("accounts").and_then(Value::as_int)
+}
+
+fn list_transaction(steps: &Value, result: &Value) -> bool {
+    transaction(steps, result, |read| read.is_nil() || list_of(read, int))
 }
 
 fn transaction(steps: &Value, result: &Value, read: fn(&Value) -> bool) -> bool {

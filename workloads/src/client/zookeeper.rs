@@ -37,6 +37,7 @@ pub(super) const KIND: ClientKind = ClientKind {
     name: "zookeeper",
     supports: &[
         "read", "write", "cas", "set-add", "set-read", "acquire", "renew", "release", "fenced-write",
+        "delete", "read-text", "write-text",
     ],
     settings: &["read", "token"],
     namespace: None,
@@ -148,6 +149,12 @@ impl Connection for Znodes {
         match Operation::parse(op)? {
             Operation::Read { key } => Ok(attempt.query(self.get(key, self.server.read)).await?.0),
             Operation::Write { key, value } => attempt.mutate(self.put(key, value)).await,
+            Operation::ReadText { key } => {
+                let found = attempt.query(self.get_bytes(key, self.server.read)).await?;
+                Ok(found.map(|(data, _)| String::from_utf8_lossy(&data).into_owned()).into())
+            }
+            Operation::WriteText { key, text } => attempt.mutate(self.put(key, text)).await,
+            Operation::Delete { key } => attempt.mutate(self.delete(key)).await,
             Operation::Cas { key, old, new } => {
                 let (found, version) = attempt.query(self.get(key, Read::Quorum)).await?;
                 if found.as_int() != Some(old) {
@@ -196,14 +203,26 @@ impl Connection for Znodes {
 impl Znodes {
     /// Returns a znode's value and version, or nil and `None`.
     async fn get(&self, key: &str, read: Read) -> Result<(Value, Option<i32>), Error> {
+        let found = self.get_bytes(key, read).await?;
+        Ok(found.map_or((Value::Nil, None), |(data, version)| (decode(data), Some(version))))
+    }
+
+    async fn get_bytes(&self, key: &str, read: Read) -> Result<Option<(Vec<u8>, i32)>, Error> {
         catch_up(&self.client, read).await?;
         match self.client.get_data(&format!("/{key}")).await {
-            Err(Error::NoNode) => Ok((Value::Nil, None)),
-            result => result.map(|(data, stat)| (decode(data), Some(stat.version))),
+            Err(Error::NoNode) => Ok(None),
+            result => result.map(|(data, stat)| Some((data, stat.version))),
         }
     }
 
-    async fn put(&self, key: &str, value: i64) -> Result<Value, Error> {
+    async fn delete(&self, key: &str) -> Result<Value, Error> {
+        match self.client.delete(&format!("/{key}"), None).await {
+            Err(Error::NoNode) => Ok(Value::Nil),
+            result => result.map(|()| Value::Nil),
+        }
+    }
+
+    async fn put(&self, key: &str, value: impl ToString) -> Result<Value, Error> {
         match self.client.set_data(&format!("/{key}"), value.to_string().as_bytes(), None).await {
             Err(Error::NoNode) => self.replace(key, None, value).await,
             result => result.map(|_| Value::Nil),
@@ -211,7 +230,12 @@ impl Znodes {
     }
 
     /// Writes a znode if it has this version or, for `None`, does not exist.
-    async fn replace(&self, key: &str, version: Option<i32>, value: i64) -> Result<Value, Error> {
+    async fn replace(
+        &self,
+        key: &str,
+        version: Option<i32>,
+        value: impl ToString,
+    ) -> Result<Value, Error> {
         let (path, data) = (format!("/{key}"), value.to_string().into_bytes());
         if version.is_some() {
             self.client.set_data(&path, &data, version).await?;

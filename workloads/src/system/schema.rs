@@ -144,6 +144,9 @@ pub struct SystemOption {
     pub values: Vec<String>,
     /// A value that makes rare work, such as a snapshot, happen in a short run.
     pub stress: Option<String>,
+    /// Values that select other common ways to use the store. Half of a validation's walks use one.
+    #[serde(default)]
+    pub alternatives: Vec<String>,
     /// Whether the value is kept out of all output. By default, this depends on the option's name.
     pub secret: Option<bool>,
 }

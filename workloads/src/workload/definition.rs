@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use deposed_checkers::{Checker, Guarantee, Guarantees};
 use deposed_core::{Generators, Invocation, OpSet, Workload, WorkloadOption, WorkloadOptions};
 use deposed_history::{Op, Value};
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
 
 /// A [`Workload`] as a constant. The fields correspond to the trait's methods.
 pub(super) struct Definition {
@@ -26,6 +28,7 @@ pub(super) enum Property {
     TestsFailover,
     TwoClientsPerNode,
     NeedsAuditLog,
+    WritesText,
 }
 
 impl Workload for Definition {
@@ -59,6 +62,10 @@ impl Workload for Definition {
 
     fn needs_audit_log(&self) -> bool {
         self.properties.contains(&Property::NeedsAuditLog)
+    }
+
+    fn writes_text(&self) -> bool {
+        self.properties.contains(&Property::WritesText)
     }
 
     fn mixes(&self) -> bool {
@@ -126,6 +133,15 @@ pub(super) fn script_key(done: &[Op], fresh: &mut impl Iterator<Item = Value>) -
 
 pub(super) fn read(key: &Value) -> Invocation {
     Invocation::new("read", Value::pair(key.clone(), Value::Nil))
+}
+
+pub(super) fn delete(key: impl Into<Value>) -> Invocation {
+    Invocation::new("delete", Value::pair(key, Value::Nil))
+}
+
+/// Draws a number from 1 to `most`, with the same chance for each order of magnitude.
+pub(super) fn distance(rng: &mut ChaCha8Rng, most: i64) -> i64 {
+    (((most + 1) as f64).powf(rng.random()) as i64).min(most).max(1)
 }
 
 /// Splits an event's value into key and payload. The key is nil if the value is not keyed.

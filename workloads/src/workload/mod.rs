@@ -8,6 +8,7 @@ mod fenced_register;
 mod final_phase;
 mod lease_expiry;
 mod lock;
+mod overwrite;
 mod per_thread;
 mod register;
 mod transactions;
@@ -19,6 +20,7 @@ use deposed_core::Workload;
 pub fn workloads() -> Vec<Box<dyn Workload>> {
     let all = [
         register::REGISTER,
+        overwrite::OVERWRITE,
         failover_log::FAILOVER_LOG,
         failover_log::LEASE_READS,
         fenced_register::FENCED_REGISTER,
@@ -27,6 +29,7 @@ pub fn workloads() -> Vec<Box<dyn Workload>> {
         lease_expiry::LEASE_EXPIRY,
         transactions::LIST_APPEND,
         transactions::RW_REGISTER,
+        transactions::REPLICA_READS,
         bank::BANK,
         collections::SET,
         collections::QUEUE,

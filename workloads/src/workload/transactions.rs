@@ -1,11 +1,15 @@
-//! The `list-append` and `rw-register` workloads: random transactions over a small pool of keys.
+//! The `list-append`, `rw-register` and `replica-reads` workloads: random transactions over a small
+//! pool of keys.
 //!
 //! These are the workloads of Elle (Kingsbury and Alvaro, VLDB 2020). Every write to a key is
 //! unique, so the checker can infer dependencies from the values that were read.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use deposed_checkers::{Checker, Guarantee, Guarantees, ListAppend, RwRegister, TxnDurability};
+use deposed_checkers::{
+    Checker, Consistency, Guarantee, Guarantees, ListAppend, RwRegister, TxnDurability,
+};
 use deposed_core::recovery::is_refusal;
 use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
@@ -14,6 +18,7 @@ use deposed_history::{Op, OpType, Value};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
+use super::definition::Property::TwoClientsPerNode;
 use super::definition::{Definition, Sequence, option, read_percent};
 use super::final_phase::{Expected, RECENT_KEYS, ReadBack, includes, single, with_final_phase};
 
@@ -23,6 +28,7 @@ const KEYS: WorkloadOption = WorkloadOption {
     default: 5,
     range: (1, 100_000),
 };
+const KEYS_WITH_REPLICAS: WorkloadOption = WorkloadOption { default: 16, ..KEYS };
 const WRITES_PER_KEY: WorkloadOption =
     option("writes-per-key", 8, 1, "Writes after which a key is retired");
 const LENGTH: WorkloadOption =
@@ -37,7 +43,7 @@ pub(super) const LIST_APPEND: Definition = Definition {
     options: &[KEYS, WRITES_PER_KEY, LENGTH, KEYS_PER_TXN, READS],
     requires: &["list-txn"],
     properties: &[],
-    generators: |options| generators(options, LISTS),
+    generators: |options| generators(options, LISTS, Mix::new(options)),
     guarantees: |_| vec![Guarantee::Durability, Guarantee::Isolation],
     checkers: |guarantees| {
         vec![Box::new(ListAppend { consistency: guarantees.level() }), durability(guarantees)]
@@ -48,12 +54,70 @@ pub(super) const RW_REGISTER: Definition = Definition {
     name: "rw-register",
     about: "transactions over registers must satisfy the consistency level",
     requires: &["register-txn"],
-    generators: |options| generators(options, REGISTERS),
+    generators: |options| generators(options, REGISTERS, Mix::new(options)),
     checkers: |guarantees| {
         vec![Box::new(RwRegister { consistency: guarantees.level() }), durability(guarantees)]
     },
     ..LIST_APPEND
 };
+
+pub(super) const REPLICA_READS: Definition = Definition {
+    name: "replica-reads",
+    about: "read-only transactions on replicas must see snapshots of one order, however stale",
+    options: &[KEYS_WITH_REPLICAS, WRITES_PER_KEY],
+    requires: &["list-txn", REPLICA_TXN],
+    properties: &[TwoClientsPerNode],
+    generators: |options| generators(options, LISTS, Mix::with_replicas(options)),
+    checkers: |guarantees| {
+        let consistency = level_with_replicas(guarantees.level());
+        vec![Box::new(ListAppend { consistency }), durability(guarantees)]
+    },
+    ..LIST_APPEND
+};
+
+/// The name of a `list-txn` that only reads, and that the client's own node serves even as a replica.
+const REPLICA_TXN: &str = "replica-txn";
+
+/// Weakens a store's level to what remains of it when replicas are read. They lag, so nothing about
+/// real time or sessions remains, and they take no part in the primary's checks for serializability.
+fn level_with_replicas(declared: Consistency) -> Consistency {
+    let level = |name| Consistency::parse(name).expect("the level exists");
+    let mut levels = ["snapshot-isolation", "read-committed"].into_iter().map(level);
+    levels.find(|&it| declared.implies(it)).unwrap_or_else(|| level("read-uncommitted"))
+}
+
+/// The kinds of transaction that a workload consists of.
+#[derive(Clone, Copy)]
+struct Mix {
+    /// The keys in use at a time.
+    pool: usize,
+    /// The most steps, and the most distinct keys, of a random transaction.
+    length: usize,
+    keys: usize,
+    read_percent: usize,
+    /// The threads from this one on read all keys from their own nodes instead.
+    first_reader: Thread,
+}
+
+impl Mix {
+    fn new(options: &WorkloadOptions) -> Self {
+        let [length, keys, read_percent] = [LENGTH, KEYS_PER_TXN, READS].map(|it| options.get(it));
+        Self { pool: options.get(KEYS), length, keys, read_percent, first_reader: Thread::MAX }
+    }
+
+    /// Readers can disagree only about writes that commit side by side, so those are short and rarely
+    /// conflict. Consecutive threads cover all nodes, so the primary has readers too.
+    fn with_replicas(options: &WorkloadOptions) -> Self {
+        let pool = options.get(KEYS_WITH_REPLICAS);
+        Self {
+            pool,
+            length: 2,
+            keys: 2,
+            read_percent: 0,
+            first_reader: options.concurrency.div_ceil(2),
+        }
+    }
+}
 
 fn durability(guarantees: &Guarantees) -> Box<dyn Checker> {
     Box::new(TxnDurability { permits_loss: !guarantees.durability })
@@ -97,19 +161,22 @@ fn steps(event: &Op) -> impl Iterator<Item = (&Value, &Value, bool)> {
     })
 }
 
-fn generators(options: &WorkloadOptions, objects: Objects) -> Generators {
+fn generators(options: &WorkloadOptions, objects: Objects, mix: Mix) -> Generators {
     let keys = Sequence::starting_at(options.first_number);
-    let pool = (0..options.get(KEYS)).map(|_| PoolKey::fresh(&keys)).collect();
-    let main = Transactions { options: options.clone(), objects, keys: keys.clone(), pool };
+    let pool = (0..mix.pool).map(|_| PoolKey::fresh(&keys)).collect();
+    let writes_per_key = options.get(WRITES_PER_KEY) as i64;
+    let main = Transactions { writes_per_key, objects, mix, keys: keys.clone(), pool };
     let script = single(move || objects.txn(vec![step(objects.write, keys.next(), 1)]));
     let read = Box::new(move |key: &Value| objects.txn(vec![step("r", key.clone(), Value::Nil)]));
-    let read_back = ReadBack { track: objects.track, read, is_complete: objects.is_complete };
+    let read_back =
+        ReadBack { track: Arc::new(objects.track), read, is_complete: objects.is_complete };
     with_final_phase(options, main, script, Some(read_back))
 }
 
 struct Transactions {
-    options: WorkloadOptions,
+    writes_per_key: i64,
     objects: Objects,
+    mix: Mix,
     keys: Sequence,
     pool: Vec<PoolKey>,
 }
@@ -131,26 +198,30 @@ impl PoolKey {
 
 impl Generator for Transactions {
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
-        let Self { options, objects, keys, pool } = self;
-        let length = rng.random_range(1..=options.get(LENGTH));
-        let slots: Vec<usize> = (0..length.min(options.get(KEYS_PER_TXN)))
-            .map(|_| rng.random_range(..pool.len()))
-            .collect();
+        let Self { writes_per_key, objects, mix, keys, pool } = self;
+        let thread = cx.free[rng.random_range(..cx.free.len())];
+        if thread >= mix.first_reader {
+            let steps = pool.iter().map(|used| step("r", used.key, Value::Nil)).collect();
+            let op = Invocation::new(REPLICA_TXN, Value::List(steps)).recorded_as("txn");
+            return Next::Op { op, thread };
+        }
+        let length = rng.random_range(1..=mix.length);
+        let slots: Vec<usize> =
+            (0..length.min(mix.keys)).map(|_| rng.random_range(..pool.len())).collect();
         for &slot in &slots {
-            if pool[slot].writes - pool[slot].refused >= options.get(WRITES_PER_KEY) as i64 {
+            if pool[slot].writes - pool[slot].refused >= *writes_per_key {
                 pool[slot] = PoolKey::fresh(keys);
             }
         }
         let steps = slots.iter().cycle().take(length).map(|&slot| {
             let PoolKey { key, writes, .. } = &mut pool[slot];
-            if rng.random_range(0..100) < options.get(READS) {
+            if rng.random_range(0..100) < mix.read_percent {
                 return step("r", *key, Value::Nil);
             }
             *writes += 1;
             step(objects.write, *key, *writes)
         });
-        let op = objects.txn(steps.collect());
-        Next::Op { op, thread: cx.free[rng.random_range(..cx.free.len())] }
+        Next::Op { op: objects.txn(steps.collect()), thread }
     }
 
     fn update(&mut self, _cx: &Context<'_>, _thread: Thread, event: &Op) {

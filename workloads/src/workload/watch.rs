@@ -1,7 +1,8 @@
-//! The `watch` workload: some clients write unique values to a key, and the others watch it.
+//! The `watch` workload: some clients write unique values to a key or delete it, and the others watch it.
 //!
-//! A watcher resumes from the last revision it received, also after it reconnects. The final phase
-//! writes one more value and waits for every watcher to receive it.
+//! A watcher resumes from the last revision it received, also after it reconnects. Now and then it
+//! replays the past from an earlier revision, which must give the same events or be refused. The final
+//! phase writes one more value and waits for every watcher to receive it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -11,17 +12,26 @@ use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
 };
 use deposed_history::{Op, OpType, Value};
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
 use super::definition::Property::{Keyed, TwoClientsPerNode};
-use super::definition::{Definition, int_field, key_and_payload, option};
+use super::definition::{Definition, delete, distance, int_field, key_and_payload, option};
 
 const WATCHERS: WorkloadOption = option("watchers-per-node", 1, 1, "Watching clients on each node");
 const KEY: &str = "watched";
 /// Operations per second in the final phase, which polls.
 const FINAL_RATE: f64 = 50.0;
+/// The chance that a write is followed by a delete, if the client has them.
+const DELETE_CHANCE: f64 = 0.6;
+/// The chance that a watcher begins a replay after a poll.
+const REPLAY_CHANCE: f64 = 0.15;
+/// The most polls of a replay. One may be refused, and a store needs a moment to find old events.
+const REPLAY_POLLS: u32 = 4;
+/// The events that replays may add to the history for each operation in it.
+const REPLAYED_EVENTS_PER_OP: i64 = 5;
 
 pub(super) const WATCH: Definition = Definition {
     name: "watch",
@@ -37,7 +47,8 @@ pub(super) const WATCH: Definition = Definition {
 fn generators(options: &WorkloadOptions) -> Generators {
     let watchers =
         (options.get(WATCHERS) * options.nodes).min(options.concurrency.saturating_sub(1));
-    let main = Phase { watchers, ..Phase::default() };
+    let can_delete = options.supports.contains("delete");
+    let main = Phase { watchers, can_delete, ..Phase::default() };
     let last = Phase { is_final: true, ..main.clone() };
     let last = last.stagger(FINAL_RATE).time_limit(options.limits.convergence_time());
     Generators { main: main.boxed(), final_phase: last.boxed() }
@@ -47,11 +58,18 @@ fn generators(options: &WorkloadOptions) -> Generators {
 struct Phase {
     /// The threads below this number watch.
     watchers: usize,
+    can_delete: bool,
     progress: Arc<Mutex<Progress>>,
+    /// Whether the last change that was acknowledged in this phase is a delete.
+    has_deleted: bool,
+    replays: Replays,
+    /// The watchers whose last poll succeeded, and was no replay.
+    following: BTreeSet<Thread>,
     is_final: bool,
-    /// The value of the final write, once it is acknowledged.
+    /// The value of the final write, once it is acknowledged, and its revision, once that is known.
     final_value: Option<Value>,
-    /// The watchers that have received the final value.
+    final_revision: Option<i64>,
+    /// The watchers that have got as far as the final value.
     finished: BTreeSet<Thread>,
 }
 
@@ -60,6 +78,32 @@ struct Phase {
 struct Progress {
     written: i64,
     revisions: BTreeMap<Thread, i64>,
+}
+
+/// The watches that start in the past.
+#[derive(Clone, Default)]
+struct Replays {
+    /// For each thread in a replay, the revision after which it watches and the polls that it has left.
+    current: BTreeMap<Thread, (i64, u32)>,
+    /// The last revision that the store has reported to be gone.
+    gone: i64,
+    /// The number of events that may still be replayed. It keeps the history linear in size.
+    credit: i64,
+}
+
+impl Replays {
+    /// Sometimes has a thread that has got as far as `reached` begin a replay.
+    fn maybe_begin(&mut self, thread: Thread, reached: i64, rng: &mut ChaCha8Rng) {
+        if self.credit > 0 && reached > 0 && rng.random_bool(REPLAY_CHANCE) {
+            let after = match rng.random_range(0..3) {
+                // A store that refuses this names the oldest revision it has, and the replay goes on there.
+                0 => 0,
+                1 => (self.gone + rng.random_range(-1..=1)).clamp(0, reached),
+                _ => reached - distance(rng, reached),
+            };
+            self.current.insert(thread, (after, REPLAY_POLLS));
+        }
+    }
 }
 
 impl Generator for Phase {
@@ -77,9 +121,17 @@ impl Generator for Phase {
             return Next::Pending { until: None };
         };
         let mut progress = self.progress.lock().expect("not poisoned");
+        let may_delete = self.can_delete && !self.has_deleted;
         let op = if thread < self.watchers {
-            let after = progress.revisions.get(&thread).unwrap_or(&0);
+            let reached = progress.revisions.get(&thread).copied().unwrap_or(0);
+            // Between two replays a watcher returns to the present, so that its subscription stays open.
+            if self.following.remove(&thread) && !self.is_final {
+                self.replays.maybe_begin(thread, reached, rng);
+            }
+            let after = self.replays.current.get(&thread).map_or(reached, |replay| replay.0);
             Invocation::new("watch", json!([KEY, { "after": after }]).into())
+        } else if may_delete && (self.is_final || rng.random_bool(DELETE_CHANCE)) {
+            delete(KEY)
         } else {
             progress.written += 1;
             Invocation::new("write", Value::pair(KEY, progress.written))
@@ -92,15 +144,37 @@ impl Generator for Phase {
         if event.kind != OpType::Ok {
             return;
         }
+        self.replays.credit += REPLAYED_EVENTS_PER_OP;
         let Some(events) = result.get("events").and_then(Value::as_list) else {
-            self.final_value = self.is_final.then(|| result.clone());
+            self.has_deleted = result.is_nil();
+            self.final_value = (self.is_final && !self.has_deleted).then(|| result.clone());
             return;
         };
-        let events = || events.iter().filter_map(Value::as_list);
-        let revisions = events().filter_map(|event| event.first()?.as_int());
-        let revision = revisions.chain(int_field(event, "after")).max().unwrap_or(0);
-        self.progress.lock().expect("not poisoned").revisions.insert(thread, revision);
-        if events().any(|event| event.last() == self.final_value.as_ref()) {
+        let pairs = || events.iter().filter_map(Value::as_list);
+        let after = int_field(event, "after").unwrap_or(0);
+        let revision = pairs().filter_map(|pair| pair.first()?.as_int()).fold(after, i64::max);
+        let asked = match self.replays.current.remove(&thread) {
+            Some((asked, polls)) => {
+                self.replays.credit -= events.len() as i64;
+                if events.is_empty() && polls > 1 {
+                    self.replays.current.insert(thread, (revision, polls - 1));
+                }
+                asked
+            }
+            None => {
+                self.following.insert(thread);
+                let mut progress = self.progress.lock().expect("not poisoned");
+                progress.revisions.insert(thread, revision).unwrap_or(0)
+            }
+        };
+        if after > asked {
+            self.replays.gone = after;
+        }
+        if let Some(pair) = pairs().find(|pair| pair.last() == self.final_value.as_ref()) {
+            self.final_revision = pair.first().and_then(Value::as_int);
+        }
+        // The store may have discarded the final value before a slow watcher asked for it.
+        if self.final_revision.is_some_and(|last| revision >= last) {
             self.finished.insert(thread);
         }
     }

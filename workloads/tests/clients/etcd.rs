@@ -122,14 +122,15 @@ async fn every_operation_works_for_a_user_confined_to_the_prefix() {
 #[tokio::test(flavor = "multi_thread")]
 async fn workloads_are_valid() {
     let etcd = Etcd::start().await;
-    let mut client = etcd.client(&[]).await;
-    for name in
-        "register failover-log list-append rw-register bank set queue counter watch".split(' ')
-    {
+    let names = "register overwrite failover-log list-append rw-register replica-reads bank set \
+        queue counter watch";
+    for name in names.split(' ') {
+        let mut client = etcd.client(&[("prefix", name)]).await;
         let analysis = check(name, &run(name, 50, |op| invoke(&mut *client, op)), &[]);
         assert_eq!(analysis.verdict, Verdict::Valid, "{name}: {analysis:?}");
     }
     etcd.etcdctl("compact 20");
+    let mut client = etcd.client(&[]).await;
     let watch = op("watch", json!(["other", { "after": 0 }]));
     let skipped = Ok(json!(["other", { "after": 19, "events": [] }]).into());
     assert!((0..50).any(|_| invoke(&mut *client, &watch) == skipped));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use deposed_checkers::{Analysis, Budget, Guarantees};
 use deposed_core::generator::{Reply, Simulation, simulate};
-use deposed_core::{Client, ClientError, Generator, Invocation, Node, WorkloadOptions};
+use deposed_core::{Client, ClientError, Generator, Invocation, Node, WorkloadOptions, text_value};
 use deposed_history::fencing::LogEvent;
 use deposed_history::{Header, History, Op, OpType, Value};
 use deposed_workloads::client::{ClientSource, ClientSpec};
@@ -28,7 +28,8 @@ pub(crate) fn op(name: &str, value: serde_json::Value) -> Invocation {
 
 /// Invokes an operation from synchronous code within a multi-threaded runtime.
 pub(crate) fn invoke(client: &mut dyn Client, op: &Invocation) -> Result<Value, ClientError> {
-    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(client.invoke(op)))
+    let invocation = text_value::invoke(client, op);
+    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(invocation))
 }
 
 /// Simulates both phases of a workload with six threads on three nodes.
@@ -55,7 +56,9 @@ pub(crate) fn run_on_nodes(
     ops_max: usize,
     mut store: impl FnMut(&Invocation, Request) -> Result<Value, ClientError>,
 ) -> Vec<Op> {
-    let options = WorkloadOptions { concurrency: 6, nodes: 3, ..WorkloadOptions::default() };
+    let supports = ["delete", "read-text", "write-text"].map(Into::into).into();
+    let options =
+        WorkloadOptions { concurrency: 6, nodes: 3, supports, ..WorkloadOptions::default() };
     let generators = workload(name).unwrap().generators(&options);
     let mut phase = |mut generator: Box<dyn Generator>, ops_max, is_final: bool| {
         simulate(

@@ -24,10 +24,21 @@ async fn run_program(name: &str, source: &str) -> Vec<Op> {
     run(name, 600, |op| invoke(&mut *client, op))
 }
 
+/// Returns the number of functions in a workload's history.
+fn function_count(name: &str) -> usize {
+    let required = workload(name).unwrap().requires().len();
+    match name {
+        "overwrite" | "watch" => required + 1,
+        "replica-reads" => required - 1,
+        _ => required,
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_workload_passes_a_correct_store_and_fails_a_buggy_one() {
     for (name, correct, buggy) in [
         ("register", "if registers.get(key) != old", "if False"),
+        ("overwrite", "registers[key] = new", "registers[key] = new and new + '0'"),
         ("failover-log", "lists[key].append(id)", "id == 'a77' or lists[key].append(id)"),
         ("lease-reads", "lists[key].append(id)", "lists[key] = [id]"),
         ("fenced-register", "token or 0, id", "0, 'w1'"),
@@ -45,7 +56,7 @@ async fn each_workload_passes_a_correct_store_and_fails_a_buggy_one() {
         assert_eq!(analysis.verdict, Verdict::Valid, "{name}: {analysis:?}");
         let succeeded: BTreeSet<_> =
             ops.iter().filter(|op| op.kind == OpType::Ok).map(|op| &op.f).collect();
-        assert_eq!(succeeded.len(), workload(name).unwrap().requires().len(), "{name}");
+        assert_eq!(succeeded.len(), function_count(name), "{name}");
 
         let ops = run_program(name, &REFERENCE.replace(correct, buggy)).await;
         assert_eq!(check(name, &ops, &[]).verdict, Verdict::Invalid, "{name}");
@@ -131,6 +142,83 @@ fn lost_transactions_are_found_at_any_level_and_lag_is_not_loss() {
             let waived = check(name, &ops, &["consistency=serializable", "durability=false"]);
             assert_eq!(waived.verdict, Verdict::Valid);
         }
+    }
+}
+
+#[test]
+fn a_store_that_only_converges_may_lag_but_must_not_undo_a_delete() {
+    // For this many seconds of the final phase, reads ignore deletes.
+    for (lag_s, expected) in [(0.0, None), (5.0, None), (f64::MAX, Some("resurrected-value"))] {
+        let [mut written, mut current] = [(); 2].map(|()| BTreeMap::<Value, Value>::new());
+        let ops = run_on_nodes("overwrite", 300, |op, request| {
+            let [key, value] = op.value.as_list().unwrap() else { panic!("{op:?}") };
+            if &*op.f == "read" {
+                let lags = request.final_s.is_none_or(|s| s < lag_s);
+                let found = if lags { &written } else { &current }.get(key).cloned();
+                return Ok(Value::pair(key.clone(), found));
+            }
+            current.insert(key.clone(), value.clone());
+            if &*op.f == "write" {
+                written.insert(key.clone(), value.clone());
+            }
+            Ok(op.value.clone())
+        });
+        let analysis = check("overwrite", &ops, &["linearizable_reads=false"]);
+        assert_eq!(analysis.anomalies.first().map(|it| it.kind.as_str()), expected, "{lag_s}");
+        assert!(analysis.undecided.is_empty(), "{analysis:?}");
+        assert_eq!(check("overwrite", &ops, &[]).verdict, Verdict::Invalid);
+    }
+}
+
+#[test]
+fn a_watch_from_an_old_revision_may_be_refused_but_must_have_no_gap() {
+    // The store discards revisions in batches, and this many more than it admits.
+    for (excess, verdict) in [(0, Verdict::Valid), (1, Verdict::Invalid)] {
+        let (mut log, mut refusals) = (Vec::new(), 0);
+        let ops = run("watch", 2000, |op| {
+            let [key, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
+            let Some(asked) = argument.get("after").and_then(Value::as_int) else {
+                log.push(Value::pair(log.len() as i64 + 1, argument.clone()));
+                return Ok(op.value.clone());
+            };
+            let gone = log.len().saturating_sub(100) / 100 * 100;
+            let after = gone.max(asked as usize);
+            let first = if gone > 0 { after.max(gone + excess) } else { after };
+            let events = if after > asked as usize { &[] } else { &log[first..] };
+            refusals += usize::from(after > asked as usize);
+            Ok(Value::pair(key.clone(), json!({ "after": after, "events": events })))
+        });
+        assert!(refusals > 0);
+        assert_eq!(check("watch", &ops, &[]).verdict, verdict, "{excess}");
+    }
+}
+
+#[test]
+fn replicas_may_be_stale_but_must_not_fork() {
+    // The replicas lack the last transactions, or else only those on even keys.
+    for (forks, verdict) in [(false, Verdict::Valid), (true, Verdict::Invalid)] {
+        let mut log = Vec::<Vec<(i64, Value)>>::new();
+        let ops = run_on_nodes("replica-reads", 600, |op, request| {
+            let steps = op.value.as_list().unwrap().iter().map(|step| step.as_list().unwrap());
+            let steps =
+                Vec::from_iter(steps.map(|step| (step[1].as_int().unwrap(), step[2].clone())));
+            if !steps[0].1.is_nil() {
+                log.push(steps);
+                return Ok(op.value.clone());
+            }
+            let lag = if &*op.name == "replica-txn" { 2 * request.node } else { 0 };
+            let is_visible = |&(at, txn): &(usize, &Vec<(i64, Value)>)| {
+                at + lag < log.len() || forks && txn.iter().all(|(key, _)| key % 2 == 1)
+            };
+            let read = |&(key, _): &(i64, Value)| {
+                let visible = log.iter().enumerate().filter(is_visible).flat_map(|(_, txn)| txn);
+                json!(["r", key, Vec::from_iter(visible.filter(|it| it.0 == key).map(|it| &it.1))])
+            };
+            Ok(json!(Vec::from_iter(steps.iter().map(read))).into())
+        });
+        let analysis = check("replica-reads", &ops, &[]);
+        assert_eq!(analysis.verdict, verdict, "{analysis:?}");
+        assert_eq!(analysis.anomalies.iter().any(|it| it.kind == "G-nonadjacent-item"), forks);
     }
 }
 
@@ -226,7 +314,7 @@ async fn the_final_phase_shows_every_operation_and_every_node_without_waiting() 
             let ok = || finals.iter().filter(|op| op.kind == OpType::Ok);
             let kinds: BTreeSet<_> = ok().map(|op| &op.f).collect();
             let nodes: BTreeSet<_> = ok().map(|op| op.process.client_id().unwrap().0 % 3).collect();
-            assert_eq!((kinds.len(), nodes.len()), (workload.requires().len(), serving), "{name}");
+            assert_eq!((kinds.len(), nodes.len()), (function_count(name), serving), "{name}");
             // Only the expiry of a last lease is waited for, and not for ever.
             let most_ms = if name == "lease-expiry" { 13_500 } else { 500 };
             let took_ms = (ops.last().unwrap().time - finals[0].time) / 1_000_000;

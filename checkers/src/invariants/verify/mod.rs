@@ -7,6 +7,7 @@
 mod bank;
 mod collections;
 mod durability;
+mod last_write;
 mod lease_expiry;
 mod numbers;
 mod queue_order;
@@ -15,6 +16,7 @@ mod watch;
 pub(super) use bank::bank;
 pub(super) use collections::{queue, set};
 pub(super) use durability::lost_transaction;
+pub(super) use last_write::last_write;
 pub(super) use lease_expiry::lease_expiry;
 pub(super) use numbers::{counter, duplicate_id};
 pub(super) use queue_order::queue_order;

@@ -7,6 +7,11 @@
 //! The checker merges all watches into that log, and then compares each watch with it. If one
 //! watcher receives the revisions 1, 2, 3 and another 1, 3, the second has a `missing-event`. If the
 //! write at revision 3 was acknowledged before that at 2 was invoked, it is a `reordered-event`.
+//!
+//! The event of a delete has no value, and deleting an absent key may have no event, so events cannot
+//! be matched with deletes. They are compared between watches like any other. Beyond that, each event
+//! needs some delete that can have caused it, and each acknowledged delete needs some event between
+//! the writes around it. A delete that all watches get twice, or out of turn, may thus go unnoticed.
 
 mod operations;
 #[cfg(test)]
@@ -22,8 +27,9 @@ use crate::AnomalyKind::{DuplicateEvent, MissingEvent, ReorderedEvent, Unexpecte
 use crate::analysis::introduction;
 use crate::{Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Undecided};
 
-/// Checks `write` of `[key, value]`, with unique integer values, against `watch` operations that
-/// complete with `[key, {after, events: [[revision, value], ...]}]`.
+/// Checks `write` of `[key, value]`, with unique integer values, and `delete` of `[key, nil]` against
+/// `watch` operations that complete with `[key, {after, events: [[revision, value], ...]}]`. The value
+/// of a delete is nil. A watch may begin at any revision.
 ///
 /// The first anomaly of each key is reported: `reordered-event`, `duplicate-event`, `missing-event`
 /// or `unexpected-event`. The verdict is `unknown` if the watchers had not caught up at the end.
@@ -57,6 +63,10 @@ impl Checker for Watch {
         }
         let writes: usize = keys.values().map(|ops| ops.writes.len()).sum();
         let mut summary = format!("{events} events delivered for {writes} writes");
+        let deletes: usize = keys.values().map(|ops| ops.deletes.len()).sum();
+        if deletes > 0 {
+            summary += &format!(" and {deletes} deletes");
+        }
         let compacted: usize = keys.values().map(undelivered_writes).sum();
         if compacted > 0 && anomalies.is_empty() && undecided.is_empty() {
             summary += &format!("; {compacted} undelivered writes are excused by compaction");
@@ -72,7 +82,7 @@ impl Checker for Watch {
 /// Counts the acknowledged writes that no watcher received.
 fn undelivered_writes(ops: &KeyHistory) -> usize {
     let events = ops.batches.iter().flat_map(|batch| &batch.events);
-    let delivered: BTreeSet<i64> = events.map(|&(_, value)| value).collect();
+    let delivered: BTreeSet<i64> = events.filter_map(|&(_, value)| value).collect();
     let acknowledged = ops.writes.iter().filter(|(_, write)| write.acknowledged.is_some());
     acknowledged.filter(|(value, _)| !delivered.contains(value)).count()
 }
@@ -90,7 +100,7 @@ impl From<Exhausted> for Stop {
     }
 }
 
-/// An event, with its write and the invocation of the first watch that delivered it.
+/// The event of a write, with that write and the invocation of the first watch that delivered it.
 #[derive(Clone, Copy)]
 struct Delivered {
     revision: i64,
@@ -101,7 +111,10 @@ struct Delivered {
 
 /// All delivered events of a key.
 #[derive(Default)]
-struct Log {
+struct Log<'a> {
+    /// The value at each revision, and the first watch that delivered it.
+    events: BTreeMap<i64, (Option<i64>, &'a Batch)>,
+    /// The events of writes.
     by_revision: BTreeMap<i64, Delivered>,
     by_value: BTreeMap<i64, Delivered>,
 }
@@ -115,6 +128,7 @@ fn check_key(ops: &KeyHistory, budget: &Budget) -> Result<(), Stop> {
         check_contiguous(&log, batch?)?;
     }
     check_real_time(&log)?;
+    check_deletes_were_sent(&log, ops)?;
     check_undelivered(&log, ops, budget)?;
     let newest = log.by_revision.values().rfind(|event| event.write.acknowledged.is_some());
     match (ops.batches.last(), newest) {
@@ -129,16 +143,10 @@ fn check_key(ops: &KeyHistory, budget: &Budget) -> Result<(), Stop> {
     }
 }
 
-/// Adds a batch to the log, checking that it is ordered and that its events were written once.
-fn merge(log: &mut Log, batch: &Batch, ops: &KeyHistory) -> Result<(), Stop> {
+/// Adds a batch to the log, checking that it is ordered and that its values were written once.
+fn merge<'a>(log: &mut Log<'a>, batch: &'a Batch, ops: &KeyHistory) -> Result<(), Stop> {
     let (mut previous, watch) = (batch.after, batch.invocation);
     for (index, &(revision, value)) in batch.events.iter().enumerate() {
-        let Some(&write) =
-            ops.writes.get(&value).filter(|write| write.invocation < batch.completion)
-        else {
-            let summary = format!("value {value} was delivered, but had not been written");
-            return Err(Stop::Anomaly(UnexpectedEvent, summary, vec![watch]));
-        };
         if revision <= previous {
             let again =
                 revision <= batch.after || batch.events[..index].contains(&(revision, value));
@@ -146,6 +154,15 @@ fn merge(log: &mut Log, batch: &Batch, ops: &KeyHistory) -> Result<(), Stop> {
             let summary = format!("revision {revision} was delivered after revision {previous}");
             return Err(Stop::Anomaly(kind, summary, vec![watch]));
         }
+        previous = revision;
+        log.events.entry(revision).or_insert((value, batch));
+        let Some(value) = value else { continue };
+        let Some(&write) =
+            ops.writes.get(&value).filter(|write| write.invocation < batch.completion)
+        else {
+            let summary = format!("value {value} was delivered, but had not been written");
+            return Err(Stop::Anomaly(UnexpectedEvent, summary, vec![watch]));
+        };
         let event = Delivered { revision, value, write, watch };
         let first = log.by_value.entry(value).or_insert(event);
         if first.revision != revision {
@@ -156,26 +173,31 @@ fn merge(log: &mut Log, batch: &Batch, ops: &KeyHistory) -> Result<(), Stop> {
             return Err(Stop::Anomaly(DuplicateEvent, summary, vec![first.watch, watch]));
         }
         log.by_revision.entry(revision).or_insert(event);
-        previous = revision;
     }
     Ok(())
 }
 
-/// Checks that a batch has every event of its range that any watcher received.
-fn check_contiguous(log: &Log, batch: &Batch) -> Result<(), Stop> {
-    let range = log.by_revision.range(batch.after.saturating_add(1)..).map(|(_, event)| event);
-    match range.zip(&batch.events).find(|(event, own)| (event.revision, event.value) != **own) {
-        Some((Delivered { revision, value, watch, .. }, _)) => {
+/// Checks that a batch has every event of its range that any watch received.
+fn check_contiguous(log: &Log<'_>, batch: &Batch) -> Result<(), Stop> {
+    for ((&revision, &(value, other)), own) in
+        log.events.range(batch.after.saturating_add(1)..).zip(&batch.events)
+    {
+        if (revision, value) != *own {
+            let event = value.map_or_else(|| "a delete".into(), |value| format!("value {value}"));
             let summary = format!(
-                "one watcher received value {value} at revision {revision}, and another skipped it"
+                "one watch received {event} at revision {revision}, and another skipped it"
             );
-            Err(Stop::Anomaly(MissingEvent, summary, vec![*watch, batch.invocation]))
+            return Err(Stop::Anomaly(
+                MissingEvent,
+                summary,
+                vec![other.invocation, batch.invocation],
+            ));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
-fn check_real_time(log: &Log) -> Result<(), Stop> {
+fn check_real_time(log: &Log<'_>) -> Result<(), Stop> {
     let mut events = log.by_revision.values();
     let Some(mut latest) = events.next() else { return Ok(()) };
     for event in events {
@@ -195,41 +217,131 @@ fn check_real_time(log: &Log) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Checks the acknowledged writes that nobody received. Such a write is missing if the watches cover
-/// every revision that it could have; it is excused if it may lie in a compacted range.
-fn check_undelivered(log: &Log, ops: &KeyHistory, budget: &Budget) -> Result<(), Stop> {
-    let mut outcome = Ok(());
+/// Checks that some delete can have caused each event without a value: one that began before the
+/// delivery, and was not over before an earlier event's write began.
+fn check_deletes_were_sent(log: &Log<'_>, ops: &KeyHistory) -> Result<(), Stop> {
+    // For each delete, the last completion of it and of those that began earlier.
+    let ends = Vec::from_iter(ops.deletes.iter().scan(Position::FIRST, |end, delete| {
+        *end = delete.acknowledged.unwrap_or(Position::NEVER).max(*end);
+        Some(*end)
+    }));
+    let mut latest: Option<&Delivered> = None;
+    for (revision, &(_, batch)) in &log.events {
+        if let Some(event) = log.by_revision.get(revision) {
+            latest = latest.into_iter().chain([event]).max_by_key(|it| it.write.invocation);
+            continue;
+        }
+        let begun = ops.deletes.partition_point(|delete| delete.invocation < batch.completion);
+        if ends[..begun].last().copied() <= latest.map(|event| event.write.invocation) {
+            let summary =
+                format!("a delete was delivered at revision {revision}, but none was in progress");
+            let witness = latest.iter().flat_map(|event| [event.write.invocation, event.watch]);
+            let witness = witness.chain([batch.invocation]).collect();
+            return Err(Stop::Anomaly(UnexpectedEvent, summary, witness));
+        }
+    }
+    Ok(())
+}
+
+/// The delivered writes, indexed to find those between which real time puts another operation.
+struct Neighbours {
+    /// By acknowledgement: the greatest revision that was acknowledged by then.
+    earlier: BTreeMap<Position, Delivered>,
+    /// By invocation: the least revision that began from then on.
+    later: BTreeMap<Position, Delivered>,
+}
+
+impl Neighbours {
+    fn new(log: &Log<'_>) -> Self {
+        let (mut earlier, mut later) = (BTreeMap::new(), BTreeMap::new());
+        for &event in log.by_revision.values().rev() {
+            if let Some(at) = event.write.acknowledged
+                && earlier.first_key_value().is_none_or(|(first, _)| at < *first)
+            {
+                earlier.insert(at, event);
+            }
+        }
+        for &event in log.by_revision.values() {
+            if later.last_key_value().is_none_or(|(last, _)| event.write.invocation > *last) {
+                later.insert(event.write.invocation, event);
+            }
+        }
+        Self { earlier, later }
+    }
+
+    /// Returns the last event whose write precedes an operation.
+    fn previous(&self, write: Write) -> Option<&Delivered> {
+        self.earlier.range(..write.invocation).next_back().map(|(_, event)| event)
+    }
+
+    /// Returns the first event whose write an operation precedes.
+    fn next(&self, write: Write) -> Option<&Delivered> {
+        self.later.range(write.acknowledged?..).next().map(|(_, event)| event)
+    }
+}
+
+/// Checks the acknowledged writes and deletes that nobody received. Such a change is missing if the
+/// watches cover every revision that it could have; it is excused if it may lie in a compacted range.
+fn check_undelivered(log: &Log<'_>, ops: &KeyHistory, budget: &Budget) -> Result<(), Stop> {
+    let (neighbours, mut outcome) = (Neighbours::new(log), Ok(()));
     for (value, &write) in &ops.writes {
         if write.acknowledged.is_none() || log.by_value.contains_key(value) {
             continue;
         }
-        budget.check()?;
-        let Some(next) = log.by_revision.values().find(|event| write.precedes(event.write)) else {
+        let Some(next) = neighbours.next(write) else {
             outcome = Err(Stop::Undecided(format!(
                 "no watcher received value {value} or any later write"
             )));
             continue;
         };
-        let previous = log.by_revision.values().rfind(|event| event.write.precedes(write));
-        let mut witness: Vec<Position> =
-            previous.iter().flat_map(|e| [e.write.invocation, e.watch]).collect();
-        witness.extend([write.invocation, next.write.invocation, next.watch]);
-        let mut covered = previous.map_or(0, |event| event.revision);
-        while let Some(batch) = ops.batches.iter().find(|b| b.after <= covered && covered < b.end())
+        if let Some(witness) = coverage(ops, neighbours.previous(write), write, next, budget)? {
+            let summary = format!(
+                "value {value} was acknowledged and never delivered, but the later value {} was",
+                next.value
+            );
+            return Err(Stop::Anomaly(MissingEvent, summary, witness));
+        }
+    }
+    for delete in budget.pace(&ops.deletes) {
+        let delete = *delete?;
+        // The key existed after `previous`, so this delete or another must have removed it.
+        if let (Some(previous), Some(next)) = (neighbours.previous(delete), neighbours.next(delete))
+            && log.events.range(previous.revision..next.revision).all(|(_, it)| it.0.is_some())
+            && let Some(witness) = coverage(ops, Some(previous), delete, next, budget)?
         {
-            budget.check()?;
-            witness.push(batch.invocation);
-            covered = batch.end();
-            if covered >= next.revision {
-                let summary = format!(
-                    "value {value} was acknowledged and never delivered, but the later value {} was",
-                    next.value
-                );
-                return Err(Stop::Anomaly(MissingEvent, summary, witness));
-            }
+            let summary = format!(
+                "a delete was acknowledged between the values {} and {}, but none was delivered",
+                previous.value, next.value
+            );
+            return Err(Stop::Anomaly(MissingEvent, summary, witness));
         }
     }
     outcome
+}
+
+/// Returns the witness that a change lies between two events and that the watches cover all revisions
+/// between them, if they do.
+fn coverage(
+    ops: &KeyHistory,
+    previous: Option<&Delivered>,
+    change: Write,
+    next: &Delivered,
+    budget: &Budget,
+) -> Result<Option<Vec<Position>>, Exhausted> {
+    let events = previous.into_iter().chain([next]);
+    let mut witness = Vec::from_iter(events.flat_map(|it| [it.write.invocation, it.watch]));
+    witness.push(change.invocation);
+    let mut covered = previous.map_or(0, |event| event.revision);
+    while covered < next.revision {
+        budget.check()?;
+        let Some(batch) = ops.batches.iter().find(|b| b.after <= covered && covered < b.end())
+        else {
+            return Ok(None);
+        };
+        witness.push(batch.invocation);
+        covered = batch.end();
+    }
+    Ok(Some(witness))
 }
 
 fn explain(

@@ -1,4 +1,4 @@
-//! The writes and watches of a history, decoded and grouped by key.
+//! The writes, deletes and watches of a history, decoded and grouped by key.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,13 @@ use crate::Budget;
 pub(super) struct KeyHistory {
     /// The writes that did not fail, by value.
     pub(super) writes: BTreeMap<i64, Write>,
+    /// The deletes that did not fail, in order of invocation.
+    pub(super) deletes: Vec<Write>,
     /// The successful watches, in order of invocation.
     pub(super) batches: Vec<Batch>,
 }
 
-/// The history positions of a write's invocation and acknowledgement.
+/// The history positions of the invocation and acknowledgement of a write or a delete.
 #[derive(Clone, Copy)]
 pub(super) struct Write {
     pub(super) invocation: Position,
@@ -32,8 +34,8 @@ pub(super) struct Batch {
     pub(super) invocation: Position,
     pub(super) completion: Position,
     pub(super) after: i64,
-    /// Revisions and values, in order of delivery.
-    pub(super) events: Vec<(i64, i64)>,
+    /// Revisions and values, in order of delivery. A delete has no value.
+    pub(super) events: Vec<(i64, Option<i64>)>,
 }
 
 impl Batch {
@@ -52,7 +54,9 @@ pub(super) fn decode(
         let call = *call.map_err(|exhausted| exhausted.to_string())?;
         add(&mut keys, history, call).ok_or_else(|| {
             let index = history.op(call.invocation()).index();
-            format!("op {index} is neither a write of a unique integer nor a well-formed watch")
+            format!(
+                "op {index} is not a write of a unique integer, a delete or a well-formed watch"
+            )
         })?;
     }
     Ok(keys)
@@ -69,9 +73,14 @@ fn add(keys: &mut BTreeMap<String, KeyHistory>, history: &History, call: Call) -
             let earlier = ops.writes.insert(payload.as_int()?, Write { invocation, acknowledged });
             earlier.is_none().then_some(())
         }
+        ("delete", _) if call.outcome() != Outcome::Fail => {
+            ops.deletes.push(Write { invocation, acknowledged });
+            Some(())
+        }
         ("watch", Some(completion)) => {
             let event = |event: &Value| match event.as_list()? {
-                [revision, value] => revision.as_int().zip(value.as_int()),
+                [Value::Int(revision), Value::Int(value)] => Some((*revision, Some(*value))),
+                [Value::Int(revision), Value::Nil] => Some((*revision, None)),
                 _ => None,
             };
             let events =
@@ -84,7 +93,7 @@ fn add(keys: &mut BTreeMap<String, KeyHistory>, history: &History, call: Call) -
             });
             Some(())
         }
-        ("write" | "watch", _) => Some(()),
+        ("write" | "delete" | "watch", _) => Some(()),
         _ => None,
     }
 }

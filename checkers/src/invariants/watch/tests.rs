@@ -14,10 +14,13 @@ struct Timed<T>(u64, u64, T);
 /// A watch's `after` and events.
 type Events = (i64, Vec<(i64, i64)>);
 
-/// Builds a history in which write `n` has the value `n`.
-fn history(writes: &[Timed<OpType>], watches: &[Timed<Events>]) -> History {
-    let writes = writes.iter().enumerate().map(|(n, w)| (w.0, w.1, w.2, "write", json!(n)));
+/// Builds a history in which write `n` has the value `n`, except that one of them may be a `delete`.
+fn history(writes: &[Timed<OpType>], delete: Option<i64>, watches: &[Timed<Events>]) -> History {
+    let value = |n: i64| Some(n).filter(|_| Some(n) != delete);
+    let f = |n| if Some(n) == delete { "delete" } else { "write" };
+    let writes = writes.iter().zip(0..).map(|(w, n)| (w.0, w.1, w.2, f(n), json!(value(n))));
     let watches = watches.iter().map(|Timed(start, end, (after, events))| {
+        let events = Vec::from_iter(events.iter().map(|&(revision, n)| (revision, value(n))));
         (*start, *end, OpType::Ok, "watch", json!({ "after": after, "events": events }))
     });
     let mut ops = Vec::new();
@@ -31,8 +34,9 @@ fn history(writes: &[Timed<OpType>], watches: &[Timed<Events>]) -> History {
 }
 
 /// Tries every assignment of revisions to writes; 0 means that a write had no effect. Delivered
-/// revisions are multiples of 4, which leaves room between them for all other writes.
-fn oracle(writes: &[Timed<OpType>], watches: &[Timed<Events>]) -> bool {
+/// revisions are multiples of 4, which leaves room between them for all other writes. A
+/// delete before which no write took effect may have no event.
+fn oracle(writes: &[Timed<OpType>], delete: Option<i64>, watches: &[Timed<Events>]) -> bool {
     (0..20_i64.pow(3)).any(|code| {
         let revision = [code % 20, code / 20 % 20, code / 400];
         let legal = |a: usize| match (writes[a].2, revision[a]) {
@@ -43,21 +47,25 @@ fn oracle(writes: &[Timed<OpType>], watches: &[Timed<Events>]) -> bool {
                     || own > revision[b] && (kind != OpType::Ok || writes[a].1 >= writes[b].0)
             }),
         };
-        (0..3).all(legal)
-            && watches.iter().all(|Timed(_, end, (after, events))| {
+        let is_first = |&n: &i64| revision.iter().all(|&r| r == 0 || r >= revision[n as usize]);
+        let explains = |silent: Option<i64>| {
+            watches.iter().all(|Timed(_, end, (after, events))| {
                 let range = after + 1..=events.last().map_or(*after, |event| event.0);
                 let mut slice: Vec<_> =
                     revision.into_iter().zip(0..).filter(|e| range.contains(&e.0)).collect();
+                slice.retain(|event| Some(event.1) != silent);
                 slice.sort_unstable();
                 slice == *events && events.iter().all(|event| writes[event.1 as usize].0 <= *end)
             })
+        };
+        (0..3).all(legal) && [None, delete.filter(is_first)].into_iter().any(explains)
     })
 }
 
 #[test]
 fn verdicts_agree_with_the_oracle() {
     let (mut names, mut verdicts) = (BTreeSet::new(), BTreeSet::new());
-    for seed in 0..rounds(2000) {
+    for seed in 0..rounds(3000) {
         let mut random = Random::new(seed);
         let mut below = |bound: u64| random.next() % bound;
         let writes = [0, 3, 6].map(|base| {
@@ -80,15 +88,16 @@ fn verdicts_agree_with_the_oracle() {
             }
             Timed(start, start + 1 + below(20), (4 * skipped, events))
         });
-        let analysis = Watch.check(&history(&writes, &watches), &Budget::unlimited());
-        assert_eq!(
-            analysis.verdict != Verdict::Invalid,
-            oracle(&writes, &watches),
-            "{seed}: {analysis:?}"
-        );
+        let delete = (seed % 2 == 1).then(|| below(3) as i64);
+        let history = history(&writes, delete, &watches);
+        let analysis = Watch.check(&history, &Budget::unlimited());
+        let is_legal = oracle(&writes, delete, &watches);
+        // Events do not say which delete caused them, so the checker may then accept too much.
+        if is_legal || delete.is_none() {
+            assert_eq!(analysis.verdict != Verdict::Invalid, is_legal, "{seed}: {analysis:?}");
+        }
         assert!(!format!("{analysis:?}").contains(crate::analysis::CHECKER_BUG), "{seed}");
-        if analysis.verdict != Verdict::Invalid {
-            let history = history(&writes, &watches);
+        if is_legal {
             for kind in [DuplicateEvent, MissingEvent, ReorderedEvent, UnexpectedEvent] {
                 let everything = history.calls().iter().map(|call| call.invocation()).collect();
                 let forged = explain(&history, "\"k\"", kind, String::new(), everything);
@@ -103,10 +112,30 @@ fn verdicts_agree_with_the_oracle() {
 }
 
 #[test]
+fn a_delete_is_missing_unless_its_revision_was_refused() {
+    let kinds = |outcome, watches: &[Events]| {
+        let writes = [Timed(0, 1, OpType::Ok), Timed(2, 3, outcome), Timed(4, 5, OpType::Ok)];
+        let watches = Vec::from_iter(watches.iter().map(|events| Timed(6, 7, events.clone())));
+        let analysis = Watch.check(&history(&writes, Some(1), &watches), &Budget::unlimited());
+        assert_eq!(analysis.anomalies.is_empty(), oracle(&writes, Some(1), &watches));
+        Vec::from_iter(analysis.anomalies.into_iter().map(|anomaly| anomaly.kind))
+    };
+    let (first, delete, last) = ((4, 0), (8, 1), (12, 2));
+    let all = || (0, vec![first, delete, last]);
+    assert!(kinds(OpType::Ok, &[all(), (7, vec![delete, last]), (8, vec![last])]).is_empty());
+    assert!(kinds(OpType::Ok, &[(0, vec![first]), (8, vec![last])]).is_empty());
+    assert!(kinds(OpType::Info, &[(0, vec![first, last])]).is_empty());
+    assert_eq!(kinds(OpType::Info, &[all(), (7, vec![last])]), [MissingEvent]);
+    assert_eq!(kinds(OpType::Ok, &[(0, vec![first, last])]), [MissingEvent]);
+    assert_eq!(kinds(OpType::Fail, &[all()]), [UnexpectedEvent]);
+    assert_eq!(kinds(OpType::Ok, &[(0, vec![first, last, (16, 1)])]), [UnexpectedEvent]);
+}
+
+#[test]
 fn watchers_that_never_catch_up_prevent_valid() {
     let writes = [Timed(0, 1, OpType::Ok), Timed(2, 3, OpType::Ok)];
     let verdict =
-        |watches: &[_]| Watch.check(&history(&writes, watches), &Budget::unlimited()).verdict;
+        |watches: &[_]| Watch.check(&history(&writes, None, watches), &Budget::unlimited()).verdict;
     let (complete, behind) =
         (|| Timed(4, 5, (0, vec![(1, 0), (2, 1)])), || Timed(6, 7, (0, vec![(1, 0)])));
     assert_eq!(verdict(&[complete()]), Verdict::Valid);

@@ -14,6 +14,9 @@ pub enum Load {
     Normal,
     /// `full`: the workload without a rate limit.
     Full,
+    /// `large`: like `full`, but [text values](crate::text_value) are padded to sizes from a wide
+    /// range, up to a total that no disk should mind.
+    Large,
     /// `idle`: none.
     Idle,
     /// `reads`: only the workload's reads.
@@ -30,7 +33,7 @@ impl FromStr for Load {
     type Err = InputError;
 
     fn from_str(text: &str) -> Result<Self, InputError> {
-        let simple = [Self::Normal, Self::Full, Self::Idle, Self::Reads];
+        let simple = [Self::Normal, Self::Full, Self::Large, Self::Idle, Self::Reads];
         let parsed = match text.split_once(':') {
             Some(("writes", count)) => count.parse().ok().map(Self::Writes),
             Some(("burst", role)) => Some(Self::Burst(role.parse()?)),
@@ -38,7 +41,7 @@ impl FromStr for Load {
         };
         parsed.ok_or_else(|| {
             format!(
-                "unknown load `{text}`; expected normal, full, idle, reads, writes:N or burst:ROLE"
+                "unknown load `{text}`; expected normal, full, large, idle, reads, writes:N or burst:ROLE"
             )
             .into()
         })
@@ -50,6 +53,7 @@ impl fmt::Display for Load {
         match self {
             Self::Normal => f.write_str("normal"),
             Self::Full => f.write_str("full"),
+            Self::Large => f.write_str("large"),
             Self::Idle => f.write_str("idle"),
             Self::Reads => f.write_str("reads"),
             Self::Writes(count) => write!(f, "writes:{count}"),

@@ -74,6 +74,10 @@ impl Workload for MixedWorkload {
         self.0.iter().any(|part| part.tests_failover())
     }
 
+    fn writes_text(&self) -> bool {
+        self.0.iter().any(|part| part.writes_text())
+    }
+
     fn guarantees(&self, settings: &Guarantees) -> Vec<Guarantee> {
         let all = self.0.iter().flat_map(|part| part.guarantees(settings));
         BTreeSet::from_iter(all).into_iter().collect()

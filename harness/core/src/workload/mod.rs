@@ -53,6 +53,12 @@ pub trait Workload: Send + Sync {
         false
     }
 
+    /// Whether the workload writes [text values](crate::text_value) if the client supports them. Only
+    /// those grow under a scenario's `large` load.
+    fn writes_text(&self) -> bool {
+        false
+    }
+
     /// The workloads that this one consists of, if it is a [`MixedWorkload`].
     fn parts(&self) -> &[Arc<dyn Workload>] {
         &[]

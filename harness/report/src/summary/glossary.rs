@@ -117,6 +117,11 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "The store acknowledged writes, and later no longer had them.",
             QUORUM,
         ),
+        Kind::ResurrectedValue => (
+            "deleted value{s} that returned",
+            "The store acknowledged a delete, and ended with the value that it had removed.",
+            QUORUM,
+        ),
         Kind::DualLeader => {
             ("split-brain period{s}", "Two nodes acted as leader at the same time.", SINGLE_LEADER)
         }
@@ -330,7 +335,7 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
         Kind::Transactional("G-nonadjacent")
         | Kind::Transactional("G-nonadjacent-item")
         | Kind::Transactional("long-fork") => {
-            ("", "Readers saw the same writes in incompatible orders.", SNAPSHOT)
+            ("", "Readers saw the same writes in incompatible orders, as in a long fork.", SNAPSHOT)
         }
         Kind::Transactional("G2")
         | Kind::Transactional("G2-item")
@@ -344,7 +349,7 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             ("", "A transaction's read contradicts its own earlier steps.", DEFECT)
         }
         Kind::MissingEvent => {
-            ("missed event{s}", "A watcher skipped a write that took effect.", DEFECT)
+            ("missed event{s}", "A watcher skipped a change that took effect.", DEFECT)
         }
         Kind::DuplicateEvent => {
             ("duplicated event{s}", "A watcher received one write twice.", DEFECT)
@@ -394,6 +399,9 @@ pub(crate) fn property(checker: &str) -> &'static str {
         "long-fork" => "All readers see writes in the same order.",
         "staleness" => "Measures how far reads lag behind acknowledged writes.",
         "durability" => "Acknowledged writes survive until the final reads.",
+        "last-write" => {
+            "Each key ends with its last acknowledged write or delete. A loss that is overwritten looks like a stale read, or goes unnoticed."
+        }
         "set-full" => "Acknowledged elements stay in the set.",
         "total-queue" => "Acknowledged messages are delivered, in any order.",
         "queue-order" => {

@@ -8,11 +8,20 @@ use super::headline::phrase;
 use crate::text::{self, count, counted};
 
 impl Report<'_> {
-    /// States a guarantee, with the consistency level if it has one.
+    /// States a guarantee, with the consistency levels at which it was checked if it has any.
     pub(crate) fn guarantee_title(&self, guarantee: Guarantee) -> String {
         match guarantee {
             Guarantee::Isolation => {
-                format!("{} ({})", guarantee.title(), self.run.plan.system.guarantees.level())
+                // A workload that reads from replicas checks less than the store declares.
+                let checked = self.analyses().filter_map(|it| it.details["consistency"].as_str());
+                let mut levels = std::collections::BTreeSet::from_iter(checked);
+                let declared = self.run.plan.system.guarantees.level().as_str();
+                let level = match (levels.remove(declared), levels.first()) {
+                    (true, Some(other)) => format!("{declared}; {other} on replicas"),
+                    (false, Some(other)) => (*other).to_owned(),
+                    (_, None) => declared.to_owned(),
+                };
+                format!("{} ({level})", guarantee.title())
             }
             _ => guarantee.title().into(),
         }

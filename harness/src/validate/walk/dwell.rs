@@ -41,13 +41,14 @@ enum Work {
 }
 
 impl Work {
-    const WEIGHTS: [(Self, u32); 8] = [
+    const WEIGHTS: [(Self, u32); 9] = [
         (Self::Moment, 20),
         (Self::FewWrites, 25),
         (Self::Writes, 25),
         (Self::ManyWrites, 8),
         (Self::Snapshot, 2),
         (Self::Time(Load::Normal), 12),
+        (Self::Time(Load::Large), 5),
         (Self::Time(Load::Reads), 5),
         (Self::Time(Load::Idle), 3),
     ];

@@ -28,7 +28,8 @@ pub(crate) const KIND: ClientKind = ClientKind {
     supports: &[
         "read", "write", "cas", "append", "acquire", "renew", "release", "fenced-write",
         "put-leased", "list-txn", "register-txn", "bank-transfer", "bank-read", "set-add",
-        "set-read", "counter-add", "counter-read", "enqueue", "dequeue", "watch",
+        "set-read", "counter-add", "counter-read", "enqueue", "dequeue", "watch", "delete",
+        "read-text", "write-text", "replica-txn",
     ],
     settings: &[
         "read", "token", "session", "lease_churn", "endpoints", "prefix", "ca_file", "cert_file",
@@ -131,8 +132,10 @@ impl EtcdClient {
         let Self { kv, locks, watcher, .. } = self;
         let keys = |steps: &[MicroOp]| steps.iter().map(|step| step.key).collect();
         match Operation::parse(op)? {
-            Operation::Read { key } => kv.get(key).await,
+            Operation::Read { key } | Operation::ReadText { key } => kv.get(key).await,
             Operation::Write { key, value } => kv.put(key, value.into(), 0).await,
+            Operation::WriteText { key, text } => kv.put(key, text.into(), 0).await,
+            Operation::Delete { key } => kv.delete(key).await,
             Operation::Cas { key, old, new } => kv.cas(key, old, new).await,
             Operation::Append { key, id } => kv.put(&format!("{key}/{id}"), id.into(), 0).await,
             Operation::ReadLog { key } => {
@@ -159,6 +162,13 @@ impl EtcdClient {
                     [list.as_list().unwrap_or_default(), &[n.into()]].concat().into()
                 };
                 kv.transact("list", keys(&steps), |rows| apply(rows, &steps, append)).await
+            }
+            Operation::ReplicaTxn(steps) => {
+                let mut local = Keyspace { serializable: true, ..kv.clone() };
+                let read = |rows: &mut Rows| apply(rows, &steps, |list, _| list.clone());
+                let result = local.transact("list", keys(&steps), read).await;
+                kv.connection = local.connection;
+                result
             }
             Operation::RegisterTxn(steps) => {
                 kv.transact("register", keys(&steps), |rows| apply(rows, &steps, |_, n| n.into()))

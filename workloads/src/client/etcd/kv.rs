@@ -49,6 +49,10 @@ impl Keyspace {
         self.connection.mutate(self.put_request(name, &value, lease)).await.map(|()| Value::Nil)
     }
 
+    pub(super) async fn delete(&mut self, name: &str) -> Result<Value, ClientError> {
+        self.connection.mutate(Delete { key: self.key(name) }).await.map(|_| Value::Nil)
+    }
+
     pub(super) async fn cas(
         &mut self,
         name: &str,

@@ -97,7 +97,11 @@ messages! {
         #[prost(string, tag = "6")] cancel_reason: String,
         #[prost(message, repeated, tag = "11")] events: Vec<Event>,
     }
-    Event { #[prost(message, required, tag = "2")] kv: KeyValue, }
+    Event {
+        // An enum of PUT = 0 and DELETE = 1.
+        #[prost(bool, tag = "1")] is_delete: bool,
+        #[prost(message, required, tag = "2")] kv: KeyValue,
+    }
     GrantLease { #[prost(int64, tag = "1")] ttl_seconds: i64, }
     KeepAlive { #[prost(int64, tag = "1")] id: i64, }
     Lease {

@@ -1,4 +1,4 @@
-//! The `watch` operation, served from one long-lived etcd watch stream.
+//! The `watch` operation, served from long-lived etcd watch streams.
 
 use std::time::Duration;
 
@@ -14,9 +14,10 @@ use super::messages::{CreateWatch, Watch, WatchResponse};
 /// The time for which one operation collects events.
 const POLL: Duration = Duration::from_millis(100);
 
-/// A client's open stream, with the key and the revision up to which it has been read.
+/// A client's open streams in the order of their last use, each with its key and the revision up to
+/// which it has been read. There are at most two, so that one stays open while another replays the past.
 #[derive(Default)]
-pub(super) struct Watcher(Option<(Streaming<WatchResponse>, String, i64)>);
+pub(super) struct Watcher(Vec<(Streaming<WatchResponse>, String, i64)>);
 
 impl Watcher {
     /// Returns the events after a revision exactly as etcd delivers them.
@@ -26,9 +27,11 @@ impl Watcher {
         key: &str,
         after: i64,
     ) -> Result<Value, ClientError> {
-        let mut stream = match self.0.take() {
-            Some((stream, watched, position)) if watched == key && position == after => stream,
-            _ => {
+        let open = self.0.iter().position(|(_, name, position)| name == key && *position == after);
+        let mut stream = match open {
+            Some(index) => self.0.remove(index).0,
+            None => {
+                self.0.drain(..self.0.len().saturating_sub(1));
                 let create = CreateWatch { key: kv.key(key), start_revision: after + 1 };
                 kv.connection.subscribe(Watch { create }).await?
             }
@@ -45,10 +48,11 @@ impl Watcher {
             }
             for event in response.events {
                 position = position.max(event.kv.mod_revision);
-                events.push(Value::pair(event.kv.mod_revision, decode(&event.kv)));
+                let value = if event.is_delete { Value::Nil } else { decode(&event.kv) };
+                events.push(Value::pair(event.kv.mod_revision, value));
             }
         }
-        self.0 = Some((stream, key.into(), position));
+        self.0.push((stream, key.into(), position));
         Ok(batch(after, events))
     }
 }

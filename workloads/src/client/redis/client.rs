@@ -17,8 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::connection::{Connection, query};
 use super::errors::classify;
 use super::sentinel::{Master, Sentinels};
-use crate::client::driver::decode;
-use crate::client::driver::nodes;
+use crate::client::driver::{decode, nodes};
 use crate::client::operation::Operation;
 
 /// The interval at which a client asks its Sentinel whether the master has changed.
@@ -32,6 +31,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
     name: "redis-sentinel",
     supports: &[
         "append", "read", "set-add", "set-read", "counter-add", "counter-read", "enqueue", "dequeue",
+        "write", "delete", "read-text", "write-text",
     ],
     settings: &["nodes", "port", "master"],
     namespace: None,
@@ -171,6 +171,15 @@ impl MasterLink {
     async fn perform(&mut self, op: &Invocation) -> Result<serde_json::Value, ClientError> {
         let none = |_: i64| serde_json::Value::Null;
         Ok(match Operation::parse(op)? {
+            Operation::Read { key } => json!(self.get(key).await?.map(decode)),
+            Operation::ReadText { key } => self.get(key).await?.into(),
+            Operation::Write { key, value } => {
+                self.write::<()>(cmd("SET").arg(key).arg(value)).await?.into()
+            }
+            Operation::WriteText { key, text } => {
+                self.write::<()>(cmd("SET").arg(key).arg(text)).await?.into()
+            }
+            Operation::Delete { key } => none(self.write(cmd("DEL").arg(key)).await?),
             Operation::Append { key, id } => {
                 self.write::<i64>(cmd("RPUSH").arg(key).arg(id)).await?;
                 json!({ "id": id, "node": self.node, "epoch": self.master.epoch })
@@ -198,6 +207,11 @@ impl MasterLink {
             }
             _ => return Err(Operation::unsupported(op)),
         })
+    }
+
+    async fn get(&mut self, key: &str) -> Result<Option<String>, ClientError> {
+        let stored: Option<Vec<u8>> = self.read(cmd("GET").arg(key)).await?;
+        Ok(stored.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
     async fn write<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, ClientError> {

@@ -22,10 +22,10 @@ use crate::client::driver::{Connection, Driver, DriverEndpoint, DriverError, pro
 const ER_LOCK_DEADLOCK: u16 = 1213;
 
 /// The client selected by `kind = "mysql"`. Its table must exist, because in Galera even a redundant
-/// `CREATE TABLE` aborts concurrent transactions on all nodes.
+/// `CREATE TABLE` aborts concurrent transactions on all nodes. Its `v` must hold a megabyte.
 pub(crate) const KIND: ClientKind = ClientKind {
     name: "mysql",
-    supports: OPERATIONS,
+    supports: OPERATIONS.split_at(1).1,
     settings: &["database", "table", "isolation", "user", "password"],
     namespace: Some("table"),
     endpoint,

@@ -1,7 +1,8 @@
 //! The client for PostgreSQL, alone or with standbys.
 //!
 //! Like libpq with `target_session_attrs=primary`, a client uses the first server that is not in
-//! recovery, starting with its own node. The primary's timeline is its epoch.
+//! recovery, starting with its own node. The primary's timeline is its epoch. Only `replica-txn`
+//! stays on the own node if that is a standby.
 //!
 //! | Error | Outcome |
 //! |---|---|
@@ -45,6 +46,7 @@ pub(crate) const KIND: ClientKind = ClientKind {
         "database",
         "table",
         "isolation",
+        "replica_reads",
         "user",
         "password",
         "ca_file",
@@ -72,6 +74,8 @@ fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, SettingError> {
         login,
         tls: tls(ca_file).map_err(|error| SettingError::unusable("ca_file", error))?,
         server_name: config.optional("server_name").map(String::from),
+        reads_standbys: config
+            .choice("replica_reads", &[("own-node", true), ("primary", false)])?,
         table: Table::new(&config)?,
     };
     Ok(DriverEndpoint::shared(driver, &config))
@@ -112,6 +116,8 @@ struct Postgres {
     login: tokio_postgres::Config,
     tls: MakeRustlsConnect,
     server_name: Option<String>,
+    /// Whether `replica-txn` goes to the own node, rather than to the primary.
+    reads_standbys: bool,
     table: Table,
 }
 
@@ -163,6 +169,13 @@ impl Driver for Postgres {
             session.execute(&create).await?;
         }
         Ok(self.table.through(session))
+    }
+
+    async fn open_replica(&self) -> Result<Box<dyn Connection>, DriverError> {
+        if !self.reads_standbys {
+            return self.open().await;
+        }
+        Ok(self.table.through(self.connect("", self.addr).await?))
     }
 }
 

@@ -11,10 +11,11 @@ use serde_json::json;
 use crate::client::driver::{Attempt, Connection, DriverError, decode};
 use crate::client::operation::{MicroOp, Operation};
 
+/// The operations of a client that can read from a standby. Only the first needs one.
 #[rustfmt::skip]
 pub(super) const OPERATIONS: &[&str] = &[
-    "read", "write", "cas", "append", "set-add", "set-read",
-    "list-txn", "register-txn", "bank-transfer", "bank-read",
+    "replica-txn", "read", "write", "cas", "delete", "read-text", "write-text", "append", "set-add",
+    "set-read", "list-txn", "register-txn", "bank-transfer", "bank-read",
 ];
 
 /// A connection to a SQL server, and its dialect.
@@ -80,9 +81,11 @@ impl<S: Session> Connection for TableConnection<S> {
     ) -> Result<Value, ClientError> {
         let mut sql = Statements { table: &self.table.name, session: &mut self.session, attempt };
         match Operation::parse(op)? {
-            Operation::Read { .. } | Operation::ReadLog { .. } | Operation::SetRead => {
-                sql.apply(op).await
-            }
+            Operation::Read { .. }
+            | Operation::ReadText { .. }
+            | Operation::ReadLog { .. }
+            | Operation::SetRead => sql.apply(op).await,
+            Operation::ReplicaTxn(steps) => sql.snapshot(&steps).await,
             Operation::ListTxn(_)
             | Operation::RegisterTxn(_)
             | Operation::BankTransfer { .. }
@@ -122,6 +125,15 @@ impl<S: Session> Statements<'_, S> {
         match Operation::parse(op)? {
             Operation::Read { key } => self.get(key).await,
             Operation::Write { key, value } => self.put(key, value).await,
+            Operation::ReadText { key } => Ok(self.select(key, "").await?.into()),
+            Operation::WriteText { key, text } => {
+                let text = literal(text)?;
+                self.upsert(key, &text, &text).await.map(|()| Value::Nil)
+            }
+            Operation::Delete { key } => {
+                let sql = format!("DELETE FROM {} WHERE k = {}", self.table, literal(key)?);
+                self.run(&sql).await.map(|_| Value::Nil)
+            }
             Operation::Cas { key, old, new } => {
                 if self.select(key, "FOR UPDATE").await? != Some(old.to_string()) {
                     return Err(ClientError::Precondition);
@@ -171,6 +183,20 @@ impl<S: Session> Statements<'_, S> {
             }
         }
         Ok(Value::List(reads))
+    }
+
+    /// Reads lists in one statement, which sees one snapshot at every isolation level. Readers disagree
+    /// only for moments, so they have to take as many snapshots as they can.
+    async fn snapshot(&mut self, steps: &[MicroOp]) -> Result<Value, ClientError> {
+        let keys = Vec::from_iter(steps.iter().map(|step| format!("list/{}", step.key)));
+        let (table, listed) = (self.table, keys.join("', '"));
+        let sql = format!("SELECT CONCAT(k, '=', v) FROM {table} WHERE k IN ('{listed}')");
+        let rows = self.run(&sql).await?;
+        let list = |key: &String| {
+            let row = rows.iter().filter_map(|row| row.split_once('=')).find(|row| row.0 == key);
+            Value::List(row.iter().flat_map(|row| row.1.split(',')).map(decode).collect())
+        };
+        Ok(Value::List(keys.iter().map(list).collect()))
     }
 
     async fn register_steps(&mut self, steps: Vec<MicroOp>) -> Result<Value, ClientError> {

@@ -176,7 +176,8 @@ impl Client for ProgramClient {
             Err(why) => return Err(ClientError::Indefinite(with_stderr(why, &mut *program).await)),
         };
         let violation = |why| {
-            ClientError::Protocol(format!("the reply to {request} was `{}`: {why}", excerpt(&line)))
+            let (request, line) = (excerpt(&request), excerpt(&line));
+            ClientError::Protocol(format!("the reply to {request} was `{line}`: {why}"))
         };
         let reply = self.last_reply.insert(parse_reply(id, &line, &self.nodes).map_err(violation)?);
         let result = outcome(op, reply).map_err(violation)?;

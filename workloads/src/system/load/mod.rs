@@ -170,6 +170,7 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         lab_disk_gib: file.lab_disk_gib,
         op_timeout: file.client.get_ref().op_timeout,
         stress: options::stress(file),
+        alternatives: options::alternatives(file),
         failover_time: None,
         snapshot_after: None,
         secrets: options::secrets(file, &options.set, &[]),

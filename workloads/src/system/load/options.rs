@@ -71,6 +71,11 @@ pub(super) fn resolve(
         if !option.stress.iter().all(is_permitted) {
             errors.push(format!("{system}: `stress` of option `{name}` is not among its `values`"));
         }
+        if !option.alternatives.iter().all(is_permitted) {
+            errors.push(format!(
+                "{system}: `alternatives` of option `{name}` are not all among its `values`"
+            ));
+        }
         values.insert(name.clone(), value.clone());
     }
     for name in set.keys().filter(|name| !file.options.contains_key(*name)) {
@@ -87,6 +92,12 @@ pub(super) fn resolve(
 pub(super) fn stress(file: &SystemFile) -> BTreeMap<String, String> {
     let options = file.options.iter();
     options.filter_map(|(name, option)| Some((name.clone(), option.stress.clone()?))).collect()
+}
+
+/// Returns the `alternatives` of each option that has some.
+pub(super) fn alternatives(file: &SystemFile) -> BTreeMap<String, Vec<String>> {
+    let options = file.options.iter().filter(|(_, option)| !option.alternatives.is_empty());
+    options.map(|(name, option)| (name.clone(), option.alternatives.clone())).collect()
 }
 
 /// Collects the values of secret options, of client settings and environment variables that are

@@ -16,8 +16,8 @@ use rand_chacha::ChaCha8Rng;
 
 use super::definition::MS;
 use operations::EachOperation;
-use reads::FinalReads;
 pub(super) use reads::{Expected, RECENT_KEYS, ReadBack, includes, track_key};
+use reads::{FinalReads, Track};
 
 /// Adds the final phase to a main generator.
 ///
@@ -36,7 +36,7 @@ pub(super) fn with_final_phase(
         time_limit_ns: nanos(options.limits.time),
         recovery_ns: nanos(options.limits.recovery_time()),
         convergence_ns: nanos(options.limits.convergence_time()),
-        track: read_back.as_ref().map(|read_back| read_back.track),
+        track: read_back.as_ref().map(|read_back| read_back.track.clone()),
         seen: Arc::default(),
     };
     let operations = EachOperation::new(notes.clone(), Box::new(script), read_back.is_none());
@@ -66,7 +66,7 @@ struct Notes {
     recovery_ns: u64,
     /// The time for which replicas at rest may disagree.
     convergence_ns: u64,
-    track: Option<fn(&mut Expected, &Op)>,
+    track: Option<Track>,
     seen: Arc<Mutex<Seen>>,
 }
 
@@ -107,7 +107,7 @@ impl<G: Generator> Generator for Noted<G> {
         let mut seen = self.1.seen();
         seen.overtime_ns = cx.time.saturating_sub(self.1.time_limit_ns);
         seen.serving.observe(thread % self.1.nodes, event);
-        if let Some(track) = self.1.track {
+        if let Some(track) = &self.1.track {
             track(&mut seen.expected, event);
         }
         drop(seen);

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
 
 use deposed_core::recovery::{Observation, STABLE_READS};
 use deposed_core::{Context, Generator, Invocation, Next, Thread};
@@ -25,10 +26,12 @@ pub(in crate::workload) const RECENT_KEYS: usize = 1000;
 /// The keys in order of first use, each with the values by which a final read is judged.
 pub(in crate::workload) type Expected = IndexMap<Value, BTreeSet<Value>>;
 
+/// A function that sees each event before the final reads, and notes what to expect.
+pub(super) type Track = Arc<dyn Fn(&mut Expected, &Op) + Send + Sync>;
+
 /// The way in which a workload's data is read back.
 pub(in crate::workload) struct ReadBack {
-    /// Sees each event before the final reads, and notes what to expect.
-    pub(in crate::workload) track: fn(&mut Expected, &Op),
+    pub(in crate::workload) track: Track,
     /// Builds the read of a key.
     pub(in crate::workload) read: Box<dyn Fn(&Value) -> Invocation + Send>,
     /// Whether the contents of a key reflect all acknowledged writes, given what was noted.
@@ -41,7 +44,7 @@ impl ReadBack {
         track: fn(&mut Expected, &Op),
         read: impl Fn(&Value) -> Invocation + Send + 'static,
     ) -> Self {
-        Self { track, read: Box::new(read), is_complete: includes }
+        Self { track: Arc::new(track), read: Box::new(read), is_complete: includes }
     }
 }
 

@@ -1,0 +1,388 @@
+//! The checker for registers that are overwritten and deleted, in a store that may promise no more
+//! than convergence.
+//!
+//! A change is a write or a delete. It is *replaced* once it has been acknowledged, and another change
+//! of its key has begun after that and been acknowledged too. One with an unknown outcome is never
+//! replaced, because it may take effect at any time. A read is *outdated* if every change that could
+//! have left its value was replaced before the read began: this is Lamport's regular register ("On
+//! interprocess communication", 1986). The final reads wait for replication, so if those through
+//! all nodes are outdated, the store has lost a change.
+
+use std::collections::BTreeMap;
+
+use deposed_history::fencing::final_phase;
+use deposed_history::{History, Outcome, Position, ValueRef};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::{LISTED_MAX, classify, verify};
+use crate::AnomalyKind::{LostAckedWrite, ReadOfUnwrittenValue, ResurrectedValue, StaleRead};
+use crate::analysis::{counted, introduction};
+use crate::budget::Reservation;
+use crate::{
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Exhausted, Guarantees, Occurrences, Undecided,
+};
+
+/// The memory for one operation in all tables, allowing for their growth.
+const BYTES_PER_CALL: usize = 4 * size_of::<Read<'static>>();
+
+/// Checks `read`, `write` and `delete` of `[key, value]`. Keys are absent at first, which reads as nil.
+///
+/// A key that ends outdated has a `lost-acked-write`, or a `resurrected-value` if the change that it
+/// lacks is a delete. An outdated read of any other key is a `stale-read`, and a value that nobody
+/// wrote is a `read-of-unwritten-value`.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LastWrite {
+    /// Whether durability is waived. That permits stale reads too, since a loss looks like one after
+    /// its key has been overwritten.
+    pub permits_loss: bool,
+    /// Whether reads may be stale.
+    pub permits_stale_reads: bool,
+}
+
+impl LastWrite {
+    /// Creates the checker for a system's guarantees.
+    pub const fn new(guarantees: &Guarantees) -> Self {
+        Self {
+            permits_loss: !guarantees.durability,
+            permits_stale_reads: !guarantees.linearizable_reads,
+        }
+    }
+}
+
+impl Checker for LastWrite {
+    fn name(&self) -> &str {
+        "last-write"
+    }
+
+    fn check(&self, history: &History, budget: &Budget) -> Analysis {
+        self.analyze(history, budget)
+            .unwrap_or_else(|why| Analysis::exhausted(self.name(), history, why))
+    }
+}
+
+/// An acknowledged write, or a delete if `value` is nil.
+#[derive(Clone, Copy)]
+struct Change<'h> {
+    invocation: Position,
+    value: ValueRef<'h>,
+}
+
+/// A successful read.
+#[derive(Clone, Copy)]
+struct Read<'h> {
+    invocation: Position,
+    key: ValueRef<'h>,
+    value: ValueRef<'h>,
+    /// Of the changes that were acknowledged before the read began, the one that began last.
+    latest: Option<Change<'h>>,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Current,
+    Outdated,
+    Unwritten,
+}
+
+/// Judges every successful read. Returns them in order of invocation, and the number of acknowledged
+/// changes.
+fn judge_reads<'h>(
+    history: &'h History,
+    budget: &Budget,
+) -> Result<(Vec<Read<'h>>, u64), Exhausted> {
+    // For each key and value, when its changes began, each with the last acknowledgement so far.
+    let mut sources = FxHashMap::<_, Vec<(Position, Position)>>::default();
+    let (mut unacknowledged, mut latest) = (BTreeMap::new(), FxHashMap::<_, Change<'_>>::default());
+    let (mut reads, mut changes) = (Vec::new(), 0);
+    for call in budget.pace(history.calls()) {
+        let call = call?;
+        let (invocation, acknowledged) = (call.invocation(), call.acknowledgement());
+        while let Some(entry) = unacknowledged.first_entry().filter(|it| *it.key() < invocation) {
+            let (key, change): (ValueRef<'h>, Change<'h>) = entry.remove();
+            let known = latest.entry(key).or_insert(change);
+            if change.invocation > known.invocation {
+                *known = change;
+            }
+        }
+        let op = history.op(invocation);
+        match (op.f(), op.value().as_pair(), acknowledged) {
+            ("write" | "delete", Some((key, value)), _) if call.outcome() != Outcome::Fail => {
+                let value = if op.f() == "write" { value } else { ValueRef::Nil };
+                let earlier = sources.entry((key, value)).or_default();
+                let end = acknowledged.unwrap_or(Position::NEVER);
+                let end = earlier.last().map_or(end, |last| last.1.max(end));
+                earlier.push((invocation, end));
+                if let Some(at) = acknowledged {
+                    unacknowledged.insert(at, (key, Change { invocation, value }));
+                    changes += 1;
+                }
+            }
+            ("read", _, Some(completion)) => {
+                if let Some((key, value)) = history.op(completion).value().as_pair() {
+                    let (latest, state) = (latest.get(&key).copied(), State::Current);
+                    reads.push((Read { invocation, key, value, latest, state }, completion));
+                }
+            }
+            _ => {}
+        }
+    }
+    let mut judged = Vec::new();
+    for entry in budget.pace(&reads) {
+        let &(read, completion) = entry?;
+        let all = sources.get(&(read.key, read.value)).map_or(&[][..], Vec::as_slice);
+        let begun = &all[..all.partition_point(|source| source.0 < completion)];
+        // `None` is the key's initial absence, which ends before everything.
+        let end = begun.last().map(|source| source.1);
+        let state = if end.is_none() && !read.value.is_nil() {
+            State::Unwritten
+        } else if end < read.latest.map(|change| change.invocation) {
+            State::Outdated
+        } else {
+            State::Current
+        };
+        judged.push(Read { state, ..read });
+    }
+    Ok((judged, changes))
+}
+
+impl LastWrite {
+    fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
+        let mut memory = Reservation::new(budget);
+        memory.hold((history.calls().len() * BYTES_PER_CALL) as u64)?;
+        let (reads, changes) = judge_reads(history, budget)?;
+        let start = final_phase(history).unwrap_or(Position::NEVER);
+        let (mut answered, mut last_reads) = (FxHashSet::default(), FxHashMap::default());
+        // If one replica ends with a current value, the others merely lag or diverge.
+        let mut intact = FxHashSet::default();
+        for read in budget.pace(reads.iter().rev().take_while(|read| read.invocation > start)) {
+            let read = read?;
+            if answered.insert((read.key, history.op(read.invocation).node())) {
+                last_reads.entry(read.key).or_insert(*read);
+                if read.state != State::Outdated {
+                    intact.insert(read.key);
+                }
+            }
+        }
+        let (mut counts, mut anomalies) = (BTreeMap::new(), Vec::new());
+        let mut lost_writes = Vec::new();
+        for read in budget.pace(&reads) {
+            let read = read?;
+            let loss = last_reads.get(&read.key).filter(|_| !intact.contains(&read.key));
+            let kind = match (read.state, read.latest, loss) {
+                (State::Unwritten, ..) => ReadOfUnwrittenValue,
+                (State::Outdated, _, None) => StaleRead,
+                (_, Some(change), Some(last)) if last.invocation == read.invocation => {
+                    if change.value.is_nil() {
+                        ResurrectedValue
+                    } else {
+                        lost_writes.push(change.invocation);
+                        LostAckedWrite
+                    }
+                }
+                _ => continue,
+            };
+            let count = counts.entry(kind.clone()).or_insert(0u64);
+            *count += 1;
+            if *count <= LISTED_MAX as u64 {
+                anomalies.push(explain(history, kind, read));
+            }
+        }
+        let checked = last_reads.values().filter(|read| read.latest.is_some()).count();
+        let untested = (checked == 0 && !self.permits_loss)
+            .then(|| Undecided::untested(history, "no final read covers an acknowledged write"));
+        let summary = format!(
+            "{} read back after {}, {} outdated",
+            counted(checked, "key"),
+            counted(changes as usize, "change"),
+            last_reads.len() - intact.len()
+        );
+        let analysis =
+            Analysis::from_findings(self.name(), summary, anomalies, Vec::from_iter(untested));
+        let mut analysis = Analysis { anomaly_count: counts.values().sum(), ..analysis }.verified(
+            history,
+            budget,
+            |anomaly| verify::last_write(history, anomaly),
+        );
+        // Registers can show a loss but cannot rule it out, so reports must not quote "0 lost".
+        if analysis.anomalies.iter().any(|anomaly| anomaly.kind == LostAckedWrite) {
+            lost_writes.sort_unstable();
+            let figures = &mut analysis.figures;
+            (figures.lost_writes, figures.acknowledged_writes) = (lost_writes, changes);
+            figures.may_miss_losses = true;
+        }
+        for (kind, count) in counts {
+            let waived = self.waiver(&kind).map(String::from);
+            let permitted = waived.is_some();
+            let found = Occurrences { count, waived, ..Occurrences::default() };
+            analysis = classify(analysis, kind, found, permitted);
+        }
+        Ok(analysis)
+    }
+
+    /// Returns the waived guarantee that permits a kind of anomaly.
+    const fn waiver(&self, kind: &AnomalyKind) -> Option<&'static str> {
+        match kind {
+            StaleRead if self.permits_stale_reads => Some("linearizable_reads"),
+            StaleRead | LostAckedWrite | ResurrectedValue if self.permits_loss => {
+                Some("durability")
+            }
+            _ => None,
+        }
+    }
+}
+
+fn explain(history: &History, kind: AnomalyKind, read: &Read<'_>) -> Anomaly {
+    let Read { key, value, .. } = *read;
+    let found = if value.is_nil() { "found it absent".into() } else { format!("found {value}") };
+    let introduce_read =
+        |number| introduction(history, number, read.invocation, &format!("read {key} and {found}"));
+    let anomaly = match read.latest.filter(|_| kind != ReadOfUnwrittenValue) {
+        None => {
+            let summary = format!("a read of {key} {found}, which nobody had written");
+            let rule = "No write of that value to the key had begun, other than ones that failed.";
+            Anomaly::new(kind, summary, vec![introduce_read(1), rule.into()], vec![read.invocation])
+        }
+        Some(change) => {
+            let (did, what) = if change.value.is_nil() {
+                (format!("deleted {key}"), "delete".into())
+            } else {
+                (format!("wrote {} to {key}", change.value), format!("write of {}", change.value))
+            };
+            let mut sentences = vec![
+                introduction(history, 1, change.invocation, &did),
+                introduce_read(2),
+                "T2 began after T1 was acknowledged, and what it found is older than T1.".into(),
+            ];
+            let summary = if kind == StaleRead {
+                format!("a read of {key} {found} after an acknowledged {what}")
+            } else {
+                sentences.push("No node ended with anything as new as T1: it was lost.".into());
+                format!("the last read of {key} {found}, in spite of an acknowledged {what}")
+            };
+            Anomaly::new(kind, summary, sentences, vec![change.invocation, read.invocation])
+        }
+    };
+    Anomaly { key: Some(key.to_value().to_string()), ..anomaly }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use deposed_history::fencing::LogEvent;
+    use deposed_history::{Header, Op, OpType, Process, Value};
+
+    use super::*;
+    use crate::Verdict;
+    use crate::random::{Random, rounds};
+
+    const FINAL_PHASE: u64 = 100;
+
+    /// An operation on one key. A change without a value is a delete.
+    #[derive(Clone, Copy, Debug)]
+    struct Timed {
+        start: u64,
+        end: u64,
+        outcome: OpType,
+        value: Option<i64>,
+    }
+
+    /// Builds a history in which each read goes through a node of its own.
+    fn history(changes: &[Timed], reads: &[Timed]) -> History {
+        let changes =
+            changes.iter().map(|c| (if c.value.is_some() { "write" } else { "delete" }, c));
+        let mut ops = vec![Op { time: FINAL_PHASE, ..LogEvent::FinalPhase.to_op() }];
+        for (process, (f, timed)) in (0..).zip(changes.chain(reads.iter().map(|r| ("read", r)))) {
+            let op = |kind, time, value: Option<i64>| Op {
+                time,
+                node: Some(format!("n{process}").into()),
+                ..Op::new(kind, Process::Client(process), f, Value::pair("k", value))
+            };
+            ops.push(op(OpType::Invoke, timed.start, timed.value.filter(|_| f != "read")));
+            ops.push(op(timed.outcome, timed.end, timed.value));
+        }
+        ops.sort_by_key(|op| (op.time, op.kind));
+        (0..).zip(&mut ops).for_each(|(index, op)| op.index = index);
+        History::from_ops(Header { keyed: true, ..Header::default() }, &ops)
+    }
+
+    /// Tries every order in which some of the `pending` changes can take effect before a read.
+    fn oracle(pending: &[Timed], value: Option<i64>, read: &Timed) -> bool {
+        let may_be_next = |op: &Timed| {
+            pending.iter().all(|other| other.outcome != OpType::Ok || other.end >= op.start)
+        };
+        value == read.value && may_be_next(read)
+            || pending.iter().enumerate().any(|(at, change)| {
+                change.outcome != OpType::Fail
+                    && change.start <= read.end
+                    && may_be_next(change)
+                    && oracle(&[&pending[..at], &pending[at + 1..]].concat(), change.value, read)
+            })
+    }
+
+    #[test]
+    fn verdicts_agree_with_the_oracle() {
+        let mut kinds = BTreeSet::new();
+        for seed in 0..rounds(3000) {
+            let mut random = Random::new(seed);
+            let mut below = |bound: u64| random.next() % bound;
+            let changes = [1, 2, 3, 4].map(|number| {
+                let start = 3 * number + below(6);
+                let outcome = [OpType::Fail, OpType::Info].get(below(10) as usize).copied();
+                let value = (below(3) > 0).then_some(number as i64);
+                Timed {
+                    start,
+                    end: start + 1 + below(3),
+                    outcome: outcome.unwrap_or(OpType::Ok),
+                    value,
+                }
+            });
+            let reads = [below(25), FINAL_PHASE + 1, FINAL_PHASE + 5].map(|start| {
+                let value = changes[below(4).max(below(4)) as usize].value;
+                Timed { start, end: start + 1 + below(3), outcome: OpType::Ok, value }
+            });
+            let is_legal = |read: &Timed| oracle(&changes, None, read);
+            // Without acknowledgements nothing is replaced, so any value that was sent is legal.
+            let sent = changes.map(|change| match change.outcome {
+                OpType::Ok => Timed { outcome: OpType::Info, ..change },
+                _ => change,
+            });
+            let is_intact = reads.iter().all(|read| oracle(&sent, None, read));
+            let history = history(&changes, &reads);
+            for (permits_loss, permits_stale_reads, expected) in [
+                (false, false, reads.iter().all(is_legal)),
+                (false, true, is_intact && reads[1..].iter().any(is_legal)),
+                (true, false, is_intact),
+            ] {
+                let checker = LastWrite { permits_loss, permits_stale_reads };
+                let analysis = checker.check(&history, &Budget::unlimited());
+                assert_eq!(analysis.verdict != Verdict::Invalid, expected, "{seed}: {analysis:?}");
+                assert!(!format!("{analysis:?}").contains(crate::analysis::CHECKER_BUG), "{seed}");
+                kinds.extend(analysis.anomalies.into_iter().map(|anomaly| anomaly.kind));
+            }
+            if reads.iter().all(is_legal) {
+                let calls = || history.calls().iter().map(|call| call.invocation());
+                let pairs = calls().flat_map(|a| calls().map(move |b| vec![a, b]));
+                for witness in pairs.chain(calls().map(|a| vec![a])) {
+                    for kind in [LostAckedWrite, ReadOfUnwrittenValue, ResurrectedValue, StaleRead]
+                    {
+                        let forged = Anomaly::new(kind, String::new(), Vec::new(), witness.clone());
+                        assert!(!verify::last_write(&history, &forged), "{seed}: {forged:?}");
+                    }
+                }
+            }
+        }
+        assert_eq!(kinds.len(), 4, "{kinds:?}");
+    }
+
+    #[test]
+    fn durability_needs_a_final_read() {
+        let write = Timed { start: 0, end: 1, outcome: OpType::Ok, value: Some(1) };
+        let verdict = |start| {
+            let history = history(&[write], &[Timed { start, end: start + 1, ..write }]);
+            LastWrite::default().check(&history, &Budget::unlimited()).verdict
+        };
+        assert_eq!([2, FINAL_PHASE + 1].map(verdict), [Verdict::Unknown, Verdict::Valid]);
+    }
+}

@@ -1,0 +1,129 @@
+//! The `overwrite` workload: many registers that are written, overwritten and deleted.
+//!
+//! It needs no compare-and-set, and of a store that promises only convergence it asks only that each
+//! key ends with its last acknowledged change. Most operations go to recent keys, where they overlap.
+//! The rest reach keys of any age, whose earlier values the store may have moved or compacted.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use deposed_checkers::{Guarantee, LastWrite};
+use deposed_core::generator::from_fn;
+use deposed_core::text_value::{READ_TEXT, WRITE_TEXT};
+use deposed_core::{Function, Generators, Invocation, WorkloadOption, WorkloadOptions};
+use deposed_history::{ClientId, Op, OpType, Value};
+use rand::RngExt;
+
+use super::definition::Property::{Keyed, WritesText};
+use super::definition::{
+    Definition, Sequence, delete, distance, key_and_payload, numbered_keys, option, read_percent,
+    script_key,
+};
+use super::final_phase::{Expected, ReadBack, with_final_phase};
+
+const OBJECTS: WorkloadOption =
+    option("objects", 500, 1, "Keys after which the first is used again");
+const READS: WorkloadOption = read_percent(30);
+
+/// The operations for each new key, on average. Only a key's last change can be seen to be lost.
+const OPS_PER_KEY: u32 = 8;
+/// The share of changes that are deletes, if the client has them.
+const DELETE_SHARE: f64 = 0.3;
+
+pub(super) const OVERWRITE: Definition = Definition {
+    name: "overwrite",
+    about: "the last acknowledged write or delete of each key must win, with its contents intact",
+    options: &[OBJECTS, READS],
+    requires: &["read", "write"],
+    properties: &[Keyed, WritesText],
+    generators,
+    guarantees: |_| vec![Guarantee::Durability, Guarantee::LinearizableReads, Guarantee::Integrity],
+    checkers: |guarantees| vec![Box::new(LastWrite::new(guarantees))],
+};
+
+fn generators(options: &WorkloadOptions) -> Generators {
+    let has = |name| options.supports.contains(name);
+    let (has_text, can_delete) = (has(WRITE_TEXT) && has(READ_TEXT), has("delete"));
+    let (write_name, read_name) =
+        if has_text { (WRITE_TEXT, READ_TEXT) } else { ("write", "read") };
+    let values = Sequence::starting_at(1);
+    let write = move |key: Value| {
+        Invocation::new(write_name, Value::pair(key, values.next())).recorded_as("write")
+    };
+    let read = move |key: &Value| {
+        Invocation::new(read_name, Value::pair(key.clone(), Value::Nil)).recorded_as("read")
+    };
+
+    let (objects, reads) = (options.get(OBJECTS) as i64, options.get(READS));
+    let (mut used, write_final) = (1, write.clone());
+    let main = from_fn(move |_, rng| {
+        used += i64::from(rng.random_ratio(1, OPS_PER_KEY));
+        let number = (used - distance(rng, used.min(objects))) % objects;
+        let key = Value::from(format!("object-{number}"));
+        Some(if rng.random_range(0..100) < reads {
+            read(&key)
+        } else if can_delete && rng.random_bool(DELETE_SHARE) {
+            delete(key)
+        } else {
+            write(key)
+        })
+    });
+    let mut keys = numbered_keys("object-final-");
+    let script = move |done: &[Op]| match done.len() {
+        0 => Some(write_final(script_key(done, &mut keys)?)),
+        1 if can_delete => Some(delete(script_key(done, &mut keys)?)),
+        _ => None,
+    };
+    let changes = Mutex::new(Changes::default());
+    let read_back = ReadBack {
+        track: Arc::new(move |expected: &mut Expected, event: &Op| {
+            changes.lock().expect("not poisoned").observe(expected, event);
+        }),
+        read: Box::new(read),
+        is_complete: |value, possible| possible.contains(value),
+    };
+    with_final_phase(options, main, script, Some(read_back))
+}
+
+/// The changes of each key that no acknowledged one has replaced. The final reads wait for a value
+/// that one of them leaves. Times count events.
+#[derive(Default)]
+struct Changes {
+    now: u64,
+    by_key: BTreeMap<Value, Vec<Change>>,
+}
+
+/// A write or a delete. The default is the absence with which a key begins.
+#[derive(Default)]
+struct Change {
+    client: Option<ClientId>,
+    value: Value,
+    invoked: u64,
+    /// `u64::MAX` until it is acknowledged.
+    acknowledged: u64,
+}
+
+impl Changes {
+    fn observe(&mut self, expected: &mut Expected, event: &Op) {
+        if Function::named(&event.f) == Some(Function::Read) {
+            return;
+        }
+        self.now += 1;
+        let ((key, value), client) = (key_and_payload(event), event.process.client_id());
+        let changes = self.by_key.entry(key.clone()).or_insert_with(|| vec![Change::default()]);
+        match (event.kind, changes.iter().rposition(|change| change.client == client)) {
+            (OpType::Invoke, _) => {
+                let (value, invoked) = (value.clone(), self.now);
+                changes.push(Change { client, value, invoked, acknowledged: u64::MAX });
+            }
+            (OpType::Fail, Some(own)) => drop(changes.remove(own)),
+            (OpType::Ok, Some(own)) => {
+                changes[own].acknowledged = self.now;
+                let invoked = changes[own].invoked;
+                changes.retain(|change| change.acknowledged > invoked);
+            }
+            _ => {}
+        }
+        expected.insert(key.clone(), changes.iter().map(|change| change.value.clone()).collect());
+    }
+}
