@@ -10,13 +10,28 @@ use async_trait::async_trait;
 use deposed_history::{OpType, Value};
 use tokio::sync::{oneshot, watch};
 
-use crate::{Activity, FaultError, LoadControl};
+use crate::{Activity, FaultError, LoadControl, SystemError};
 
 /// A source of faults that runs concurrently with clients and other lanes.
 #[async_trait]
 pub trait Lane: Send {
     /// Returns the fault specification, such as `partition:one`.
     fn name(&self) -> String;
+
+    /// Returns whether the lane has a fault for the system's very first start. The setup then leaves
+    /// that start to [`Self::start_system`].
+    fn interrupts_first_start(&self) -> bool {
+        false
+    }
+
+    /// Calls [`System::start_services`](crate::System::start_services) under the lane's fault, and
+    /// heals that.
+    ///
+    /// # Errors
+    /// If the lane has no such fault, or a node cannot be reached.
+    async fn start_system(&mut self, _events: EventSender) -> Result<FirstStart, FaultError> {
+        Err(FaultError::Unsupported(format!("{} has no fault for the first start", self.name())))
+    }
 
     /// Measures the healthy cluster. Called after setup, before any lane is driven.
     ///
@@ -39,6 +54,15 @@ pub trait Lane: Send {
     /// [`FaultError::NotHealed`] if a fault may still be active. An injection that merely fails is
     /// recorded in the history instead.
     async fn drive(self: Box<Self>, events: EventSender, stop: Stop) -> Result<(), FaultError>;
+}
+
+/// The outcome of [`Lane::start_system`].
+#[derive(Debug)]
+pub struct FirstStart {
+    /// The node on which the fault struck, if its trigger fired.
+    pub victim: Option<String>,
+    /// Whether all services became ready in the end.
+    pub result: Result<(), SystemError>,
 }
 
 /// An event of a lane on its way into the history.

@@ -50,7 +50,7 @@ pub use fault_family::FaultFamily;
 pub use function::{Answer, DAMAGED, Function, GARBLED, LOCKED, SUSPENSION_OPTION};
 pub use generator::{Context, Generator, Next, Thread};
 pub use input_error::InputError;
-pub use lane::{EventSender, Lane, NemesisEvent, NotRecorded, Stop, StopSender};
+pub use lane::{EventSender, FirstStart, Lane, NemesisEvent, NotRecorded, Stop, StopSender};
 pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
 pub use load_control::{LoadControl, LoadOrder, ScenarioProgress};
 pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};

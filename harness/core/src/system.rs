@@ -92,23 +92,40 @@ pub trait System: Send + Sync {
         crate::Package::install_missing(&self.info().packages, remote).await
     }
 
-    /// Removes the leftovers of earlier runs, creates the directories, calls
-    /// [`configure`](Self::configure), starts the services stage by stage, waits until they are
-    /// ready and calls [`initialize`](Self::initialize).
+    /// Calls [`prepare_nodes`](Self::prepare_nodes), [`start_services`](Self::start_services) and
+    /// [`initialize`](Self::initialize). A run with a fault in the first start calls those three
+    /// itself, so override them instead.
     ///
     /// # Errors
     /// [`SystemError::NotReady`] if a service exits or is not ready in time, or the error of any
     /// other step. What was set up stays until the teardown.
     async fn setup(&self, cluster: &Cluster) -> Result<(), SystemError> {
-        let mut nodes = Vec::new();
-        for remote in cluster.remotes() {
-            nodes.push((&**remote, self.services(remote.node())));
-        }
+        self.prepare_nodes(cluster).await?;
+        self.start_services(cluster).await?;
+        self.initialize(cluster).await
+    }
+
+    /// Removes the leftovers of earlier runs, creates the directories and calls
+    /// [`configure`](Self::configure).
+    ///
+    /// # Errors
+    /// That of the first step that fails.
+    async fn prepare_nodes(&self, cluster: &Cluster) -> Result<(), SystemError> {
+        let nodes = services_by_node(self, cluster);
         lifecycle::all(nodes.iter().map(|(remote, _)| self.teardown(*remote))).await?;
         lifecycle::all(nodes.iter().map(|(remote, services)| {
             lifecycle::prepare(self.name(), *remote, services, self.configure(*remote))
         }))
-        .await?;
+        .await
+    }
+
+    /// Starts, stage by stage, the services that have never been started, and waits until all are
+    /// ready.
+    ///
+    /// # Errors
+    /// [`SystemError::NotReady`] if a service exits or is not ready in time.
+    async fn start_services(&self, cluster: &Cluster) -> Result<(), SystemError> {
+        let nodes = services_by_node(self, cluster);
         for batch in lifecycle::start_order(&nodes) {
             lifecycle::all(batch.iter().map(|(remote, service)| service.bootstrap(*remote)))
                 .await?;
@@ -117,7 +134,7 @@ pub trait System: Send + Sync {
             )
             .await?;
         }
-        self.initialize(cluster).await
+        Ok(())
     }
 
     /// Writes programs and configuration before the first start. Files written with
@@ -232,6 +249,13 @@ pub trait System: Send + Sync {
             self.name()
         )))
     }
+}
+
+fn services_by_node<'a>(
+    system: &(impl System + ?Sized),
+    cluster: &'a Cluster,
+) -> Vec<(&'a dyn Remote, Vec<Service>)> {
+    cluster.remotes().iter().map(|remote| (&**remote, system.services(remote.node()))).collect()
 }
 
 /// The configuration of one node, as it was rendered. It may contain secrets.

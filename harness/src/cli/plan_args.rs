@@ -67,7 +67,7 @@ pub(super) struct PlanArgs {
     /// Faults to inject, a preset, or none: see `deposed list faults` [default: the system's]
     #[arg(long, value_name = "FAULT[:TARGET],…", value_delimiter = ',', help_heading = "Faults")]
     faults: Vec<String>,
-    /// Make `kill` and `hold` wait for a file operation or log line: 'after rename */currentEpoch'
+    /// Make faults such as `kill` wait for a file operation or log line: 'after rename */currentEpoch'
     #[arg(long, value_name = "TRIGGER", conflicts_with = "schedule", help_heading = "Faults")]
     at: Option<deposed_core::TriggerSpec>,
     /// Mean time between injections of each fault; faults may then overlap [default: they take turns]

@@ -73,6 +73,12 @@ pub(super) struct Deployment {
 impl Deployment {
     /// Installs missing packages, starts the system with empty data and waits until it is ready.
     pub(super) async fn setup(&self, events: &Events) -> Result<(), Failure> {
+        self.install(events).await?;
+        self.system.setup(&self.cluster).await.map_err(Failure::infrastructure)
+    }
+
+    /// Installs the packages that the nodes lack.
+    pub(super) async fn install(&self, events: &Events) -> Result<(), Failure> {
         let install = |remote| async move {
             let missing = Package::missing(&self.system.info().packages, remote).await?.join(", ");
             if !missing.is_empty() {
@@ -86,8 +92,7 @@ impl Deployment {
                 events.warn(format!("installed {} on {node}", packages.join(", ")));
             }
         }
-        all(installed.into_values())?;
-        self.system.setup(&self.cluster).await.map_err(Failure::infrastructure)
+        all(installed.into_values()).map(drop)
     }
 
     /// Waits until every service is running and ready, and returns the nodes where one is not.

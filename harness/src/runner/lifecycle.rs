@@ -10,7 +10,7 @@ use deposed_checkers::{Anomaly, Verdict};
 use deposed_core::plan::Plan;
 use deposed_core::recovery::FAILING_WRITES_TIME;
 use deposed_core::{
-    ClientFactory, Cluster, FaultContext, FaultError, Lane, MixedWorkload, SystemError,
+    ClientFactory, Cluster, FaultContext, FaultError, FirstStart, Lane, MixedWorkload, SystemError,
     WorkloadOptions,
 };
 use deposed_history::{Header, Process};
@@ -26,7 +26,7 @@ use super::follower::{Follower, Observed};
 use super::machines::Machines;
 use super::monitor::Monitor;
 use super::shutdown::{self, CheckedRun};
-use super::{audit_logs, evidence, node_lock};
+use super::{audit_logs, evidence, first_start, node_lock};
 use crate::analysis::online;
 use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::event::{Event, Events};
@@ -119,6 +119,9 @@ pub async fn run(
             record: RunRecord::default(),
             pending: Pending::default(),
             unsupported: false,
+            violated: Arc::default(),
+            early_recorder: None,
+            first_start_victim: None,
         };
         let result = tokio::select! {
             result = runner.run() => result,
@@ -181,6 +184,12 @@ struct Runner<'a> {
     record: RunRecord,
     pending: Pending,
     unsupported: bool,
+    /// Whether the online checker has found a violation.
+    violated: Arc<AtomicBool>,
+    /// The history, if it was begun during the setup.
+    early_recorder: Option<Recorder>,
+    /// The node that a fault struck in its first start.
+    first_start_victim: Option<String>,
 }
 
 /// The faults and clients of a run that has passed the preflight.
@@ -298,7 +307,10 @@ impl Runner<'_> {
     async fn set_up(&mut self, prepared: &mut Prepared) -> Result<(), Ending> {
         let done = self.events.step("setup");
         (self.pending.collect, self.pending.teardown) = (true, true);
-        self.deployment.setup(self.events).await?;
+        match prepared.lanes.iter_mut().find(|lane| lane.interrupts_first_start()) {
+            Some(lane) => self.deploy_under_fault(&mut **lane).await?,
+            None => self.deployment.setup(self.events).await?,
+        }
         let mut environment = self.deployment.environment().await;
         for version in [&mut environment.system_version, &mut environment.upgrade_version] {
             *version = version.take().map(|version| self.test.redactor.text(&version));
@@ -330,16 +342,48 @@ impl Runner<'_> {
         Ok(())
     }
 
+    /// Sets the system up while `lane` injects a fault into its first start.
+    async fn deploy_under_fault(&mut self, lane: &mut dyn Lane) -> Result<(), Ending> {
+        let Deployment { cluster, system } = self.deployment.clone();
+        self.deployment.install(self.events).await?;
+        system.prepare_nodes(&cluster).await.map_err(infrastructure)?;
+        let recorder = self.recorder()?;
+        self.pending.heal = true;
+        let started = first_start::start_recorded(lane, self.early_recorder.insert(recorder)).await;
+        let FirstStart { victim, result } = started.map_err(infrastructure)?;
+        if let Err(error @ SystemError::NotReady { node, .. }) = &result
+            && victim.as_ref() == Some(node)
+        {
+            let reason = self.test.redactor.text(&error.to_string());
+            self.record.not_recovered.insert(node.clone(), reason);
+        }
+        self.first_start_victim = victim;
+        result.map_err(infrastructure)?;
+        system.initialize(&cluster).await.map_err(infrastructure)
+    }
+
     /// Turns a failed setup into a finding if the store crashed. An exit at the first start does not
-    /// count by itself, since a wrong flag looks the same.
+    /// count by itself, since a wrong flag looks the same. One in the restart after a fault does.
     async fn check_failed_setup(&mut self, failure: Ending) -> Result<RunResult, Ending> {
         self.collect().await;
-        self.record.deaths.retain(shutdown::is_program_error);
-        if !shutdown::adds_crash(self.test, self.dir, &RunRecord::default(), &self.record) {
+        let victim = self.first_start_victim.take();
+        let is_victim = |node| victim.as_ref() == Some(&node);
+        self.record
+            .deaths
+            .retain(|it| shutdown::is_program_error(it) || is_victim(it.node.clone()));
+        if let Some(victim) = victim
+            && let Ending::Infrastructure { reason } | Ending::Client { reason } = &failure
+        {
+            self.missing(format!(
+                "the setup failed after a fault in the first start of {victim}: {reason}"
+            ));
+            self.record.ending = Ending::Normal;
+        } else if shutdown::adds_crash(self.test, self.dir, &RunRecord::default(), &self.record) {
+            self.record.ending = Ending::CrashedInSetup;
+        } else {
             return Err(failure);
         }
-        self.recorder(Arc::default())?;
-        self.record.ending = Ending::CrashedInSetup;
+        self.record.events = self.recorder()?.events();
         until(self.interrupt, InterruptLevel::HealOnly, self.analyze()).await?
     }
 
@@ -389,7 +433,7 @@ impl Runner<'_> {
             heal_limit: RunSpec::HEAL_LIMIT + boot_time,
             resume_limit: plan.limits.recovery_time() + FAILING_WRITES_TIME,
             final_limit: RunSpec::FINAL_LIMIT + 4 * plan.limits.recovery_time(),
-            cut_short: Arc::default(),
+            cut_short: Arc::clone(&self.violated),
             seed: plan.seed,
         };
         let load = lanes.iter().find_map(|lane| lane.load_control());
@@ -397,8 +441,7 @@ impl Runner<'_> {
         let events = self.events.clone();
         let sink = Box::new(move |run| events.emit(Event::Run { run }));
         self.pending.heal = true;
-        let recorder = self.recorder(Arc::clone(&spec.cut_short))?;
-        self.follower.set_clock(recorder.clock());
+        let recorder = self.recorder()?;
         let outcome = interpreter::run(spec, lanes, recorder, sink, self.interrupt.clone()).await;
 
         self.record.ending = redacted(self.test, ending(&outcome, self.interrupt));
@@ -431,9 +474,12 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Creates the history file. For `--fail-fast` it also starts the online checker, which sets
-    /// `violated` at the first violation.
-    fn recorder(&self, violated: Arc<AtomicBool>) -> Result<Recorder, Ending> {
+    /// Creates the history file, unless the setup has. For `--fail-fast` it also starts the online
+    /// checker, which sets `violated` at the first violation.
+    fn recorder(&mut self) -> Result<Recorder, Ending> {
+        if let Some(recorder) = self.early_recorder.take() {
+            return Ok(recorder);
+        }
         let Test { plan, workload, redactor, .. } = self.test.clone();
         let (concurrency, nodes) = (plan.load.concurrency, plan.cluster.client_nodes.len());
         let header = Header {
@@ -447,8 +493,10 @@ impl Runner<'_> {
         let mut recorder =
             Recorder::create(self.dir.path(), header.clone()).map_err(infrastructure)?;
         recorder.redact(redactor);
+        self.follower.set_clock(recorder.clock());
         if plan.fail_fast {
             let (ops, events) = (recorder.subscribe(), self.events.clone());
+            let violated = Arc::clone(&self.violated);
             spawn_blocking(move || {
                 // From the final phase on there is nothing left to stop.
                 let ops = ops.into_iter().take_while(|op| op.process != Process::Log);

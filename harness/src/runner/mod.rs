@@ -5,6 +5,7 @@ mod clients;
 mod conformance;
 mod deployment;
 mod evidence;
+mod first_start;
 mod follower;
 mod heal;
 mod lab;

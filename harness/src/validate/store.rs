@@ -155,6 +155,8 @@ impl Layout {
             is_event: kind.instantaneous,
             operation,
             at_crash_points: at_crash_points.is_ok(),
+            at_first_start: check(&format!("{}:first-start after untried any", kind.name), None)
+                .is_ok(),
         }))
     }
 

@@ -190,7 +190,7 @@ fn a_validation_tries_every_family_size_and_crash_point() {
     assert_eq!(card.judgement.untested_families, [""; 0]);
     assert_eq!(card.depth.cluster_sizes, [1, 3, 5]);
     assert_eq!((card.depth.crash_points_tried, card.depth.crash_points_seen), (12, 12));
-    assert!(card.depth.moves_tried * 4 > card.depth.moves * 3, "{:?}", card.depth);
+    assert!(card.depth.moves_tried * 3 > card.depth.moves * 2, "{:?}", card.depth);
 }
 
 #[test]
@@ -225,11 +225,24 @@ fn each_crash_point_is_tried_before_any_is_repeated_even_across_validations() {
     let (store, mut ledger, mut hits) = (store_of("toy"), Ledger::default(), Vec::new());
     while hits.len() <= FILES {
         let records = simulate_with(&store, MINUTE, &ledger, |_, _| {});
-        let kills = records.iter().flat_map(Record::applied).filter(|it| it.fault == "kill");
-        hits.extend(kills.filter_map(Injected::point));
+        for kill in records.iter().flat_map(Record::applied).filter(|it| it.fault == "kill") {
+            // The first start, at step 0, may repeat a point of another situation.
+            let point = kill.point().filter(|point| kill.step > 0 || !hits.contains(point));
+            hits.extend(point);
+        }
         ledger = ledger.with(&records);
     }
     assert_eq!(BTreeSet::from_iter(&hits[..FILES]).len(), FILES);
+}
+
+#[test]
+fn every_action_is_tried_at_crash_points_and_the_first_start_is_swept() {
+    let sweeps = Ledger::default().with(&simulate(|_, _| {})).sweeps;
+    let sites = Vec::from_iter(sweeps.iter().filter(|it| !it.hits.is_empty()).map(|it| &it.site));
+    for action in ["kill", "hold", "torn-write", "failed-call", "disk-power-loss-on-all"] {
+        assert!(sites.iter().any(|site| site.fault == action), "{action}");
+    }
+    assert!(sites.iter().any(|site| site.situation == "first-start"));
 }
 
 #[test]

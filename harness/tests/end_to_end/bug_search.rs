@@ -57,3 +57,25 @@ fn the_benchmark_finds_a_planted_defect_and_stops_there() {
     benchmark.env("DEPOSED", env!("CARGO_BIN_EXE_deposed")).env("SEEDS", "1").env("JOBS", "1");
     Finished::of(benchmark.output().unwrap()).exits(0).prints(&["replay-twice", "found after"]);
 }
+
+/// The first tear hits a file that the store would not have read, so only the second is fatal.
+#[test]
+fn a_store_survives_a_torn_first_start_but_not_a_torn_log() {
+    let sandbox = Sandbox::new();
+    let steps = r#"steps = [
+        { inject = "torn-write:first-start before write *" },
+        { wait = "writes:5" },
+        { inject = "torn-write:victim before write log", name = "tear" },
+        { wait = "fired:tear" },
+        { heal = "tear" },
+        { wait = "ready:victim" },
+    ]"#;
+    sandbox.write("tears.toml", steps);
+    let store = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv/system.toml");
+    let flags = "--lab-nodes 1 --set bug=torn-tail --scenario tears.toml --recovery-time 2s";
+    sandbox.run(&format!("run {store} {flags}")).exits(1).prints(&["1 failed restart"]);
+    let report = std::fs::read_to_string(sandbox.results().join("latest/report.md")).unwrap();
+    for file in ["log.tmp", "log"] {
+        assert!(report.contains(&format!("killed while writing to {file}: only")), "{report}");
+    }
+}

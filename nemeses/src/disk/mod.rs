@@ -9,8 +9,10 @@ mod triggered_power_loss;
 use deposed_core::FaultFamily;
 use deposed_history::FaultImpact;
 
-use crate::kind::{NemesisKind as Kind, Usage};
+use self::power_loss::Loss;
+use crate::kind::{Exclusion, NemesisKind as Kind, Usage};
 use crate::node_fault::adapt;
+use crate::process::trace;
 
 pub(crate) fn kinds() -> Vec<Kind> {
     let kinds = [
@@ -19,14 +21,38 @@ pub(crate) fn kinds() -> Vec<Kind> {
             Kind::new(
                 "disk-power-loss",
                 "kill the store and discard its unsynced writes",
-                |args| match args.trigger {
-                    Some(trigger) => triggered_power_loss::build(trigger, args),
-                    None => adapt(power_loss::PowerLoss, args, args.argument),
-                },
+                |args| power_loss::build(Loss::Total, args),
             )
             .causing_outage()
             .used_as(FaultFamily::PowerLoss, Usage::AnyNodes)
             .taking_trigger(),
+        ),
+        (
+            FaultImpact::Stops,
+            Kind::new(
+                "partial-power-loss",
+                "kill the store and discard some unsynced writes",
+                |args| power_loss::build(Loss::Partial, args),
+            )
+            .causing_outage()
+            .used_as(FaultFamily::PowerLoss, Usage::AnyNodes)
+            .taking_trigger(),
+        ),
+        (
+            FaultImpact::Stops,
+            Kind::new("torn-write", "kill the store in the middle of a write", trace::torn_write)
+                .causing_outage()
+                .used_as(FaultFamily::PowerLoss, Usage::AtCrashPoints)
+                .taking_trigger()
+                .excluding(Exclusion::NodesAndTracer),
+        ),
+        (
+            FaultImpact::FailsDisk,
+            Kind::new("failed-call", "fail one file operation of the store", trace::failed_call)
+                .with_options(&trace::FAILURES)
+                .used_as(FaultFamily::Disk, Usage::AtCrashPoints)
+                .taking_trigger()
+                .excluding(Exclusion::NodesAndTracer),
         ),
         (
             FaultImpact::FailsDisk,

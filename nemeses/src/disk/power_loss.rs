@@ -1,4 +1,5 @@
-//! The `disk-power-loss` fault: the store dies and its file system loses all unsynced writes.
+//! The `disk-power-loss` and `partial-power-loss` faults: the store dies, and its file system loses
+//! all unsynced writes, or some of them.
 //!
 //! A store that acknowledges a write just before it syncs it is exposed for a fraction of a
 //! millisecond, which a cut at a random time almost always misses. So the cut waits for the store's
@@ -10,10 +11,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_agent::disk::PowerCut;
 use deposed_agent::{Observation, Spec};
+use rand::RngExt;
+use rand_chacha::ChaCha8Rng;
+use serde_json::{Value, json};
 
+use super::triggered_power_loss;
 use crate::Result;
+use crate::kind::{Built, FaultArgs};
 use crate::network::sockets::require_ss;
-use crate::node_fault::{NodeFault, Scope, TargetNode};
+use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
 use crate::process::trace::hold_syncs;
 
 /// The longest wait for the store to sync. Many stores do so rarely or never.
@@ -21,15 +27,40 @@ const SYNC_WAIT: Duration = Duration::from_millis(200);
 /// The time for which a sync is stalled: enough for a busy node to send its replies.
 const STALL: Duration = Duration::from_millis(200);
 
-/// Proven if the store is down, a synced marker file survived and an unsynced one did not.
-pub(super) struct PowerLoss;
+/// The share of the unsynced data that is lost.
+#[derive(Clone, Copy)]
+pub(super) enum Loss {
+    Total,
+    Partial,
+}
 
-fn spec(node: &TargetNode) -> Spec {
+impl Loss {
+    pub(super) fn draw(self, rng: &mut ChaCha8Rng) -> Value {
+        match self {
+            Self::Total => json!({}),
+            Self::Partial => json!({ "seed": rng.random::<u32>() }),
+        }
+    }
+}
+
+pub(super) fn build(loss: Loss, args: &FaultArgs<'_>) -> Built {
+    match args.trigger {
+        Some(trigger) => triggered_power_loss::build(loss, trigger, args),
+        None => adapt(PowerLoss(loss), args, args.argument),
+    }
+}
+
+/// Proven if the store is down, a synced marker file survived and an unsynced one did not.
+struct PowerLoss(Loss);
+
+/// Describes the cut, with the parameters of [`Loss::draw`]. Its undo runs the script `start`.
+pub(super) fn power_cut(node: &TargetNode, start: Option<String>) -> Spec {
     Spec::PowerCut(PowerCut {
         processes: node.processes(),
         data: node.data.clone().into(),
         owned: node.data_directories(),
-        start: Some(node.start_script()),
+        start,
+        partial: node.parameters["seed"].as_u64(),
     })
 }
 
@@ -43,9 +74,13 @@ impl NodeFault for PowerLoss {
     type State = Option<String>;
     const SCOPE: Scope = Scope::Disk;
 
+    fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
+        self.0.draw(rng)
+    }
+
     async fn check(&self, node: &TargetNode) -> Result<()> {
         require_ss(&*node.remote).await?;
-        node.agent.check(spec(node)).await
+        node.agent.check(power_cut(node, None)).await
     }
 
     async fn inject(&self, node: &TargetNode, stalled: &mut Self::State) -> Result<()> {
@@ -59,7 +94,7 @@ impl NodeFault for PowerLoss {
             };
             node.agent.apply(&format!("{}-unit", node.injection), Spec::Kill(kill)).await?;
         }
-        node.apply(spec(node)).await?;
+        node.apply(power_cut(node, Some(node.start_script()))).await?;
         // Where tracing is forbidden, the cut comes at a random time.
         *stalled = hold_syncs(node, &stall_name(node), SYNC_WAIT).await.unwrap_or_else(|error| {
             tracing::info!(node = node.name, %error, "cannot stall a sync");

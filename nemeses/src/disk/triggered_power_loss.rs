@@ -1,42 +1,36 @@
-//! The `disk-power-loss` fault with a trigger: a kill at a crash point, and then the cut.
+//! A power loss with a trigger: a kill at a crash point, and then the cut.
 //!
 //! A dead store syncs nothing, and all that deposed itself syncs on that disk is written before the
 //! trigger is armed. So the disk loses what the store had not synced at the crash point, except for
 //! what the kernel happens to write back in the few milliseconds until the cut.
 
 use async_trait::async_trait;
-use deposed_agent::disk::PowerCut;
-use deposed_agent::{Observation, Spec};
+use deposed_agent::Observation;
 use deposed_core::TriggerSpec;
+use rand_chacha::ChaCha8Rng;
 use serde_json::Value;
 
+use super::power_loss::{Loss, power_cut};
 use crate::Result;
 use crate::evidence::ensure;
 use crate::kind::{Built, FaultArgs};
 use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
 use crate::process::trace::{Triggered, Undone};
 
-pub(super) fn build(trigger: &TriggerSpec, args: &FaultArgs<'_>) -> Built {
-    adapt(TriggeredPowerLoss(Triggered::kill(trigger, args)), args, args.argument)
+pub(super) fn build(loss: Loss, trigger: &TriggerSpec, args: &FaultArgs<'_>) -> Built {
+    adapt(TriggeredPowerLoss { kill: Triggered::kill(trigger, args), loss }, args, args.argument)
 }
 
 /// Proven if both the kill and the cut are.
-struct TriggeredPowerLoss(Triggered);
+struct TriggeredPowerLoss {
+    kill: Triggered,
+    loss: Loss,
+}
 
 #[derive(Default)]
 struct State {
     kill: Undone,
     is_cut: bool,
-}
-
-fn spec(node: &TargetNode) -> Spec {
-    Spec::PowerCut(PowerCut {
-        processes: node.processes(),
-        data: node.data.clone().into(),
-        owned: node.data_directories(),
-        // The undo of the kill starts the store, if the trigger has fired.
-        start: None,
-    })
 }
 
 fn cut_name(node: &TargetNode) -> String {
@@ -49,18 +43,23 @@ impl NodeFault for TriggeredPowerLoss {
     const SCOPE: Scope = Scope::Disk;
     const NEEDS_PROCESSES: bool = false;
 
+    fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
+        self.loss.draw(rng)
+    }
+
     async fn check(&self, node: &TargetNode) -> Result<()> {
-        self.0.check(node).await?;
-        node.agent.check(spec(node)).await
+        self.kill.check(node).await?;
+        node.agent.check(power_cut(node, None)).await
     }
 
     async fn inject(&self, node: &TargetNode, state: &mut State) -> Result<()> {
-        node.agent.apply(&cut_name(node), spec(node)).await?;
-        self.0.inject(node, &mut state.kill).await
+        // The undo of the kill starts the store, if the trigger has fired.
+        node.agent.apply(&cut_name(node), power_cut(node, None)).await?;
+        self.kill.inject(node, &mut state.kill).await
     }
 
     async fn has_fired(&self, node: &TargetNode, state: &mut State) -> Result<bool> {
-        let has_fired = self.0.has_fired(node, &mut state.kill).await?;
+        let has_fired = self.kill.has_fired(node, &mut state.kill).await?;
         // Once the kill has been undone, the store is running again.
         if has_fired && !state.is_cut && state.kill.is_none() {
             node.agent.fire(&cut_name(node)).await?;
@@ -70,11 +69,11 @@ impl NodeFault for TriggeredPowerLoss {
     }
 
     async fn verify(&self, node: &TargetNode, state: &mut State) -> Result<Observation> {
-        let mut observation = self.0.verify(node, &mut state.kill).await?;
+        let mut observation = self.kill.verify(node, &mut state.kill).await?;
         self.has_fired(node, state).await?;
         ensure!(state.is_cut, "{}, but too late to cut the power", observation.summary);
         ensure!(
-            !node.processes().is_empty() || self.0.has_seen_data_file(),
+            !node.processes().is_empty() || self.kill.has_seen_data_file(),
             "the store was not seen to use {}",
             node.data
         );
@@ -83,11 +82,11 @@ impl NodeFault for TriggeredPowerLoss {
     }
 
     fn figures_if_skipped(&self, state: &State) -> Option<Value> {
-        self.0.figures_if_skipped(&state.kill)
+        self.kill.figures_if_skipped(&state.kill)
     }
 
     async fn heal(&self, node: &TargetNode, state: &mut State) -> Result<Observation> {
         node.agent.undo(&cut_name(node)).await?;
-        self.0.heal(node, &mut state.kill).await
+        self.kill.heal(node, &mut state.kill).await
     }
 }

@@ -1,14 +1,20 @@
-//! Faults that trace the store: `kill` with a trigger, `hold`, and `trace`, which lists the crash
-//! points that a trigger can name.
+//! Faults that trace the store: `kill` with a trigger, `hold`, `torn-write`, `failed-call`, and
+//! `trace`, which lists the crash points that a trigger can name.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::image::Mount;
-use deposed_agent::trace::{self, Action, Report, Restarts, Selector, TracedService, Untried};
+use deposed_agent::trace::{
+    self, Action, CallFailure, Report, Restarts, Selector, Trace, TracedService, Untried,
+};
 use deposed_agent::{Observation, Spec};
-use deposed_core::FaultError;
+use deposed_core::scenario::Role;
+use deposed_core::{FaultError, Service};
 use deposed_history::{CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, TriggerSpec, When};
+use rand::RngExt;
+use rand::seq::SliceRandom;
+use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -20,17 +26,51 @@ use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
 use crate::kind::{Built, FaultArgs};
 use crate::network::sockets::require_ss;
 use crate::node_fault::{NodeFault, TargetNode, TargetService, adapt};
+use crate::syntax::{Keyword, option_index};
+
+pub(crate) const FAILURES: [Keyword; 3] = [
+    ("eio", "the call fails with EIO"),
+    ("enospc", "the call fails with ENOSPC"),
+    ("short", "the write returns a short count"),
+];
 
 /// Builds the `hold` fault. Without a trigger it holds the next sync of any file.
 pub(super) fn hold(args: &FaultArgs<'_>) -> Built {
-    let any_sync = CrashPoint { call: PointCall::Sync, subject: "*".into() };
-    let any_sync = TriggerSpec::Fixed(any_sync.trigger(When::Before, 1));
-    let trigger = args.trigger.cloned().unwrap_or(any_sync);
-    adapt(
-        Triggered { trigger, kills: false, tried: args.shared.tried.clone() },
-        args,
-        args.argument,
-    )
+    let trigger = trigger_or_next(PointCall::Sync, args);
+    adapt(Triggered::new(Strike::Hold, &trigger, args), args, args.argument)
+}
+
+/// Builds the `torn-write` fault. Without a trigger it tears the next write that can be torn.
+pub(crate) fn torn_write(args: &FaultArgs<'_>) -> Built {
+    let trigger = trigger_or_next(PointCall::Write, args);
+    if matches!(&trigger, TriggerSpec::Fixed(fixed) if fixed.call != PointCall::Write) {
+        return Err("only a write can be torn, as in `before write *`".into());
+    }
+    adapt(Triggered::new(Strike::Tear, &trigger, args), args, args.argument)
+}
+
+/// Builds the `failed-call` fault. Without a trigger it fails the next write.
+pub(crate) fn failed_call(args: &FaultArgs<'_>) -> Built {
+    let (option, target) = args.option_and_target(&FAILURES);
+    let mut failures = vec![CallFailure::Eio, CallFailure::Enospc, CallFailure::Short];
+    if let Some(option) = option {
+        failures = vec![failures[option_index(option, &FAILURES)?]];
+    }
+    let trigger = trigger_or_next(PointCall::Write, args);
+    if let TriggerSpec::Fixed(fixed) = &trigger {
+        let call = convert(fixed.call).map_err(|error| error.to_string())?;
+        if !failures.iter().any(|failure| failure.applies_to(call)) {
+            return Err(
+                format!("`{}` cannot be made to fail in that way", fixed.call.as_str()).into()
+            );
+        }
+    }
+    adapt(Triggered::new(Strike::Fail(failures), &trigger, args), args, target)
+}
+
+fn trigger_or_next(call: PointCall, args: &FaultArgs<'_>) -> TriggerSpec {
+    let next = CrashPoint { call, subject: "*".into() }.trigger(When::Before, 1);
+    args.trigger.cloned().unwrap_or(TriggerSpec::Fixed(next))
 }
 
 /// Holds every thread that syncs a file, as part of another fault, until the agent undoes `name`.
@@ -45,7 +85,9 @@ pub(crate) async fn hold_syncs(
     }
     let selector = Selector::Matching { call: trace::Call::Sync, pattern: "*".into() };
     let action = Action::HoldAll(trace::Trigger { when: trace::When::Before, nth: 1, selector });
-    node.agent.apply(name, named_spec(node, name, action)).await?;
+    node.agent
+        .apply(name, Spec::Trace(Trace { name: name.into(), ..trace_of(node, action) }))
+        .await?;
     let deadline = Instant::now() + within;
     loop {
         let report: Report = convert(node.agent.verify(name).await?.figures)?;
@@ -56,17 +98,44 @@ pub(crate) async fn hold_syncs(
     }
 }
 
-/// Kills the services, or holds one thread, at a trigger. Proven if the tracer names the call, and
-/// the services are down or the thread is stopped.
+/// Strikes at a trigger. Proven if the tracer names the call and, unless that merely fails, the
+/// services are down or the thread is stopped.
 pub(crate) struct Triggered {
     trigger: TriggerSpec,
-    kills: bool,
+    strike: Strike,
+    is_at_first_start: bool,
     tried: TriedPoints,
 }
 
+/// What a [`Triggered`] fault does at its call.
+#[derive(PartialEq, Eq)]
+enum Strike {
+    Kill,
+    /// Writes a part of the call's data, and kills.
+    Tear,
+    Hold,
+    /// Fails the call in one of these ways.
+    Fail(Vec<CallFailure>),
+}
+
 impl Triggered {
+    fn new(strike: Strike, trigger: &TriggerSpec, args: &FaultArgs<'_>) -> Self {
+        let target = args.argument.and_then(|argument| argument.rsplit(':').next());
+        let is_at_first_start = target == Some(Role::FirstStart.keyword());
+        Self {
+            trigger: trigger.clone(),
+            strike,
+            is_at_first_start,
+            tried: args.shared.tried.clone(),
+        }
+    }
+
     pub(crate) fn kill(trigger: &TriggerSpec, args: &FaultArgs<'_>) -> Self {
-        Self { trigger: trigger.clone(), kills: true, tried: args.shared.tried.clone() }
+        Self::new(Strike::Kill, trigger, args)
+    }
+
+    const fn kills(&self) -> bool {
+        matches!(self.strike, Strike::Kill | Strike::Tear)
     }
 
     /// Returns whether the store has been seen to change a file in its data directory.
@@ -101,11 +170,23 @@ impl NodeFault for Triggered {
     const NEEDS_PROCESSES: bool = false;
 
     fn disables_node(&self) -> bool {
-        self.kills
+        self.kills()
+    }
+
+    fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
+        match &self.strike {
+            Strike::Kill | Strike::Hold => json!({}),
+            Strike::Tear => json!({ "seed": rng.random::<u32>() }),
+            Strike::Fail(failures) => {
+                let mut failures = failures.clone();
+                failures.shuffle(rng);
+                json!({ "failures": failures, "seed": rng.random::<u32>() })
+            }
+        }
     }
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
-        if self.kills {
+        if self.kills() {
             require_ss(&*node.remote).await?;
         }
         check_tracing(node).await
@@ -114,11 +195,28 @@ impl NodeFault for Triggered {
     async fn inject(&self, node: &TargetNode, _: &mut Undone) -> Result<()> {
         let trigger = self.agent_trigger()?;
         let (suppress_restart, start) = (node.suppress_restart_script(), node.start_script());
-        let action = match self.kills {
-            true => Action::Kill { trigger, suppress_restart, start },
-            false => Action::Hold(trigger),
+        let action = match self.strike {
+            Strike::Kill => Action::Kill { trigger, tear: None, suppress_restart, start },
+            Strike::Tear => Action::Kill {
+                trigger,
+                tear: Some(node.parameter("seed")?),
+                suppress_restart,
+                start,
+            },
+            Strike::Hold => Action::Hold(trigger),
+            Strike::Fail(_) => {
+                let (failures, seed) = (node.parameter("failures")?, node.parameter("seed")?);
+                Action::Fail {
+                    trigger,
+                    failures,
+                    seed,
+                    stop: node.script(Service::stop_script),
+                    start,
+                }
+            }
         };
-        node.apply(spec(node, action)).await
+        let ignores_scripts = self.is_at_first_start;
+        node.apply(Spec::Trace(Trace { ignores_scripts, ..trace_of(node, action) })).await
     }
 
     async fn has_fired(&self, node: &TargetNode, undone: &mut Undone) -> Result<bool> {
@@ -136,21 +234,26 @@ impl NodeFault for Triggered {
             ensure!(report.finished, "the tracer ended early");
             return Err(FaultError::NoTarget(format!("`{}` was never reached", self.trigger)));
         };
-        if let TriggerSpec::Untried { list, .. } = &self.trigger
-            && (self.kills || undone.is_none())
-        {
+        if self.strike == Strike::Hold && undone.is_some() {
+            let reason = format!("`{}` was reached too late to hold it", self.trigger);
+            return Err(FaultError::NoTarget(reason));
+        }
+        if let TriggerSpec::Untried { list, .. } = &self.trigger {
             self.tried.add_tried(list, hit.point.clone());
         }
-        match (self.kills, &undone) {
-            (true, None) => node.ensure_down().await?,
-            (false, None) => ensure_held(node, &report, true).await?,
-            (true, Some(_)) => {}
-            (false, Some(_)) => {
-                let reason = format!("`{}` was reached too late to hold it", self.trigger);
-                return Err(FaultError::NoTarget(reason));
-            }
+        if self.strike == Strike::Hold {
+            ensure_held(node, &report, true).await?;
+        } else if self.kills() && undone.is_none() {
+            node.ensure_down().await?;
         }
-        let summary = format!("{} {hit}", if self.kills { "killed" } else { "one thread held" });
+        ensure!(report.failure.is_none(), "{}", report.failure.unwrap_or_default());
+        let (activity, outcome) = (activity(&hit), report.interference.unwrap_or_default());
+        let summary = match self.strike {
+            Strike::Kill => format!("killed {hit}"),
+            Strike::Tear => format!("killed while {activity}: {outcome}"),
+            Strike::Hold => format!("one thread held {hit}"),
+            Strike::Fail(_) => format!("while {activity}, {outcome}"),
+        };
         Ok(observed(summary, json!(TraceFigures { hit: Some(hit), crash_points })))
     }
 
@@ -161,10 +264,11 @@ impl NodeFault for Triggered {
 
     async fn heal(&self, node: &TargetNode, undone: &mut Undone) -> Result<Observation> {
         let report = undo(node, undone).await?;
-        let summary = match (&report.hit, self.kills) {
+        let summary = match (&report.hit, &self.strike) {
             (None, _) => "disarmed",
-            (Some(_), true) => "started",
-            (Some(_), false) => {
+            (Some(_), Strike::Kill | Strike::Tear) => "started",
+            (Some(_), Strike::Fail(_)) => "restarted",
+            (Some(_), Strike::Hold) => {
                 ensure_held(node, &report, false).await?;
                 "released"
             }
@@ -190,7 +294,7 @@ impl NodeFault for List {
     }
 
     async fn inject(&self, node: &TargetNode, _: &mut Undone) -> Result<()> {
-        node.apply(spec(node, Action::List)).await
+        node.apply(Spec::Trace(trace_of(node, Action::List))).await
     }
 
     async fn verify(&self, node: &TargetNode, _: &mut Undone) -> Result<Observation> {
@@ -222,8 +326,13 @@ impl NodeFault for List {
     }
 }
 
+/// Describes a call without its side, as in `writing to wal`.
+fn activity(hit: &Hit) -> String {
+    hit.to_string().trim_start_matches(hit.when.as_str()).trim_start().to_owned()
+}
+
 async fn check_tracing(node: &TargetNode) -> Result<()> {
-    node.agent.check(spec(node, Action::List)).await.map_err(|error| match error {
+    node.agent.check(Spec::Trace(trace_of(node, Action::List))).await.map_err(|error| match error {
         FaultError::Unsupported(reason) => {
             FaultError::TracingForbidden { node: node.name.clone(), reason }
         }
@@ -244,11 +353,7 @@ fn remember_points(report: &Report, tried: &TriedPoints) -> Result<Vec<SeenPoint
     Ok(points)
 }
 
-fn spec(node: &TargetNode, action: Action) -> Spec {
-    named_spec(node, &node.injection, action)
-}
-
-fn named_spec(node: &TargetNode, name: &str, action: Action) -> Spec {
+fn trace_of(node: &TargetNode, action: Action) -> Trace {
     let traced = |TargetService { service, processes, .. }: &TargetService| TracedService {
         processes: processes.clone(),
         data: service.data.as_ref().map(Into::into),
@@ -264,12 +369,13 @@ fn named_spec(node: &TargetNode, name: &str, action: Action) -> Spec {
             None => Restarts::Polled(service.list_script()),
         },
     };
-    Spec::Trace(trace::Trace {
-        name: name.to_owned(),
+    Trace {
+        name: node.injection.clone(),
+        ignores_scripts: false,
         services: node.services.iter().map(traced).collect(),
         nodes: node.cx.node_names(),
         action,
-    })
+    }
 }
 
 async fn report(node: &TargetNode, undone: &Undone) -> Result<Report> {

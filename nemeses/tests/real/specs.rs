@@ -86,7 +86,9 @@ fn errors_say_what_was_expected_and_are_reported_together() {
         ("wipe:majority", "a majority must keep"),
         ("wipe:n1+n2", "at most 1 of 3"),
         ("memory:1M", "from 4M"),
-        ("pause after sync *", "only `kill` or `hold` or `disk-power-loss` can wait for a trigger"),
+        ("pause after sync *", "only `kill` or `hold` or `disk-power-loss` or"),
+        ("torn-write after sync *", "only a write can be torn"),
+        ("failed-call:short before rename *", "`rename` cannot be made to fail"),
         ("kill:one after fsync *", "expected a call, found `fsync`"),
         ("cpu:5:n1", "such as 5%"),
     ];
@@ -113,7 +115,8 @@ fn destructive_faults_on_an_attached_store_need_consent() {
     let (registry, mut store) = (Nemeses::builtin(), Store::new(3));
     (store.info.attached, store.faults[0].destructive) = (true, true);
     validate_with(&registry, &store, "partition,kill,pause,clock,packets").unwrap();
-    let destructive = "wipe,corrupt,disk-power-loss,power-off,disk-full,disk-error,slow-disk,flag";
+    let destructive = "wipe,corrupt,disk-power-loss,power-off,disk-full,disk-error,slow-disk,flag,\
+                       partial-power-loss,torn-write,failed-call";
     for fault in destructive.split(',') {
         assert_fails(validate_with(&registry, &store, fault), "--allow-data-loss");
     }

@@ -218,6 +218,8 @@ pub(super) struct ServiceSection {
     pub(super) start: Option<Template>,
     /// The replacement for `start` at the first start.
     pub(super) bootstrap: Option<Template>,
+    /// Whether `bootstrap` may be run again after a crash during the first start.
+    pub(super) repeat_bootstrap: bool,
     /// The replacement for `start` when the data directory is empty.
     pub(super) rejoin: Option<Template>,
     /// The command for a graceful shutdown.

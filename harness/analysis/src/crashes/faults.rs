@@ -118,7 +118,9 @@ pub(super) fn failed_on(episode: &Episode, node: &str) -> bool {
 /// Whether a disk fault is still an excuse for a node that does not serve. Damage may last for good.
 /// After disk errors, a store may refuse to go on until it has been restarted.
 pub(crate) fn excuses_outage(episode: &Episode, node: &str, deaths: &[Death]) -> bool {
-    let is_restart = |death: &Death| death.node == node && death.at.to_ns >= time(episode.applied);
+    // A store can die of a call that fails before the fault is recorded as applied.
+    let since = if episode.hits().is_empty() { episode.applied } else { Some(episode.begin) };
+    let is_restart = |death: &Death| death.node == node && death.at.to_ns >= time(since);
     episode.nodes.iter().any(|name| name == node)
         && match episode.impact {
             FaultImpact::CorruptsData => is_damage_left(episode, node),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::InputError;
 
 /// A group of nodes in a scenario. The first five get their nodes when a step first names them,
-/// and keep them until a new victim is chosen. The others [follow events](Role::follows_events).
+/// and keep them until a new victim is chosen. The next four [follow events](Role::follows_events).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// The one node that the scenario is about; see [`Victim`].
@@ -34,11 +34,14 @@ pub enum Role {
     FurthestBehind,
     /// A node of the fault that was healed last.
     Returned,
+    /// A random replica, during its very first start. Only a scenario's first fault can name it. That
+    /// needs a trigger, and is injected and healed during the setup.
+    FirstStart,
 }
 
 impl Role {
     /// Every role.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Victim,
         Self::Leader,
         Self::Others,
@@ -48,6 +51,7 @@ impl Role {
         Self::FormerLeader,
         Self::FurthestBehind,
         Self::Returned,
+        Self::FirstStart,
     ];
 
     /// Returns whether the role gets its node anew each time that a step names it.
@@ -67,13 +71,14 @@ impl Role {
             Self::FormerLeader => "former-leader",
             Self::FurthestBehind => "furthest-behind",
             Self::Returned => "returned",
+            Self::FirstStart => "first-start",
         }
     }
 
     /// Returns the size of the smallest cluster in which the role has a node.
     pub const fn min_nodes(self) -> usize {
         match self {
-            Self::Victim | Self::Leader | Self::Successor | Self::Returned => 1,
+            Self::Victim | Self::Leader | Self::Successor | Self::Returned | Self::FirstStart => 1,
             Self::Others | Self::Partners | Self::FormerLeader | Self::FurthestBehind => 2,
             Self::Spares => 3,
         }

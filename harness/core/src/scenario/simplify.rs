@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::step::without_trigger;
-use super::{Condition, Scenario, Step};
+use super::{Condition, Role, Scenario, Step};
 
 /// Shorter waits and smaller counts than these are not worth a trial.
 const MIN_TIME: Duration = Duration::from_millis(500);
@@ -51,8 +51,10 @@ impl Scenario {
 
 fn untriggered(step: &Step) -> Option<Step> {
     let Step::Inject { fault, name } = step else { return None };
-    // A hold exists only at a crash point.
-    let needs_trigger = fault.split([':', '@', ' ']).next() == Some("hold");
+    // These exist only at a crash point.
+    let needs_trigger = without_trigger(fault).split([':', '@']).any(|word| {
+        ["hold", "torn-write", "failed-call", Role::FirstStart.keyword()].contains(&word)
+    });
     let fault = without_trigger(fault).to_owned();
     (!needs_trigger).then(|| Step::Inject { fault, name: name.clone() })
 }

@@ -31,6 +31,8 @@ pub struct Service {
     pub start: String,
     /// The command for the first start of a run, if it differs.
     pub bootstrap: Option<String>,
+    /// Whether `bootstrap` may be run again if the service dies before it is first ready.
+    pub repeat_bootstrap: bool,
     /// The command for a start after the data directory was wiped, if it differs.
     pub rejoin: Option<String>,
     /// The command for a graceful shutdown, by a fault or at teardown. Remaining processes are killed.
@@ -114,6 +116,7 @@ impl Service {
             name: name.to_owned(),
             start: start.into(),
             bootstrap: None,
+            repeat_bootstrap: false,
             rejoin: None,
             stop: None,
             stacks: None,
@@ -175,6 +178,13 @@ impl Service {
         self.unit
             .is_none()
             .then(|| format!("/run/deposed/services/{}/{}", self.state.id, self.name))
+    }
+
+    /// The file that makes [`Service::start_script`] repeat the first start, for as long as it exists.
+    /// `None` if that start cannot be repeated.
+    pub fn first_start_marker(&self) -> Option<String> {
+        let is_repeatable = self.bootstrap.is_none() || self.repeat_bootstrap;
+        self.run_directory().filter(|_| is_repeatable).map(|directory| directory + "/first")
     }
 
     /// Lists the live processes.

@@ -132,6 +132,16 @@ pub(super) fn crash_time(report: &Report<'_>, crash: &Crash) -> Option<String> {
     Some(format!("It happened at {}, {circumstance}{build}.", text::duration(time)))
 }
 
+/// Quotes the evidence of the fault after which a node could not restart, which names the files that
+/// were torn or lost data.
+fn cause_of_failed_restart(report: &Report<'_>, crash: &Crash) -> Option<String> {
+    let fault = report.faults.iter().find(|fault| Some(fault.id) == crash.restart_after)?;
+    let summary = &fault.evidence.as_ref()?.summary;
+    let on_node =
+        summary.split("; ").find(|part| part.starts_with(&format!("{}: ", crash.node)))?;
+    Some(format!("The evidence of #{} on {}", fault.id, text::with_full_stop(on_node)))
+}
+
 /// Gives the time of a crash, and quotes the log.
 pub(super) fn crash_details(report: &Report<'_>, crash: &Crash) -> Vec<Block> {
     let when = crash_time(report, crash);
@@ -145,8 +155,10 @@ pub(super) fn crash_details(report: &Report<'_>, crash: &Crash) -> Vec<Block> {
         text::counted(rest.len() as u64, "further line"),
         vec![Block::Listing(rest)],
     );
-    when.map(|when| Block::Paragraph(when.into()))
+    [when, cause_of_failed_restart(report, crash)]
         .into_iter()
+        .flatten()
+        .map(|sentence| Block::Paragraph(sentence.into()))
         .chain([Block::Listing(lines), more])
         .collect()
 }

@@ -256,7 +256,8 @@ fn crash_point(report: &Report<'_>, finding: &Finding<'_>) -> Option<String> {
     earlier.find_map(|episode| {
         let (node, hit) = episode.hits().pop()?;
         let point = text::cut(&hit.trigger().to_string(), 200);
-        Some(format!("#{} {} stopped {node} {point}.", episode.id, episode.fault))
+        let verb = if episode.impact.excuses_crashes() { "hit" } else { "stopped" };
+        Some(format!("#{} {} {verb} {node} {point}.", episode.id, episode.fault))
     })
 }
 

@@ -92,6 +92,7 @@ fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
         ("spares", _) => ("a minority", false),
         ("victim", Victim::Leader) | ("leader" | "successor", _) => ("the leader", false),
         ("victim", _) => ("a node", false),
+        ("first-start", _) => ("a node in its first start", false),
         _ => return format!("{fault} strikes{trigger}"),
     };
     let (is, s) = if is_plural { ("are", "") } else { ("is", "s") };
@@ -104,11 +105,19 @@ fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
             [_, "truncate", kind, _] => format!("lose{s} the end of {kind}"),
             _ => format!("get{s} a damaged file"),
         },
+        (_, "partial-power-loss") => format!("lose{s} power and some unsynced data"),
+        (_, "torn-write") => format!("die{s} in a torn write"),
+        (_, "failed-call") => format!("get{s} an I/O error or a short write"),
         (_, "kill") => format!("{is} killed"),
         (_, "stop") => format!("{is} stopped"),
         (_, "pause" | "freeze" | "node-freeze") => format!("{is} paused"),
         (FaultFamily::Operation, _) => format!("run{s} {name}"),
         _ => format!("{is} hit by {name}"),
+    };
+    // These replace the call, so they strike neither before nor after it.
+    let trigger = match name {
+        "torn-write" | "failed-call" => trigger.replacen(" before ", " at ", 1),
+        _ => trigger.to_owned(),
     };
     format!("{subject} {predicate}{trigger}")
 }

@@ -34,6 +34,24 @@ pub(in crate::validate) enum Situation<'a> {
     Operation { fault: &'a Fault, idle: bool },
 }
 
+/// What happens at a crash point. The ledger counts the points of each action on their own.
+#[derive(Clone, Copy)]
+struct Action<'a> {
+    fault: &'a Fault,
+    /// A fault that strikes all nodes together, while `fault` holds the victim at its point.
+    outage: Option<&'a Fault>,
+}
+
+impl Action<'_> {
+    fn name(self) -> String {
+        self.outage.map_or(self.fault.name.clone(), |outage| format!("{}-on-all", outage.name))
+    }
+
+    fn site(self, situation: Situation<'_>) -> Site {
+        Site { fault: self.name(), situation: situation.name() }
+    }
+}
+
 /// Returns the situations that can be brought about on a cluster.
 pub(in crate::validate) fn situations(layout: &Layout) -> Vec<Situation<'_>> {
     let [can_kill, can_cut] =
@@ -91,30 +109,43 @@ impl<'a> Planner<'a> {
             return;
         }
         let mut options = Vec::new();
-        for &fault in self.request.faults.iter().filter(|fault| fault.at_crash_points) {
+        for action in self.actions() {
             for situation in situations(self.request.layout) {
-                let site = Site { fault: fault.name.clone(), situation: situation.name() };
+                let round = self.ledger.round(&action.site(situation));
                 // A plain crash at every point comes before anything else at any.
-                let urgency = if fault.family == FaultFamily::Crash { 6.0 } else { 1.0 };
-                let round = self.ledger.round(&site);
-                options.push((fault, situation, round, urgency / f64::from(round + 1).powi(3)));
+                let urgency = if action.fault.family == FaultFamily::Crash { 8.0 } else { 1.0 };
+                options.push((action, situation, round, urgency / f64::from(round + 1).powi(3)));
             }
         }
-        let Ok(&(fault, situation, round, _)) = options.choose_weighted(self.rng, |it| it.3) else {
+        let Ok(&(action, situation, round, _)) = options.choose_weighted(self.rng, |it| it.3)
+        else {
             return;
         };
-        let mut made = self.provoke(fault, situation);
+        let (mut made, family) = (self.provoke(action, situation), action.fault.family);
         // Recovery has crash points too, and each costs only one more start.
         let is_start = matches!(situation, Situation::Restart | Situation::CatchUp);
-        if fault.family == FaultFamily::Crash && (is_start || self.chance(0.2)) {
+        if family == FaultFamily::Crash && (is_start || self.chance(0.2)) {
             for _ in 1..self.count(1, if round == 0 { 12 } else { 5 }) {
-                let next = self.arm(fault, Situation::Restart, false);
+                let next = self.arm(action, Situation::Restart, false);
                 self.bring_back(&made, &next);
                 made = next;
             }
         }
-        if self.chance(0.5) {
+        if let Some(outage) = action.outage {
+            self.inject(outage, Target::All, "", None);
+            return self.pause_briefly();
+        }
+        if family == FaultFamily::Pause && self.chance(0.6) {
+            // The other threads go on, so the node may keep its role until one of its timeouts expires.
+            self.set_load(Load::Normal);
+            let time = self.time(0.7, 5.0);
+            self.steps.push(Step::wait(Condition::Time(time)));
+        } else if family == FaultFamily::Disk || self.chance(0.5) {
             self.dwell(&made, Approach::Usual);
+        }
+        // Healing a failed call restarts the node, which would undo any other fault on it.
+        if family == FaultFamily::Disk {
+            self.recover();
         }
         match situation {
             Situation::Operation { .. } => self.use_again(),
@@ -122,8 +153,51 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Arms `fault` on a victim and takes that through a situation, or until the fault strikes.
-    fn provoke(&mut self, fault: &'a Fault, situation: Situation<'a>) -> Made<'a> {
+    /// Perhaps has the setup strike at a point of one node's very first start. It is the first step.
+    pub(super) fn interrupt_first_start(&mut self) {
+        if !self.request.with_crash_points {
+            return;
+        }
+        let mut options = Vec::new();
+        for action in self.actions() {
+            if action.fault.at_first_start && action.outage.is_none() {
+                let site = Site { fault: action.name(), situation: Role::FirstStart.to_string() };
+                // That start creates the files which any other finds, so a point that has been tried
+                // elsewhere is still new here.
+                let round = self.ledger.round(&site).max(1);
+                // A walk has only one such start. The actions that leave files incomplete come first.
+                let urgency = match (action.fault.family, action.fault.usage) {
+                    (FaultFamily::Crash, _) | (FaultFamily::PowerLoss, Usage::AtCrashPoints) => 4.0,
+                    _ => 1.0,
+                };
+                options.push((action.fault, site, round, urgency / f64::from(round).powi(3)));
+            }
+        }
+        if let Ok((fault, site, round, _)) = options.choose_weighted(self.rng, |it| it.3).cloned() {
+            let trigger = self.untried(&site, round);
+            let spec = format!("{}:{}{trigger}", fault.name, Role::FirstStart);
+            self.entries
+                .insert(self.steps.len(), Entry::CrashPoint { site, round, is_first: true });
+            self.steps.push(Step::inject(spec));
+        }
+    }
+
+    fn actions(&self) -> Vec<Action<'a>> {
+        let mut actions = Vec::new();
+        for &fault in self.request.faults.iter().filter(|fault| fault.at_crash_points) {
+            actions.push(Action { fault, outage: None });
+            if fault.family == FaultFamily::Pause
+                && self.request.layout.replicas > 1
+                && let Some(outage) = self.plain(FaultFamily::PowerLoss)
+            {
+                actions.push(Action { fault, outage: Some(outage) });
+            }
+        }
+        actions
+    }
+
+    /// Arms an action on a victim and takes that through a situation, or until the fault strikes.
+    fn provoke(&mut self, action: Action<'a>, situation: Situation<'a>) -> Made<'a> {
         let layout = self.request.layout;
         let victim = match situation {
             Situation::Serving(victim) => victim,
@@ -131,6 +205,7 @@ impl<'a> Planner<'a> {
             Situation::Election => Victim::Follower,
             Situation::Operation { fault, .. } => match fault.targets[..] {
                 [Target::Node(only)] => only,
+                _ if layout.can_move_leader() && self.chance(0.4) => Victim::Leader,
                 _ => Victim::Follower,
             },
             _ if layout.can_move_leader() && self.chance(0.3) => Victim::Leader,
@@ -141,7 +216,7 @@ impl<'a> Planner<'a> {
         let target = Target::Node(victim);
         match situation {
             Situation::Serving(_) => {
-                let made = self.arm(fault, situation, true);
+                let made = self.arm(action, situation, true);
                 self.set_load(Load::Full);
                 let count = self.count(200, 2000);
                 self.unless_fired(&made, Condition::Writes(count));
@@ -166,18 +241,18 @@ impl<'a> Planner<'a> {
                 {
                     self.kill_role(Role::Spares);
                 }
-                let made = self.arm(fault, situation, true);
+                let made = self.arm(action, situation, true);
                 self.bring_back(&absence, &made);
                 made
             }
             Situation::Election => {
-                let made = self.arm(fault, situation, true);
+                let made = self.arm(action, situation, true);
                 self.kill_role(Role::Successor);
                 self.unless_fired(&made, Condition::Failover);
                 self.settle(&made)
             }
             Situation::StepDown => {
-                let made = self.arm(fault, situation, true);
+                let made = self.arm(action, situation, true);
                 let cut = self.inject(plain(FaultFamily::Partition), target, "", None);
                 self.unless_fired(&made, Condition::Failover);
                 self.heal_where(|it| it.name == cut.name);
@@ -194,7 +269,7 @@ impl<'a> Planner<'a> {
                         self.run_operations(earlier, Role::Victim);
                     }
                 }
-                let made = self.arm(fault, situation, true);
+                let made = self.arm(action, situation, true);
                 let running = self.inject(operation, target, "", None);
                 self.unless_fired(&made, Condition::Done(running.name));
                 self.settle(&made)
@@ -202,16 +277,22 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn arm(&mut self, fault: &'a Fault, situation: Situation<'_>, is_first: bool) -> Made<'a> {
-        let site = Site { fault: fault.name.clone(), situation: situation.name() };
+    fn arm(&mut self, action: Action<'a>, situation: Situation<'_>, is_first: bool) -> Made<'a> {
+        let site = action.site(situation);
         let round = self.ledger.round(&site);
-        let (list, points) = self.ledger.list(&site, round);
+        let trigger = self.untried(&site, round);
+        let entry = Entry::CrashPoint { site, round, is_first };
+        self.inject(action.fault, Target::Node(Victim::Follower), &trigger, Some(entry))
+    }
+
+    /// Returns the trigger for the points that a site lacks in a round, with a leading space.
+    fn untried(&mut self, site: &Site, round: u32) -> String {
+        let (list, points) = self.ledger.list(site, round);
         // A crash before a call is much like one after the call before it, so that side comes later.
         let side = if round > 0 && round.is_multiple_of(2) { "before" } else { "after" };
         let trigger = format!(" {side} untried {list}");
         self.tried.insert(list, points);
-        let entry = Entry::CrashPoint { site, round, is_first };
-        self.inject(fault, Target::Node(Victim::Follower), &trigger, Some(entry))
+        trigger
     }
 
     /// Ends the victim's absence, and waits until it serves or the armed fault strikes.

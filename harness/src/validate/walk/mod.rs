@@ -98,6 +98,7 @@ struct Planner<'a> {
 /// Plans a walk.
 pub(super) fn plan(request: &Request<'_>, ledger: &Ledger, rng: &mut ChaCha8Rng) -> Walk {
     let mut planner = Planner::new(request, ledger.clone(), rng);
+    planner.interrupt_first_start();
     planner.warm_up();
     planner.maybe_measure_quiet();
     // The steps of an upgrade are spread over the first half, so that the walk gets to all of them.

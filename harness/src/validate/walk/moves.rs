@@ -17,6 +17,8 @@ pub(in crate::validate) struct Fault {
     /// The kind of administrative operation that it is, if it is one.
     pub(in crate::validate) operation: Option<Operation>,
     pub(in crate::validate) at_crash_points: bool,
+    /// Whether that includes those of a node's very first start.
+    pub(in crate::validate) at_first_start: bool,
 }
 
 /// The nodes that a move hits, by their role at that moment.

@@ -7,6 +7,7 @@ mod full;
 mod layer;
 mod power_cut;
 mod reach;
+mod unsynced;
 
 pub use damage::{Corruption, Damage, FileChoice, Remedy};
 pub use footprint::Footprint;

@@ -1,4 +1,4 @@
-//! Power loss on a store's disk: everything that was not synced is discarded.
+//! Power loss on a store's disk: everything that was not synced is discarded, or a part of it.
 //!
 //! The store is killed, and its file system is shut down and at once remounted, which replays the
 //! journal. The store stays down until the fault is undone. Two canary files verify the effect: the
@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::filesystem::FileSystem;
+use super::unsynced::{Inventory, summarize};
 use crate::sys::files;
 use crate::sys::process::wait_until;
 use crate::sys::process_tree;
@@ -45,6 +46,17 @@ pub struct PowerCut {
     pub owned: Vec<PathBuf>,
     /// An idempotent shell script that starts the store without waiting for it.
     pub start: Option<String>,
+    /// The seed that chooses a part of the unsynced data to survive. Without one, none does.
+    pub partial: Option<u64>,
+}
+
+/// What a cut did to the store's files.
+#[derive(Default, Serialize, Deserialize)]
+struct Outcome {
+    /// The number of files of which unsynced data was saved.
+    written_back: usize,
+    /// A description of each file in the data directory that is gone or shorter.
+    losses: Vec<String>,
 }
 
 /// The undo record of a [`PowerCut`].
@@ -55,6 +67,9 @@ pub struct PowerCutUndo {
     start: Option<String>,
     /// Tells the canary files from those of another cut, which may be armed before this is undone.
     canaries: String,
+    /// The file that holds the [`Outcome`], once the power has been cut.
+    #[serde(default)]
+    outcome: PathBuf,
 }
 
 impl PowerCutUndo {
@@ -129,6 +144,20 @@ fn is_in_image_of(store: u32, other: u32) -> bool {
         .is_some_and(|image| Some(image) != root(std::process::id()) && Some(image) == root(other))
 }
 
+impl PowerCut {
+    /// SIGSTOP keeps the processes from reacting to each other's death, and after SIGKILL no thread
+    /// returns to user space to see the disk fail. This waits for neither: a thread inside fsync takes
+    /// a signal only when the sync is complete, which would hide lost writes.
+    fn kill(&self) -> Result<()> {
+        // A fast disk syncs in the time that it takes to read `/proc`, so all lookups come first.
+        let recipients = Vec::from_iter(self.processes.iter().filter_map(|it| it.recipient()));
+        for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
+            recipients.iter().try_for_each(|recipient| recipient.send(signal))?;
+        }
+        Ok(())
+    }
+}
+
 impl Primitive for PowerCut {
     type Undo = PowerCutUndo;
 
@@ -155,11 +184,13 @@ impl Primitive for PowerCut {
             let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
             return Err(refused(format!("{} (pid {pid}) uses the same disk", name.trim())));
         }
+        let canaries = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos().to_string();
         Ok(PowerCutUndo {
             file_system,
             processes: self.processes.clone(),
             start: self.start.clone(),
-            canaries: UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos().to_string(),
+            outcome: state.volatile().join(format!("faults/{canaries}.cut")),
+            canaries,
         })
     }
 
@@ -168,18 +199,24 @@ impl Primitive for PowerCut {
     }
 
     fn fire(&self, undo: &PowerCutUndo) -> Result<()> {
+        let mut written_back = 0;
+        if let Some(seed) = self.partial {
+            self.kill()?;
+            let (root, rng) = (&undo.file_system.point, &mut fastrand::Rng::with_seed(seed));
+            written_back =
+                Inventory::of(root).write_back_some(root, rng).map_err(undo.failed("write to"))?;
+            // This commits the journal, so all names survive, whether or not their data does.
+            files::write_json(&undo.synced(), &true).map_err(undo.failed("write to"))?;
+        }
         // Not earlier: the kernel would write it back while a trigger is awaited.
         fs::write(undo.unsynced(), vec![0x55; UNSYNCED]).map_err(undo.failed("write to"))?;
-        // SIGSTOP keeps the processes from reacting to each other's death, and after SIGKILL no
-        // thread returns to user space to see the disk fail. Wait for neither: a thread inside
-        // fsync takes a signal only when the sync is complete, which would hide lost writes.
-        // A fast disk syncs in the time that it takes to read `/proc`, so all lookups come first.
-        let recipients = Vec::from_iter(self.processes.iter().filter_map(|it| it.recipient()));
-        for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
-            recipients.iter().try_for_each(|recipient| recipient.send(signal))?;
-        }
+        self.kill()?;
         undo.file_system.shut_down().map_err(undo.failed("shut down"))?;
-        undo.remount()
+        let before = Inventory::of(&self.data);
+        undo.remount()?;
+        let losses = before.losses(&Inventory::of(&self.data));
+        files::write_json(&undo.outcome, &Outcome { written_back, losses })
+            .map_err(AgentError::at("write", &undo.outcome))
     }
 
     fn prove(&self, undo: &PowerCutUndo) -> Result<Observation> {
@@ -204,12 +241,17 @@ impl Primitive for PowerCut {
             None
         };
         let lost = UNSYNCED as u64 - left;
+        let Outcome { written_back, losses } = files::read_json(&undo.outcome).unwrap_or_default();
+        let mut summary = format!("{lost} of {UNSYNCED} unsynced bytes gone, synced data intact");
+        if self.partial.is_some() {
+            summary += &format!(", files with unsynced data written back first: {written_back}");
+        }
         Ok(Observation {
             holds: problem.is_none(),
-            summary: problem.unwrap_or_else(|| {
-                format!("{lost} of {UNSYNCED} unsynced bytes gone, synced data intact")
+            summary: problem.unwrap_or(summary + &summarize(&losses)),
+            figures: json!({
+                "unsynced": UNSYNCED, "lost": lost, "processes": self.processes, "losses": losses,
             }),
-            figures: json!({ "unsynced": UNSYNCED, "lost": lost, "processes": self.processes }),
         })
     }
 
@@ -219,6 +261,7 @@ impl Primitive for PowerCut {
         }
         files::remove(&undo.synced())?;
         files::remove(&undo.unsynced())?;
+        files::remove(&undo.outcome)?;
         // The store is still stopped if the injection failed halfway.
         undo.processes.iter().try_for_each(|process| process.signal(Signal::SIGCONT))?;
         undo.start.as_deref().map_or(Ok(()), run_script)

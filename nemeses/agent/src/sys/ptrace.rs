@@ -2,9 +2,13 @@
 
 #![expect(unsafe_code, reason = "ptrace takes untyped pointers; every call of it is in this file")]
 
+use std::fs::File;
 use std::io;
+use std::os::fd::{AsRawFd, FromRawFd, RawFd};
 
 use libc::user_regs_struct as Registers;
+
+use super::process::status_field;
 
 /// A thread id.
 pub(crate) type Tid = libc::pid_t;
@@ -236,4 +240,37 @@ pub(crate) fn read_memory(tid: Tid, address: u64, length: usize) -> Vec<u8> {
     let read = unsafe { libc::process_vm_readv(tid, &raw const local, 1, &raw const remote, 1, 0) };
     bytes.truncate(usize::try_from(read).unwrap_or(0));
     bytes
+}
+
+/// Makes the system call that a stopped thread is entering do nothing and return `result`, which is
+/// a negated `errno` for an error. That holds even if the tracer then dies.
+#[cfg(target_arch = "x86_64")]
+pub(crate) fn skip_syscall(tid: Tid, result: i64) -> io::Result<()> {
+    set_registers(tid, &Registers { orig_rax: u64::MAX, rax: result as u64, ..registers(tid)? })
+}
+
+/// Makes the system call that a stopped thread is entering do nothing and return `result`, which is
+/// a negated `errno` for an error.
+#[cfg(target_arch = "aarch64")]
+pub(crate) fn skip_syscall(tid: Tid, result: i64) -> io::Result<()> {
+    const NT_ARM_SYSTEM_CALL: u64 = 0x404;
+    let mut number: libc::c_int = -1;
+    let mut part =
+        libc::iovec { iov_base: (&raw mut number).cast(), iov_len: size_of::<libc::c_int>() };
+    // SAFETY: the kernel only reads `number`.
+    check(unsafe { libc::ptrace(libc::PTRACE_SETREGSET, tid, NT_ARM_SYSTEM_CALL, &raw mut part) })?;
+    let mut registers = registers(tid)?;
+    registers.regs[0] = result as u64;
+    set_registers(tid, &registers)
+}
+
+/// Duplicates a descriptor of a traced thread, as dup(2) would there. Needs Linux 5.6.
+pub(crate) fn duplicate_descriptor(tid: Tid, fd: u64) -> io::Result<File> {
+    // SAFETY: a result that is no error is a new descriptor, which nothing else owns.
+    let own = |result| check(result).map(|()| unsafe { File::from_raw_fd(result as RawFd) });
+    let pid = status_field(tid.cast_unsigned(), "Tgid").and_then(|pid| pid.parse::<Tid>().ok());
+    // SAFETY: pidfd_open takes two numbers and touches no memory.
+    let process = own(unsafe { libc::syscall(libc::SYS_pidfd_open, pid.unwrap_or(tid), 0) })?;
+    // SAFETY: pidfd_getfd takes three numbers and touches no memory.
+    own(unsafe { libc::syscall(libc::SYS_pidfd_getfd, process.as_raw_fd(), fd as RawFd, 0) })
 }

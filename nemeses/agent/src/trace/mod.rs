@@ -1,10 +1,11 @@
 //! Tracing a service's file operations and log lines with ptrace: to list them as *crash points*,
-//! or to kill the service or hold one of its threads at one of them.
+//! or to act at one of them: to kill the service, hold a thread, or make the call fail.
 //!
 //! The tracer is the fault's holder process. It attaches to running processes, needs no cooperation
-//! from them, and changes nothing in them, so they run on untraced however it ends. It cannot see
+//! from them, and leaves nothing in them, so they run on untraced however it ends. It cannot see
 //! writes through `mmap` or io_uring.
 
+mod interference;
 mod listing;
 mod operation;
 mod permission;
@@ -40,6 +41,10 @@ pub struct Trace {
     pub services: Vec<TracedService>,
     /// The names of the cluster's nodes, which are blanked in crash points.
     pub nodes: Vec<String>,
+    /// Whether to pass over the calls of shells and of the programs that they run. A script that
+    /// prepares a first start is not part of the store, and rarely survives being interrupted.
+    #[serde(default)]
+    pub ignores_scripts: bool,
     /// The purpose of tracing.
     pub action: Action,
 }
@@ -58,11 +63,52 @@ pub enum Action {
     Kill {
         /// The moment.
         trigger: Trigger,
+        /// If set, only writes in the data directory count, and the one at the trigger is torn: a
+        /// part of it is written, which this seed chooses.
+        #[serde(default)]
+        tear: Option<u64>,
         /// A script that keeps the service manager from restarting the services until `start` runs.
         suppress_restart: Option<String>,
         /// An idempotent script that starts the services.
         start: String,
     },
+    /// Fails one call on a file in the data directory, and lets the services run on untraced. The
+    /// undo then restarts them, since a store may rightly refuse to go on after an I/O error.
+    Fail {
+        /// The call.
+        trigger: Trigger,
+        /// The first of these that is possible for the call is used. If none is, it does not count.
+        failures: Vec<CallFailure>,
+        /// The seed that chooses the length of a short write.
+        seed: u64,
+        /// An idempotent script that kills the services.
+        stop: String,
+        /// An idempotent script that starts the services.
+        start: String,
+    },
+}
+
+/// A way in which a system call can fail.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CallFailure {
+    /// It does nothing and returns `EIO`.
+    Eio,
+    /// It does nothing and returns `ENOSPC`.
+    Enospc,
+    /// It writes only the beginning of its data, and returns that count.
+    Short,
+}
+
+impl CallFailure {
+    /// Returns whether a real file system could fail such a call in this way.
+    pub const fn applies_to(self, call: Call) -> bool {
+        match self {
+            Self::Eio => !matches!(call, Call::Log),
+            Self::Enospc => !matches!(call, Call::Log | Call::Unlink),
+            Self::Short => matches!(call, Call::Write),
+        }
+    }
 }
 
 /// A class of system calls.
@@ -164,7 +210,9 @@ pub struct Report {
     pub tracer: Option<Process>,
     /// The call at which the trigger fired, once it has.
     pub hit: Option<Hit>,
-    /// The threads that were killed, or the one that is held. Their `pid` is a thread id.
+    /// What became of that call, as a clause, if it was torn or made to fail.
+    pub interference: Option<String>,
+    /// The threads that were killed, or the one that is held or failed. Their `pid` is a thread id.
     pub threads: Vec<Process>,
     /// The crash points in order of first appearance, once there is a `hit` or it is `finished`.
     pub crash_points: Vec<SeenPoint>,
@@ -229,8 +277,14 @@ impl Primitive for Trace {
     }
 
     fn undo(undo: &TraceUndo) -> Result<()> {
-        let Action::Kill { suppress_restart, start, .. } = &undo.action else { return Ok(()) };
         let report = undo.report();
+        let (suppress_restart, start) = match &undo.action {
+            Action::Kill { suppress_restart, start, .. } => (suppress_restart, start),
+            Action::Fail { stop, start, .. } if report.hit.is_some() => {
+                return run_script(stop).and_then(|()| run_script(start));
+            }
+            _ => return Ok(()),
+        };
         // A service that is still dying would pass for running, and not be started.
         wait_until(EXIT_TIMEOUT, || !report.threads.iter().any(|thread| thread.is_alive()));
         // Otherwise the service is running, or down for a reason that this fault must not hide.

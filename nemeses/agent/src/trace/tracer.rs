@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Instant;
 
+use fastrand::Rng;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::{Pid, gettid};
 use wildmatch::WildMatch;
 
+use super::interference::Interference;
 use super::listing::Listing;
 use super::operation::{Decoder, Operation};
 use super::{
@@ -20,6 +22,8 @@ use crate::sys::process::status_field;
 use crate::sys::ptrace::{self, Event, SyscallStop, Tid};
 use crate::sys::{files, process_tree};
 use crate::{AgentError, Process, Result};
+
+const SHELLS: [&str; 5] = ["sh", "ash", "bash", "busybox", "dash"];
 
 /// Traces until SIGTERM. Creates `ready` once every service is traced or will be when it starts.
 pub(super) fn run(trace: &Trace, report: &Path, ready: &Path) -> Result<()> {
@@ -59,6 +63,7 @@ struct Tracer {
     /// The compiled pattern of a trigger that has one.
     pattern: Option<WildMatch>,
     nodes: Vec<String>,
+    ignores_scripts: bool,
     report: PathBuf,
     start: Instant,
     state: Mutex<State>,
@@ -74,9 +79,21 @@ struct State {
     threads: BTreeMap<Tid, Process>,
     /// The threads inside a call that fires the trigger if it succeeds.
     pending: BTreeMap<Tid, Hit>,
+    /// What happens instead of the call that was selected last, if the action changes it.
+    interference: Option<Interference>,
 }
 
 impl State {
+    /// Returns whether a thread is a shell, or descends from one within the services.
+    fn is_in_script(&self, tid: Tid) -> bool {
+        let parent = |tid: &Tid| status_field(tid.cast_unsigned(), "PPid")?.parse().ok();
+        let lineage = std::iter::successors(Some(tid), parent);
+        lineage.take_while(|tid| self.threads.contains_key(tid)).any(|tid| {
+            let program = fs::read_link(format!("/proc/{tid}/exe")).unwrap_or_default();
+            SHELLS.iter().any(|shell| program.ends_with(shell))
+        })
+    }
+
     fn report_points(&mut self) {
         self.report.crash_points = self.listing.points();
         self.report.uncounted = self.listing.uncounted;
@@ -87,9 +104,10 @@ impl Tracer {
     fn new(trace: &Trace, report: &Path) -> Self {
         let trigger = match &trace.action {
             Action::List => None,
-            Action::Hold(trigger) | Action::HoldAll(trigger) | Action::Kill { trigger, .. } => {
-                Some(trigger)
-            }
+            Action::Hold(trigger)
+            | Action::HoldAll(trigger)
+            | Action::Kill { trigger, .. }
+            | Action::Fail { trigger, .. } => Some(trigger),
         };
         let mut state = State::default();
         state.report.tracer = Process::of(std::process::id());
@@ -101,6 +119,7 @@ impl Tracer {
                 Selector::Untried(_) => None,
             }),
             nodes: trace.nodes.clone(),
+            ignores_scripts: trace.ignores_scripts,
             report: report.to_owned(),
             start: Instant::now(),
             state: state.into(),
@@ -219,7 +238,8 @@ impl Tracer {
             state.threads.extend(Process::of(tid.cast_unsigned()).map(|thread| (tid, thread)));
         }
         let hit = match (operation, stop) {
-            (Some(operation), _) => self.observe(&mut state, tid, operation),
+            (Some(_), _) if self.ignores_scripts && state.is_in_script(tid) => None,
+            (Some(operation), Some(entry)) => self.observe(&mut state, tid, entry, operation),
             (None, Some(SyscallStop::Exit { failed })) => {
                 state.pending.remove(&tid).filter(|_| !failed)
             }
@@ -240,7 +260,13 @@ impl Tracer {
     }
 
     /// Counts a call that a thread is entering. Returns a hit if the trigger fires now.
-    fn observe(&self, state: &mut State, tid: Tid, operation: Operation) -> Option<Hit> {
+    fn observe(
+        &self,
+        state: &mut State,
+        tid: Tid,
+        entry: SyscallStop,
+        operation: Operation,
+    ) -> Option<Hit> {
         let Operation { call, text, absolute, renamed_from } = operation;
         let is_log = call == Call::Log;
         let subject = match is_log {
@@ -261,9 +287,24 @@ impl Tracer {
         if !is_selected {
             return None;
         }
+        // Only the data directory has been handed over to faults.
+        let is_data = !is_log && !text.starts_with('/');
+        state.interference = match &self.action {
+            Action::Kill { tear: Some(_), .. } | Action::Fail { .. } if !is_data => return None,
+            Action::Kill { tear: Some(seed), .. } => {
+                Some(Interference::tear(tid, entry, &mut Rng::with_seed(*seed))?)
+            }
+            Action::Fail { failures, seed, .. } => {
+                let rng = &mut Rng::with_seed(*seed);
+                let possible = |&failure| Interference::failure(failure, call, tid, entry, rng);
+                Some(failures.iter().find_map(possible)?)
+            }
+            _ => None,
+        };
         state.matches = state.matches.saturating_add(1);
-        let hit = Hit { when: trigger.when, point, path: (!is_log).then_some(text), renamed_from };
-        match trigger.when {
+        let when = if state.interference.is_some() { When::Before } else { trigger.when };
+        let hit = Hit { when, point, path: (!is_log).then_some(text), renamed_from };
+        match when {
             _ if state.matches < trigger.nth => None,
             When::Before => Some(hit),
             When::After => {
@@ -273,22 +314,30 @@ impl Tracer {
         }
     }
 
-    /// Acts on a trigger. The thread `tid` is stopped at its call, and is not resumed.
+    /// Acts on a trigger. The thread `tid` is stopped at its call.
     fn fire(&self, state: &mut State, tid: Tid, hit: Hit) -> Result<()> {
         let kills = matches!(self.action, Action::Kill { .. });
         let affected = state.threads.iter().filter(|(other, _)| kills || **other == tid);
         state.report.threads = affected.map(|(_, thread)| *thread).collect();
+        let interference = state.interference.take();
         state.report.hit = Some(hit);
+        state.report.interference = interference.as_ref().map(ToString::to_string);
         state.report_points();
         // The undo needs the report to start the service again, so it is written first. No thread
         // gets past its next system call meanwhile.
         self.save(state).inspect_err(|_| state.report.hit = None)?;
-        if kills {
-            state.report.threads.iter().try_for_each(|thread| thread.signal_alone(Signal::SIGKILL))
-        } else {
+        let failed = |error| AgentError::new(format!("act on thread {tid}"), error);
+        let interfered = interference.map_or(Ok(()), |it| it.apply(tid)).map_err(failed);
+        match self.action {
+            Action::Kill { .. } => {
+                for thread in &state.report.threads {
+                    thread.signal_alone(Signal::SIGKILL)?;
+                }
+            }
+            Action::Fail { .. } => ptrace::detach(tid).map_err(failed)?,
             // Otherwise the stop would be reported again and again.
-            ptrace::consume(tid)
-                .map_err(|error| AgentError::new(format!("hold thread {tid}"), error))
+            _ => ptrace::consume(tid).map_err(failed)?,
         }
+        interfered
     }
 }

@@ -78,12 +78,17 @@ impl Machine {
     }
 
     fn cut(&self, store: Process) -> Spec {
-        Spec::PowerCut(PowerCut {
+        Spec::PowerCut(self.power_cut(store))
+    }
+
+    fn power_cut(&self, store: Process) -> PowerCut {
+        PowerCut {
+            partial: None,
             processes: vec![store],
             owned: vec![],
             data: self.path().join("data"),
             start: Some(format!("echo started >>{}/log", self.path().display())),
-        })
+        }
     }
 }
 
@@ -101,6 +106,7 @@ fn power_cut_discards_unsynced_writes() {
     let mut node = machine.agent();
     let seen = node.apply(machine.cut(store));
     assert!(seen.summary.contains("unsynced bytes gone"), "{}", seen.summary);
+    assert!(seen.summary.contains(", unsynced lost "), "{}", seen.summary);
     assert!(!store.is_alive());
     assert_eq!(machine.sh("cat data/synced"), "acknowledged");
     assert_eq!(machine.sh("cat data/unsynced 2>/dev/null | wc -c"), "0");
@@ -109,6 +115,20 @@ fn power_cut_discards_unsynced_writes() {
     assert_eq!(machine.sh("cat log"), "started");
     assert_eq!(machine.sh("ls -A data | grep -v lost+found"), "synced\nunsynced");
     assert_eq!(machine.sh("echo x >data/new && sync data/new && cat data/new"), "x");
+}
+
+#[test]
+fn a_partial_power_cut_keeps_a_prefix_of_each_file() {
+    let machine = Machine::new();
+    let store = machine.store();
+    machine.sh("seq 9000 >whole; for n in $(seq 30); do dd if=whole of=data/f$n bs=1k; done");
+    let mut node = machine.agent();
+    node.apply(Spec::PowerCut(PowerCut { partial: Some(1), ..machine.power_cut(store) }));
+    assert_eq!(machine.sh("cat data/synced"), "acknowledged");
+    let whole = machine.sh("cat whole");
+    let kept = Vec::from_iter((1..=30).map(|n| machine.sh(&format!("cat data/f{n}"))));
+    assert!(kept.iter().all(|kept| whole.starts_with(kept)));
+    assert!(kept.iter().any(|kept| (1..whole.len()).contains(&kept.len())));
 }
 
 /// The namespace of a containerized store holds the file system a little longer than the store lives.
@@ -149,12 +169,12 @@ fn shared_file_systems_are_refused() {
     machine.sh("cd data; setsid -f sleep 1000 >/dev/null 2>&1 </dev/null");
     let refusal = node.try_apply(machine.cut(store)).unwrap_err();
     assert!(refusal.reason.contains("uses the same disk"), "{refusal}");
-    let own = PowerCut { processes: vec![store], owned: vec![], data: "/etc".into(), start: None };
+    let own = PowerCut { data: "/etc".into(), ..machine.power_cut(store) };
     let refusal = node.try_apply(Spec::PowerCut(own)).unwrap_err();
     assert!(refusal.reason.contains("dedicated file system"), "{refusal}");
     // The store's files are foreign to a data directory beside them.
     let data = machine.path().join("data/not-yet-created");
-    let cut = PowerCut { processes: vec![], owned: vec![], data: data.clone(), start: None };
+    let cut = PowerCut { processes: vec![], data: data.clone(), ..machine.power_cut(store) };
     for spec in [Spec::PowerCut(cut), Spec::DiskFull(DiskFull { data, owned: vec![], start: None })]
     {
         let refusal = node.try_apply(spec).unwrap_err();

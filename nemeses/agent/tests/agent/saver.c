@@ -1,8 +1,11 @@
 // Replaces the file `state` on request. For each character of its input it answers with one line:
-// `t` saves from a new thread, `c` from a child process, and anything else only answers.
+// `t` saves from a new thread, `c` from a child process, `a` adds ten bytes to `journal` and tells the
+// result and `errno`, and anything else only answers.
+#include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 static void *save(void *argument) {
@@ -22,11 +25,21 @@ static void *save(void *argument) {
     return NULL;
 }
 
+static void append(void) {
+    static int file;
+    if (!file) file = open("journal", O_WRONLY | O_CREAT, 0600);
+    struct iovec parts[] = {{"0123", 4}, {"456789", 6}};
+    errno = 0;
+    int count = writev(file, parts, 2);
+    dprintf(1, "%d %d\n", count, errno);
+}
+
 int main(void) {
     pthread_t thread;
     long version = 0;
     for (char request; read(0, &request, 1) == 1;) {
         if (request == 't') pthread_create(&thread, NULL, save, (void *)++version);
+        else if (request == 'a') append();
         else if (request != 'c') dprintf(1, "alive\n");
         else if (++version, fork() == 0) save((void *)version), _exit(0);
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use deposed_agent::trace::{
-    Action, Call, Report, Restarts, Selector, Trace, TracedService, Trigger, When,
+    Action, Call, CallFailure, Report, Restarts, Selector, Trace, TracedService, Trigger, When,
 };
 use deposed_agent::{Observation, Process, Spec};
 use nix::sys::signal::Signal;
@@ -24,7 +24,8 @@ fn trace(dir: &Path, processes: Vec<Process>, action: Action) -> Spec {
         mounts: Vec::new(),
         restarts: Restarts::Gated(dir.join("run")),
     };
-    Spec::Trace(Trace { name: "test-1".into(), services: vec![service], nodes: vec![], action })
+    let (name, services) = ("test-1".into(), vec![service]);
+    Spec::Trace(Trace { name, services, nodes: vec![], ignores_scripts: false, action })
 }
 
 fn trigger(when: When, nth: u32, call: Call, pattern: &str) -> Trigger {
@@ -34,7 +35,7 @@ fn trigger(when: When, nth: u32, call: Call, pattern: &str) -> Trigger {
 /// A kill whose undo creates the file `started`.
 fn kill(dir: &Path, trigger: Trigger) -> Action {
     let start = format!("touch {}/started", dir.display());
-    Action::Kill { trigger, suppress_restart: None, start }
+    Action::Kill { trigger, tear: None, suppress_restart: None, start }
 }
 
 fn report(observation: Observation) -> Report {
@@ -146,6 +147,41 @@ fn a_kill_strikes_exactly_at_the_nth_call() {
         assert_eq!(hit.renamed_from.as_deref(), (call == Call::Rename).then_some("state.2.tmp"));
         node.undo();
         assert!(saver.read("started").is_some());
+    }
+}
+
+#[test]
+fn a_torn_write_leaves_a_part_of_its_data() {
+    let mut saver = Saver::start();
+    let trigger = trigger(When::Before, 2, Call::Write, "*");
+    let (tear, start) = (Some(1), "true".into());
+    let mut node = saver.traced(Action::Kill { trigger, tear, suppress_restart: None, start });
+    assert_eq!(saver.ask('a').unwrap(), "10 0");
+    assert_eq!(saver.ask('a'), None);
+    let journal = saver.read("data/journal").unwrap();
+    assert!(journal.len() > 10 && "0123456789012345678".starts_with(&journal), "{journal}");
+    let expected = format!("only the first {} of 10 bytes at offset 10", journal.len() - 10);
+    assert!(report(node.undo()).interference.unwrap().starts_with(&expected));
+}
+
+#[test]
+fn one_call_fails_and_the_next_works() {
+    use CallFailure::{Eio, Enospc, Short};
+    for (failure, errno) in [(Eio, libc::EIO), (Enospc, libc::ENOSPC), (Short, 0)] {
+        let mut saver = Saver::start();
+        let [stop, start] = ["stop", "start"]
+            .map(|word| format!("echo {word} >>{}/undone", saver.dir.path().display()));
+        let (trigger, failures) = (trigger(When::After, 1, Call::Write, "*"), vec![failure]);
+        let mut node = saver.traced(Action::Fail { trigger, failures, seed: 1, stop, start });
+        let answer = saver.ask('a').unwrap();
+        let part = saver.read("data/journal").unwrap();
+        assert!(part.len() < 10 && part.is_empty() == (failure != Short), "{part}");
+        let count = if failure == Short { part.len() as i32 } else { -1 };
+        assert_eq!(answer, format!("{count} {errno}"));
+        assert_eq!(saver.ask('a').unwrap(), "10 0");
+        assert_eq!(saver.read("data/journal").unwrap(), part + "0123456789");
+        node.undo();
+        assert_eq!(saver.read("undone").unwrap(), "stop\nstart\n");
     }
 }
 

@@ -82,6 +82,7 @@ impl<'a> Cast<'a> {
             Role::FormerLeader => self.find(Victim::FormerLeader, holding).await,
             Role::FurthestBehind => self.find(Victim::FurthestBehind, holding).await,
             Role::Returned => self.find(Victim::Returned, holding).await,
+            Role::FirstStart => None,
         };
         self.roles.set(role, Vec::from_iter(node.clone()));
         node.map(drop).ok_or_else(|| format!("no node can be `{role}` at this moment"))

@@ -147,6 +147,10 @@ impl<'a> Director<'a> {
     async fn inject(&mut self, position: usize, index: usize) -> Result<(), Obstacle> {
         let Handle { roles, names_primaries, .. } = &self.injections[&position][index];
         let (roles, names_primaries, holding) = (roles.clone(), *names_primaries, self.holding());
+        // The setup has taken this step.
+        if roles.contains(&Role::FirstStart) {
+            return Ok(());
+        }
         for &role in &roles {
             self.cast.assign(role, &holding).await.map_err(Obstacle::Skipped)?;
         }

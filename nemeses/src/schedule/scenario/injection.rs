@@ -229,7 +229,7 @@ impl Task<'_> {
     }
 }
 
-fn choose(driver: &mut Driver<'_>, view: &ClusterView) -> Result<Planned> {
+pub(super) fn choose(driver: &mut Driver<'_>, view: &ClusterView) -> Result<Planned> {
     let choice = driver.fault.nemesis.choose(view, &mut driver.rng)?;
     if !driver.run.locks.try_nest(driver.index, &driver.fault.kind, &choice.nodes) {
         let nodes = choice.nodes.join(" ");
@@ -348,7 +348,10 @@ impl Injection<'_> {
                 () = link.ended() => break false,
             }
         };
-        if fired && driver.fault.kind.restarts_services {
+        let kind = &driver.fault.kind;
+        // A store may well run on after a call that failed.
+        let may_run_on = kind.takes_trigger && kind.impact.excuses_crashes();
+        if fired && kind.restarts_services && !may_run_on {
             run.locks.count_stop(&choice.nodes);
         }
         conclude(nemesis.verify(&run.cx, choice, name).await)
@@ -385,7 +388,7 @@ impl Injection<'_> {
     }
 }
 
-fn not_applied(error: &FaultError) -> Evidence {
+pub(super) fn not_applied(error: &FaultError) -> Evidence {
     let skipped = matches!(error, FaultError::NoTarget(_));
     Evidence::new(if skipped { Effect::Skipped } else { Effect::Indeterminate }, error.to_string())
 }

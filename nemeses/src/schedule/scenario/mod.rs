@@ -6,6 +6,7 @@
 
 mod cast;
 mod director;
+mod first_start;
 mod injection;
 mod progress;
 
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use deposed_core::scenario::{Condition, Load, Role, Scenario, Step, Victim};
-use deposed_core::{EventSender, FaultError, Lane, LoadControl, Node, Stop, System};
+use deposed_core::{EventSender, FaultError, FirstStart, Lane, LoadControl, Node, Stop, System};
 use futures_util::future::{join, join_all};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -123,6 +124,18 @@ impl Lane for ScenarioLane {
         Some(self.load.clone())
     }
 
+    fn interrupts_first_start(&self) -> bool {
+        self.faults.first().is_some_and(|fault| {
+            fault.is_at_first_start()
+                && !self.load.progress().unsupported.contains_key(&fault.need())
+        })
+    }
+
+    async fn start_system(&mut self, events: EventSender) -> Result<FirstStart> {
+        let Self { scenario, faults, run, seed, .. } = self;
+        first_start::start_under(&mut faults[0], run, *seed, events, scenario).await
+    }
+
     async fn baseline(&mut self) -> Result<()> {
         self.inspect(Inspection::Baseline).await
     }
@@ -135,7 +148,9 @@ impl Lane for ScenarioLane {
             let (handle, link) = Handle::new(&faults[place]);
             handles.entry(step).or_default().push(handle);
             // The task of a fault that is not supported has ended at once, so nothing waits for it.
-            if !unsupported.contains_key(&faults[place].need()) {
+            // Nor does anything wait for one that the setup has injected.
+            let fault = &faults[place];
+            if !unsupported.contains_key(&fault.need()) && !fault.is_at_first_start() {
                 links.push((place, step, link));
             }
         }
@@ -189,6 +204,7 @@ pub(crate) fn errors(
         }
     }
     let (mut errors, size) = (scenario.errors(), replicas(nodes, system).len());
+    errors.extend(first_start::errors(faults, nodes, system));
     for role in Role::ALL.into_iter().filter(|role| roles.contains(role)) {
         needs_leader |= matches!(role, Role::Leader | Role::Successor | Role::FormerLeader);
         if size < role.min_nodes() {

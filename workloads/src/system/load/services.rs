@@ -128,6 +128,7 @@ fn commands(
         .or_else(|| command("start", &entrypoint))
         .unwrap_or_default();
     service.bootstrap = command("bootstrap", &section.bootstrap);
+    service.repeat_bootstrap = section.repeat_bootstrap;
     service.rejoin = command("rejoin", &section.rejoin);
     service.stop = command("stop", &section.stop);
     service.stacks = command("stacks", &section.stacks);

@@ -105,7 +105,10 @@ bootstrap() {
 start() {
     lock
     running && return
-    if [ -d "$data" ] && is_empty "$data"; then
+    if [ -e "$run/first" ]; then
+        # A fault has interrupted the setup, which itself starts the services that it has not got to.
+        [ ! -s "$run/main" ] || launch bootstrap_command
+    elif [ -d "$data" ] && is_empty "$data"; then
         find "$records/seed" -mindepth 1 -maxdepth 1 -exec cp -a -t "$data" {} + && sync -f "$data" || exit 1
         launch rejoin_command
     else

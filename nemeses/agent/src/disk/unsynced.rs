@@ -1,0 +1,141 @@
+//! The unsynced data of a file system at a power cut: saving a part of it, and naming what was lost.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use fastrand::Rng;
+
+/// The unit in which ranges are written back, in bytes. The kernel rounds up to its own.
+const PAGE: u64 = 4096;
+/// The number of files that a summary names.
+const NAMED_MAX: usize = 5;
+
+/// The regular files below a directory, except deposed's own, by their relative paths.
+pub(super) struct Inventory(BTreeMap<PathBuf, fs::Metadata>);
+
+impl Inventory {
+    /// Lists what it can. After a shutdown, ext4 still answers from memory, and XFS does not.
+    pub(super) fn of(root: &Path) -> Self {
+        let (mut files, mut pending) = (BTreeMap::new(), vec![PathBuf::new()]);
+        while let Some(dir) = pending.pop() {
+            for entry in fs::read_dir(root.join(&dir)).into_iter().flatten().flatten() {
+                let name = entry.file_name();
+                match entry.metadata() {
+                    _ if name.as_encoded_bytes().starts_with(b".deposed") => {}
+                    Ok(found) if found.is_dir() => pending.push(dir.join(name)),
+                    Ok(found) if found.is_file() => drop(files.insert(dir.join(name), found)),
+                    _ => {}
+                }
+            }
+        }
+        Self(files)
+    }
+
+    /// Describes the files that are gone or shorter in `later`, as in `wal lost 80 of 900 bytes`.
+    /// A change that was lost inside a file does not show.
+    pub(super) fn losses(&self, later: &Self) -> Vec<String> {
+        let describe = |(path, before): (&PathBuf, &fs::Metadata)| {
+            let (name, length) = (path.display(), before.len());
+            match later.0.get(path) {
+                None => Some(format!("{name} ({length} bytes) is gone")),
+                Some(after) if after.ino() != before.ino() => {
+                    Some(format!("{name} is the file that it had replaced"))
+                }
+                Some(after) if after.len() < length => {
+                    Some(format!("{name} lost {} of {length} bytes", length - after.len()))
+                }
+                Some(_) => None,
+            }
+        };
+        self.0.iter().filter_map(describe).collect()
+    }
+
+    /// Writes back the first dirty pages of each file below `root`, from none of them to all. The
+    /// kernel may do the same at any time, so no correct store can mind. Returns the number of files
+    /// of which some were written.
+    pub(super) fn write_back_some(&self, root: &Path, rng: &mut Rng) -> io::Result<usize> {
+        let mut count = 0;
+        for (path, found) in &self.0 {
+            // A process that is dying may still remove a file.
+            let Ok(file) = File::open(root.join(path)) else { continue };
+            let pages = found.len().div_ceil(PAGE);
+            let wanted = rng.u64(0..=dirty_pages(&file, pages));
+            if wanted > 0 {
+                write_back(&file, shortest_prefix(pages, |end| dirty_pages(&file, end) >= wanted))?;
+                count += 1;
+            }
+        }
+        Ok(count)
+    }
+}
+
+/// Joins the first of some [losses](Inventory::losses) into a clause that begins with a comma.
+pub(super) fn summarize(losses: &[String]) -> String {
+    let named: String = losses.iter().take(NAMED_MAX).flat_map(|loss| [", ", loss]).collect();
+    match losses.len().saturating_sub(NAMED_MAX) {
+        0 => named,
+        more => format!("{named}, and {more} more lost data"),
+    }
+}
+
+/// Returns the least number up to `most` that is enough, or `most`.
+fn shortest_prefix(most: u64, is_enough: impl Fn(u64) -> bool) -> u64 {
+    let (mut too_short, mut enough) = (0, most);
+    while enough - too_short > 1 {
+        let middle = too_short.midpoint(enough);
+        if is_enough(middle) { enough = middle } else { too_short = middle }
+    }
+    enough
+}
+
+/// Counts the dirty ones among the first `pages` of a file. Before Linux 6.5 all count as dirty.
+fn dirty_pages(file: &File, pages: u64) -> u64 {
+    /// The number of cachestat(2) on all architectures, which the `libc` crate lacks.
+    const SYS_CACHESTAT: libc::c_long = 451;
+    let (range, mut counts) = ([0, pages * PAGE], [0_u64; 5]);
+    #[expect(unsafe_code, reason = "no library wraps cachestat")]
+    // SAFETY: the kernel reads two numbers and writes five, which all outlive the call.
+    let result = unsafe {
+        libc::syscall(SYS_CACHESTAT, file.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0)
+    };
+    let [_cached, dirty, ..] = counts;
+    if result == 0 { dirty } else { pages }
+}
+
+/// Writes back the first `pages` of a file, without its metadata.
+fn write_back(file: &File, pages: u64) -> io::Result<()> {
+    let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE
+        | libc::SYNC_FILE_RANGE_WRITE
+        | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    #[expect(unsafe_code, reason = "no library that the agent uses wraps sync_file_range")]
+    // SAFETY: the call takes four numbers and touches no memory.
+    let result = unsafe { libc::sync_file_range(file.as_raw_fd(), 0, (pages * PAGE) as _, flags) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_that_are_gone_shorter_or_older_are_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name| dir.path().join(name);
+        fs::create_dir(path("sub")).unwrap();
+        for name in ["gone", "kept", "replaced", "sub/cut", ".deposed-canary", ".deposed-old"] {
+            fs::write(path(name), "12345").unwrap();
+        }
+        let before = Inventory::of(dir.path());
+        fs::write(path("sub/cut"), "12").unwrap();
+        fs::rename(path(".deposed-old"), path("replaced")).unwrap();
+        fs::remove_file(path("gone")).unwrap();
+        assert_eq!(
+            summarize(&before.losses(&Inventory::of(dir.path()))),
+            ", gone (5 bytes) is gone, replaced is the file that it had replaced, sub/cut lost 3 of 5 bytes"
+        );
+    }
+}
