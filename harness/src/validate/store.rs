@@ -1,6 +1,6 @@
 //! The facts about a store from which the search plans, and the plan of each trial.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_checkers::{Guarantee, Guarantees};
@@ -218,6 +218,12 @@ impl Store {
         for (noun, reasons) in [("workload", no_workloads), ("fault", no_faults)] {
             left_out
                 .extend(reasons.into_iter().map(|(why, names)| Omission::of(noun, &names, why)));
+        }
+        let services = plan.cluster.nodes.iter().flat_map(|node| system.services(node));
+        let spared = BTreeSet::from_iter(services.flat_map(|service| service.unverified));
+        if !spared.is_empty() && layouts[0].faults.iter().any(|it| it.usage == Usage::Damage) {
+            let what = format!("damage to {}", Vec::from_iter(spared).join(", "));
+            left_out.push(Omission { what, why: "the store does not verify these files".into() });
         }
         let failover_time = info.failover_time.unwrap_or(DEFAULT_FAILOVER_TIME);
         Self { workloads, stress, alternatives, layouts, failover_time, left_out }

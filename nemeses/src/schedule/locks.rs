@@ -86,10 +86,10 @@ impl TargetLocks {
         let mut state = self.state();
         let overlaps = |lock: &Lock| lock.nodes.iter().any(|node| nodes.contains(node));
         // A clock fault is proven and healed by running code in the store. A frozen process runs none,
-        // and one that is paused must not run.
-        let is_clock_and_pause = |lock: &Lock| {
+        // and one that is paused must not run. Nor can a process have two wrong clocks.
+        let disturbs_clock = |lock: &Lock| {
             use FaultFamily::{Clock, Pause};
-            matches!((lock.family, kind.family), (Some(Clock), Pause) | (Some(Pause), Clock))
+            matches!((lock.family, kind.family), (Some(Clock), Pause | Clock) | (Some(Pause), Clock))
         };
         // A change of membership stops, wipes and starts its node in an order that must not be disturbed.
         let disturbs_change = |lock: &Lock| {
@@ -101,7 +101,7 @@ impl TargetLocks {
                     .any(|it| matches!(it, Exclusion::Cluster(_)))
         };
         let conflicts = |lock: &Lock| match lock.exclusion {
-            _ if is_clock_and_pause(lock) || disturbs_change(lock) => overlaps(lock),
+            _ if disturbs_clock(lock) || disturbs_change(lock) => overlaps(lock),
             Exclusion::Cluster(_) => lock.exclusion == kind.exclusion,
             exclusion => exclusion == Exclusion::Machines && overlaps(lock),
         };
