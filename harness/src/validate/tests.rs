@@ -222,17 +222,18 @@ fn walks_use_both_the_default_and_the_alternative_of_an_option() {
 
 #[test]
 fn each_crash_point_is_tried_before_any_is_repeated_even_across_validations() {
-    let (store, mut ledger, mut hits) = (store_of("toy"), Ledger::default(), Vec::new());
-    while hits.len() <= FILES {
+    let (store, mut ledger) = (store_of("toy"), Ledger::default());
+    let (mut all, mut after_setup) = (BTreeSet::new(), BTreeSet::new());
+    while all.len() < FILES {
         let records = simulate_with(&store, MINUTE, &ledger, |_, _| {});
         for kill in records.iter().flat_map(Record::applied).filter(|it| it.fault == "kill") {
-            // The first start, at step 0, may repeat a point of another situation.
-            let point = kill.point().filter(|point| kill.step > 0 || !hits.contains(point));
-            hits.extend(point);
+            let Some(point) = kill.point() else { continue };
+            // The first start, at step 0, is swept on its own.
+            assert!(kill.step == 0 || after_setup.insert(point.clone()) || all.len() == FILES);
+            all.insert(point);
         }
         ledger = ledger.with(&records);
     }
-    assert_eq!(BTreeSet::from_iter(&hits[..FILES]).len(), FILES);
 }
 
 #[test]
