@@ -24,8 +24,8 @@ pub struct FindingRecord {
     /// The workload that shows it, if the run has several and one does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workload: Option<String>,
-    /// The time of the first occurrence in milliseconds, if it is known. A lost write is dated by
-    /// its acknowledgement.
+    /// The time of the first occurrence in milliseconds, if it is known. A loss is dated by the
+    /// acknowledgement of the last write that was lost, which is the nearest to its cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_ms: Option<u64>,
 }
@@ -77,6 +77,7 @@ impl Assessment<'_> {
         let precedes = |fault: &&Episode| observed.is_none_or(|&time| fault.begin.time <= time);
         let causes = Vec::from_iter(self.faults.iter().filter(precedes));
         let hit = causes.iter().rev().find_map(|fault| fault.hits().pop());
+        let dated = if finding.is_loss() { finding.times.last() } else { finding.times.first() };
         let plan = self.run.plan;
         let record = FindingRecord {
             signature: Signature {
@@ -90,7 +91,7 @@ impl Assessment<'_> {
             },
             count: finding.count,
             workload: finding.workload.map(Into::into),
-            first_ms: finding.times.first().map(|time| time / 1_000_000),
+            first_ms: dated.map(|time| time / 1_000_000),
             faults: Vec::from_iter(BTreeSet::from_iter(causes.iter().map(|f| f.fault.clone()))),
         };
         if finding.guarantees != [deposed_checkers::Guarantee::NoCrash] {

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use deposed_analysis::{FindingRecord, HitRate};
+use deposed_checkers::AnomalyKind;
 use deposed_core::FaultPlan;
 use deposed_core::scenario::{Condition, Step};
 
@@ -90,15 +91,23 @@ impl Origin<'_> {
     }
 
     /// Returns the parts of a long run that are worth a try before the whole, each with its number of
-    /// attempts: the moves around the violation, and ever more of those before them.
+    /// attempts: the moves around the violation or at the end, and ever more of those before them.
     fn cuts(&self) -> Vec<(Recipe, usize)> {
         let Some(played) = self.played.filter(|played| played.scenario.walk) else {
             let halves = self.recipe.slices(2).into_iter().take(2).rev().map(Recipe::compacted);
             return halves.filter(|_| self.recipe.schedule().len() > 1).map(|it| (it, 1)).collect();
         };
         let around = |earlier| played.steps_around(self.violation, earlier);
-        let parts =
-            [(around(0), 3), (around(1), ATTEMPTS), (around(4), ATTEMPTS), (0..usize::MAX, 1)];
+        // A walk ends soon after its violation, whatever time the witness has.
+        let end =
+            played.steps_around(&FindingRecord { first_ms: None, ..self.violation.clone() }, 2);
+        let parts = [
+            (around(0), ATTEMPTS),
+            (end, 1),
+            (around(1), ATTEMPTS),
+            (around(4), 1),
+            (0..usize::MAX, 1),
+        ];
         let cut = |(positions, attempts)| {
             let mut scenario = played.within(positions)?;
             // The clients need a moment to write something that can be lost.
@@ -127,7 +136,11 @@ struct Procedure<'a> {
 impl<'a> Procedure<'a> {
     /// The answers that matter most come first, because the time may run out at any step.
     fn simplify_all(&mut self) -> Progress<()> {
-        self.try_without_faults()?;
+        if AnomalyKind::from(&*self.origin.violation.signature.anomaly)
+            != AnomalyKind::CannotRestart
+        {
+            self.try_without_faults()?;
+        }
         if self.recipe().injections() > 0 && !self.try_cuts()? && self.recipe().faults.is_walk() {
             // A miss says nothing about a simplification of so rare a finding.
             return Ok(());

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use chrono::{DateTime, Utc};
-use deposed_analysis::validation::Injected;
+use deposed_analysis::validation::{Injected, verdict_of_trial};
 use deposed_analysis::{Ending, Lapse};
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
@@ -284,7 +284,9 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
     Some(Outcome {
         end: match end {
             End::Unsupported { .. } => end.clone(),
-            _ if counts => End::Checked { verdict: results.verdict },
+            _ if counts => {
+                End::Checked { verdict: verdict_of_trial(results.verdict, &results.gaps) }
+            }
             _ => end.clone(),
         },
         version: results.run.version,

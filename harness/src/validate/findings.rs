@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::validation::Column;
+use deposed_analysis::validation::{Column, Injected};
 use deposed_analysis::{FindingRecord, Signature};
 
 use super::trial::{FindingKey, Purpose, Record};
@@ -35,7 +35,22 @@ impl<'a> Finding<'a> {
 
     /// Whether a trial has the finding's main symptom, in whatever circumstances.
     pub(super) fn recurs_in(&self, record: &Record) -> bool {
-        record.violations().any(|it| self.main.signature.has_symptom_of(&it.signature))
+        record.violations().any(|it| {
+            self.main.signature.has_symptom_of(&it.signature) || self.is_same_failure(it, record)
+        })
+    }
+
+    /// Whether a store fails in the same way after the same single fault at the same crash point. What
+    /// it says then can depend on the bytes that the fault has left.
+    fn is_same_failure(&self, violation: &FindingRecord, record: &Record) -> bool {
+        let only_fault = |record: &Record| match Vec::from_iter(record.applied())[..] {
+            [only] => Some((only.fault.clone(), only.point()?)),
+            _ => None,
+        };
+        let own = only_fault(self.fewest.unwrap_or(self.first));
+        self.main.signature.anomaly == violation.signature.anomaly
+            && own.is_some()
+            && own == only_fault(record)
     }
 
     pub(super) fn was_seen_in(&self, record: &Record) -> bool {
@@ -57,18 +72,26 @@ impl<'a> Finding<'a> {
 
     /// The families of faults that it needs or, until that is known, those around its first sighting.
     pub(super) fn suspects(&self) -> BTreeSet<Column> {
-        self.needs().unwrap_or_else(|| {
-            let steps = self.first.played().map_or(0..0, |it| it.steps_around(self.main, 0));
-            let near = self.first.applied().filter(|injection| steps.contains(&injection.step));
-            near.map(|injection| injection.column()).collect()
-        })
+        self.suspect_injections().into_iter().map(Injected::column).collect()
+    }
+
+    pub(super) fn suspect_injections(&self) -> Vec<&'a Injected> {
+        if let Some(record) = self.fewest {
+            return record.applied().collect();
+        }
+        let steps = self.first.played().map_or(0..0, |it| it.steps_around(self.main, 0));
+        self.first.applied().filter(|injection| steps.contains(&injection.step)).collect()
     }
 
     /// Estimates the chance that a trial with the finding's faults would only show it again.
     pub(super) fn frequency(&self) -> f64 {
-        let is_search = |it: &&&Record| !matches!(it.trial.purpose, Purpose::FollowUp { .. });
-        let sightings = self.sightings.iter().filter(is_search).count() as f64;
+        let sightings = self.sightings_in_search() as f64;
         sightings / (sightings + 0.5)
+    }
+
+    pub(super) fn sightings_in_search(&self) -> usize {
+        let is_search = |it: &&&Record| !matches!(it.trial.purpose, Purpose::FollowUp { .. });
+        self.sightings.iter().filter(is_search).count()
     }
 
     fn is_followed_up_by(&self, record: &Record) -> bool {
@@ -83,6 +106,7 @@ impl<'a> Finding<'a> {
             || self.is_followed_up_by(record)
             || self.needs().is_none_or(has_any);
         could_be_cause && self.main.signature.accounts_for(&violation.signature)
+            || self.is_same_failure(violation, record)
     }
 
     /// Whether another finding would have been counted for this one, had it been discovered later.

@@ -131,6 +131,15 @@ impl<'a> Search<'a> {
             // A power loss at a crash point has the effects of any other.
             fault.at_crash_points &= fault.family != FaultFamily::PowerLoss;
         }
+        // A finding at many crash points rules out only its own fault there.
+        for finding in findings.iter().filter(|it| it.sightings_in_search() > 1) {
+            let suspect = finding.suspect_injections().into_iter().rfind(|it| it.hit.is_some());
+            if let Some(fault) =
+                faults.iter_mut().find(|it| suspect.is_some_and(|hit| hit.fault == it.name))
+            {
+                fault.at_crash_points &= !rng.random_bool(finding.frequency());
+            }
+        }
         faults
             .retain(|it| it.usage != Usage::Series || columns.contains(&Column::Family(it.family)));
         let is_upgrade = faults.iter().any(|fault| fault.usage == Usage::Series);
@@ -249,8 +258,12 @@ impl<'a> Search<'a> {
         });
         for finding in findings {
             let suspects = finding.suspects();
-            if suspects.is_subset(&chosen) && rng.random_bool(finding.frequency()) {
-                suspects.iter().choose(rng).map(|suspect| chosen.remove(suspect));
+            // The ledger goes on to other crash points by itself.
+            let is_avoided =
+                suspects.contains(&Column::CrashPoints) && finding.sightings_in_search() < 2;
+            if suspects.is_subset(&chosen) && !is_avoided && rng.random_bool(finding.frequency()) {
+                let families = suspects.iter().filter(|it| **it != Column::CrashPoints);
+                families.choose(rng).map(|suspect| chosen.remove(suspect));
             }
         }
         if chosen.is_empty() { all } else { chosen }
@@ -301,7 +314,8 @@ impl<'a> Search<'a> {
             |it: &deposed_analysis::GuaranteeResult| matches!(it.standing, Standing::Held { .. });
         let mut lacking =
             outcome.guarantees.iter().filter(|it| it.standing.verdict() == Verdict::Unknown);
-        outcome.guarantees.iter().any(is_held)
+        outcome.end == (End::Checked { verdict: Verdict::Unknown })
+            && outcome.guarantees.iter().any(is_held)
             && lacking.any(|it| workload.guarantees.contains(&it.guarantee))
     }
 

@@ -89,7 +89,10 @@ impl TargetLocks {
         // and one that is paused must not run. Nor can a process have two wrong clocks.
         let disturbs_clock = |lock: &Lock| {
             use FaultFamily::{Clock, Pause};
-            matches!((lock.family, kind.family), (Some(Clock), Pause | Clock) | (Some(Pause), Clock))
+            matches!(
+                (lock.family, kind.family),
+                (Some(Clock), Pause | Clock) | (Some(Pause), Clock)
+            )
         };
         // A change of membership stops, wipes and starts its node in an order that must not be disturbed.
         let disturbs_change = |lock: &Lock| {

@@ -67,6 +67,16 @@ pub struct Judgement {
     pub interrupted: Option<String>,
 }
 
+/// Returns the verdict with which a run counts as a trial. One that is `unknown` only because it left
+/// particular guarantees untested is `valid` evidence for the others. Other trials must test those.
+pub fn verdict_of_trial(verdict: Verdict, gaps: &[Gap]) -> Verdict {
+    let is_local = |gap: &Gap| gap.cause == GapCause::Test && gap.guarantee.is_some();
+    match verdict {
+        Verdict::Unknown if !gaps.is_empty() && gaps.iter().all(is_local) => Verdict::Valid,
+        _ => verdict,
+    }
+}
+
 impl Judgement {
     /// Judges a validation by its trials, follow-ups included, in whatever order they ended.
     pub fn new(scope: &Scope, trials: &[TrialResult<'_>], interrupted: Option<String>) -> Self {

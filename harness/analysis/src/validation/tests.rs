@@ -196,3 +196,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_a_gap_in_the_test_of_one_guarantee_leaves_a_trial_its_other_evidence() {
+    let local = crate::Gap::new("no stale token").of(deposed_checkers::Guarantee::Fencing);
+    for (gaps, expected) in [
+        (vec![local.clone()], Verdict::Valid),
+        (vec![local.clone().by_store()], Verdict::Unknown),
+        (vec![local, crate::Gap::new("a log is missing")], Verdict::Unknown),
+        (vec![], Verdict::Unknown),
+    ] {
+        assert_eq!(super::verdict_of_trial(Verdict::Unknown, &gaps), expected);
+    }
+}
