@@ -29,6 +29,8 @@ const SEARCH_UNTIL: f64 = 0.8;
 /// The parts of the time that follow-ups may take until then, and that trials without faults get.
 const FOLLOW_UP_SHARE: f64 = 0.3;
 const FAULTLESS_SHARE: f64 = 0.05;
+/// The part of the time of all walks that those which sweep crash points may take.
+const SWEEP_SHARE: f64 = 0.4;
 /// The time for the user's size of cluster, relative to that for each other size.
 const OWN_SIZE_WEIGHT: u32 = 4;
 /// The number of walks of the usual length that fit into the budget of one worker.
@@ -150,7 +152,11 @@ impl<'a> Search<'a> {
         };
         let layout = &Layout { faults: self.usable(layout), ..layout.clone() };
         let faults = faults.iter().collect();
-        let request = Request { layout, faults, with_crash_points, failover_time, moves };
+        // Two sweeps at once would try the same points.
+        let sweeps = with_crash_points
+            && !self.records.iter().any(|it| it.trial.sweeps && it.outcome.is_none())
+            && self.spent(|trial| trial.sweeps) <= self.spent(is_walk).mul_f64(SWEEP_SHARE);
+        let request = Request { layout, faults, with_crash_points, sweeps, failover_time, moves };
         let walk = walk::plan(&request, &self.earlier.clone().with(self.records), rng);
 
         let (workloads, concurrency) = match is_first || rng.random_bool(0.85) {
@@ -179,7 +185,7 @@ impl<'a> Search<'a> {
             rate: Some(log_uniform(rng, 80.0, 320.0).round()),
             time: if is_upgrade { time * 3 } else { time },
         };
-        Trial { entries: walk.entries, ..Trial::new(Purpose::Walk, recipe, time) }
+        Trial { entries: walk.entries, sweeps, ..Trial::new(Purpose::Walk, recipe, time) }
     }
 
     /// Often leaves out a setting without which a finding did not recur, so that it hides no other.

@@ -23,11 +23,14 @@ pub(crate) struct Trial {
     /// The ledger's entries for the steps of a walk, by position.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) entries: BTreeMap<usize, Entry>,
+    /// Whether it is a walk that spends most of its time on untried crash points.
+    #[serde(default)]
+    pub(crate) sweeps: bool,
 }
 
 impl Trial {
     pub(super) const fn new(purpose: Purpose, recipe: Recipe, estimate: Duration) -> Self {
-        Self { purpose, recipe, estimate, entries: BTreeMap::new() }
+        Self { purpose, recipe, estimate, entries: BTreeMap::new(), sweeps: false }
     }
 
     /// The position of the first step of each excursion of a walk, and its kind.

@@ -113,7 +113,12 @@ impl<'a> Planner<'a> {
             for situation in situations(self.request.layout) {
                 let round = self.ledger.round(&action.site(situation));
                 // A plain crash at every point comes before anything else at any.
-                let urgency = if action.fault.family == FaultFamily::Crash { 8.0 } else { 1.0 };
+                let is_swept = self.request.sweeps && action.fault.family == FaultFamily::Crash;
+                let mut urgency = if is_swept { 30.0 } else { 1.0 };
+                // The points of everyday work would fire first anywhere, and are cheapest to reach here.
+                if round == 0 && matches!(situation, Situation::Serving(_)) {
+                    urgency *= 4.0;
+                }
                 options.push((action, situation, round, urgency / f64::from(round + 1).powi(3)));
             }
         }
@@ -122,10 +127,28 @@ impl<'a> Planner<'a> {
             return;
         };
         let (mut made, family) = (self.provoke(action, situation), action.fault.family);
+        // A short situation is brought about again, for the points that come later in it.
+        if round == 0
+            && !matches!(family, FaultFamily::Pause)
+            && matches!(situation, Situation::Serving(_) | Situation::Operation { .. })
+        {
+            for _ in 1..self.count(2, if self.request.sweeps { 8 } else { 4 }) {
+                self.heal_where(|_| true);
+                for name in std::mem::take(&mut self.running) {
+                    self.wait([Condition::Done(name)], self.patience());
+                }
+                self.wait([Condition::Ready(Role::Victim)], self.patience());
+                made = self.provoke(action, situation);
+            }
+        }
         // Recovery has crash points too, and each costs only one more start.
         let is_start = matches!(situation, Situation::Restart | Situation::CatchUp);
         if family == FaultFamily::Crash && (is_start || self.chance(0.2)) {
-            for _ in 1..self.count(1, if round == 0 { 12 } else { 5 }) {
+            for _ in 1..if round == 0 && self.request.sweeps {
+                self.count(3, 16)
+            } else {
+                self.count(1, 5)
+            } {
                 let next = self.arm(action, Situation::Restart, false);
                 self.bring_back(&made, &next);
                 made = next;

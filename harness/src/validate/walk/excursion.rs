@@ -15,6 +15,9 @@ use crate::validate::ledger::Entry;
 /// The factor by which a kind of excursion is preferred until one has been played or planned.
 const UNPLAYED: f64 = 8.0;
 
+/// The factor for crash points in a walk that sweeps them.
+const SWEEP: f64 = 20.0;
+
 /// A kind of excursion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Excursion {
@@ -51,8 +54,10 @@ impl Planner<'_> {
     /// Makes one excursion, and returns whether any was possible.
     pub(super) fn excursion(&mut self) -> bool {
         let mut kinds = Vec::from_iter(Excursion::ALL.map(|(kind, name, share)| {
-            let is_urgent = kind == Excursion::CrashPoint && self.has_untried_crash_points();
-            let share = if is_urgent { share * 2.5 } else { share };
+            let is_urgent = kind == Excursion::CrashPoint
+                && self.request.sweeps
+                && self.has_untried_crash_points();
+            let share = if is_urgent { share * SWEEP } else { share };
             let weight = match self.ledger.usual_time(name) {
                 Some(time) => share / time.as_secs_f64(),
                 None => share / (self.request.failover_time * 3).as_secs_f64(),

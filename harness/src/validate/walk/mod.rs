@@ -55,6 +55,8 @@ pub(super) struct Request<'a> {
     /// The faults to use, among those of the layout.
     pub(super) faults: Vec<&'a Fault>,
     pub(super) with_crash_points: bool,
+    /// Whether to spend most of the time on the points at which the store has never crashed.
+    pub(super) sweeps: bool,
     pub(super) failover_time: Duration,
     pub(super) moves: usize,
 }
