@@ -40,6 +40,9 @@ pub(super) fn excerpt(
     reader.read(log, open(dir, log)?, |line: LogLine| {
         let within =
             line.time_ns.is_none_or(|time| (window.from_ns..=window.to_ns).contains(&time));
+        // A line without a timestamp is dated by the poll that saw it, which may have come late.
+        let may_be_within = |written: Span| !line.stamped && written.overlaps(*window);
+        let within = within || log.written(line.number).is_some_and(may_be_within);
         match fold {
             _ if !within || !filter(&line.text) => {}
             true => folder.push(line),

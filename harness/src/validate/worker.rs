@@ -105,6 +105,8 @@ impl Worker<'_> {
         let result = run(&test, nodes, &run_dir, Keep::Never, self.events, self.interrupt).await;
         let is_own_size = trial.recipe.nodes == self.store.layouts[0].nodes;
         Ok(match result.ending {
+            // The signal that ends a worker may reach its lab first.
+            _ if self.interrupt.level() != InterruptLevel::None => End::CutOff,
             // A description may be written for one size of cluster without saying so.
             Ending::CrashedInSetup if !is_own_size => End::Unsupported {
                 reason: format!("the store did not start on {} nodes", trial.recipe.nodes),
