@@ -15,6 +15,8 @@ use crate::node_fault::adapt;
 use crate::process::trace;
 
 pub(crate) fn kinds() -> Vec<Kind> {
+    let mut wipe = Kind::new("wipe", "delete the data of a minority of nodes", damage::wipe);
+    wipe.arguments.retain(|(target, _)| !matches!(*target, "majority" | "all"));
     let kinds = [
         (
             FaultImpact::Stops,
@@ -82,9 +84,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
         ),
         (
             FaultImpact::CorruptsData,
-            Kind::new("wipe", "delete the data of a minority of nodes", damage::wipe)
-                .with_options(&damage::WIPE_OPTIONS)
-                .used_as(FaultFamily::Damage, Usage::Damage),
+            wipe.with_options(&damage::WIPE_OPTIONS).used_as(FaultFamily::Damage, Usage::Damage),
         ),
     ];
     let declare = |(impact, kind): (FaultImpact, Kind)| {

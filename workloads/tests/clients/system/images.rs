@@ -61,7 +61,7 @@ fn directories_files_and_logs_are_mounted_in_the_image() {
 fn several_volumes_share_the_data_directory() {
     let text = "[services.db]\nimage = 'store'\nimage_data = ['/db', '/var/wal']\nREADY\n\
         logs = ['/var/wal/*.log']";
-    let (db, data) = (services(text).unwrap().remove(0), "/var/lib/deposed/s/db");
+    let (db, data) = (services(text).unwrap().remove(0), "/var/lib/deposed/s");
     assert_eq!(db.logs[0], format!("{data}/var/wal/*.log"));
     let mounts = db.image.unwrap().mounts;
     for target in ["/db", "/var/wal"] {
