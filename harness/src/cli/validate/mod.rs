@@ -227,8 +227,8 @@ impl Args {
         })
     }
 
-    /// Returns the number of labs that this machine can carry. A walk needs a little more than half a
-    /// core, and without that to spare its store would be too slow to judge.
+    /// Returns the number of labs that this machine can carry. A walk needs most of a core, and
+    /// without that to spare its store would be too slow to judge.
     fn default_jobs(&self) -> usize {
         if !self.executor.uses_local_labs(&self.cluster) {
             return 1;
@@ -237,7 +237,7 @@ impl Args {
         let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
         let available = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
         let kib = available.and_then(|it| it.split_whitespace().next()?.parse::<usize>().ok());
-        (cores * 3 / 2).min(kib.unwrap_or(0) / KIB_PER_JOB).clamp(1, DEFAULT_JOBS_MAX)
+        cores.min(kib.unwrap_or(0) / KIB_PER_JOB).clamp(1, DEFAULT_JOBS_MAX)
     }
 
     /// Writes a suite with one cell for each worker.
