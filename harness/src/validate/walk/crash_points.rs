@@ -6,7 +6,7 @@
 //! after any other fault.
 
 use deposed_core::scenario::{Condition, Load, Role, Step, Victim};
-use deposed_core::{FaultFamily, Operation};
+use deposed_core::{FaultFamily, Operation, PointCall};
 use deposed_nemeses::Usage;
 use rand::seq::IndexedRandom;
 
@@ -304,6 +304,11 @@ impl<'a> Planner<'a> {
         let site = action.site(situation);
         let round = self.ledger.round(&site);
         let trigger = self.untried(&site, round);
+        // Log lines are many, and only mark the gaps between file operations. Kills try those first.
+        if round == 0 && action.fault.family != FaultFamily::Crash {
+            let lines = self.ledger.seen.iter().filter(|point| point.call == PointCall::Log);
+            self.tried.entry(site.fault.clone()).or_default().extend(lines.cloned());
+        }
         let entry = Entry::CrashPoint { site, round, is_first };
         self.inject(action.fault, Target::Node(Victim::Follower), &trigger, Some(entry))
     }
