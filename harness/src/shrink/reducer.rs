@@ -136,9 +136,7 @@ struct Procedure<'a> {
 impl<'a> Procedure<'a> {
     /// The answers that matter most come first, because the time may run out at any step.
     fn simplify_all(&mut self) -> Progress<()> {
-        if AnomalyKind::from(&*self.origin.violation.signature.anomaly)
-            != AnomalyKind::CannotRestart
-        {
+        if self.origin.violation.signature.anomaly != AnomalyKind::CannotRestart.as_str() {
             self.try_without_faults()?;
         }
         if self.recipe().injections() > 0 && !self.try_cuts()? && self.recipe().faults.is_walk() {
