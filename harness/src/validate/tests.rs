@@ -190,7 +190,13 @@ fn a_validation_tries_every_family_size_and_crash_point() {
     assert_eq!(card.judgement.untested_families, [""; 0]);
     assert_eq!(card.depth.cluster_sizes, [1, 3, 5]);
     assert_eq!((card.depth.crash_points_tried, card.depth.crash_points_seen), (12, 12));
-    assert!(card.depth.moves_tried * 3 > card.depth.moves * 2, "{:?}", card.depth);
+}
+
+#[test]
+fn an_hour_of_walks_tries_most_moves() {
+    let records = simulate_with(&store_of("toy"), 60 * MINUTE, &Ledger::default(), |_, _| {});
+    let depth = scorecard(&records).depth;
+    assert!(depth.moves_tried * 3 > depth.moves * 2, "{depth:?}");
 }
 
 #[test]
