@@ -73,7 +73,7 @@ struct Read<'h> {
     invocation: Position,
     key: ValueRef<'h>,
     value: ValueRef<'h>,
-    /// Of the changes that were acknowledged before the read began, the one that began last.
+    /// The change that began last, among those acknowledged before the read began.
     latest: Option<Change<'h>>,
     state: State,
 }

@@ -66,7 +66,7 @@ pub trait System: Send + Sync {
         Vec::new()
     }
 
-    /// What setup writes and runs on `node` besides its services, for a bug report.
+    /// Returns the files and commands of the setup on `node`, besides its services, for a bug report.
     fn configuration(&self, _node: &Node) -> Configuration {
         Configuration::default()
     }

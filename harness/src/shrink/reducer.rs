@@ -39,7 +39,7 @@ pub(crate) struct Attempt<'a> {
     pub(crate) hit: Option<bool>,
 }
 
-/// What the attempts so far have shown.
+/// The state of a reduction after the attempts so far.
 #[derive(Debug)]
 pub(crate) struct Reduction {
     /// The position of the attempt with the simplest recipe that has reproduced the finding once more

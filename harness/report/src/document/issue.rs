@@ -19,7 +19,7 @@ use crate::text::{self, counted, fault, sentence};
 const LOG_LINES_MAX: usize = 40;
 const FILE_LINES_MAX: usize = 80;
 
-/// What an issue says beyond the run's report. Nothing in it may be private.
+/// The parts of a bug report that the run's report lacks. None of them may be private.
 #[derive(Debug, Clone, Default)]
 pub struct Issue {
     /// The finding's title in a scorecard, if it comes from one.

@@ -34,7 +34,7 @@ pub(in crate::validate) enum Situation<'a> {
     Operation { fault: &'a Fault, idle: bool },
 }
 
-/// What happens at a crash point. The ledger counts the points of each action on their own.
+/// The faults that strike at a crash point. The ledger counts the points of each action on their own.
 #[derive(Clone, Copy)]
 struct Action<'a> {
     fault: &'a Fault,
@@ -345,11 +345,7 @@ impl<'a> Planner<'a> {
 
     fn kill_role(&mut self, role: Role) {
         let fault = self.request.layout.plain(FaultFamily::Crash).expect("the store can be killed");
-        let name = format!("{}-{}", fault.name, self.steps.len() + 1);
-        self.steps
-            .push(Step::Inject { fault: format!("{}:{role}", fault.name), name: name.clone() });
-        // The planner has no way to know that the victim stays up, so this does not count as away.
-        self.active.push(Made { fault, target: Target::SameNode, name });
+        self.take_away(fault, role);
     }
 
     /// Connections that merely stall deliver what a node has missed, and those that are reset do not.

@@ -124,10 +124,11 @@ impl<'a> Planner<'a> {
     }
 
     /// Kills the nodes of a role, and returns the name of that injection.
-    fn take_away(&mut self, kill: &'a Fault, role: Role) -> String {
+    pub(super) fn take_away(&mut self, kill: &'a Fault, role: Role) -> String {
         let name = format!("{}-{}", kill.name, self.steps.len() + 1);
         self.steps
             .push(Step::Inject { fault: format!("{}:{role}", kill.name), name: name.clone() });
+        // The planner has no way to know that the victim stays up, so this does not count as away.
         self.active.push(Made { fault: kill, target: Target::SameNode, name: name.clone() });
         name
     }

@@ -147,7 +147,7 @@ impl Planner<'_> {
         }
     }
 
-    /// What a minority loses in a crash, the others replace. Only a majority can lose it for good.
+    /// Takes down a majority or all nodes. Data that only a minority loses is replaced by the others.
     fn outage(&mut self) {
         let may_pause = self.chance(0.2);
         let is_made = self.draw_move(Relation::AfterRecovery, |fault, target| {

@@ -61,7 +61,7 @@ pub struct FileChoice {
     pub nodes: Vec<String>,
 }
 
-/// What the undo of a [`Damage`] has done. It is the figure `remedy` of its observation.
+/// The result of undoing a [`Damage`]. It is the figure `remedy` of its observation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Remedy {

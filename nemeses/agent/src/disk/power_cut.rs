@@ -50,7 +50,7 @@ pub struct PowerCut {
     pub partial: Option<u64>,
 }
 
-/// What a cut did to the store's files.
+/// The effect of a cut on the store's files.
 #[derive(Default, Serialize, Deserialize)]
 struct Outcome {
     /// The number of files of which unsynced data was saved.

@@ -18,7 +18,7 @@ use crate::sys::ptrace::{self, SyscallStop, Tid};
 /// The sizes of the units that disks write atomically, in bytes.
 const SECTOR_SIZES: [usize; 2] = [512, 4096];
 
-/// What happens instead of the call that a thread is entering.
+/// The replacement for the call that a thread is entering.
 pub(super) enum Interference {
     /// The call does nothing and returns this error.
     Error(Errno),

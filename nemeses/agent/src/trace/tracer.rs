@@ -79,7 +79,7 @@ struct State {
     threads: BTreeMap<Tid, Process>,
     /// The threads inside a call that fires the trigger if it succeeds.
     pending: BTreeMap<Tid, Hit>,
-    /// What happens instead of the call that was selected last, if the action changes it.
+    /// The replacement for the call that was selected last, if the action changes it.
     interference: Option<Interference>,
 }
 

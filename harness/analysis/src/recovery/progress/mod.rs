@@ -42,7 +42,7 @@ pub struct Lapse {
     pub from_ns: u64,
     /// The length in nanoseconds, without the time in which deposed did not test.
     pub lasted_ns: u64,
-    /// What happened, as a clause such as `no write was served for 21 s with n3 out of service`.
+    /// The lapse, as a clause such as `no write was served for 21 s with n3 out of service`.
     pub summary: String,
     /// The events that show it, in order.
     pub witness: Vec<Position>,
