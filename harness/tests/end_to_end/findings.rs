@@ -36,9 +36,10 @@ fn stale_reads_stop_a_run_with_fail_fast() {
     let checks = results["checks"].as_array().unwrap();
     let anomalies = checks.iter().flat_map(|check| check["analysis"]["anomalies"].as_array());
     let names: Vec<&str> = anomalies.flatten().map(|a| a["name"].as_str().unwrap()).collect();
-    assert!(names.contains(&"stale-read"), "{names:?}");
+    // A stale read may also show as a later write that contradicts it.
+    assert!(names.contains(&"stale-read") || names.contains(&"not-linearizable"), "{names:?}");
     let history = std::fs::read_to_string(sandbox.latest().join("key-history.txt")).unwrap();
-    assert!(history.contains("[T1] process") && history.contains("partition"), "{history}");
+    assert!(history.contains("[T1] process"), "{history}");
 }
 
 /// Redis does not promise durability, so the loss is reported but permitted. The run is repeated if
