@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use criterion::{Criterion, Throughput};
-use deposed::interpreter::{Outcome, Recorder, RunEvent, RunSpec, run};
+use deposed::interpreter::{Recorder, RunEvent, RunSpec, WorkloadSummary, run};
 use deposed::interrupt::Interrupt;
 use deposed_core::generator::{from_fn, independent, mix};
 use deposed_core::{Client, ClientError, ClientFactory, Generator, Invocation, Node};
@@ -80,7 +80,7 @@ fn perform(
     runtime: &Runtime,
     spec: RunSpec,
     sink: impl FnMut(RunEvent) + Send + 'static,
-) -> Outcome {
+) -> WorkloadSummary {
     let dir = tempfile::tempdir_in(Path::new(env!("CARGO_TARGET_TMPDIR"))).unwrap();
     let recorder = Recorder::create(dir.path(), Header::default()).unwrap();
     runtime.block_on(run(spec, Vec::new(), recorder, Box::new(sink), Interrupt::new()))

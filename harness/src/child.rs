@@ -26,7 +26,7 @@ pub(crate) static PROGRAM: LazyLock<PathBuf> =
 /// The way in which a child process ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Exit {
+pub(crate) enum ChildExit {
     /// It exited by itself with this code.
     Code(u8),
     /// A signal from elsewhere killed it.
@@ -46,7 +46,7 @@ pub(crate) fn run(
     log: &Path,
     timeout: Duration,
     level: impl Fn() -> InterruptLevel,
-) -> io::Result<Exit> {
+) -> io::Result<ChildExit> {
     let log = File::options().create(true).append(true).open(log)?;
     let mut command = Command::new(&*PROGRAM);
     command.args(args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
@@ -64,12 +64,12 @@ pub(crate) fn run(
     let (mut deadline, mut signals, mut cause) = (Instant::now() + timeout, 0, None);
     loop {
         if let Some(status) = child.try_wait()? {
-            let own = status.code().map_or(Exit::Killed, |code| Exit::Code(code as u8));
+            let own = status.code().map_or(ChildExit::Killed, |code| ChildExit::Code(code as u8));
             return Ok(cause.unwrap_or(own));
         }
         let interrupted = level() as u32 > signals;
         if interrupted || Instant::now() >= deadline {
-            cause.get_or_insert(if interrupted { Exit::Stopped } else { Exit::TimedOut });
+            cause.get_or_insert(if interrupted { ChildExit::Stopped } else { ChildExit::TimedOut });
             // The same signal twice in quick succession would count once.
             let signal = match signals {
                 0 => Signal::SIGTERM,

@@ -8,7 +8,7 @@ use anyhow::anyhow;
 use deposed_analysis::{Ending, Results, Severity, Signature};
 use deposed_core::plan::Plan;
 
-use crate::child::{self, Exit};
+use crate::child::{self, ChildExit};
 use crate::interrupt::Interrupt;
 use crate::run_dir::RunDir;
 use crate::{Failure, exit};
@@ -75,7 +75,7 @@ impl Replays<'_> {
         let name = names.find(|name| !log(name).exists()).unwrap_or_default();
         let status = (self.spawn(plan, &name))
             .map_err(|error| Failure::infrastructure(anyhow!("run the trial {name}: {error}")))?;
-        if status == Exit::Code(exit::USAGE) {
+        if status == ChildExit::Code(exit::USAGE) {
             let message = fs::read_to_string(log(&name)).unwrap_or_default();
             let message = message.trim().trim_start_matches("deposed: ");
             return Err(Failure::usage(anyhow!("{message} (flags for `deposed run` go after --)")));
@@ -83,7 +83,7 @@ impl Replays<'_> {
         let results = RunDir::open(&self.dir.file(&name)).and_then(|dir| dir.results().ok());
         // A violation stands however the run ended.
         let counts = |results: &Results| {
-            results.ending == Ending::Normal || status == Exit::Code(exit::INVALID)
+            results.ending == Ending::Normal || status == ChildExit::Code(exit::INVALID)
         };
         let results = results.filter(counts).ok_or_else(|| {
             Failure::infrastructure(anyhow!("a trial failed; see {}", log(&name).display()))
@@ -91,7 +91,7 @@ impl Replays<'_> {
         Ok((name, results))
     }
 
-    fn spawn(&self, plan: &Plan, name: &str) -> std::io::Result<Exit> {
+    fn spawn(&self, plan: &Plan, name: &str) -> std::io::Result<ChildExit> {
         fs::create_dir_all(self.dir.file(self.folder))?;
         let file = self.dir.file(&format!("{}/candidate.json", self.folder));
         fs::write(&file, serde_json::to_vec(plan)?)?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::Result;
 use crate::evidence::{ensure, eventually, observed};
 use crate::kind::{NemesisKind, Usage};
-use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 
 pub(crate) fn kind(fault: &CustomFault) -> NemesisKind {
     let definition = fault.clone();
@@ -85,7 +85,7 @@ impl CommandFault {
 #[async_trait]
 impl NodeFault for CommandFault {
     type State = Progress;
-    const SCOPE: Scope = Scope::Node;
+    const SCOPE: FaultScope = FaultScope::Node;
 
     fn disables_node(&self) -> bool {
         self.0.disruptive && !self.0.is_instantaneous()

@@ -37,7 +37,7 @@ pub use deposed_agent::{Observation, Process};
 pub use disk::damage::DamageLog;
 pub use kind::{AT_CRASH_POINTS, Built, Exclusion, FaultArgs, NemesisKind, SharedState, Usage};
 pub use membership::Removed;
-pub use node_fault::{NodeFault, Scope, TargetNode, TargetService, adapt};
+pub use node_fault::{FaultScope, NodeFault, TargetNode, TargetService, adapt};
 pub use process::tried::TriedPoints;
 pub use recovery::heal_all;
 pub use registry::Nemeses;

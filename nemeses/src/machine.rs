@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use crate::Result;
 use crate::evidence::{ensure, eventually, observed};
 use crate::kind::{Exclusion, NemesisKind, Usage};
-use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 
 /// The time after which a node that has not answered over SSH counts as down.
 const SSH_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -61,7 +61,7 @@ fn control(remote: &dyn Remote) -> Result<&dyn MachineControl> {
 #[async_trait]
 impl NodeFault for MachineFault {
     type State = Outage;
-    const SCOPE: Scope = Scope::Node;
+    const SCOPE: FaultScope = FaultScope::Node;
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
         let checked = control(&*node.remote)?.check(self.0).await;

@@ -43,8 +43,8 @@ pub use payload::crash_point::{
     CrashPoint, Hit, PointCall, SeenPoint, TraceFigures, Trigger, TriggerError, TriggerSpec, When,
 };
 pub use payload::fault::{
-    Coverage, Effect, Episode, Evidence, FaultAction, FaultEvent, FaultImpact, Moment, coverage,
-    episodes,
+    Coverage, Effect, Evidence, FaultAction, FaultEvent, FaultImpact, Injection, Moment, coverage,
+    injections,
 };
 pub use payload::fencing::{self, LogEvent};
 pub use payload::leadership::{

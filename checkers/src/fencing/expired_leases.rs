@@ -10,12 +10,12 @@ use rustc_hash::FxHashMap;
 
 use super::explain::{duration, seconds};
 use super::facts::{Facts, Granted, Resource, ResourceId, Span};
-use super::findings::Findings;
+use super::findings::SweepResults;
 use super::lookup::{Acquires, MaxBelow, MultiMap, last_before};
 use crate::AnomalyKind::{LostNotification, OverclaimedLease};
 use crate::{EdgeKind, Exhausted};
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) -> Result<(), Exhausted> {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
     let mut beliefs: FxHashMap<ResourceId, Vec<Belief>> = FxHashMap::default();
     for (id, resource) in facts.resources.entries() {
         for &Granted { span, grant, .. } in resource.grants() {
@@ -55,7 +55,7 @@ fn check_beliefs(
     facts: &Facts<'_>,
     lock: &Resource<'_>,
     beliefs: &[Belief],
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) {
     let guarantees = facts.guarantees;
     let logged_grants = MultiMap::new(&lock.logged_grants, |entry| entry.token);
@@ -103,7 +103,7 @@ fn check_beliefs(
 
 /// Reports successful renewals invoked after the service logged the end of the grant or granted the
 /// lock to another client.
-fn check_renewals(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut Findings) {
+fn check_renewals(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut SweepResults) {
     let acquires = Acquires::new(lock);
     let logged_ends = MultiMap::new(&lock.logged_ends, |entry| entry.token);
     for renewal in &lock.renewals {

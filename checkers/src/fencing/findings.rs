@@ -26,9 +26,9 @@ pub(super) struct Tally {
     pub(super) examples: Vec<Anomaly>,
 }
 
-/// The findings of one or more sweeps.
+/// What one or more sweeps found and measured.
 #[derive(Default)]
-pub(super) struct Findings {
+pub(super) struct SweepResults {
     /// Anomalies that break a guarantee.
     pub(super) violations: BTreeMap<AnomalyKind, Tally>,
     /// Anomalies that the guarantees permit.
@@ -44,7 +44,7 @@ pub(super) struct Findings {
     pub(super) windows: Vec<DualLeaderWindow>,
 }
 
-impl Findings {
+impl SweepResults {
     /// Counts an anomaly. Its proof is built only for the first few of each kind.
     pub(super) fn note<'h>(
         &mut self,

@@ -9,12 +9,12 @@ use std::cmp::Reverse;
 use deposed_history::Position;
 
 use super::facts::{Facts, Granted, Resource};
-use super::findings::Findings;
+use super::findings::SweepResults;
 use super::lookup::{MaxBelow, MultiMap};
 use crate::AnomalyKind::{DuplicateToken, TokenGrantOrder};
 use crate::{EdgeKind, Exhausted};
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) -> Result<(), Exhausted> {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
     facts.for_each_resource(|lock| {
         check_unique(facts, lock, findings);
         check_increasing(facts, lock, findings);
@@ -23,7 +23,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) -> Result<(), Ex
 
 /// Reports tokens granted twice. A holder may reenter its lock and get the same token, even as a
 /// new process after an indeterminate operation, until it has released the lock as often.
-fn check_unique(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut Findings) {
+fn check_unique(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut SweepResults) {
     let mut acquires = Vec::from_iter(&lock.acquires);
     acquires.sort_by_key(|acquire| (acquire.grant.token, acquire.span.completion));
     let releases = lock.releases.iter().filter(|release| release.span.is_ok());
@@ -53,7 +53,7 @@ fn report_duplicate(
     facts: &Facts<'_>,
     lock: &Resource<'_>,
     acquires: [&Granted; 2],
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) {
     findings.note(DuplicateToken, facts.guarantees.fencing, None, || {
         let (name, [a, b]) = (lock.name, acquires.map(|acquire| acquire.client));
@@ -70,7 +70,7 @@ fn report_duplicate(
 }
 
 /// Reports acquires that got a smaller token than one that completed before they began.
-fn check_increasing(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut Findings) {
+fn check_increasing(facts: &Facts<'_>, lock: &Resource<'_>, findings: &mut SweepResults) {
     // Of the acquires with the greatest token, the first to complete is the witness.
     let greatest_returned =
         MaxBelow::new(lock.acquires.iter().map(|Granted { span, grant, .. }| {

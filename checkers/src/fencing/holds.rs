@@ -13,7 +13,7 @@ use rustc_hash::FxHashSet;
 
 use super::explain::{duration, seconds};
 use super::facts::{Facts, Granted, Resource, ServiceEntry, TokenOp};
-use super::findings::Findings;
+use super::findings::SweepResults;
 use super::lookup::{Acquires, BestOfOthers, MultiMap, last_before};
 use crate::AnomalyKind::{LeaseOverlap, MutualExclusion};
 use crate::{EdgeKind, Exhausted};
@@ -38,7 +38,7 @@ struct Hold<'f> {
     release: Option<Position>,
 }
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) -> Result<(), Exhausted> {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
     let mut grants = facts.resources.iter().flat_map(Resource::grants);
     if !facts.history.is_timed()
         && facts.guarantees.checks_leases()
@@ -180,7 +180,7 @@ fn check_overlaps(
     facts: &Facts<'_>,
     lock: &Resource<'_>,
     holds: &[Hold<'_>],
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) {
     // The times at which the holds begin, made monotonic.
     let begins_ns = holds.iter().scan(0, |now, hold| {
@@ -210,7 +210,7 @@ fn report_overlap(
     facts: &Facts<'_>,
     lock: &Resource<'_>,
     [first, second]: [&Hold<'_>; 2],
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) {
     let Facts { history, guarantees, .. } = *facts;
     let (old, new) = (first.granted, second.granted);
@@ -263,7 +263,7 @@ fn report_overlap(
 
 /// Measures the time from the end of an unreleased lease, counted from its request, to the next
 /// holder's grant.
-fn measure_handovers(holds: &[Hold<'_>], findings: &mut Findings) {
+fn measure_handovers(holds: &[Hold<'_>], findings: &mut SweepResults) {
     // The latest hold of the current lease, and the nominal end of that lease.
     let mut current: Option<(&Hold<'_>, u64)> = None;
     for hold in holds {

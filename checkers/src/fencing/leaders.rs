@@ -16,7 +16,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::explain::{Proof, duration};
 use super::facts::{Facts, NodeId, Resource, Span};
-use super::findings::Findings;
+use super::findings::SweepResults;
 use super::lookup::{BestOfOthers, MinAbove};
 use crate::AnomalyKind::{DualLeader, DualLeaderEffect};
 use crate::{DualLeaderWindow, EdgeKind, Exhausted};
@@ -46,7 +46,7 @@ struct Window<'f> {
     to_ns: u64,
 }
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) -> Result<(), Exhausted> {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
     let (mut epochs, mut shared_epochs) = (FxHashSet::default(), FxHashSet::default());
     let mut windows = BTreeMap::new();
     facts.for_each_resource(|resource| {
@@ -90,7 +90,7 @@ fn report_shared_epoch(
     facts: &Facts<'_>,
     resource: Option<&str>,
     claims: [(Position, Term); 2],
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) {
     findings.note(DualLeader, facts.guarantees.epochs_are_unique(), None, || {
         let [a, b] = claims.map(|(_, term)| facts.node_names[term.node]);
@@ -106,7 +106,7 @@ fn check_deposed<'f>(
     facts: &Facts<'_>,
     ops: &[ServedOp<'f>],
     windows: &mut BTreeMap<Term, Window<'f>>,
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) {
     let mut by_completion = Vec::from_iter(ops);
     by_completion.sort_by_key(|op| op.span.completion);
@@ -145,7 +145,7 @@ fn report_effect(
     facts: &Facts<'_>,
     new: &ServedOp<'_>,
     old: &ServedOp<'_>,
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) {
     let guarantees = facts.guarantees;
     let is_violation = guarantees.checks_leases()
@@ -168,7 +168,7 @@ fn report_effect(
     });
 }
 
-fn report_window(facts: &Facts<'_>, window: &Window<'_>, findings: &mut Findings) {
+fn report_window(facts: &Facts<'_>, window: &Window<'_>, findings: &mut SweepResults) {
     let Window { successor_first: first, deposed_last: last, to_ns } = *window;
     let (from_ns, Term { epoch, node }) = (first.span.end_ns, last.term);
     let [old, new] = [last, first].map(|op| (facts.node_names[op.term.node].into(), op.term.epoch));
@@ -189,7 +189,7 @@ fn report_window(facts: &Facts<'_>, window: &Window<'_>, findings: &mut Findings
 }
 
 /// Reports nodes whose logs show that they led in the same epoch or certainly at the same time.
-fn check_logged_periods(facts: &Facts<'_>, findings: &mut Findings) {
+fn check_logged_periods(facts: &Facts<'_>, findings: &mut SweepResults) {
     let mut periods = Vec::from_iter(&facts.leader_periods);
     periods.sort_by_key(|period| period.from.latest_ns());
     let mut first_of_epoch = FxHashMap::default();
@@ -229,7 +229,7 @@ fn check_logged_periods(facts: &Facts<'_>, findings: &mut Findings) {
 
 /// Measures the gap between consecutive leaders' terms: the additional pause or clock skew that
 /// would have made them overlap.
-fn measure_handovers(facts: &Facts<'_>, findings: &mut Findings) {
+fn measure_handovers(facts: &Facts<'_>, findings: &mut SweepResults) {
     let mut periods = Vec::from_iter(&facts.leader_periods);
     periods.sort_by_key(|period| period.epoch);
     for pair in periods.windows(2).filter(|pair| pair[0].node != pair[1].node) {
@@ -240,7 +240,7 @@ fn measure_handovers(facts: &Facts<'_>, findings: &mut Findings) {
 
 /// Measures the time from the first evidence of a newer token to the first rejected write of the
 /// deposed holder, and to its stepping down.
-fn measure_takeovers(facts: &Facts<'_>, resource: &Resource<'_>, findings: &mut Findings) {
+fn measure_takeovers(facts: &Facts<'_>, resource: &Resource<'_>, findings: &mut SweepResults) {
     let stamped = |accepted: bool| {
         let lines = resource.log.iter().filter(move |line| line.accepted == accepted);
         lines.filter_map(|line| line.token.zip(line.at))

@@ -56,7 +56,7 @@ use crate::{
     Occurrences, Undecided,
 };
 use facts::Facts;
-use findings::{Findings, Tally};
+use findings::{SweepResults, Tally};
 use verify::Verifier;
 
 /// The anomalies that [`Fencing`] looks for, most severe first.
@@ -123,8 +123,8 @@ impl Fencing {
     }
 
     /// Runs the sweeps, and notes what the history leaves undecided.
-    fn find(&self, history: &History, budget: &Budget) -> Result<Findings, Exhausted> {
-        type Sweep = fn(&Facts<'_>, &mut Findings) -> Result<(), Exhausted>;
+    fn find(&self, history: &History, budget: &Budget) -> Result<SweepResults, Exhausted> {
+        type Sweep = fn(&Facts<'_>, &mut SweepResults) -> Result<(), Exhausted>;
         let facts = Facts::new(history, &self.guarantees, budget)?;
         let sweeps: Vec<Sweep> = vec![
             tokens::check,
@@ -135,10 +135,10 @@ impl Fencing {
             leaders::check,
         ];
         let run = |sweep: Sweep| {
-            let mut findings = Findings::default();
+            let mut findings = SweepResults::default();
             sweep(&facts, &mut findings).map(|()| findings)
         };
-        let mut findings = Findings::default();
+        let mut findings = SweepResults::default();
         for more in in_parallel(budget.threads, sweeps, run) {
             findings.merge(more?);
         }
@@ -196,7 +196,7 @@ impl Fencing {
     fn conclude(
         &self,
         history: &History,
-        mut findings: Findings,
+        mut findings: SweepResults,
         budget: &Budget,
     ) -> Result<Analysis, Exhausted> {
         let verifier = LazyCell::new(|| Verifier::new(history, &self.guarantees, budget));

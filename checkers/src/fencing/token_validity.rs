@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 
 use super::explain::duration;
 use super::facts::{Facts, Resource, WriteId};
-use super::findings::Findings;
+use super::findings::SweepResults;
 use super::lookup::{MinAbove, MultiMap, last_before};
 use super::tokens::Accepted;
 use crate::AnomalyKind::{StaleTokenAfterNewerGrant, UnissuedToken, UseAfterRelease};
@@ -18,7 +18,7 @@ pub(super) fn check(
     facts: &Facts<'_>,
     resource: &Resource<'_>,
     accepted: &[Accepted],
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) {
     let Some(first) = accepted.first() else { return };
     let Some(lock) = resource.guard.map(|lock| &facts.resources[lock]) else {
@@ -34,7 +34,12 @@ pub(super) fn check(
 
 /// Reports that tokens could not be compared with grants. A history without any lock is not
 /// undecided for this reason, because its tokens are the epochs of leaders.
-fn report_unguarded(facts: &Facts<'_>, resource: &str, first: &Accepted, findings: &mut Findings) {
+fn report_unguarded(
+    facts: &Facts<'_>,
+    resource: &str,
+    first: &Accepted,
+    findings: &mut SweepResults,
+) {
     findings.count("resources_without_lock", 1);
     let why = match facts.guarantees.guards.get(resource) {
         Some(lock) => format!("its lock `{lock}` was never granted"),
@@ -76,7 +81,7 @@ impl Sweep<'_> {
 
     /// Reports tokens that cannot have been granted before they were used. Each indeterminate
     /// acquire may have obtained any one token.
-    fn check_issued(&self, findings: &mut Findings) {
+    fn check_issued(&self, findings: &mut SweepResults) {
         let issued = self.issue_times_ns();
         let mut first_uses: FxHashMap<i64, &Accepted> = FxHashMap::default();
         for write in self.accepted.iter().filter(|write| write.records_token) {
@@ -115,7 +120,7 @@ impl Sweep<'_> {
     }
 
     /// Reports writes accepted after a newer token was granted, but before the resource saw it.
-    fn check_newest(&self, findings: &mut Findings) {
+    fn check_newest(&self, findings: &mut SweepResults) {
         let Self { facts, resource, lock, .. } = *self;
         let acquired =
             lock.acquires.iter().map(|a| (a.grant.token, (a.span.end_ns, a.span.invocation)));
@@ -152,7 +157,7 @@ impl Sweep<'_> {
     }
 
     /// Reports accepted writes that were invoked after their client had released the token.
-    fn check_unreleased(&self, findings: &mut Findings) {
+    fn check_unreleased(&self, findings: &mut SweepResults) {
         let Self { facts, resource, lock, .. } = *self;
         // One client's operations are in order of completion as well as of invocation.
         let releases = lock.releases.iter().filter(|release| release.span.is_ok());

@@ -12,7 +12,7 @@ use rustc_hash::FxHashSet;
 
 use super::explain::Proof;
 use super::facts::{Attempt, Facts, Resource, WriteId};
-use super::findings::Findings;
+use super::findings::SweepResults;
 use super::lookup::MaxBelow;
 use super::token_validity;
 use crate::AnomalyKind::{StaleTokenAccepted, TokenRegression};
@@ -33,7 +33,7 @@ pub(super) struct Accepted {
     pub(super) superseded_by: Option<usize>,
 }
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) -> Result<(), Exhausted> {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
     facts.for_each_resource(|resource| {
         let accepted = if resource.has_log() {
             accepted_in_log(facts, resource, findings)
@@ -51,7 +51,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) -> Result<(), Ex
 fn accepted_in_log(
     facts: &Facts<'_>,
     resource: &Resource<'_>,
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) -> Vec<Accepted> {
     let mut accepted: Vec<Accepted> = Vec::new();
     let (mut greatest, mut without_token) = (None, 0);
@@ -116,7 +116,7 @@ fn report_out_of_order(
     facts: &Facts<'_>,
     resource: &Resource<'_>,
     accepted: &[Accepted],
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) {
     let prove = |newer: &Accepted, stale: &Accepted, after: &str| {
         let (name, from, to) = (resource.name, newer.position, stale.position);
@@ -151,7 +151,7 @@ fn check_listed_order(
     facts: &Facts<'_>,
     resource: &Resource<'_>,
     accepted: &[Accepted],
-    findings: &mut Findings,
+    findings: &mut SweepResults,
 ) {
     let superseded = accepted.iter().filter(|write| write.superseded_by.is_some());
     let mut reported: FxHashSet<WriteId> = superseded.filter_map(|write| write.write).collect();

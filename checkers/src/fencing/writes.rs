@@ -14,13 +14,13 @@ use rustc_hash::FxHashSet;
 
 use super::explain::duration;
 use super::facts::{Attempt, Facts, LineId, NodeId, Observed, Read, Resource, WriteId};
-use super::findings::Findings;
+use super::findings::SweepResults;
 use super::lookup::{MaxBelow, MinAbove};
 use crate::AnomalyKind::{DuplicateApply, LostAckedWrite, StaleRead, StaleReadUnderLease};
 use crate::id::IdVec;
 use crate::{EdgeKind, Exhausted};
 
-pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) -> Result<(), Exhausted> {
+pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
     // The source and time of the acknowledgement of each lost write, and of those among them that
     // the resource rejected.
     let (mut lost_acks, mut rejected_acks) = (Vec::new(), Vec::new());
@@ -122,7 +122,7 @@ impl<'a> Sweep<'a> {
 
     /// Reports lost writes, and returns whether each write is lost. Snapshots decide alone; without
     /// them, the resource's log, the final reads and reads in later epochs can each show a loss.
-    fn check_survival(&self, findings: &mut Findings) -> IdVec<WriteId, bool> {
+    fn check_survival(&self, findings: &mut SweepResults) -> IdVec<WriteId, bool> {
         let Resource { snapshots, log, writes, .. } = self.resource;
         let mut lost = self.per_write(false);
         let mut report = |attempt: &Attempt, evidence| {
@@ -168,7 +168,7 @@ impl<'a> Sweep<'a> {
 
     /// Records the writes that were not shown to be lost, but that no final read confirms either. In
     /// a history without a final phase, the last read confirms the writes that it reflects.
-    fn note_unconfirmed(&self, lost: &IdVec<WriteId, bool>, findings: &mut Findings) {
+    fn note_unconfirmed(&self, lost: &IdVec<WriteId, bool>, findings: &mut SweepResults) {
         let final_phase = self.facts.final_phase;
         let last =
             self.resource.reads.last().filter(|read| Some(read.span.invocation) > final_phase);
@@ -214,7 +214,7 @@ impl<'a> Sweep<'a> {
         lost.collect()
     }
 
-    fn report_lost(&self, attempt: &Attempt, evidence: LossEvidence, findings: &mut Findings) {
+    fn report_lost(&self, attempt: &Attempt, evidence: LossEvidence, findings: &mut SweepResults) {
         let (Self { facts, resource, .. }, write) = (self, attempt.span.invocation);
         findings.lost_writes.push(write);
         findings.note(LostAckedWrite, facts.guarantees.durability, None, || {
@@ -254,7 +254,7 @@ impl<'a> Sweep<'a> {
     }
 
     /// Reports writes that the log accepts twice, or that one snapshot or read lists twice.
-    fn check_applied_once(&self, findings: &mut Findings) {
+    fn check_applied_once(&self, findings: &mut SweepResults) {
         let Self { facts, resource, .. } = *self;
         let mut reported = FxHashSet::default();
         let mut report = |write: WriteId, evidence: &[Position]| {
@@ -288,7 +288,7 @@ impl<'a> Sweep<'a> {
 
     /// Reports reads that miss a surviving write acknowledged before they began. Of the writes that
     /// a read misses, only the one acknowledged first needs to be examined.
-    fn check_reads(&self, lost: &IdVec<WriteId, bool>, findings: &mut Findings) {
+    fn check_reads(&self, lost: &IdVec<WriteId, bool>, findings: &mut SweepResults) {
         let mut survivors = self.acknowledged.clone();
         survivors.retain(|attempt| !lost[attempt.write]);
         survivors.sort_by_key(|attempt| attempt.span.completion);
@@ -315,7 +315,7 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    fn report_stale(&self, read: &Read, missed: &Attempt, findings: &mut Findings) {
+    fn report_stale(&self, read: &Read, missed: &Attempt, findings: &mut SweepResults) {
         let Self { facts, resource, .. } = *self;
         let from_leader = read.server.is_some_and(|server| server.is_leader);
         let under_lease = from_leader && facts.guarantees.has_leader_leases();

@@ -9,7 +9,7 @@
 //! the key by 5 s shows a `lease-cut-short`. With a tolerance of 1 s, a read that finds it after 8 s
 //! shows a `lease-outlived`; had a partition lasted from 4 s to 10 s, that would be after 16 s.
 
-use deposed_history::{Effect, Episode, History, Outcome, Position, ValueRef, episodes};
+use deposed_history::{Effect, History, Injection, Outcome, Position, ValueRef, injections};
 
 use super::by_value::ByValue;
 use super::{LISTED_MAX, is_f, verify};
@@ -69,7 +69,7 @@ impl Lease {
     }
 
     /// Returns the latest expiry including extensions by faults, or `None` if it is unbounded.
-    fn due_ns(&self, late_max_ns: u64, faults: &[&Episode]) -> Option<u64> {
+    fn due_ns(&self, late_max_ns: u64, faults: &[&Injection]) -> Option<u64> {
         let mut due_ns = self.latest_ns;
         for fault in faults {
             if fault.begin.time > due_ns.saturating_add(late_max_ns) {
@@ -83,15 +83,16 @@ impl Lease {
 }
 
 /// Returns the time at which a fault was proven healed.
-fn healed_ns(fault: &Episode) -> Option<u64> {
+fn healed_ns(fault: &Injection) -> Option<u64> {
     let healed = fault.healed.map(|healed| healed.time);
     healed.filter(|_| fault.is_healed())
 }
 
 /// Returns the faults that may have changed the leader, in order of injection.
-fn leader_changes(episodes: &[Episode]) -> Vec<&Episode> {
-    let may_depose = |fault: &&Episode| fault.effect() != Effect::Skipped && fault.fault != "clock";
-    episodes.iter().filter(may_depose).collect()
+fn leader_changes(injections: &[Injection]) -> Vec<&Injection> {
+    let may_depose =
+        |fault: &&Injection| fault.effect() != Effect::Skipped && fault.fault != "clock";
+    injections.iter().filter(may_depose).collect()
 }
 
 /// The operations on one key.
@@ -127,8 +128,8 @@ impl LeaseExpiry {
             return Ok(Analysis::from_findings(self.name(), "no times", Vec::new(), open));
         }
         let mut memory = Reservation::new(budget);
-        let episodes = episodes(history);
-        let (faults, keys) = (leader_changes(&episodes), collect(history, budget, &mut memory)?);
+        let injections = injections(history);
+        let (faults, keys) = (leader_changes(&injections), collect(history, budget, &mut memory)?);
         let (mut anomalies, mut count) = (Vec::new(), 0u64);
         let (mut leases, mut conclusive, mut outlived) = (0u64, 0u64, Vec::new());
         for key in budget.pace(keys.iter()) {

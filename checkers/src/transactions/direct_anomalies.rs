@@ -1,7 +1,7 @@
 //! Anomalies that need no dependency graph and are the same for lists and registers.
 
 use super::txns::{KeyMap, Mop, Origin, TxnId, Txns, ValueId};
-use super::witness::certificate::{Findings, Proof};
+use super::witness::certificate::{FoundAnomalies, Proof};
 use crate::budget::ReservedVec;
 use crate::{Budget, Exhausted};
 
@@ -10,7 +10,7 @@ pub(crate) fn check_origin<'h>(
     txns: &Txns<'h, impl Copy>,
     reader: TxnId,
     value: ValueId,
-    found: &mut Findings<'h>,
+    found: &mut FoundAnomalies<'h>,
 ) {
     let (reader, recorded) = (txns.invocation(reader), || txns.recorded_pair(value));
     match txns.origin(value) {
@@ -31,7 +31,7 @@ pub(crate) fn check_intermediate<'h>(
     txns: &Txns<'h, impl Copy>,
     reader: TxnId,
     newest: ValueId,
-    found: &mut Findings<'h>,
+    found: &mut FoundAnomalies<'h>,
 ) {
     if let Some(next) = txns.overwritten_by(newest)
         && let Some(writer) = txns.writer(newest).filter(|&writer| writer != reader)
@@ -50,7 +50,7 @@ pub(crate) fn find_lost_updates<'h, R: Copy + Ord>(
     txns: &Txns<'h, R>,
     is_one_version: impl Fn(R) -> bool,
     budget: &Budget,
-    found: &mut Findings<'h>,
+    found: &mut FoundAnomalies<'h>,
 ) -> Result<(), Exhausted> {
     // For each key that the transaction has used, its first read, until it writes the key.
     let mut first_reads: KeyMap<Option<R>> = KeyMap::new(txns.key_count(), budget)?;

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::levels::{self, Consistency};
 use super::txns::{InputProblems, Txns};
 use super::verify::{Rejection, Workload, verify};
-use super::witness::certificate::{Certificate, Findings};
+use super::witness::certificate::{Certificate, FoundAnomalies};
 use super::witness::explain;
 use crate::analysis::{CHECKER_BUG, counted};
 use crate::graph::Stop;
@@ -110,13 +110,13 @@ impl Report {
     pub(crate) fn conclude(
         mut self,
         txns: &Txns<'_, impl Copy>,
-        found: Findings<'_>,
+        found: FoundAnomalies<'_>,
         budget: &Budget,
     ) -> Checked {
         let history = txns.history;
         let is_searched = self.undecided.is_empty();
         self.note_input_problems(txns);
-        let Findings { shown, counts } = found;
+        let FoundAnomalies { shown, counts } = found;
         let mut certificates: Vec<Certificate<'_>> = shown.into_values().flatten().collect();
         certificates.sort_by_key(|certificate| levels::severity(certificate.name));
         let dirty_reads = self.consistency.allows_dirty_reads();

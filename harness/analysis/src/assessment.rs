@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use deposed_checkers::{Analysis, Verdict};
 use deposed_core::Span;
-use deposed_history::{Coverage, Effect, Episode, coverage, episodes};
+use deposed_history::{Coverage, Effect, Injection, coverage, injections};
 
 use crate::counts::Counts;
 use crate::findings::{self, Finding, Status};
@@ -38,9 +38,9 @@ pub struct Assessment<'a> {
     /// The state of each node and kind of operation after all faults were healed.
     pub recovery: Recovery,
     /// The injections that were not skipped, in order.
-    pub faults: Vec<Episode>,
+    pub faults: Vec<Injection>,
     /// The injections that were skipped, in order.
-    pub skipped_faults: Vec<Episode>,
+    pub skipped_faults: Vec<Injection>,
     /// The injection counts by fault.
     pub coverage: BTreeMap<String, Coverage>,
     /// The length of the load phase in nanoseconds, up to its time limit.
@@ -63,7 +63,7 @@ impl<'a> Assessment<'a> {
     /// Assesses a checked run.
     pub fn new(run: Run<'a>) -> Self {
         let (skipped_faults, faults): (Vec<_>, Vec<_>) =
-            episodes(run.history).into_iter().partition(|e| e.effect() == Effect::Skipped);
+            injections(run.history).into_iter().partition(|e| e.effect() == Effect::Skipped);
         let coverage = coverage(run.history);
         let counts = Counts::new(run.history, &faults);
         let strength = Strength::new(&counts, &coverage);

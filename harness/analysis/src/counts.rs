@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_history::{Effect, Episode, History, OpType, Outcome};
+use deposed_history::{Effect, History, Injection, OpType, Outcome};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -56,7 +56,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    pub(crate) fn new(history: &History, faults: &[Episode]) -> Self {
+    pub(crate) fn new(history: &History, faults: &[Injection]) -> Self {
         let span_ns = history.ops().map(|op| op.time()).max().unwrap_or(0);
         let (concurrency_mean, concurrency_max) = concurrency(history);
         let mut counts = Self { span_ns, concurrency_mean, concurrency_max, ..Self::default() };
@@ -80,7 +80,7 @@ impl Counts {
 pub(crate) struct FaultPeriods(Vec<Interval>);
 
 impl FaultPeriods {
-    pub(crate) fn new(faults: &[Episode]) -> Self {
+    pub(crate) fn new(faults: &[Injection]) -> Self {
         let proven = faults.iter().filter(|fault| fault.effect() == Effect::Proven);
         let active = proven.map(|fault| Interval {
             from: fault.applied.unwrap_or(fault.begin).time,

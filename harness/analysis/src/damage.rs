@@ -5,12 +5,12 @@
 
 use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::{DamageOutcome, damages_data};
-use deposed_history::{Episode, History, Outcome};
+use deposed_history::{History, Injection, Outcome};
 
 use crate::{Finding, Interval, Run, Status};
 
 /// Relates a finding to the latest damage from which all its occurrences can follow, if any.
-pub(crate) fn attribute(finding: &mut Finding<'_>, run: &Run<'_>, faults: &[Episode]) {
+pub(crate) fn attribute(finding: &mut Finding<'_>, run: &Run<'_>, faults: &[Injection]) {
     // A crash on the damaged node has its excuse, and one elsewhere is known by its message.
     if finding.status != Status::Violation || finding.guarantees.contains(&Guarantee::NoCrash) {
         return;
@@ -24,11 +24,11 @@ pub(crate) fn attribute(finding: &mut Finding<'_>, run: &Run<'_>, faults: &[Epis
     let losses = finding.times.iter().filter(|_| finding.is_loss());
     let losses = losses.map(|&from| Interval { from, to: u64::MAX });
     let mut spans = finding.spans.iter().copied().chain(losses);
-    let Some((episode, _)) = finding.spans.first().and_then(cause) else { return };
+    let Some((injection, _)) = finding.spans.first().and_then(cause) else { return };
     if !spans.all(|span| cause(&span).is_some()) {
         return;
     }
-    finding.damage = Some(episode.id);
+    finding.damage = Some(injection.id);
     if !finding.guarantees.contains(&Guarantee::Damage) {
         finding.guarantees.push(Guarantee::Damage);
     }
@@ -39,16 +39,17 @@ pub(crate) fn attribute(finding: &mut Finding<'_>, run: &Run<'_>, faults: &[Epis
 
 /// Returns the time in which an injection can show as an anomaly of this kind. `None` if it damaged
 /// nothing, or the store gave up before it had served anyone.
-fn reach(episode: &Episode, kind: &AnomalyKind, history: &History) -> Option<Interval> {
-    if !damages_data(episode) {
+fn reach(injection: &Injection, kind: &AnomalyKind, history: &History) -> Option<Interval> {
+    if !damages_data(injection) {
         return None;
     }
-    let active = Interval::of_fault(episode);
-    let outcomes = Vec::from_iter(episode.nodes.iter().map(|it| DamageOutcome::of(episode, it)));
+    let active = Interval::of_fault(injection);
+    let outcomes =
+        Vec::from_iter(injection.nodes.iter().map(|it| DamageOutcome::of(injection, it)));
     let is_refusal = |outcome: &Option<DamageOutcome>| {
         matches!(outcome, Some(DamageOutcome::Refused | DamageOutcome::Untried))
     };
-    if outcomes.iter().all(is_refusal) && !has_served(episode, history) {
+    if outcomes.iter().all(is_refusal) && !has_served(injection, history) {
         return None;
     }
     // Wrong contents stay until someone looks at them.
@@ -60,12 +61,12 @@ fn reach(episode: &Episode, kind: &AnomalyKind, history: &History) -> Option<Int
 }
 
 /// Returns whether a client of a node succeeded while that ran on the damage.
-fn has_served(episode: &Episode, history: &History) -> bool {
-    let Some((from, to)) = episode.applied.zip(episode.heal) else { return false };
+fn has_served(injection: &Injection, history: &History) -> bool {
+    let Some((from, to)) = injection.applied.zip(injection.heal) else { return false };
     history.calls().iter().filter(|call| call.outcome() == Outcome::Ok).any(|call| {
         let node = history.op(call.invocation()).node();
         (from.position..to.position).contains(&call.invocation())
-            && episode.nodes.iter().any(|name| Some(&**name) == node)
+            && injection.nodes.iter().any(|name| Some(&**name) == node)
     })
 }
 

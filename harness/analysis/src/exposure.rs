@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use deposed_core::FaultFamily;
 use deposed_core::plan::Plan;
-use deposed_history::{Call, Effect, Episode, History, Server, Value, episodes};
+use deposed_history::{Call, Effect, History, Injection, Server, Value, injections};
 use serde::Deserialize;
 use serde::de::value::StrDeserializer;
 
@@ -25,15 +25,15 @@ const FAMILIES: [FaultFamily; 7] = [
 
 /// Returns whether a recorded injection has the effect of a family. A power loss is also a crash,
 /// and damage a disk fault.
-pub fn acts_as(episode: &Episode, wanted: FaultFamily) -> bool {
-    let own = family(episode);
+pub fn acts_as(injection: &Injection, wanted: FaultFamily) -> bool {
+    let own = family(injection);
     use FaultFamily::{Crash, Damage, Disk, PowerLoss};
     own == wanted || matches!((own, wanted), (PowerLoss, Crash) | (Damage, Disk))
 }
 
 /// Returns the family that an injection's fault declared. One that this build lacks is `Other`.
-pub(crate) fn family(episode: &Episode) -> FaultFamily {
-    let name = StrDeserializer::<serde::de::value::Error>::new(episode.family().unwrap_or(""));
+pub(crate) fn family(injection: &Injection) -> FaultFamily {
+    let name = StrDeserializer::<serde::de::value::Error>::new(injection.family().unwrap_or(""));
     FaultFamily::deserialize(name).unwrap_or_default()
 }
 
@@ -62,7 +62,7 @@ pub enum Untried {
 #[derive(Debug)]
 pub struct FailedInjections<'a> {
     /// The first of them.
-    pub first: &'a Episode,
+    pub first: &'a Injection,
     /// Their number.
     pub count: u64,
     /// The number of all injections of the fault.
@@ -72,11 +72,11 @@ pub struct FailedInjections<'a> {
 /// Returns the administrative actions, such as a defragmentation, that were only ever tried under
 /// another fault. A store may rightly refuse them then.
 pub(crate) fn refused_actions(plan: &Plan, history: &History) -> BTreeSet<String> {
-    let episodes = episodes(history);
-    let (actions, faults): (Vec<_>, Vec<_>) = (episodes.iter())
-        .filter(|episode| episode.effect() != Effect::Skipped)
-        .partition(|episode| plan.system.actions.contains(&episode.fault));
-    let is_under_fault = |action: &Episode| {
+    let injections = injections(history);
+    let (actions, faults): (Vec<_>, Vec<_>) = (injections.iter())
+        .filter(|injection| injection.effect() != Effect::Skipped)
+        .partition(|injection| plan.system.actions.contains(&injection.fault));
+    let is_under_fault = |action: &Injection| {
         let mut proven = faults.iter().filter(|fault| fault.effect() == Effect::Proven);
         proven.any(|fault| Interval::of_fault(fault).overlaps(Interval::of_fault(action)))
     };
@@ -93,12 +93,12 @@ impl Assessment<'_> {
         let all = self.faults.iter().chain(&self.skipped_faults);
         // A walk is planned with more moves than will turn out to be possible.
         let is_expected =
-            |it: &Episode| self.run.plan.faults.is_walk() && it.effect() == Effect::Skipped;
-        let all = all.filter(|episode| !is_expected(episode));
-        let failed = all.clone().filter(|episode| episode.effect() != Effect::Proven);
+            |it: &Injection| self.run.plan.faults.is_walk() && it.effect() == Effect::Skipped;
+        let all = all.filter(|injection| !is_expected(injection));
+        let failed = all.clone().filter(|injection| injection.effect() != Effect::Proven);
         let of_fault = |fault: &String| {
-            let mut own = failed.clone().filter(|episode| episode.fault == *fault);
-            let of = all.clone().filter(|episode| episode.fault == *fault).count() as u64;
+            let mut own = failed.clone().filter(|injection| injection.fault == *fault);
+            let of = all.clone().filter(|injection| injection.fault == *fault).count() as u64;
             Some(FailedInjections { first: own.next()?, count: 1 + own.count() as u64, of })
         };
         self.coverage.keys().filter_map(of_fault).collect()
@@ -114,10 +114,10 @@ impl Assessment<'_> {
             let server = call.completion().and_then(|end| Server::of(history.op(end)));
             !self.run.plan.load.on_nodes && server.is_some_and(|server| server.node != node)
         };
-        for episode in self.proven_faults() {
-            let (isolated, calls) = (isolated_nodes(episode), history.calls());
+        for injection in self.proven_faults() {
+            let (isolated, calls) = (isolated_nodes(injection), history.calls());
             let Some((from, to)) =
-                episode.applied.zip(episode.heal).filter(|_| !isolated.is_empty())
+                injection.applied.zip(injection.heal).filter(|_| !isolated.is_empty())
             else {
                 continue;
             };
@@ -143,21 +143,21 @@ impl Assessment<'_> {
     /// without the families of its faults.
     pub fn untried(&self) -> Vec<Untried> {
         let (plan, nodes) = (self.run.plan, self.run.plan.cluster.nodes.len());
-        if nodes == 0 || self.faults.iter().any(|episode| episode.family().is_none()) {
+        if nodes == 0 || self.faults.iter().any(|injection| injection.family().is_none()) {
             return Vec::new();
         }
         let proven = || self.proven_faults();
-        let of = |family: FaultFamily| proven().filter(move |episode| acts_as(episode, family));
+        let of = |family: FaultFamily| proven().filter(move |injection| acts_as(injection, family));
         let had = |family| of(family).next().is_some();
         let mut untried = Vec::from_iter(self.unreached_failover_time().map(Untried::LongFault));
         if nodes > 1 {
             let roles: Vec<bool> =
-                proven().filter_map(|episode| self.hit_leader(episode)).collect();
-            let partial = |episode: &Episode| {
-                let shape = episode.choice.get("shape").and_then(Value::as_str);
+                proven().filter_map(|injection| self.hit_leader(injection)).collect();
+            let partial = |injection: &Injection| {
+                let shape = injection.choice.get("shape").and_then(Value::as_str);
                 matches!(shape, Some("bridge" | "majorities-ring" | "one-way"))
             };
-            let majority = |episode: &Episode| episode.nodes.len() * 2 > nodes;
+            let majority = |injection: &Injection| injection.nodes.len() * 2 > nodes;
             let missed = [
                 (Untried::Leader, !roles.is_empty() && !roles.contains(&true)),
                 (Untried::Followers, !roles.is_empty() && !roles.contains(&false)),
@@ -184,10 +184,10 @@ impl Assessment<'_> {
     pub(crate) fn unreached_failover_time(&self) -> Option<Duration> {
         let time = self.run.plan.system.failover_time?;
         // A node that is only slowed down, or has one thread held, stays in service.
-        let outages = self.proven_faults().filter(|episode| {
-            acts_as(episode, FaultFamily::Partition)
-                || acts_as(episode, FaultFamily::Crash)
-                || !episode.absent_nodes().is_empty()
+        let outages = self.proven_faults().filter(|injection| {
+            acts_as(injection, FaultFamily::Partition)
+                || acts_as(injection, FaultFamily::Crash)
+                || !injection.absent_nodes().is_empty()
         });
         let longest =
             outages.filter_map(|e| Some(e.heal?.time.saturating_sub(e.begin.time))).max()?;
@@ -196,28 +196,28 @@ impl Assessment<'_> {
             .then_some(time)
     }
 
-    fn proven_faults(&self) -> impl Iterator<Item = &Episode> {
-        self.faults.iter().filter(|episode| episode.effect() == Effect::Proven)
+    fn proven_faults(&self) -> impl Iterator<Item = &Injection> {
+        self.faults.iter().filter(|injection| injection.effect() == Effect::Proven)
     }
 
     /// Returns whether a fault hit a leader, if there was one. A partition counts for the side that
     /// its description names first, which is the smaller one.
-    fn hit_leader(&self, episode: &Episode) -> Option<bool> {
-        let time = episode.begin.time;
+    fn hit_leader(&self, injection: &Injection) -> Option<bool> {
+        let time = injection.begin.time;
         let terms = self.timeline.terms.iter().filter(|term| term.time.distance(time) == 0);
         let leaders: Vec<&str> = terms.map(|term| &*term.node).collect();
-        let hit: Vec<&str> = match episode.choice.get("cut").and_then(Value::as_str) {
+        let hit: Vec<&str> = match injection.choice.get("cut").and_then(Value::as_str) {
             Some(cut) => cut.split(' ').take_while(|word| *word != "|").collect(),
-            None => episode.nodes.iter().map(String::as_str).collect(),
+            None => injection.nodes.iter().map(String::as_str).collect(),
         };
         (!leaders.is_empty()).then(|| hit.iter().any(|node| leaders.contains(node)))
     }
 }
 
 /// Returns the nodes that a partition cut off from every other node, in both directions.
-fn isolated_nodes(episode: &Episode) -> Vec<&str> {
-    let isolated = |node: &str| episode.evidence.as_ref()?.figures.get(node)?.get("isolated");
-    let nodes = episode.nodes.iter().map(String::as_str);
+fn isolated_nodes(injection: &Injection) -> Vec<&str> {
+    let isolated = |node: &str| injection.evidence.as_ref()?.figures.get(node)?.get("isolated");
+    let nodes = injection.nodes.iter().map(String::as_str);
     nodes.filter(|node| isolated(node) == Some(&Value::Bool(true))).collect()
 }
 

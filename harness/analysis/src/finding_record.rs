@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use deposed_history::Episode;
+use deposed_history::Injection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -74,7 +74,7 @@ impl Assessment<'_> {
     fn records_of(&self, finding: &Finding<'_>) -> Vec<FindingRecord> {
         // A write is dated by its acknowledgement, and is lost to a later fault.
         let observed = finding.times.first().filter(|_| !finding.is_loss());
-        let precedes = |fault: &&Episode| observed.is_none_or(|&time| fault.begin.time <= time);
+        let precedes = |fault: &&Injection| observed.is_none_or(|&time| fault.begin.time <= time);
         let causes = Vec::from_iter(self.faults.iter().filter(precedes));
         let hit = causes.iter().rev().find_map(|fault| fault.hits().pop());
         let dated = if finding.is_loss() { finding.times.last() } else { finding.times.first() };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Guarantee};
 use deposed_core::plan::Plan;
-use deposed_history::{Episode, History, Position};
+use deposed_history::{History, Injection, Position};
 
 use crate::interval::{Interval, SECOND};
 use crate::run::Run;
@@ -63,7 +63,7 @@ impl<'a> Finding<'a> {
     }
 
     /// Returns whether the anomaly occurred before any fault. A write can be lost to a later one.
-    pub fn precedes(&self, faults: &[Episode]) -> bool {
+    pub fn precedes(&self, faults: &[Injection]) -> bool {
         faults.first().is_none_or(|first| {
             !self.is_loss() && self.times.first().is_some_and(|&time| time < first.begin.time)
         })
@@ -73,12 +73,12 @@ impl<'a> Finding<'a> {
     /// The witness of a loss lasts until the final reads, so there the nearest faults come first.
     /// That of a register ends at the first read that shows the loss, which any fault before it may
     /// have caused.
-    pub fn nearby_faults<'e>(&self, faults: &'e [Episode]) -> Vec<&'e Episode> {
+    pub fn nearby_faults<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
         let nearest = self.nearest_faults(faults);
         if self.is_loss() && !self.counts_keys() && !nearest.is_empty() {
             return nearest;
         }
-        let is_nearest = |fault: &Episode| nearest.iter().any(|near| near.id == fault.id);
+        let is_nearest = |fault: &Injection| nearest.iter().any(|near| near.id == fault.id);
         let during = faults.iter().any(|fault| self.overlaps(fault));
         faults
             .iter()
@@ -87,12 +87,12 @@ impl<'a> Finding<'a> {
     }
 
     /// Returns whether a fault was active during some part of a witness.
-    pub fn overlaps(&self, fault: &Episode) -> bool {
+    pub fn overlaps(&self, fault: &Injection) -> bool {
         let active = Interval::of_fault(fault);
         self.spans.iter().any(|span| span.from <= active.to && active.from <= span.to)
     }
 
-    fn nearest_faults<'e>(&self, faults: &'e [Episode]) -> Vec<&'e Episode> {
+    fn nearest_faults<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
         let mut nearby = BTreeSet::new();
         for &time in &self.times {
             let distances = (faults.iter().map(Interval::of_fault).enumerate())

@@ -1,6 +1,6 @@
 //! Closed intervals of run time.
 
-use deposed_history::{Call, Episode, History, LogEvent, Position};
+use deposed_history::{Call, History, Injection, LogEvent, Position};
 
 /// One second in nanoseconds.
 pub const SECOND: u64 = 1_000_000_000;
@@ -16,7 +16,7 @@ pub struct Interval {
 
 impl Interval {
     /// Returns the time in which a fault may have been active. An unhealed fault never ends.
-    pub fn of_fault(fault: &Episode) -> Self {
+    pub fn of_fault(fault: &Injection) -> Self {
         Self { from: fault.begin.time, to: fault.healed.map_or(u64::MAX, |healed| healed.time) }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_checkers::DualLeaderWindow;
 use deposed_history::fencing::STALE_TOKEN;
 use deposed_history::{
-    Call, Episode, Failover, History, Leadership, Position, Server, failovers, groups, leadership,
+    Call, Failover, History, Injection, Leadership, Position, Server, failovers, groups, leadership,
 };
 
 use crate::interval::{Interval, SECOND};
@@ -98,7 +98,7 @@ impl FailoverCost {
 }
 
 impl Timeline {
-    pub(crate) fn new(run: &Run<'_>, faults: &[Episode], service: &Service) -> Self {
+    pub(crate) fn new(run: &Run<'_>, faults: &[Injection], service: &Service) -> Self {
         let history = run.history;
         let polls = leadership(history);
         let changes = faults.iter().map(|fault| fault.healed.unwrap_or(fault.begin).time);
@@ -182,7 +182,7 @@ impl Timeline {
         &mut self,
         change: Failover,
         next: Option<&Failover>,
-        faults: &[Episode],
+        faults: &[Injection],
         write_gaps: &[Interval],
         is_outage: impl Fn(Interval) -> bool,
         writes_through_successor: u64,

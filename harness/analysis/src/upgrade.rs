@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_history::{Build, Effect, Episode};
+use deposed_history::{Build, Effect, Injection};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub struct UpgradeRecord {
 
 impl Upgrade {
     /// Derives the upgrade from the injections that were not skipped. `None` if no step was begun.
-    pub(crate) fn new(faults: &[Episode]) -> Option<Self> {
+    pub(crate) fn new(faults: &[Injection]) -> Option<Self> {
         let steps = faults.iter().filter_map(|fault| Some((fault, fault.upgrade_step()?)));
         let first = steps.clone().next()?.1;
         let from = |from| Interval { from, to: u64::MAX };

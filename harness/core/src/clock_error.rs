@@ -2,21 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use deposed_history::{Effect, Episode, Value};
+use deposed_history::{Effect, Injection, Value};
 
 use crate::WrongTime;
 
 /// Returns, for each node, the intervals in which a `clock` fault may have offset its wall clock.
 /// A fault that was not seen to heal lasts until `end_ns`, the end of the history.
-pub fn wrong_times(episodes: &[Episode], end_ns: u64) -> BTreeMap<String, Vec<WrongTime>> {
+pub fn wrong_times(injections: &[Injection], end_ns: u64) -> BTreeMap<String, Vec<WrongTime>> {
     let mut wrong: BTreeMap<String, Vec<WrongTime>> = BTreeMap::new();
-    let applied =
-        |episode: &&Episode| episode.fault == "clock" && episode.effect() != Effect::Skipped;
-    for episode in episodes.iter().filter(applied) {
-        let healed = episode.healed.filter(|_| episode.is_healed());
-        let (from_ns, to_ns) = (episode.begin.time, healed.map_or(end_ns, |moment| moment.time));
-        for node in &episode.nodes {
-            let motion = episode.choice.get("motions").and_then(|motions| motions.get(node));
+    let applied = |injection: &&Injection| {
+        injection.fault == "clock" && injection.effect() != Effect::Skipped
+    };
+    for injection in injections.iter().filter(applied) {
+        let healed = injection.healed.filter(|_| injection.is_healed());
+        let (from_ns, to_ns) = (injection.begin.time, healed.map_or(end_ns, |moment| moment.time));
+        for node in &injection.nodes {
+            let motion = injection.choice.get("motions").and_then(|motions| motions.get(node));
             let Some((ahead_min_ns, ahead_max_ns)) =
                 motion.and_then(|motion| offset_range(motion, to_ns.saturating_sub(from_ns)))
             else {
@@ -60,7 +61,7 @@ mod tests {
         let moment = |time| Moment { position: Position::FIRST, time };
         let evidence =
             |effect| Some(Evidence { effect, summary: String::new(), figures: Value::Nil });
-        let episode = |motion: serde_json::Value, healing| Episode {
+        let injection = |motion: serde_json::Value, healing| Injection {
             fault: "clock".into(),
             id: 1,
             lane: "clock".into(),
@@ -74,24 +75,24 @@ mod tests {
             evidence: evidence(Effect::Proven),
             healing: evidence(healing),
         };
-        let bounds = |episode: Episode| {
-            let wrong = wrong_times(&[episode], 9_000);
+        let bounds = |injection: Injection| {
+            let wrong = wrong_times(&[injection], 9_000);
             let WrongTime { from_ns, to_ns, ahead_min_ns, ahead_max_ns } = wrong["n4"][0];
             (from_ns, to_ns, ahead_min_ns, ahead_max_ns)
         };
         let jump = json!({ "motion": "jump", "offset_ms": -5 });
         let ahead = -5_000_000;
-        assert_eq!(bounds(episode(jump.clone(), Effect::Proven)), (1_000, 2_000, ahead, ahead));
-        assert_eq!(bounds(episode(jump.clone(), Effect::Indeterminate)).1, 9_000);
+        assert_eq!(bounds(injection(jump.clone(), Effect::Proven)), (1_000, 2_000, ahead, ahead));
+        assert_eq!(bounds(injection(jump.clone(), Effect::Indeterminate)).1, 9_000);
         let drift = json!({ "motion": "drift", "rate_ppm": 500_000.0 });
-        assert_eq!(bounds(episode(drift, Effect::Proven)), (1_000, 2_000, 0, 500));
+        assert_eq!(bounds(injection(drift, Effect::Proven)), (1_000, 2_000, 0, 500));
         let scramble = json!({ "motion": "scramble", "max_ms": 3 });
         assert_eq!(
-            bounds(episode(scramble, Effect::Proven)),
+            bounds(injection(scramble, Effect::Proven)),
             (1_000, 2_000, -3_000_000, 3_000_000)
         );
         let skipped =
-            Episode { evidence: evidence(Effect::Skipped), ..episode(jump, Effect::Skipped) };
+            Injection { evidence: evidence(Effect::Skipped), ..injection(jump, Effect::Skipped) };
         assert!(wrong_times(&[skipped], 9_000).is_empty());
     }
 }

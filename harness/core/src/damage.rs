@@ -1,6 +1,6 @@
 //! The record that the faults `corrupt` and `wipe` leave in a history.
 
-use deposed_history::{Episode, FaultImpact};
+use deposed_history::{FaultImpact, Injection};
 use serde::{Deserialize, Serialize};
 
 /// The way in which the damage to one node ended: that node's figures in the evidence of healing.
@@ -22,8 +22,8 @@ pub enum DamageOutcome {
 impl DamageOutcome {
     /// Returns the outcome of an injection on a node. `None` if the fault damages no data, was not
     /// healed, or left the store unable to start.
-    pub fn of(episode: &Episode, node: &str) -> Option<Self> {
-        let healing = episode.healing.as_ref().filter(|_| damages_data(episode))?;
+    pub fn of(injection: &Injection, node: &str) -> Option<Self> {
+        let healing = injection.healing.as_ref().filter(|_| damages_data(injection))?;
         Self::deserialize(serde_json::json!(healing.figures.get(node)?)).ok()
     }
 
@@ -34,13 +34,13 @@ impl DamageOutcome {
 }
 
 /// Returns whether an injection changed or deleted a store's files.
-pub fn damages_data(episode: &Episode) -> bool {
-    episode.impact == FaultImpact::CorruptsData
+pub fn damages_data(injection: &Injection) -> bool {
+    injection.impact == FaultImpact::CorruptsData
 }
 
 /// Returns the option with which `corrupt` repeats an injection on the same kind of file, such as
 /// `flip=wal/#.log`. `None` for any other fault.
-pub fn corruption_of(episode: &Episode) -> Option<&str> {
-    let evidence = episode.evidence.as_ref().filter(|_| damages_data(episode))?;
-    evidence.figures.get(episode.nodes.first()?.as_str())?.get("option")?.as_str()
+pub fn corruption_of(injection: &Injection) -> Option<&str> {
+    let evidence = injection.evidence.as_ref().filter(|_| damages_data(injection))?;
+    evidence.figures.get(injection.nodes.first()?.as_str())?.get("option")?.as_str()
 }

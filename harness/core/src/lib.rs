@@ -63,7 +63,7 @@ pub use rand_chacha::ChaCha8Rng;
 pub use records::{NodeClock, Records, RecordsError, WrongTime};
 pub use remote::{Command, LineChannel, Output, Remote, RemoteError};
 pub use remote_clock::ClockReading;
-pub use schedule::{FaultPlan, Injection, SCHEDULE_FILE};
+pub use schedule::{FaultPlan, SCHEDULE_FILE, ScheduledInjection};
 pub use service::{
     Exit, ExitStatus, NodeState, Package, Process, ProcessSet, Readiness, Service, ServicePort,
     ServiceStatus, SystemError, Termination, preflight_services, run_step,

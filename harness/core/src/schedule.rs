@@ -31,7 +31,7 @@ pub struct FaultPlan {
     pub overtime: Option<Duration>,
     /// Injections to replay. When present, `faults`, `interval` and `duration` are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub schedule: Option<Vec<Injection>>,
+    pub schedule: Option<Vec<ScheduledInjection>>,
     /// A scenario to run. When present, all fields above are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<Scenario>,
@@ -71,10 +71,10 @@ impl FaultPlan {
     }
 }
 
-/// One recorded injection of a fault.
+/// One line of a schedule: an injection as a replay repeats it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Injection {
+pub struct ScheduledInjection {
     /// Start time in milliseconds since the workload began.
     pub at_ms: u64,
     /// Time from injection to healing, in milliseconds.
@@ -89,7 +89,7 @@ pub struct Injection {
     pub primaries: Vec<String>,
 }
 
-impl Injection {
+impl ScheduledInjection {
     /// Parses the contents of a [`SCHEDULE_FILE`] into injections ordered by start time.
     ///
     /// # Errors
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn errors_name_their_line() {
-        let error = Injection::parse_lines("{}\n\nnonsense\n").unwrap_err();
+        let error = ScheduledInjection::parse_lines("{}\n\nnonsense\n").unwrap_err();
         let errors = error.messages();
         assert!(errors[0].starts_with("line 1: missing field"), "{errors:?}");
         assert!(errors[1].starts_with("line 3: "), "{errors:?}");

@@ -15,7 +15,7 @@ use regex::Regex;
 use super::check::{load_history, run_checker};
 use super::logs::{self, Selection};
 use crate::event::Events;
-use crate::run_dir::{RunDir, RunRecord, Status, read_json};
+use crate::run_dir::{RunDir, RunRecord, RunStatus, read_json};
 use crate::{Failure, Registry};
 
 /// The number of log lines that reports show, which all logs share.
@@ -238,7 +238,7 @@ impl Analyzed {
     /// If the file cannot be written.
     pub fn write_results(&self) -> Result<(), Failure> {
         self.dir.write("results.json", self.report().results_json().as_bytes())?;
-        self.dir.set_status(Status::Analysed)
+        self.dir.set_status(RunStatus::Analysed)
     }
 
     /// Writes the results and reports into the run directory, and returns the terminal summary.
@@ -250,7 +250,7 @@ impl Analyzed {
         for file in self.files(&report) {
             dir.write(&file.name, file.text.as_bytes())?;
         }
-        dir.set_status(Status::Analysed)?;
+        dir.set_status(RunStatus::Analysed)?;
         Ok(report.closing(&dir.file("report.html").to_string_lossy(), &dir.handle(&self.plan.id)))
     }
 }

@@ -41,7 +41,7 @@ pub(crate) struct Options {
 
 /// The runs of one build.
 #[derive(Debug, Clone, Serialize)]
-pub(crate) struct Tested {
+pub(crate) struct TestedBuild {
     /// The build.
     pub(crate) build: BuildChoice,
     /// Its conclusive runs.
@@ -75,7 +75,7 @@ pub(crate) struct Bisection {
     /// The boundary, if one was located with the required confidence.
     pub(crate) boundary: Option<Boundary>,
     /// All builds, oldest first.
-    pub(crate) builds: Vec<Tested>,
+    pub(crate) builds: Vec<TestedBuild>,
 }
 
 /// Bisects the finding of the run in `dir` and writes the result there. `progress` gets a build
@@ -87,13 +87,13 @@ pub(crate) fn bisect(
     dir: &RunDir,
     options: &Options,
     interrupt: &Interrupt,
-    progress: &dyn Fn(&Tested),
+    progress: &dyn Fn(&TestedBuild),
 ) -> Result<Bisection, Failure> {
     let finding = select_finding(&dir.results()?, options.finding.as_deref())?;
     let replays = Replays { dir, folder: "bisect", run_args: &options.run_args, interrupt };
     // Failing fast could stop at another anomaly before this one occurs.
     let plan = Plan { fail_fast: false, ..dir.plan()? };
-    let mut builds = Vec::from_iter(options.builds.iter().cloned().map(Tested::new));
+    let mut builds = Vec::from_iter(options.builds.iter().cloned().map(TestedBuild::new));
     let (start, mut stopped) = (Instant::now(), None);
     loop {
         let (usable, rates) = usable(&builds);
@@ -125,12 +125,12 @@ pub(crate) fn bisect(
 }
 
 /// Returns the positions and rates of the builds that are not skipped.
-fn usable(builds: &[Tested]) -> (Vec<usize>, Vec<HitRate>) {
+fn usable(builds: &[TestedBuild]) -> (Vec<usize>, Vec<HitRate>) {
     let usable = builds.iter().enumerate().filter(|(_, tested)| tested.skipped.is_none());
     usable.map(|(position, tested)| (position, tested.rate)).unzip()
 }
 
-impl Tested {
+impl TestedBuild {
     fn new(build: BuildChoice) -> Self {
         Self { build, rate: HitRate::default(), trials: Vec::new(), skipped: None, inconclusive: 0 }
     }
@@ -171,7 +171,7 @@ impl Tested {
 /// Words the result, and returns the boundary if the search has ended with one.
 fn conclude(
     finding: &Signature,
-    builds: &[Tested],
+    builds: &[TestedBuild],
     stopped: Option<&str>,
 ) -> (String, Option<Boundary>) {
     // An unfinished search has several equally probable boundaries, of which none may be named.
@@ -219,10 +219,10 @@ mod tests {
 
     #[test]
     fn the_conclusion_names_skipped_builds_and_an_unfinished_search_has_no_boundary() {
-        let tested = |version: &str, hits, runs| Tested {
+        let tested = |version: &str, hits, runs| TestedBuild {
             rate: HitRate { hits, runs },
             skipped: (runs == 0).then(|| "does not start".into()),
-            ..Tested::new(BuildChoice::Version(version.into()))
+            ..TestedBuild::new(BuildChoice::Version(version.into()))
         };
         let builds = [tested("1", 3, 4), tested("2", 0, 0), tested("3", 0, 3)];
         let finding = Signature::new("toy", "G2-item");

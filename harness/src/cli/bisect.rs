@@ -8,7 +8,7 @@ use deposed_report::dashboard::text_table;
 use super::replay::ReplayArgs;
 use super::values::build_choice;
 use super::{duration, note, out};
-use crate::bisect::{Options, Tested, bisect};
+use crate::bisect::{Options, TestedBuild, bisect};
 use crate::{Failure, exit};
 
 /// Find the version or build of a store with which a run's finding begins or ends.
@@ -50,7 +50,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
         run_args: args.replay.run_args.clone(),
     };
     args.replay.with_run(&args.run, |dir, interrupt| {
-        let progress = |tested: &Tested| note(&row(tested).join(": "));
+        let progress = |tested: &TestedBuild| note(&row(tested).join(": "));
         let bisection = bisect(dir, &options, interrupt, &progress)?;
         let table = text_table(&Vec::from_iter(bisection.builds.iter().map(row)));
         out(&format!("{table}\n{}\n", bisection.summary))?;
@@ -58,7 +58,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     })
 }
 
-fn row(Tested { build, rate, trials, skipped, .. }: &Tested) -> Vec<String> {
+fn row(TestedBuild { build, rate, trials, skipped, .. }: &TestedBuild) -> Vec<String> {
     let result = match (skipped, trials.len() - rate.runs as usize) {
         (Some(reason), _) => format!("skipped: {reason}"),
         _ if trials.is_empty() => "not run".into(),

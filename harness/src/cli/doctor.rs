@@ -3,8 +3,8 @@
 use deposed_report::counted;
 
 use super::{Failure, lab, note, out, sudo, with_progress};
-use crate::cluster::doctor::{State, examine, render};
-use crate::cluster::inventory::{ClusterArgs, Environment};
+use crate::cluster::doctor::{Severity, examine, render};
+use crate::cluster::inventory::{ClusterArgs, ControllerEnv};
 use crate::plan::{self, Consent, Plan};
 use crate::{Registry, exit, runner};
 
@@ -47,7 +47,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     plan.faults.faults = vec!["none".into()];
     let consent = Consent { install: true, data_loss: false };
     let (nodes, lab) = if args.cluster.name_a_cluster() {
-        let inventory = args.cluster.inventory(&Environment::here()).map_err(Failure::usage)?;
+        let inventory = args.cluster.inventory(&ControllerEnv::here()).map_err(Failure::usage)?;
         for line in &inventory.notes {
             note(line);
         }
@@ -70,9 +70,9 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         // A lab's nodes are all alike, and only the faults that work there depend on this machine.
         let first = &nodes[0].node.name;
         findings
-            .retain(|it| it.state == State::Fail || (it.check == "faults" && it.node == *first));
+            .retain(|it| it.state == Severity::Fail || (it.check == "faults" && it.node == *first));
     }
-    let failed = findings.iter().any(|finding| finding.state == State::Fail);
+    let failed = findings.iter().any(|finding| finding.state == Severity::Fail);
     if args.json {
         let text = serde_json::to_string_pretty(&findings).map_err(Failure::bug)?;
         out(&format!("{text}\n"))?;

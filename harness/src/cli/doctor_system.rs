@@ -9,7 +9,7 @@ use deposed_lab::MAX_NODES;
 use super::output::Steps;
 use super::values::pair;
 use super::{lab, note, out, signals, sudo, with_progress};
-use crate::cluster::inventory::{ClusterArgs, Environment};
+use crate::cluster::inventory::{ClusterArgs, ControllerEnv};
 use crate::event::{Event, Events};
 use crate::interrupt::Interrupt;
 use crate::plan::{self, Consent, Plan};
@@ -58,7 +58,7 @@ pub(super) fn main(
     plan.faults.faults = vec!["none".into()];
     let mut nodes = Vec::new();
     if cluster.name_a_cluster() {
-        nodes = cluster.inventory(&Environment::here()).map_err(Failure::usage)?.nodes;
+        nodes = cluster.inventory(&ControllerEnv::here()).map_err(Failure::usage)?.nodes;
         plan.cluster.origin = cluster.origin();
         plan.cluster.nodes = nodes.iter().map(|spec| spec.node.clone()).collect();
     } else if let Some(count) = args.lab_nodes {

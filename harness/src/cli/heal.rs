@@ -3,7 +3,7 @@
 use anyhow::anyhow;
 
 use super::output::{lines, out, stderr_events};
-use crate::cluster::inventory::{ClusterArgs, Environment};
+use crate::cluster::inventory::{ClusterArgs, ControllerEnv};
 use crate::{Failure, exit, runner};
 
 /// Remove every fault that a run may have left on a cluster.
@@ -23,7 +23,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     if !args.cluster.name_a_cluster() {
         return Err(Failure::usage(anyhow!("name the cluster to heal with --cluster or --nodes")));
     }
-    let inventory = args.cluster.inventory(&Environment::here()).map_err(Failure::usage)?;
+    let inventory = args.cluster.inventory(&ControllerEnv::here()).map_err(Failure::usage)?;
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     let healed = runtime.block_on(runner::heal(&inventory.nodes, args.force, &stderr_events()))?;
     out(&lines(healed.iter().map(|(node, result)| match result {

@@ -8,7 +8,7 @@ use deposed_lab::MAX_NODES;
 use super::plan_args::PlanArgs;
 use super::screen::{Output, Screen};
 use super::{ResultsArgs, lab, note, out, run_log, signals, sudo, with_progress};
-use crate::cluster::inventory::{ClusterArgs, Environment, NodeSpec};
+use crate::cluster::inventory::{ClusterArgs, ControllerEnv, NodeSpec};
 use crate::interrupt::Interrupt;
 use crate::plan::{self, Consent, Plan, SystemPlan, Test};
 use crate::run_dir::{RunDir, read_plan};
@@ -111,7 +111,8 @@ impl Args {
     /// Sets the plan's cluster. Returns the login details of its nodes, or `None` for a lab.
     fn select_cluster(&self, plan: &mut Plan) -> Result<Option<Vec<NodeSpec>>, Failure> {
         if self.cluster.name_a_cluster() {
-            let inventory = self.cluster.inventory(&Environment::here()).map_err(Failure::usage)?;
+            let inventory =
+                self.cluster.inventory(&ControllerEnv::here()).map_err(Failure::usage)?;
             inventory.notes.iter().for_each(|line| note(line));
             plan.cluster.origin = self.cluster.origin();
             plan.cluster.nodes = inventory.nodes.iter().map(|spec| spec.node.clone()).collect();

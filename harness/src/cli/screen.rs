@@ -16,7 +16,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use super::output::{out, spinner};
 use crate::Failure;
 use crate::event::{Event, Events};
-use crate::interpreter::{Counts, LaneEnd, Phase, Progress, RunEvent};
+use crate::interpreter::{LaneEnd, LiveCounts, Phase, Progress, RunEvent};
 use crate::runner::RunResult;
 
 /// Interval between progress lines when there is no bar.
@@ -289,7 +289,7 @@ fn clock(time_ns: u64) -> String {
     format!("{:02}:{:02}", seconds / 60, seconds % 60)
 }
 
-fn shares(counts: Counts) -> String {
+fn shares(counts: LiveCounts) -> String {
     let [ok, fail, info] = [counts.ok, counts.fail, counts.info]
         .map(|n| n as f64 * 100.0 / counts.total().max(1) as f64);
     format!("ok {ok:.1}%  fail {fail:.1}%  info {info:.1}%")

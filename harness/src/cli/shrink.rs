@@ -6,7 +6,7 @@ use super::output::{lines, stderr_events};
 use super::replay::ReplayArgs;
 use super::{duration, note, out};
 use crate::analysis::Analyzed;
-use crate::shrink::{Options, Trial, shrink};
+use crate::shrink::{Options, ShrinkTrial, shrink};
 use crate::validate::dir::find_finding;
 use crate::{Failure, Registry, exit};
 
@@ -57,7 +57,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     })
 }
 
-fn print_trial(Trial { dir, recipe, proven, recurred, .. }: &Trial) {
+fn print_trial(ShrinkTrial { dir, recipe, proven, recurred, .. }: &ShrinkTrial) {
     let Some(recurred) = recurred else { return };
     let result = if *recurred { "recurred" } else { "did not recur" };
     let (faults, nodes) = (recipe.injections(), recipe.nodes);

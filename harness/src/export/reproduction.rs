@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::anyhow;
 use deposed_analysis::{HitRate, Signature};
-use deposed_report::scorecard::Finding;
+use deposed_report::scorecard::ScorecardFinding;
 
 use crate::Failure;
 use crate::replay::{select_finding, signatures};
@@ -52,7 +52,7 @@ impl Reproduction {
         crate::suite::manifest::slug(&format!("{}-{}", self.finding.system, self.id))
     }
 
-    fn of_scorecard(validation: &Path, found: Finding) -> Result<Self, Failure> {
+    fn of_scorecard(validation: &Path, found: ScorecardFinding) -> Result<Self, Failure> {
         let id = found.id();
         let report = found.report.as_ref().map(|report| validation.join(report));
         let run = report.and_then(|report| RunDir::open(report.parent()?)).ok_or_else(|| {
@@ -62,7 +62,7 @@ impl Reproduction {
             ))
         })?;
         let finding = shown_in(&run, &found.signature)?;
-        let Finding { title, repeats, reduced, .. } = found;
+        let ScorecardFinding { title, repeats, reduced, .. } = found;
         Ok(Self { run, finding, id, title: Some(title), rate: repeats, is_reduced: reduced })
     }
 

@@ -3,7 +3,7 @@
 use deposed_history::{Op, jsonl};
 use serde::{Serialize, Serializer};
 
-use super::{LaneEnd, Outcome, Progress};
+use super::{LaneEnd, Progress, WorkloadSummary};
 
 /// A phase of the interpreter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -46,7 +46,7 @@ pub enum RunEvent {
         end: LaneEnd,
     },
     /// The run is over.
-    Ended(Outcome),
+    Ended(WorkloadSummary),
 }
 
 /// A callback for events. It runs on the interpreter thread and must not block.

@@ -26,8 +26,8 @@ use super::stats::Stats;
 use super::takeover::{Release, Takeovers};
 use super::worker::{Worker, WorkerContext};
 use super::{
-    Clock, Ended, EventSink, Finals, Interrupt, InterruptLevel, Outcome, Phase, Recorder,
-    Recovered, Recovery, RunEvent, RunSpec, Stamp,
+    Clock, Ended, EventSink, Finals, Interrupt, InterruptLevel, Phase, Recorder, Recovered,
+    RecoveryWait, RunEvent, RunSpec, Stamp, WorkloadSummary,
 };
 use crate::panic::{catch_async_panic, catch_panic};
 
@@ -85,7 +85,7 @@ pub(super) struct Interpreter {
     failure: Option<Ended>,
     cut_short: Arc<AtomicBool>,
     final_generator: Option<Box<dyn Generator>>,
-    recovery: Option<Recovery>,
+    recovery: Option<RecoveryWait>,
     recovered: Recovered,
     /// The nodes that were not ready when the system had recovered.
     down: Vec<String>,
@@ -178,7 +178,7 @@ impl Interpreter {
     }
 
     /// Runs all phases. Also returns the workers so that the caller can close their clients.
-    pub(super) fn run(mut self) -> (Outcome, Vec<Worker>) {
+    pub(super) fn run(mut self) -> (WorkloadSummary, Vec<Worker>) {
         self.enter(Phase::Main);
         let ended = self.run_phase(Phase::Main, self.time_limit);
         self.enter(Phase::Heal);
@@ -191,7 +191,7 @@ impl Interpreter {
         let finals = self.finals();
         self.finish_monitor();
         self.report_progress();
-        let outcome = Outcome {
+        let outcome = WorkloadSummary {
             ended: self.failure.unwrap_or(ended),
             recovered: self.recovered,
             finals,

@@ -58,18 +58,18 @@ pub use clock::{Clock, Stamp};
 pub use event::{EventSink, Phase, RunEvent};
 pub use lanes::{LaneEnd, LaneOutcome};
 pub use recorder::{RecordError, Recorder};
-pub use stats::{Counts, Latency, Progress, Totals};
+pub use stats::{Latency, LiveCounts, Progress, Totals};
 
 /// A future that waits until the system is ready again, and returns the names of the nodes that are
 /// not. The final operations do not wait for those once more.
-pub type Recovery = Pin<Box<dyn Future<Output = Vec<String>> + Send>>;
+pub type RecoveryWait = Pin<Box<dyn Future<Output = Vec<String>> + Send>>;
 
 /// The inputs of the interpreter.
 pub struct RunSpec {
     /// Operations of the main phase.
     pub generator: Box<dyn Generator>,
     /// Awaited when everything was healed, before the final operations.
-    pub recovery: Option<Recovery>,
+    pub recovery: Option<RecoveryWait>,
     /// Operations after everything was healed: final reads.
     pub final_generator: Option<Box<dyn Generator>>,
     /// A lane that only observes. It is stopped after the final operations, and may then take as
@@ -176,7 +176,7 @@ pub enum Finals {
 
 /// A summary of the interpreter's run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Outcome {
+pub struct WorkloadSummary {
     /// The reason why the main phase ended, or a client or generator failure in any phase.
     pub ended: Ended,
     /// Whether the system served again.
@@ -208,7 +208,7 @@ pub async fn run(
     recorder: Recorder,
     sink: EventSink,
     interrupt: Interrupt,
-) -> Outcome {
+) -> WorkloadSummary {
     let runtime = Handle::current();
     let (sender, inbox) = mpsc::channel();
     let lanes = Lanes::start(&runtime, lanes, spec.monitor.take(), &sender);

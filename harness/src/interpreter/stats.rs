@@ -18,7 +18,7 @@ const LATENCY_US_MAX: u64 = 600_000_000;
 
 /// Operation counts by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct Counts {
+pub struct LiveCounts {
     /// Operations that succeeded.
     pub ok: u64,
     /// Operations that definitely failed.
@@ -27,7 +27,7 @@ pub struct Counts {
     pub info: u64,
 }
 
-impl Counts {
+impl LiveCounts {
     /// The sum over all outcomes.
     pub const fn total(&self) -> u64 {
         self.ok + self.fail + self.info
@@ -43,7 +43,7 @@ impl Counts {
     }
 }
 
-impl<'a> std::iter::Sum<&'a Self> for Counts {
+impl<'a> std::iter::Sum<&'a Self> for LiveCounts {
     fn sum<I: Iterator<Item = &'a Self>>(all: I) -> Self {
         all.fold(Self::default(), |a, b| Self {
             ok: a.ok + b.ok,
@@ -77,7 +77,7 @@ impl Latency {
 /// Counts and latencies over some time.
 #[derive(Debug, Clone)]
 struct Window {
-    by_f: Vec<(Arc<str>, Counts)>,
+    by_f: Vec<(Arc<str>, LiveCounts)>,
     latency: Histogram<u64>,
 }
 
@@ -91,7 +91,7 @@ impl Window {
         let position = match self.by_f.iter().position(|(f, _)| *f == op.f) {
             Some(position) => position,
             None => {
-                self.by_f.push((Arc::clone(&op.f), Counts::default()));
+                self.by_f.push((Arc::clone(&op.f), LiveCounts::default()));
                 self.by_f.len() - 1
             }
         };
@@ -110,7 +110,7 @@ impl Window {
         self.by_f.iter().map(|(_, counts)| counts.total()).sum()
     }
 
-    fn counts(&self) -> BTreeMap<String, Counts> {
+    fn counts(&self) -> BTreeMap<String, LiveCounts> {
         self.by_f.iter().map(|(f, counts)| (f.to_string(), *counts)).collect()
     }
 }
@@ -119,7 +119,7 @@ impl Window {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Totals {
     /// Completed operations by function.
-    pub by_f: BTreeMap<String, Counts>,
+    pub by_f: BTreeMap<String, LiveCounts>,
     /// Latency of successful operations.
     pub latency: Latency,
     /// Counts of the first 100 distinct errors. The rest are counted under `other`.
@@ -128,7 +128,7 @@ pub struct Totals {
 
 impl Totals {
     /// Completed operations of all functions.
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> LiveCounts {
         self.by_f.values().sum()
     }
 }
@@ -141,9 +141,9 @@ pub struct Progress {
     /// Operations in flight.
     pub in_flight: usize,
     /// Completed operations by function since the start.
-    pub total: BTreeMap<String, Counts>,
+    pub total: BTreeMap<String, LiveCounts>,
     /// Completed operations by function since the previous sample.
-    pub recent: BTreeMap<String, Counts>,
+    pub recent: BTreeMap<String, LiveCounts>,
     /// Completions per second since the previous sample.
     pub rate: f64,
     /// Latency of successful operations since the previous sample.

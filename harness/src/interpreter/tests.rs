@@ -166,7 +166,7 @@ type Events = Arc<Mutex<Vec<RunEvent>>>;
 
 struct Run {
     dir: tempfile::TempDir,
-    outcome: Outcome,
+    outcome: WorkloadSummary,
     events: Vec<RunEvent>,
     took: Duration,
 }
@@ -212,8 +212,8 @@ async fn every_outcome_of_a_client_is_recorded_as_what_it_means() {
     );
     // A client is not reused after an indeterminate operation.
     assert_eq!(factory.connects.load(Ordering::Relaxed), 3);
-    assert_eq!(run.outcome.totals.by_f["ok"], Counts { ok: 3, fail: 0, info: 0 });
-    assert_eq!(run.outcome.totals.counts(), Counts { ok: 3, fail: 2, info: 2 });
+    assert_eq!(run.outcome.totals.by_f["ok"], LiveCounts { ok: 3, fail: 0, info: 0 });
+    assert_eq!(run.outcome.totals.counts(), LiveCounts { ok: 3, fail: 2, info: 2 });
 }
 
 /// A client that asserts that its invocation is already in the history file.
@@ -248,7 +248,7 @@ async fn an_invocation_is_in_the_file_before_it_is_dispatched() {
     let factory = Arc::new(HistoryReader(dir.path().to_owned()));
     let spec = RunSpec { concurrency: 5, ..spec(generator.limit(200).boxed(), factory) };
     let outcome = run(spec, Vec::new(), recorder, Box::new(drop), Interrupt::new()).await;
-    assert_eq!(outcome.totals.counts(), Counts { ok: 200, fail: 0, info: 0 });
+    assert_eq!(outcome.totals.counts(), LiveCounts { ok: 200, fail: 0, info: 0 });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -398,7 +398,7 @@ async fn a_stalled_controller_is_marked_and_times_no_operation_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn final_operations_wait_until_the_system_has_recovered() {
-    let with = |recovery: Recovery| RunSpec {
+    let with = |recovery: RecoveryWait| RunSpec {
         heal_limit: Duration::from_millis(300),
         recovery: Some(recovery),
         final_generator: Some(once(op("ok")).boxed()),

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use deposed_analysis::{Results, RunRecord};
 use deposed_core::plan::Plan;
-use deposed_core::{Injection, SCHEDULE_FILE};
+use deposed_core::{SCHEDULE_FILE, ScheduledInjection};
 use serde::Serialize;
 
 use super::atomic_write::replace_file;
@@ -29,7 +29,7 @@ const COMPRESSED_HISTORY: &str = "history.jsonl.zst";
 
 /// The progress of a run, stored in the file `status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Status {
+pub enum RunStatus {
     /// The run is in progress, or its controller was killed.
     Running,
     /// The history is complete but has not been checked.
@@ -40,7 +40,7 @@ pub enum Status {
     Crashed,
 }
 
-impl Status {
+impl RunStatus {
     /// The word in the `status` file.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -88,7 +88,7 @@ impl RunDir {
         }
         fs::create_dir_all(path).map_err(io_failure("create", path))?;
         let dir = Self(path.to_owned());
-        dir.set_status(Status::Running)?;
+        dir.set_status(RunStatus::Running)?;
         Ok(dir)
     }
 
@@ -247,7 +247,7 @@ impl RunDir {
     ///
     /// # Errors
     /// If `schedule.jsonl` is missing or has malformed lines.
-    pub fn schedule(&self) -> Result<Vec<Injection>, Failure> {
+    pub fn schedule(&self) -> Result<Vec<ScheduledInjection>, Failure> {
         super::read::read_schedule(&self.input(SCHEDULE_FILE)?)
     }
 
@@ -280,15 +280,15 @@ impl RunDir {
     }
 
     /// Updates the `status` file.
-    pub(crate) fn set_status(&self, status: Status) -> Result<(), Failure> {
+    pub(crate) fn set_status(&self, status: RunStatus) -> Result<(), Failure> {
         self.write("status", format!("{}\n", status.as_str()).as_bytes())
     }
 
-    /// Reads the `status` file. A missing file means [`Status::Running`].
-    pub fn status(&self) -> Status {
+    /// Reads the `status` file. A missing file means [`RunStatus::Running`].
+    pub fn status(&self) -> RunStatus {
         let word = fs::read_to_string(self.file("status")).unwrap_or_default();
-        let mut later = [Status::Recorded, Status::Analysed, Status::Crashed].into_iter();
-        later.find(|status| status.as_str() == word.trim()).unwrap_or(Status::Running)
+        let mut later = [RunStatus::Recorded, RunStatus::Analysed, RunStatus::Crashed].into_iter();
+        later.find(|status| status.as_str() == word.trim()).unwrap_or(RunStatus::Running)
     }
 }
 

@@ -9,7 +9,7 @@ mod read;
 
 pub(crate) use atomic_write::write_atomically;
 pub use deposed_analysis::RunRecord;
-pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, Status};
+pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, RunStatus};
 pub(crate) use layout::{advice, io_failure, link_latest};
 pub(crate) use read::read_json;
 pub use read::{read_plan, read_scenario, read_schedule};

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, anyhow};
-use deposed_core::Injection;
+use deposed_core::ScheduledInjection;
 use deposed_core::plan::{PLAN_SCHEMA, Plan};
 use deposed_core::scenario::Scenario;
 use serde::de::DeserializeOwned;
@@ -40,9 +40,9 @@ pub fn read_plan(path: &Path) -> Result<Plan, Failure> {
 ///
 /// # Errors
 /// If the file cannot be read or has malformed lines. The message shows the first three.
-pub fn read_schedule(path: &Path) -> Result<Vec<Injection>, Failure> {
+pub fn read_schedule(path: &Path) -> Result<Vec<ScheduledInjection>, Failure> {
     let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()));
-    Injection::parse_lines(&text.map_err(Failure::usage)?).map_err(|error| {
+    ScheduledInjection::parse_lines(&text.map_err(Failure::usage)?).map_err(|error| {
         let mut errors = error.messages().to_vec();
         // A file of another kind has an error on every line.
         if errors.len() > 3 {

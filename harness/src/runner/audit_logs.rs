@@ -5,7 +5,7 @@ use std::io::Write;
 
 use anyhow::anyhow;
 use deposed_core::{ClockReading, CollectedLog, NodeClock, wrong_times};
-use deposed_history::{Op, ReadOptions, episodes, jsonl, read};
+use deposed_history::{Op, ReadOptions, injections, jsonl, read};
 
 use super::deployment::{Deployment, on_each};
 use crate::run_dir::{HISTORY, RunDir};
@@ -27,7 +27,7 @@ pub(super) async fn append(
     .await??;
     let time = history.ops().next_back().map_or(0, |op| op.time());
     // The readings above cannot see clock faults that have been healed since.
-    let wrong = wrong_times(&episodes(&history), time);
+    let wrong = wrong_times(&injections(&history), time);
     let (mut bytes, mut count) = (Vec::new(), 0);
     for CollectedLog { node, file, truncations, .. } in logs {
         let reading = readings[&*node].clone()?;

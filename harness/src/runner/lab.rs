@@ -4,7 +4,7 @@ use deposed_core::SystemInfo;
 use deposed_lab::{Hub, Lab, LabSpec};
 
 use crate::Failure;
-use crate::cluster::inventory::{ClusterArgs, Environment, NodeSpec};
+use crate::cluster::inventory::{ClusterArgs, ControllerEnv, NodeSpec};
 
 /// Starts a lab for a system, and returns its nodes with a guard that removes it when dropped.
 ///
@@ -26,6 +26,6 @@ pub fn start_lab(
     let hub = Hub::enter().map_err(Failure::infrastructure)?;
     let lab = Lab::up(&hub, &spec).map_err(Failure::infrastructure)?;
     let args = ClusterArgs { cluster: Some(lab.nodes_file()), ..ClusterArgs::default() };
-    let environment = Environment { ssh_config: None, agent: None, ..Environment::here() };
+    let environment = ControllerEnv { ssh_config: None, agent: None, ..ControllerEnv::here() };
     Ok((args.inventory(&environment).map_err(Failure::bug)?.nodes, (lab, hub)))
 }

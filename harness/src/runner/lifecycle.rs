@@ -30,11 +30,13 @@ use super::{audit_logs, evidence, first_start, node_lock};
 use crate::analysis::online;
 use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::event::{Event, Events};
-use crate::interpreter::{self, Ended, Finals, LaneEnd, Outcome, Recorder, Recovered, RunSpec};
+use crate::interpreter::{
+    self, Ended, Finals, LaneEnd, Recorder, Recovered, RunSpec, WorkloadSummary,
+};
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::panic::catch_async_panic;
 use crate::plan::Test;
-use crate::run_dir::{RunDir, RunRecord, Status};
+use crate::run_dir::{RunDir, RunRecord, RunStatus};
 use crate::{Failure, exit};
 
 /// The cause of a run's early end when the online checker has found a violation.
@@ -142,7 +144,7 @@ pub async fn run(
                 &RunRecord { ending: result.ending.clone(), ..RunRecord::default() },
             );
         }
-        let _ = dir.set_status(if recorded { Status::Recorded } else { Status::Crashed });
+        let _ = dir.set_status(if recorded { RunStatus::Recorded } else { RunStatus::Crashed });
         let advice =
             || format!("the history; to check it: deposed check {}", dir.handle(&test.plan.id));
         result.summary.extend(recorded.then(|| Line::new("kept", advice(), None)));
@@ -630,7 +632,7 @@ pub fn heal_advice(plan: &Plan) -> String {
 }
 
 /// Classifies the interpreter's outcome.
-fn ending(outcome: &Outcome, interrupt: &Interrupt) -> Ending {
+fn ending(outcome: &WorkloadSummary, interrupt: &Interrupt) -> Ending {
     let lane_error = outcome.lanes.iter().find_map(|lane| match &lane.end {
         LaneEnd::Healed => None,
         LaneEnd::Failed { reason } => Some(format!("fault {}: {reason}", lane.lane)),

@@ -16,7 +16,7 @@ use crate::Failure;
 use crate::analysis::analyze;
 use crate::event::Events;
 use crate::plan::{Reports, Test};
-use crate::run_dir::{RunDir, Status};
+use crate::run_dir::{RunDir, RunStatus};
 
 /// A run that has been checked, to which the stop still belongs.
 #[derive(Clone)]
@@ -29,7 +29,7 @@ impl CheckedRun {
     /// Checks the complete run directory exactly as `deposed check` would, and writes the reports.
     pub(super) fn check(&self, ending: Ending, events: &Events) -> Result<RunResult, Failure> {
         let Self { test, dir } = self;
-        dir.set_status(Status::Recorded)?;
+        dir.set_status(RunStatus::Recorded)?;
         let analyzed = analyze(dir, dir.plan()?, &test.registry, &[], events)?;
         let verdict = analyzed.report().verdict();
         let summary = match test.reports {

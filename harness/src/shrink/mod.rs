@@ -15,14 +15,14 @@ use anyhow::anyhow;
 use deposed_analysis::validation::Injected;
 use deposed_analysis::{HitRate, Signature};
 use deposed_core::plan::Plan;
-use deposed_core::{FaultFamily, FaultPlan, Injection, quote};
-use deposed_history::{ReadOptions, episodes};
+use deposed_core::{FaultFamily, FaultPlan, ScheduledInjection, quote};
+use deposed_history::{ReadOptions, injections};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::played::Played;
 pub(crate) use self::recipe::Recipe;
 pub(crate) use self::reducer::{Attempt, Origin, Reduction};
-pub(crate) use self::trial::Trial;
+pub(crate) use self::trial::ShrinkTrial;
 use self::trial::Trials;
 use crate::Failure;
 use crate::analysis::load_history;
@@ -51,7 +51,7 @@ pub(crate) struct Options {
 /// The conclusion of a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Outcome {
+pub(crate) enum ShrinkOutcome {
     /// The finding recurred with the resulting schedule.
     Reproduced,
     /// The finding recurred without any fault.
@@ -66,7 +66,7 @@ pub(crate) enum Outcome {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Shrunk {
     /// The conclusion.
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: ShrinkOutcome,
     /// The result in words, for reports.
     pub(crate) summary: String,
     /// The command that runs the minimal plan, if there is one.
@@ -84,7 +84,7 @@ pub(crate) struct Shrunk {
     /// upwards and are not counted.
     pub(crate) rate: HitRate,
     /// All trials in order.
-    pub(crate) trials: Vec<Trial>,
+    pub(crate) trials: Vec<ShrinkTrial>,
 }
 
 /// Shrinks the run in `dir` and writes the result there. The current executable must be one that
@@ -96,7 +96,7 @@ pub(crate) fn shrink(
     dir: &RunDir,
     options: &Options,
     interrupt: &Interrupt,
-    progress: &dyn Fn(&Trial),
+    progress: &dyn Fn(&ShrinkTrial),
 ) -> Result<Shrunk, Failure> {
     let (results, plan) = (dir.results()?, dir.plan()?);
     let finding = select_finding(&results, options.finding.as_deref())?;
@@ -104,7 +104,7 @@ pub(crate) fn shrink(
     let violation = results.findings.iter().find(|it| is_selected(&it.signature));
     let recipe = &recipe_of(&plan, dir.faults_for_replay()?);
     let history = load_history(&dir.history(), &ReadOptions::default(), &Events::new(drop))?;
-    let injections = &Injected::all(&episodes(&history), |_| FaultFamily::default());
+    let injections = &Injected::all(&injections(&history), |_| FaultFamily::default());
     let steps_taken = dir.record()?.steps_taken.unwrap_or(0);
     let origin = Origin {
         recipe,
@@ -143,12 +143,12 @@ pub(crate) fn shrink(
         None => {}
     }
     let outcome = match &minimal {
-        Some(minimal) if minimal.injections() == 0 => Outcome::NeedsNoFault,
-        Some(_) => Outcome::Reproduced,
+        Some(minimal) if minimal.injections() == 0 => ShrinkOutcome::NeedsNoFault,
+        Some(_) => ShrinkOutcome::Reproduced,
         None if trials.done.iter().any(|trial| trial.recurred == Some(true)) => {
-            Outcome::Unconfirmed
+            ShrinkOutcome::Unconfirmed
         }
-        None => Outcome::DidNotRecur,
+        None => ShrinkOutcome::DidNotRecur,
     };
     let command = format!("deposed run --plan {}", quote(&path.to_string_lossy()));
     let mut shrunk = Shrunk {
@@ -190,7 +190,7 @@ fn run_trials(
     origin: &Origin<'_>,
     trials: &mut Trials<'_>,
     options: &Options,
-    progress: &dyn Fn(&Trial),
+    progress: &dyn Fn(&ShrinkTrial),
 ) -> Result<(), Failure> {
     let (start, mut cut_short) = (Instant::now(), Ok(()));
     let estimate = |recipe: &Recipe| origin.estimate(recipe, origin.recipe.time);
@@ -224,7 +224,7 @@ fn out_of_time(needed: Duration) -> Failure {
     ))
 }
 
-fn other_findings(trials: &[Trial], mut seen: Vec<Signature>) -> Vec<(Signature, String)> {
+fn other_findings(trials: &[ShrinkTrial], mut seen: Vec<Signature>) -> Vec<(Signature, String)> {
     let mut others = Vec::new();
     for trial in trials {
         for signature in &trial.others {
@@ -255,13 +255,15 @@ impl Shrunk {
         }
         let replays = self.trials.len();
         let mut text = match self.outcome {
-            Outcome::DidNotRecur => format!("{finding} did not recur in {replays} replays."),
-            Outcome::Unconfirmed => format!(
+            ShrinkOutcome::DidNotRecur => format!("{finding} did not recur in {replays} replays."),
+            ShrinkOutcome::Unconfirmed => format!(
                 "{finding} recurred in {} of {replays} replays, but no plan was confirmed to reproduce it. Raise --runs and --budget.",
                 self.trials.iter().filter(|trial| trial.recurred == Some(true)).count()
             ),
-            Outcome::NeedsNoFault => format!("{finding} needs no fault; reproduced in {rate}."),
-            Outcome::Reproduced => format!(
+            ShrinkOutcome::NeedsNoFault => {
+                format!("{finding} needs no fault; reproduced in {rate}.")
+            }
+            ShrinkOutcome::Reproduced => format!(
                 "{finding} recurs with {count} of {original_faults} faults ({}); reproduced in {rate}.",
                 faults.join("; ")
             ),
@@ -287,7 +289,7 @@ impl Shrunk {
 }
 
 /// Describes an injection by role, as in `partition leader | n2 n3 for 3.0 s`.
-fn describe_injection(injection: &Injection) -> String {
+fn describe_injection(injection: &ScheduledInjection) -> String {
     let nodes = injection.choice.nodes.join(" ");
     let place = injection.choice.parameters["cut"].as_str().unwrap_or(&nodes);
     let is_leader = |word: &str| injection.primaries.iter().any(|node| node == word);

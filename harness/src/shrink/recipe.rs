@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use deposed_core::scenario::Scenario;
-use deposed_core::{FaultPlan, Injection};
+use deposed_core::{FaultPlan, ScheduledInjection};
 use serde::{Deserialize, Serialize};
 
 /// The fault-free time that a compacted schedule keeps at its start, in milliseconds.
@@ -37,7 +37,7 @@ impl Recipe {
         self.schedule().len() + self.faults.scenario.iter().flat_map(Scenario::faults).count()
     }
 
-    pub(super) fn schedule(&self) -> &[Injection] {
+    pub(super) fn schedule(&self) -> &[ScheduledInjection] {
         self.faults.schedule.as_deref().unwrap_or_default()
     }
 
@@ -46,7 +46,7 @@ impl Recipe {
         Self { faults, ..self.clone() }
     }
 
-    fn with_schedule(&self, schedule: Vec<Injection>) -> Self {
+    fn with_schedule(&self, schedule: Vec<ScheduledInjection>) -> Self {
         let faults = FaultPlan { schedule: Some(schedule), ..self.faults.clone() };
         Self { faults, ..self.clone() }
     }

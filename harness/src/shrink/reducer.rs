@@ -279,13 +279,13 @@ fn rate<'a>(attempts: impl Iterator<Item = &'a Attempt<'a>>) -> HitRate {
 mod tests {
     use deposed_analysis::{Severity, Signature};
     use deposed_core::scenario::Scenario;
-    use deposed_core::{Choice, Injection};
+    use deposed_core::{Choice, ScheduledInjection};
 
     use super::*;
 
     /// Returns twelve overlapping faults, named by their index.
     fn storm() -> Recipe {
-        let injection = |index: u64| Injection {
+        let injection = |index: u64| ScheduledInjection {
             at_ms: 2000 + index * 3000,
             duration_ms: 4000,
             fault: index.to_string(),

@@ -12,7 +12,7 @@ use crate::{Failure, exit, plan};
 
 /// One trial of a reduction.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Trial {
+pub(crate) struct ShrinkTrial {
     /// The trial's run directory, relative to that of the original run. Empty if it was refused.
     pub(crate) dir: String,
     pub(crate) recipe: Recipe,
@@ -33,7 +33,7 @@ pub(super) struct Trials<'a> {
     pub(super) finding: &'a Signature,
     /// The time that the last trial took beyond the estimate of its workload.
     pub(super) overhead: Duration,
-    pub(super) done: Vec<Trial>,
+    pub(super) done: Vec<ShrinkTrial>,
 }
 
 impl Trials<'_> {
@@ -65,7 +65,11 @@ impl Trials<'_> {
     }
 
     /// Runs a recipe whose workload should take about `estimate`.
-    pub(super) fn run(&mut self, recipe: Recipe, estimate: Duration) -> Result<&Trial, Failure> {
+    pub(super) fn run(
+        &mut self,
+        recipe: Recipe,
+        estimate: Duration,
+    ) -> Result<&ShrinkTrial, Failure> {
         let start = Instant::now();
         let Recipe { workloads, settings, nodes, .. } = self.original;
         let is_other_setup =
@@ -77,7 +81,7 @@ impl Trials<'_> {
                     .into_iter()
                     .partition(|it| it.has_symptom_of(self.finding));
                 let proven = results.faults.values().map(|coverage| coverage.proven).sum();
-                Trial { dir, recipe, proven, recurred: Some(!same.is_empty()), others }
+                ShrinkTrial { dir, recipe, proven, recurred: Some(!same.is_empty()), others }
             }
             // The system may need a setting or a node, or may not start without it.
             Err(failure)
@@ -85,7 +89,13 @@ impl Trials<'_> {
                     && self.replays.interrupt.by().is_none()
                     && [exit::USAGE, exit::INFRASTRUCTURE].contains(&failure.code()) =>
             {
-                Trial { dir: String::new(), recipe, proven: 0, recurred: None, others: Vec::new() }
+                ShrinkTrial {
+                    dir: String::new(),
+                    recipe,
+                    proven: 0,
+                    recurred: None,
+                    others: Vec::new(),
+                }
             }
             Err(failure) => return Err(failure),
         };

@@ -9,14 +9,14 @@ use deposed_checkers::{Undecided, Verdict};
 use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
 
-use crate::child::Exit;
+use crate::child::ChildExit;
 use crate::runner::FAIL_FAST;
 
 /// One `deposed run` process of a cell.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Attempt {
     /// The way in which the process ended. `None` while it runs, or if its worker was killed.
-    pub(crate) exit: Option<Exit>,
+    pub(crate) exit: Option<ChildExit>,
     /// The error that ended it, if any.
     pub(crate) error: String,
     /// The results. The stored copy is used only if the run directory has been pruned.
@@ -83,7 +83,7 @@ struct Durations {
 
 /// Summarizes a validation as if it were one run.
 fn summarize_scorecard(card: &Scorecard) -> RunSummary {
-    let record = |finding: &scorecard::Finding| {
+    let record = |finding: &scorecard::ScorecardFinding| {
         let names = finding.faults.iter().filter_map(|spec| spec.split([':', '@', ' ']).next());
         FindingRecord {
             faults: BTreeSet::from_iter(names).into_iter().map(String::from).collect(),

@@ -9,13 +9,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use deposed_analysis::nightly::{CellResult, Night, Occurrence, Status};
+use deposed_analysis::nightly::{CellResult, CellStatus, Night, Occurrence};
 use serde::Serialize;
 
 use super::attempt::{Attempt, summarize};
 use super::expectation::Evaluation;
 use super::manifest::{Cell, Manifest, Task, slug};
-use crate::child::Exit;
+use crate::child::ChildExit;
 use crate::run_dir::{io_failure, link_latest, read_json, write_atomically};
 use crate::{Failure, exit};
 
@@ -191,9 +191,13 @@ impl SuiteDir {
     fn evaluate_attempts(&self, cell: &Cell, attempts: &[Attempt]) -> Evaluation {
         let Manifest { retries, known_issues, started, .. } = &self.manifest;
         if cell.task == Task::Trials
-            && attempts.last().is_some_and(|last| last.exit == Some(Exit::Code(exit::VALID)))
+            && attempts.last().is_some_and(|last| last.exit == Some(ChildExit::Code(exit::VALID)))
         {
-            return Evaluation { status: Status::Passed, finished: true, ..Evaluation::default() };
+            return Evaluation {
+                status: CellStatus::Passed,
+                finished: true,
+                ..Evaluation::default()
+            };
         }
         cell.expect.evaluate(attempts, *retries, |found, run| {
             let (subject, run) = (&cell.subject, Some(run));
@@ -207,7 +211,8 @@ impl SuiteDir {
         self.manifest.own_cells().find_map(|cell| {
             let Evaluation { status, detail, .. } = self.evaluate(cell);
             let log = self.cell_dir(cell).display().to_string();
-            (status == Status::Error).then(|| format!("{} failed: {detail} (see {log})", cell.name))
+            (status == CellStatus::Error)
+                .then(|| format!("{} failed: {detail} (see {log})", cell.name))
         })
     }
 
@@ -217,18 +222,18 @@ impl SuiteDir {
     }
 
     /// The exit code for the status of the execution.
-    pub(crate) fn exit_code(&self, status: Status) -> u8 {
-        let is_bug = |attempt: Attempt| attempt.exit == Some(Exit::Code(exit::BUG));
+    pub(crate) fn exit_code(&self, status: CellStatus) -> u8 {
+        let is_bug = |attempt: Attempt| attempt.exit == Some(ChildExit::Code(exit::BUG));
         match status {
-            Status::Passed | Status::Known => exit::VALID,
-            Status::Failed | Status::Missed => exit::INVALID,
-            Status::Unknown | Status::NotRun => exit::UNKNOWN,
-            Status::Error
+            CellStatus::Passed | CellStatus::Known => exit::VALID,
+            CellStatus::Failed | CellStatus::Missed => exit::INVALID,
+            CellStatus::Unknown | CellStatus::NotRun => exit::UNKNOWN,
+            CellStatus::Error
                 if self.manifest.own_cells().flat_map(|cell| self.attempts(cell)).any(is_bug) =>
             {
                 exit::BUG
             }
-            Status::Error => exit::INFRASTRUCTURE,
+            CellStatus::Error => exit::INFRASTRUCTURE,
         }
     }
 

@@ -4,12 +4,12 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use deposed_analysis::FindingRecord;
-use deposed_analysis::nightly::{RunSummary, Status};
+use deposed_analysis::nightly::{CellStatus, RunSummary};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::attempt::Attempt;
-use crate::child::Exit;
+use crate::child::ChildExit;
 use crate::exit;
 
 /// A cell that is cut off this often probably takes its worker down.
@@ -68,7 +68,7 @@ impl From<Percentage> for String {
 /// The state of a cell after some attempts.
 #[derive(Debug, Default)]
 pub(crate) struct Evaluation {
-    pub(crate) status: Status,
+    pub(crate) status: CellStatus,
     pub(crate) detail: String,
     /// The anomalies that the last attempt should not have found.
     pub(crate) unexpected: Vec<FindingRecord>,
@@ -127,42 +127,45 @@ impl Expectation {
         let mut cut_off = 0;
         for (index, Attempt { exit, error, run }) in attempts.iter().enumerate() {
             // Trying another seed after a miss is no retry.
-            if index > 0 && state.status != Status::Missed {
+            if index > 0 && state.status != CellStatus::Missed {
                 state.retries.push(state.detail.clone());
             }
             state.unexpected = run.iter().flat_map(|run| self.unexpected(run)).collect();
             (state.status, state.detail, state.finished) = match (run, exit) {
                 // A violation stands however the run ended, and no retry may replace it.
                 (Some(run), _) if state.unexpected.iter().any(|found| !is_known(found, run)) => {
-                    (Status::Failed, counts(&state.unexpected), true)
+                    (CellStatus::Failed, counts(&state.unexpected), true)
                 }
-                (Some(run), None | Some(Exit::Stopped | Exit::Code(..=exit::UNKNOWN)))
-                    if run.complete =>
-                {
+                (
+                    Some(run),
+                    None | Some(ChildExit::Stopped | ChildExit::Code(..=exit::UNKNOWN)),
+                ) if run.complete => {
                     state.trials += 1;
                     let (status, mut detail) = self.compare(run, &state.unexpected);
                     if state.trials > 1 {
                         detail += &format!(" (run {} of {})", state.trials, self.trials_max());
                     }
-                    let searching = matches!(status, Status::Missed | Status::Unknown);
+                    let searching = matches!(status, CellStatus::Missed | CellStatus::Unknown);
                     (status, detail, !searching || state.trials >= self.trials_max())
                 }
-                (_, None | Some(Exit::Stopped)) => {
+                (_, None | Some(ChildExit::Stopped)) => {
                     cut_off += 1;
-                    (Status::NotRun, "cut off before its end".into(), cut_off >= CUT_OFF_MAX)
+                    (CellStatus::NotRun, "cut off before its end".into(), cut_off >= CUT_OFF_MAX)
                 }
-                (_, Some(Exit::Code(exit::UNKNOWN))) => (Status::Unknown, error.clone(), true),
-                (_, Some(Exit::Code(code @ exit::NOTHING_SELECTED..exit::INTERRUPTED))) => {
-                    (Status::Error, format!("exit code {code}: {error}"), true)
+                (_, Some(ChildExit::Code(exit::UNKNOWN))) => {
+                    (CellStatus::Unknown, error.clone(), true)
+                }
+                (_, Some(ChildExit::Code(code @ exit::NOTHING_SELECTED..exit::INTERRUPTED))) => {
+                    (CellStatus::Error, format!("exit code {code}: {error}"), true)
                 }
                 (_, Some(exit)) => {
                     state.failures += 1;
                     let detail = match exit {
-                        Exit::TimedOut => "exceeded its timeout",
-                        Exit::Killed => "killed by a signal",
+                        ChildExit::TimedOut => "exceeded its timeout",
+                        ChildExit::Killed => "killed by a signal",
                         _ => error,
                     };
-                    (Status::Error, detail.into(), state.failures > retries)
+                    (CellStatus::Error, detail.into(), state.failures > retries)
                 }
             };
             if state.finished {
@@ -182,26 +185,27 @@ impl Expectation {
     }
 
     /// Evaluates the bounds on availability and failover time. Returns `None` if they are met.
-    fn check_bounds(&self, run: &RunSummary) -> Option<(Status, String)> {
-        let unchecked = |what| (Status::Unknown, format!("{what}, so its bound is unchecked"));
+    fn check_bounds(&self, run: &RunSummary) -> Option<(CellStatus, String)> {
+        let unchecked = |what| (CellStatus::Unknown, format!("{what}, so its bound is unchecked"));
         let availability = self.availability_min.and_then(|Percentage(min)| {
             let Some(percent) = run.availability.map(|fraction| fraction * 100.0) else {
                 return Some(unchecked("availability was not measured"));
             };
             let shown = (percent * 10.0).floor() / 10.0;
             (percent < min)
-                .then(|| (Status::Failed, format!("availability was {shown}%, below {min}%")))
+                .then(|| (CellStatus::Failed, format!("availability was {shown}%, below {min}%")))
         });
         let failover = self.failover_max.and_then(|max| match run.failover_seconds {
             None => Some(unchecked("no failover was measured")),
-            Some(seconds) => (seconds > max.as_secs_f64())
-                .then(|| (Status::Failed, format!("a failover took {seconds:.2} s, over {max:?}"))),
+            Some(seconds) => (seconds > max.as_secs_f64()).then(|| {
+                (CellStatus::Failed, format!("a failover took {seconds:.2} s, over {max:?}"))
+            }),
         });
         availability.into_iter().chain(failover).max_by_key(|(status, _)| *status)
     }
 
     /// Evaluates a complete run whose only unexpected anomalies are the `known` ones.
-    fn compare(&self, run: &RunSummary, known: &[FindingRecord]) -> (Status, String) {
+    fn compare(&self, run: &RunSummary, known: &[FindingRecord]) -> (CellStatus, String) {
         let found =
             counts(run.findings.iter().filter(|one| self.finds.contains(&one.signature.anomaly)));
         let bounds = self.check_bounds(run);
@@ -211,29 +215,32 @@ impl Expectation {
             .unwrap_or_default();
         let seconds = longest.map_or(0.0, |(_, seconds)| seconds);
         if let Some(max) = self.window_max.filter(|max| seconds > max.as_secs_f64()) {
-            (Status::Failed, format!("the window exceeds {max:?}{window}"))
-        } else if let Some(exceeded @ (Status::Failed, _)) = bounds {
+            (CellStatus::Failed, format!("the window exceeds {max:?}{window}"))
+        } else if let Some(exceeded @ (CellStatus::Failed, _)) = bounds {
             exceeded
         } else if let Some(gap) = run.gap.as_ref().filter(|_| found.is_empty()) {
-            (Status::Unknown, gap.clone())
+            (CellStatus::Unknown, gap.clone())
         } else if found.is_empty() && !self.finds.is_empty() {
-            (Status::Missed, format!("did not find {}", self.describe()))
+            (CellStatus::Missed, format!("did not find {}", self.describe()))
         } else if let Some(unchecked) = bounds {
             unchecked
         } else if longest.is_none() && self.window_max.is_some() {
-            (Status::Unknown, "`expect.window` was not measured, so its bound is unchecked".into())
+            (
+                CellStatus::Unknown,
+                "`expect.window` was not measured, so its bound is unchecked".into(),
+            )
         } else if let Some(min) = self.window_min.filter(|min| seconds < min.as_secs_f64()) {
-            (Status::Missed, format!("the window is below {min:?}{window}"))
+            (CellStatus::Missed, format!("the window is below {min:?}{window}"))
         } else if !known.is_empty() {
-            (Status::Known, counts(known))
+            (CellStatus::Known, counts(known))
         } else if !found.is_empty() {
-            (Status::Passed, format!("broke as expected: {found}{window}"))
+            (CellStatus::Passed, format!("broke as expected: {found}{window}"))
         } else if !self.absent.is_empty() {
-            (Status::Passed, format!("held{window}"))
+            (CellStatus::Passed, format!("held{window}"))
         } else {
             let permitted = counts(&run.findings);
             let separator = if permitted.is_empty() { "" } else { "; permitted: " };
-            (Status::Passed, format!("valid{separator}{permitted}{window}"))
+            (CellStatus::Passed, format!("valid{separator}{permitted}{window}"))
         }
     }
 }
@@ -259,15 +266,15 @@ mod tests {
             ..RunSummary::default()
         };
         let found = |name, severity| FindingRecord::new(Signature::new("", name), severity);
-        let mut exit = Some(Exit::Code(0));
+        let mut exit = Some(ChildExit::Code(0));
         for word in words.split('+') {
             match word {
                 "valid" => {}
                 "gap" => run.gap = Some(String::new()),
                 "cut" => (run.complete, exit) = (false, None),
-                "hung" => (run.complete, exit) = (false, Some(Exit::TimedOut)),
-                "infra" => exit = Some(Exit::Code(exit::INFRASTRUCTURE)),
-                "bug" => exit = Some(Exit::Code(exit::BUG)),
+                "hung" => (run.complete, exit) = (false, Some(ChildExit::TimedOut)),
+                "infra" => exit = Some(ChildExit::Code(exit::INFRASTRUCTURE)),
+                "bug" => exit = Some(ChildExit::Code(exit::BUG)),
                 "failover" => run.failover_seconds = Some(4.0),
                 "waived" => run.findings.push(found(word, Severity::Permitted)),
                 _ => run.findings.push(found(word, Severity::Violation)),
@@ -280,39 +287,39 @@ mod tests {
     fn only_complete_runs_pass_and_only_infrastructure_failures_are_retried() {
         let canary = "finds = ['a', 'waived']\nwithin = 2";
         for (expect, attempts, status, finished) in [
-            ("", "", Status::NotRun, false),
-            ("", "waived", Status::Passed, true),
-            ("", "gap", Status::Unknown, true),
-            ("", "cut", Status::NotRun, false),
-            ("", "cut cut infra valid", Status::Passed, true),
-            ("", "hung", Status::Error, false),
-            ("", "hung infra", Status::Error, true),
-            ("", "bug", Status::Error, true),
-            ("", "a+cut valid", Status::Failed, true),
-            ("", "known", Status::Known, true),
-            ("", "known+a", Status::Failed, true),
-            ("", "known+gap", Status::Unknown, true),
-            ("", "known+cut", Status::NotRun, false),
-            ("absent = ['waived']", "waived", Status::Failed, true),
-            (canary, "valid", Status::Missed, false),
-            (canary, "valid valid", Status::Missed, true),
-            (canary, "gap infra a", Status::Passed, true),
-            (canary, "a+b", Status::Failed, true),
-            (canary, "a+known", Status::Known, true),
-            (canary, "waived", Status::Passed, true),
-            (canary, "b", Status::Failed, true),
-            (canary, "a+cut", Status::NotRun, false),
-            ("finds = ['a']\nallow = ['b']", "a+b", Status::Passed, true),
-            ("availability-min = '17%'", "valid", Status::Passed, true),
-            ("availability-min = '90%'", "valid", Status::Failed, true),
-            ("availability-min = '90%'\nfailover-max = '5s'", "gap", Status::Failed, true),
-            ("failover-max = '5s'", "failover", Status::Passed, true),
-            ("failover-max = '3s'", "failover+known", Status::Failed, true),
-            ("failover-max = '3s'", "valid", Status::Unknown, true),
-            ("finds = ['a']\nwindow = 'w'\nwindow-min = '3s'", "a", Status::Missed, true),
-            ("window = 'w'\nwindow-max = '1s'", "valid", Status::Failed, true),
-            ("window = 'w'\nwindow-max = '3s'", "valid", Status::Passed, true),
-            ("window = 'typo'\nwindow-max = '3s'", "valid", Status::Unknown, true),
+            ("", "", CellStatus::NotRun, false),
+            ("", "waived", CellStatus::Passed, true),
+            ("", "gap", CellStatus::Unknown, true),
+            ("", "cut", CellStatus::NotRun, false),
+            ("", "cut cut infra valid", CellStatus::Passed, true),
+            ("", "hung", CellStatus::Error, false),
+            ("", "hung infra", CellStatus::Error, true),
+            ("", "bug", CellStatus::Error, true),
+            ("", "a+cut valid", CellStatus::Failed, true),
+            ("", "known", CellStatus::Known, true),
+            ("", "known+a", CellStatus::Failed, true),
+            ("", "known+gap", CellStatus::Unknown, true),
+            ("", "known+cut", CellStatus::NotRun, false),
+            ("absent = ['waived']", "waived", CellStatus::Failed, true),
+            (canary, "valid", CellStatus::Missed, false),
+            (canary, "valid valid", CellStatus::Missed, true),
+            (canary, "gap infra a", CellStatus::Passed, true),
+            (canary, "a+b", CellStatus::Failed, true),
+            (canary, "a+known", CellStatus::Known, true),
+            (canary, "waived", CellStatus::Passed, true),
+            (canary, "b", CellStatus::Failed, true),
+            (canary, "a+cut", CellStatus::NotRun, false),
+            ("finds = ['a']\nallow = ['b']", "a+b", CellStatus::Passed, true),
+            ("availability-min = '17%'", "valid", CellStatus::Passed, true),
+            ("availability-min = '90%'", "valid", CellStatus::Failed, true),
+            ("availability-min = '90%'\nfailover-max = '5s'", "gap", CellStatus::Failed, true),
+            ("failover-max = '5s'", "failover", CellStatus::Passed, true),
+            ("failover-max = '3s'", "failover+known", CellStatus::Failed, true),
+            ("failover-max = '3s'", "valid", CellStatus::Unknown, true),
+            ("finds = ['a']\nwindow = 'w'\nwindow-min = '3s'", "a", CellStatus::Missed, true),
+            ("window = 'w'\nwindow-max = '1s'", "valid", CellStatus::Failed, true),
+            ("window = 'w'\nwindow-max = '3s'", "valid", CellStatus::Passed, true),
+            ("window = 'typo'\nwindow-max = '3s'", "valid", CellStatus::Unknown, true),
         ] {
             let expectation: Expectation = toml::from_str(expect).unwrap();
             let parsed: Vec<_> = attempts.split_whitespace().map(attempt).collect();
@@ -326,7 +333,7 @@ mod tests {
     fn every_retry_keeps_its_reason() {
         let canary: Expectation = toml::from_str("finds = ['a']\nwithin = 2").unwrap();
         let state = canary.evaluate(&["hung", "cut", "valid", "a"].map(attempt), 1, |_, _| false);
-        assert_eq!(state.status, Status::Passed);
+        assert_eq!(state.status, CellStatus::Passed);
         assert_eq!(state.retries, ["exceeded its timeout", "cut off before its end"]);
     }
 

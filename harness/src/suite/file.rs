@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use deposed_analysis::nightly::{KnownIssue, Subject};
+use deposed_analysis::nightly::{KnownIssue, TestedConfig};
 use deposed_workloads::{ImageReference, SUITES};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -234,7 +234,7 @@ impl SuiteFile {
             }
         };
         let name = entry.name.unwrap_or(name) + suffix;
-        let subject = Subject { system: system.name, workload, set: system.set };
+        let subject = TestedConfig { system: system.name, workload, set: system.set };
         let cell = |(ordinal, seed): (usize, &u64)| Cell {
             number: 0,
             name: if seeds.len() == 1 { name.clone() } else { format!("{name}#{ordinal}") },

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use deposed_analysis::nightly::{KnownIssue, Subject};
+use deposed_analysis::nightly::{KnownIssue, TestedConfig};
 use serde::{Deserialize, Serialize};
 
 use super::expectation::Expectation;
@@ -59,7 +59,7 @@ pub(crate) struct Cell {
     pub(crate) name: String,
     pub(crate) about: String,
     pub(crate) labels: Vec<(String, String)>,
-    pub(crate) subject: Subject,
+    pub(crate) subject: TestedConfig,
     #[serde(default)]
     pub(crate) task: Task,
     /// The arguments of the task's command. `${NAME}` is not yet expanded, so they hold no secrets.

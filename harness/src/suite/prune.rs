@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, Utc};
 use deposed_analysis::FindingRecord;
-use deposed_analysis::nightly::Subject;
+use deposed_analysis::nightly::TestedConfig;
 use deposed_checkers::Verdict;
 use serde::Serialize;
 
@@ -21,7 +21,7 @@ pub(crate) struct StoredRun {
     pub(crate) id: String,
     pub(crate) created: DateTime<Utc>,
     #[serde(flatten)]
-    pub(crate) subject: Subject,
+    pub(crate) subject: TestedConfig,
     pub(crate) version: Option<String>,
     pub(crate) faults: String,
     pub(crate) seed: u64,
@@ -48,7 +48,7 @@ impl StoredRun {
                 id: plan.id,
                 created: plan.created,
                 seed: plan.seed,
-                subject: Subject {
+                subject: TestedConfig {
                     system: plan.system.name,
                     workload: plan.workload.name,
                     set: plan.system.set,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::attempt::{Attempt, summarize};
 use super::dir::{SuiteDir, try_lock, write_json};
 use super::manifest::Cell;
-use crate::child::{self, Exit, GRACE};
+use crate::child::{self, ChildExit, GRACE};
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::run_dir::{RunDir, io_failure};
 use crate::{Failure, exit};
@@ -96,19 +96,19 @@ impl Worker<'_> {
             args.extend(self.settings.run_flags.iter().cloned());
             let exit = self.spawn(cell, &args, &run_dir)?;
             self.record(cell, &run_dir, Some(exit))?;
-            if !matches!(exit, Exit::Code(..=exit::UNKNOWN)) {
+            if !matches!(exit, ChildExit::Code(..=exit::UNKNOWN)) {
                 failed_clusters.extend(cluster.map(|(file, _)| file));
             }
         }
     }
 
-    fn spawn(&self, cell: &Cell, args: &[String], run_dir: &Path) -> Result<Exit, Failure> {
+    fn spawn(&self, cell: &Cell, args: &[String], run_dir: &Path) -> Result<ChildExit, Failure> {
         child::run(args, &run_dir.with_extension("log"), cell.timeout, || self.level())
             .map_err(io_failure("start deposed for", run_dir))
     }
 
     /// Writes the record of an attempt that has ended.
-    fn record(&self, cell: &Cell, run_dir: &Path, exit: Option<Exit>) -> Result<(), Failure> {
+    fn record(&self, cell: &Cell, run_dir: &Path, exit: Option<ChildExit>) -> Result<(), Failure> {
         let run = RunDir::open(run_dir);
         let error = match run.as_ref().and_then(|run| run.record().ok()).map(|record| record.ending)
         {
@@ -117,7 +117,7 @@ impl Worker<'_> {
                 | Ending::Client { reason }
                 | Ending::Bug { reason },
             ) => reason,
-            _ if matches!(exit, Some(Exit::Code(..=exit::UNKNOWN))) => String::new(),
+            _ if matches!(exit, Some(ChildExit::Code(..=exit::UNKNOWN))) => String::new(),
             _ => {
                 let log = fs::read_to_string(run_dir.with_extension("log")).unwrap_or_default();
                 let message = log.lines().rev().find_map(|line| line.strip_prefix("deposed: "));

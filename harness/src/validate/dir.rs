@@ -13,7 +13,7 @@ use deposed_analysis::validation::{Injected, verdict_of_trial};
 use deposed_analysis::{Ending, Lapse};
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
-use deposed_history::{ReadOptions, episodes};
+use deposed_history::{ReadOptions, injections};
 use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
 
@@ -261,7 +261,10 @@ impl ValidationDir {
 }
 
 /// Finds the newest validation below `results` whose scorecard has a finding with this id.
-pub(crate) fn find_finding(results: &Path, id: &str) -> Option<(PathBuf, scorecard::Finding)> {
+pub(crate) fn find_finding(
+    results: &Path,
+    id: &str,
+) -> Option<(PathBuf, scorecard::ScorecardFinding)> {
     let entries =
         |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
     let found = entries(results.join(VALIDATIONS_DIR)).flat_map(entries).filter_map(|path| {
@@ -276,7 +279,7 @@ pub(crate) fn find_finding(results: &Path, id: &str) -> Option<(PathBuf, scoreca
 fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcome> {
     let (results, record) = (run.results().ok()?, run.record().ok()?);
     let history = load_history(&run.history(), &ReadOptions::default(), &Events::new(drop)).ok()?;
-    let injections = episodes(&history);
+    let injections = injections(&history);
     let seen = injections.iter().flat_map(|it| it.crash_points()).flat_map(|(_, points)| points);
     let family = |fault: &str| store.map(|store| store.family_of(fault)).unwrap_or_default();
     let ran_to_end = [Ending::Normal, Ending::Interrupted { by: FAIL_FAST.into() }];

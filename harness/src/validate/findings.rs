@@ -15,7 +15,7 @@ use super::trial::{FindingKey, Purpose, Record};
 
 /// The violations that probably have one cause.
 #[derive(Debug, Clone)]
-pub(crate) struct Finding<'a> {
+pub(crate) struct FindingGroup<'a> {
     /// The trial that first showed it.
     pub(crate) first: &'a Record,
     /// The violation of that trial which accounts for the others.
@@ -28,7 +28,7 @@ pub(crate) struct Finding<'a> {
     pub(super) sightings: Vec<&'a Record>,
 }
 
-impl<'a> Finding<'a> {
+impl<'a> FindingGroup<'a> {
     pub(crate) fn key(&self) -> FindingKey {
         self.first.number
     }
@@ -134,11 +134,11 @@ impl<'a> Finding<'a> {
 }
 
 /// Returns the findings in the order of their discovery.
-pub(crate) fn group(records: &[Record]) -> Vec<Finding<'_>> {
+pub(crate) fn group(records: &[Record]) -> Vec<FindingGroup<'_>> {
     let mut ended = Vec::from_iter(records.iter().filter(|it| it.violations().next().is_some()));
     // In this order, a trial that ends later cannot change which trial has started a finding.
     ended.sort_by_key(|record| record.outcome.as_ref().map(|outcome| outcome.ended_after));
-    let mut findings: Vec<Finding<'_>> = Vec::new();
+    let mut findings: Vec<FindingGroup<'_>> = Vec::new();
     for record in ended {
         let mut unexplained = Vec::from_iter(record.violations());
         // A follow-up's own finding has the first claim on what it shows.
@@ -154,13 +154,13 @@ pub(crate) fn group(records: &[Record]) -> Vec<Finding<'_>> {
         // Whatever this one does not account for starts a finding when it shows again.
         if let Some(&main) = unexplained.iter().min_by_key(|it| it.signature.rank()) {
             let (symptoms, sightings) = (unexplained, vec![record]);
-            findings.push(Finding { first: record, main, symptoms, fewest: None, sightings });
+            findings.push(FindingGroup { first: record, main, symptoms, fewest: None, sightings });
         }
     }
     merge(findings)
 }
 
-fn merge(mut findings: Vec<Finding<'_>>) -> Vec<Finding<'_>> {
+fn merge(mut findings: Vec<FindingGroup<'_>>) -> Vec<FindingGroup<'_>> {
     for position in (0..findings.len()).rev() {
         let finding = findings.remove(position);
         match findings.iter_mut().find(|other| other.covers(&finding)) {

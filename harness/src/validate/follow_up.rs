@@ -1,6 +1,6 @@
 //! The trials that follow a finding, which the [reducer](crate::shrink) chooses.
 
-use super::findings::Finding;
+use super::findings::FindingGroup;
 use super::store::Store;
 use super::trial::{End, Purpose, Record, Trial};
 use crate::shrink::{Attempt, Origin, Reduction};
@@ -23,7 +23,7 @@ pub(super) struct Investigation<'a> {
 
 /// Evaluates the follow-ups of a finding.
 pub(super) fn investigate<'a>(
-    finding: &Finding<'a>,
+    finding: &FindingGroup<'a>,
     records: &'a [Record],
     store: &Store,
 ) -> Investigation<'a> {

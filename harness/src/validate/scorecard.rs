@@ -13,7 +13,7 @@ use deposed_nemeses::AT_CRASH_POINTS;
 use deposed_report::scorecard::{self, Depth, Omission, SCORECARD_SCHEMA, Scorecard};
 
 use super::dir::{Manifest, ValidationDir};
-use super::findings::{Finding, group};
+use super::findings::{FindingGroup, group};
 use super::follow_up::{Investigation, investigate};
 use super::ledger::Site;
 use super::store::Store;
@@ -59,7 +59,7 @@ impl Validation<'_> {
         }
     }
 
-    fn describe(&self, finding: &Finding<'_>) -> scorecard::Finding {
+    fn describe(&self, finding: &FindingGroup<'_>) -> scorecard::ScorecardFinding {
         let Investigation { simplest: record, reduction, .. } =
             investigate(finding, self.records, self.store);
         let played = record.played().and_then(|played| {
@@ -88,7 +88,7 @@ impl Validation<'_> {
         let plan = format!("--plan={}", self.path.join(&run).display());
         let flags = [&plan].into_iter().chain(self.run_flags).map(|flag| quote(flag));
         let recipe = &record.trial.recipe;
-        let described = scorecard::Finding {
+        let described = scorecard::ScorecardFinding {
             signature: finding.signature(),
             title: String::new(),
             symptoms,
@@ -112,7 +112,7 @@ impl Validation<'_> {
             report: Some(format!("{run}/report.html")),
             command: format!("deposed run {}", Vec::from_iter(flags).join(" ")),
         };
-        scorecard::Finding { title: described.word_title(&played, family), ..described }
+        scorecard::ScorecardFinding { title: described.word_title(&played, family), ..described }
     }
 
     /// Returns what can be tested here. Only a `valid` trial can show that something cannot.
@@ -252,8 +252,8 @@ impl Validation<'_> {
 /// finding that it was counted for.
 fn result<'a>(
     record: &'a Record,
-    groups: &[Finding<'_>],
-    findings: &[scorecard::Finding],
+    groups: &[FindingGroup<'_>],
+    findings: &[scorecard::ScorecardFinding],
 ) -> Option<TrialResult<'a>> {
     let (verdict, outcome) = (record.verdict()?, record.outcome.as_ref()?);
     let id = |found: &FindingRecord| {

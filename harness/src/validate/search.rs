@@ -16,7 +16,7 @@ use deposed_nemeses::{AT_CRASH_POINTS, Usage};
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::findings::{Finding, group};
+use super::findings::{FindingGroup, group};
 use super::follow_up::{REPEATS, investigate};
 use super::ledger::Ledger;
 use super::store::{Layout, Store, StoreWorkload};
@@ -88,7 +88,7 @@ impl<'a> Search<'a> {
     }
 
     /// The next follow-up of the finding that has had the fewest.
-    fn follow_up(&self, findings: &[Finding<'_>]) -> Option<Trial> {
+    fn follow_up(&self, findings: &[FindingGroup<'_>]) -> Option<Trial> {
         let open = findings.iter().map(|finding| investigate(finding, self.records, self.store));
         let open = open.filter_map(|open| {
             // A simplification counts only once it has been repeated.
@@ -101,7 +101,12 @@ impl<'a> Search<'a> {
     }
 
     /// A trial at the full rate: first of all workloads together, then of each on its own.
-    fn faultless(&self, findings: &[Finding<'_>], most: Duration, rng: &mut ChaCha8Rng) -> Trial {
+    fn faultless(
+        &self,
+        findings: &[FindingGroup<'_>],
+        most: Duration,
+        rng: &mut ChaCha8Rng,
+    ) -> Trial {
         let is_own = |trial: &Trial| trial.purpose == Purpose::Faultless;
         let layout = &self.store.layouts[0];
         let (workloads, concurrency) = match self.records.iter().any(|it| is_own(&it.trial)) {
@@ -114,7 +119,7 @@ impl<'a> Search<'a> {
         Trial::new(Purpose::Faultless, recipe, time)
     }
 
-    fn walk(&self, findings: &[Finding<'_>], most: Duration, rng: &mut ChaCha8Rng) -> Trial {
+    fn walk(&self, findings: &[FindingGroup<'_>], most: Duration, rng: &mut ChaCha8Rng) -> Trial {
         let (layout, failover_time) = (self.layout(), self.store.failover_time);
         let usual = (self.budget / WALKS_PER_BUDGET).clamp(WALK_TIME.0, WALK_TIME.1);
         let time = usual.max(failover_time * 10).mul_f64(log_uniform(rng, 0.6, 1.7));
@@ -192,7 +197,7 @@ impl<'a> Search<'a> {
     fn avoid_findings(
         &self,
         settings: &mut BTreeMap<String, String>,
-        findings: &[Finding<'_>],
+        findings: &[FindingGroup<'_>],
         rng: &mut ChaCha8Rng,
     ) {
         for finding in findings {
@@ -245,7 +250,7 @@ impl<'a> Search<'a> {
     fn columns(
         &self,
         layout: &Layout,
-        findings: &[Finding<'_>],
+        findings: &[FindingGroup<'_>],
         is_first: bool,
         rng: &mut ChaCha8Rng,
     ) -> BTreeSet<Column> {
@@ -278,7 +283,7 @@ impl<'a> Search<'a> {
     /// The workloads that can run together, without most of those that spoil a trial.
     fn workloads(
         &self,
-        findings: &[Finding<'_>],
+        findings: &[FindingGroup<'_>],
         has_faults: bool,
         rng: &mut ChaCha8Rng,
     ) -> Vec<String> {
@@ -298,7 +303,7 @@ impl<'a> Search<'a> {
         };
         let group = groups.into_iter().min_by_key(used).unwrap_or_default();
         let mut spoils = |workload: &StoreWorkload| {
-            let shows = |it: &&Finding<'_>| {
+            let shows = |it: &&FindingGroup<'_>| {
                 it.suspects().is_empty() && it.main.workload.as_ref() == Some(&workload.name)
             };
             findings.iter().filter(shows).any(|finding| rng.random_bool(finding.frequency()))

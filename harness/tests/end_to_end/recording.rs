@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed::interpreter::{Ended, Finals, LaneEnd, Outcome, Recorder, RunSpec, run};
+use deposed::interpreter::{Ended, Finals, LaneEnd, Recorder, RunSpec, WorkloadSummary, run};
 use deposed::interrupt::Interrupt;
 use deposed::run_dir::HISTORY;
 use deposed_core::generator::{from_fn, once};
@@ -46,7 +46,7 @@ impl ClientFactory for LoggingClients {
 }
 
 /// Records unique writes in `dir`, while the clients log them to `seen`.
-async fn record(dir: &Path, seen: &Path, lanes: Vec<Box<dyn Lane>>) -> Outcome {
+async fn record(dir: &Path, seen: &Path, lanes: Vec<Box<dyn Lane>>) -> WorkloadSummary {
     let seen = OpenOptions::new().create(true).append(true).open(seen).unwrap();
     let mut n = 0;
     let generator = from_fn(move |_, _| {

@@ -7,7 +7,7 @@ use crate::sandbox::Sandbox;
 /// Returns the nodes of each recorded injection of the latest run, by fault specification.
 fn targets(sandbox: &Sandbox) -> Value {
     let schedule = std::fs::read_to_string(sandbox.latest().join("schedule.jsonl")).unwrap();
-    let injections = deposed::core::Injection::parse_lines(&schedule).unwrap();
+    let injections = deposed::core::ScheduledInjection::parse_lines(&schedule).unwrap();
     injections.into_iter().map(|injection| (injection.fault, injection.choice.nodes)).collect()
 }
 

@@ -29,7 +29,7 @@ use tokio::time::{sleep, timeout};
 use crate::Result;
 use crate::evidence::ensure;
 use crate::kind::{Built, FaultArgs};
-use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 use crate::syntax::{Keyword, option_index, split};
 use crate::target::{Target, majority, minority};
 
@@ -302,7 +302,7 @@ async fn catches_up(node: &TargetNode) -> bool {
 #[async_trait]
 impl NodeFault for Damage {
     type State = State;
-    const SCOPE: Scope = Scope::Directory;
+    const SCOPE: FaultScope = FaultScope::Directory;
     const NEEDS_PROCESSES: bool = false;
 
     fn disables_node(&self) -> bool {

@@ -6,7 +6,7 @@ use deposed_core::quote;
 
 use crate::Result;
 use crate::evidence::ensure;
-use crate::node_fault::{NodeFault, Scope, TargetNode};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode};
 
 /// Proven if neither the agent nor `dd` can write to the data directory.
 pub(super) struct DiskFull;
@@ -29,7 +29,7 @@ async fn is_writable(node: &TargetNode) -> Result<bool> {
 #[async_trait]
 impl NodeFault for DiskFull {
     type State = ();
-    const SCOPE: Scope = Scope::Disk;
+    const SCOPE: FaultScope = FaultScope::Disk;
     const NEEDS_PROCESSES: bool = false;
 
     fn disables_node(&self) -> bool {

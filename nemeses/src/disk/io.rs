@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::Result;
 use crate::evidence::{ensure, eventually, require};
 use crate::kind::{Built, FaultArgs};
-use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity};
 
 pub(super) const OPERATIONS: [Keyword; 3] = [
@@ -68,7 +68,7 @@ fn layer_name(node: &TargetNode) -> String {
 #[async_trait]
 impl NodeFault for DiskIo {
     type State = ();
-    const SCOPE: Scope = Scope::Directory;
+    const SCOPE: FaultScope = FaultScope::Directory;
 
     fn disables_node(&self) -> bool {
         false

@@ -19,7 +19,7 @@ use super::triggered_power_loss;
 use crate::Result;
 use crate::kind::{Built, FaultArgs};
 use crate::network::sockets::require_ss;
-use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 use crate::process::trace::hold_syncs;
 
 /// The longest wait for the store to sync. Many stores do so rarely or never.
@@ -72,7 +72,7 @@ fn stall_name(node: &TargetNode) -> String {
 impl NodeFault for PowerLoss {
     /// The file whose sync was stalled.
     type State = Option<String>;
-    const SCOPE: Scope = Scope::Disk;
+    const SCOPE: FaultScope = FaultScope::Disk;
 
     fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
         self.0.draw(rng)

@@ -14,7 +14,7 @@ use super::power_loss::{Loss, power_cut};
 use crate::Result;
 use crate::evidence::ensure;
 use crate::kind::{Built, FaultArgs};
-use crate::node_fault::{NodeFault, Scope, TargetNode, adapt};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
 use crate::process::trace::{Triggered, Undone};
 
 pub(super) fn build(loss: Loss, trigger: &TriggerSpec, args: &FaultArgs<'_>) -> Built {
@@ -40,7 +40,7 @@ fn cut_name(node: &TargetNode) -> String {
 #[async_trait]
 impl NodeFault for TriggeredPowerLoss {
     type State = State;
-    const SCOPE: Scope = Scope::Disk;
+    const SCOPE: FaultScope = FaultScope::Disk;
     const NEEDS_PROCESSES: bool = false;
 
     fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {

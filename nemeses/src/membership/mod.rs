@@ -121,7 +121,7 @@ struct RemoveMember {
     /// The script that starts the services of each node.
     start_scripts: BTreeMap<String, String>,
     removed: Removed,
-    active: Option<Injection>,
+    active: Option<MembershipInjection>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -132,7 +132,7 @@ struct Parameters {
     first_turn: usize,
 }
 
-struct Injection {
+struct MembershipInjection {
     change: Arc<Change>,
     /// The task that removes the node, until its result is in `evidence`.
     removal: JoinSet<Result<String>>,
@@ -140,7 +140,7 @@ struct Injection {
     phase: Phase,
 }
 
-impl Injection {
+impl MembershipInjection {
     /// Waits until the node is out, or the attempts to remove it have been given up.
     async fn finish_removal(&mut self) {
         if let Some(Ok(result)) = self.removal.join_next().await {
@@ -224,7 +224,8 @@ impl Nemesis for RemoveMember {
         let (mut removal, remover) = (JoinSet::new(), change.clone());
         removal.spawn(async move { remover.remove(stopped).await });
         let evidence = Err(FaultError::Contradicted("the removal was cut off".into()));
-        self.active = Some(Injection { change, removal, evidence, phase: Phase::Leaving });
+        self.active =
+            Some(MembershipInjection { change, removal, evidence, phase: Phase::Leaving });
         Ok(())
     }
 

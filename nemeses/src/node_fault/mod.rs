@@ -27,7 +27,7 @@ use crate::target::Target;
 
 /// The part of a node that a fault acts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Scope {
+pub enum FaultScope {
     /// The processes of the selected services.
     Processes,
     /// The data directory of the first selected service, and all services that share it.
@@ -48,9 +48,9 @@ pub trait NodeFault: Send + Sync + 'static {
     /// The state kept for each node from injection to healing.
     type State: Default + Send + Sync;
     /// The part of a node that the fault acts on.
-    const SCOPE: Scope = Scope::Processes;
+    const SCOPE: FaultScope = FaultScope::Processes;
     /// Whether the fault leaves out nodes on which its services are not running.
-    const NEEDS_PROCESSES: bool = !matches!(Self::SCOPE, Scope::Node);
+    const NEEDS_PROCESSES: bool = !matches!(Self::SCOPE, FaultScope::Node);
 
     /// Returns whether the fault takes its nodes out of service, so that a failover is expected.
     fn disables_node(&self) -> bool {
@@ -149,10 +149,10 @@ pub trait NodeFault: Send + Sync + 'static {
 /// If the target or a service is unknown, or if the fault applies to none of the selected services.
 pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option<&str>) -> Built {
     let named: Vec<&str> = args.qualifier.iter().flat_map(|names| names.split('+')).collect();
-    if F::SCOPE == Scope::Node && !named.is_empty() {
+    if F::SCOPE == FaultScope::Node && !named.is_empty() {
         return Err("this fault acts on whole nodes and cannot target a service".into());
     }
-    let uses_data = matches!(F::SCOPE, Scope::Directory | Scope::Disk);
+    let uses_data = matches!(F::SCOPE, FaultScope::Directory | FaultScope::Disk);
     if uses_data && named.len() > 1 {
         return Err("a disk fault acts on the data of one service; name only one".into());
     }
@@ -162,7 +162,7 @@ pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option<&str>)
         for service in args.system.services(node) {
             known.extend((!known.contains(&service.name)).then(|| service.name.clone()));
             let selected = match named.is_empty() {
-                true => !service.auxiliary || F::SCOPE == Scope::Node,
+                true => !service.auxiliary || F::SCOPE == FaultScope::Node,
                 false => named.contains(&&*service.name),
             };
             match fault.applies_to(&node.name, &service) {
@@ -229,14 +229,14 @@ impl<F: NodeFault> Adapter<F> {
                 FaultError::NoTarget(format!("the fault does not apply to {name}"))
             })?;
         let mut data = String::new();
-        if matches!(F::SCOPE, Scope::Directory | Scope::Disk) {
+        if matches!(F::SCOPE, FaultScope::Directory | FaultScope::Disk) {
             let declared = affected[0].data.clone().unwrap_or_default();
             data =
                 if deployed { affected[0].owned_data(&*remote).await? } else { declared.clone() };
             let within = |a: &str, b: &str| std::path::Path::new(a).starts_with(b);
             affected = cx.system.services(remote.node());
             affected.retain(|service| {
-                F::SCOPE == Scope::Disk
+                F::SCOPE == FaultScope::Disk
                     || service
                         .data
                         .as_ref()
@@ -300,7 +300,7 @@ impl<F: NodeFault> Adapter<F> {
 impl<F: NodeFault> Nemesis for Adapter<F> {
     async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
         // Until setup, an attached store's processes would look like foreign users of its disk.
-        if F::SCOPE == Scope::Disk && cx.system.info().attached {
+        if F::SCOPE == FaultScope::Disk && cx.system.info().attached {
             return Ok(());
         }
         self.check(cx, false).await
@@ -308,8 +308,8 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
 
     async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
         match F::SCOPE {
-            Scope::Directory | Scope::Disk => self.check(cx, true).await,
-            Scope::Processes | Scope::Node => Ok(()),
+            FaultScope::Directory | FaultScope::Disk => self.check(cx, true).await,
+            FaultScope::Processes | FaultScope::Node => Ok(()),
         }
     }
 
@@ -373,7 +373,7 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
                 choice.nodes.join(" ")
             )));
         }
-        if matches!(F::SCOPE, Scope::Directory | Scope::Disk) {
+        if matches!(F::SCOPE, FaultScope::Directory | FaultScope::Disk) {
             self.find_footprints().await;
             self.find_reaches().await;
         }

@@ -55,7 +55,7 @@ pub struct TargetNode {
     /// The affected services in start order.
     pub services: Vec<TargetService>,
     /// The real path of the data directory, which provably belongs to the run once the system is
-    /// set up. Empty unless the [`Scope`](super::Scope) is a directory or a disk.
+    /// set up. Empty unless the [`FaultScope`](super::FaultScope) is a directory or a disk.
     pub data: String,
     /// The name of the injection, such as `kill-3`. Empty during [`check`](super::NodeFault::check).
     pub injection: String,

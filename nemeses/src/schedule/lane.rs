@@ -11,8 +11,8 @@ use async_trait::async_trait;
 use deposed_agent::{Spec, UndoScript};
 use deposed_core::scenario::Role;
 use deposed_core::{
-    Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, Injection, Lane,
-    Nemesis, Primary, Prolongation, StateDetail, Stop, TargetBias, sample_states,
+    Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, Lane, Nemesis,
+    Primary, Prolongation, ScheduledInjection, StateDetail, Stop, TargetBias, sample_states,
 };
 use deposed_history::{FaultAction, FaultEvent};
 use futures_util::future::join_all;
@@ -95,7 +95,7 @@ pub(crate) struct Coordinator {
     pub(super) removed: Removed,
     damage: DamageLog,
     pub(super) timing: Timing,
-    replay: Option<Vec<Injection>>,
+    replay: Option<Vec<ScheduledInjection>>,
     schedule_file: Mutex<File>,
     pub(super) locks: TargetLocks,
     /// Held by the lane whose turn it is.
@@ -113,7 +113,7 @@ impl Coordinator {
         cx: FaultContext,
         SharedState { agents, damage, removed, .. }: SharedState,
         timing: Timing,
-        replay: Option<Vec<Injection>>,
+        replay: Option<Vec<ScheduledInjection>>,
         schedule_file: File,
     ) -> Self {
         Self {
@@ -348,7 +348,7 @@ impl<'a> Driver<'a> {
             }
             next = at + duration + gap;
             let (leader_known, former) = (!view.primaries.is_empty(), self.primaries.clone());
-            self.episode(Planned {
+            self.inject_and_heal(Planned {
                 at,
                 duration,
                 choice,
@@ -396,13 +396,13 @@ impl<'a> Driver<'a> {
     }
 
     /// Repeats this lane's part of a schedule and records every deviation from it.
-    async fn replay(&mut self, schedule: &[Injection]) -> Result<()> {
+    async fn replay(&mut self, schedule: &[ScheduledInjection]) -> Result<()> {
         for recorded in schedule {
             if recorded.fault != self.fault.spec {
                 continue;
             }
             match self.plan_replay(recorded).await {
-                Ok(planned) => self.episode(planned).await?,
+                Ok(planned) => self.inject_and_heal(planned).await?,
                 Err(reason) => {
                     let text =
                         format!("the injection at {} ms was skipped: {reason}", recorded.at_ms);
@@ -414,7 +414,7 @@ impl<'a> Driver<'a> {
     }
 
     /// Waits until a recorded injection is due and its targets exist and are free.
-    async fn plan_replay(&mut self, recorded: &Injection) -> Result<Planned, String> {
+    async fn plan_replay(&mut self, recorded: &ScheduledInjection) -> Result<Planned, String> {
         let [due, duration] = [recorded.at_ms, recorded.duration_ms].map(Duration::from_millis);
         let (mut next, is_series) = (due, self.fault.nemesis.series().is_some());
         if !self.may_go_on() {
@@ -455,7 +455,7 @@ impl<'a> Driver<'a> {
     }
 
     /// Performs one injection, from announcing it to releasing its lock.
-    async fn episode(&mut self, planned: Planned) -> Result<()> {
+    async fn inject_and_heal(&mut self, planned: Planned) -> Result<()> {
         let choice = &planned.choice;
         self.injections += 1;
         let (event, name) = self.announce(&planned).await;
@@ -606,7 +606,7 @@ impl<'a> Driver<'a> {
 
     /// Appends an injection that was held for `duration` to the run's schedule.
     pub(super) async fn save_for_replay(&self, planned: &Planned, duration: Duration) {
-        let injection = Injection {
+        let injection = ScheduledInjection {
             at_ms: planned.at.as_millis() as u64,
             duration_ms: duration.as_millis() as u64,
             fault: self.fault.spec.clone(),

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::{Choice, Injection};
+use deposed_core::{Choice, ScheduledInjection};
 use serde_json::Value;
 
 /// Returns the recorded choice with each former primary and its current counterpart swapped. A
 /// fault on the leader hits the leader again, and a fault on a follower hits a follower.
-pub(super) fn by_role(recorded: &Injection, primaries: &[String]) -> Choice {
+pub(super) fn by_role(recorded: &ScheduledInjection, primaries: &[String]) -> Choice {
     let former = recorded.primaries.iter().filter(|node| !primaries.contains(node));
     let current = primaries.iter().filter(|node| !recorded.primaries.contains(node));
     let swaps: BTreeMap<&str, &str> =
@@ -42,7 +42,7 @@ mod tests {
     #[test]
     fn leaders_are_swapped_in_keys_values_and_descriptions() {
         let parameters = json!({ "cut": "n1 | n2 n10", "grudge": { "n1": ["n2", "n10"] } });
-        let recorded = Injection {
+        let recorded = ScheduledInjection {
             at_ms: 0,
             duration_ms: 1,
             fault: "partition".into(),

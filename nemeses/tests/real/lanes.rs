@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use deposed_core::{
-    EventSender, FaultContext, FaultError, FaultPlan, Injection, NotRecorded, SCHEDULE_FILE, Stop,
-    StopSender,
+    EventSender, FaultContext, FaultError, FaultPlan, NotRecorded, SCHEDULE_FILE,
+    ScheduledInjection, Stop, StopSender,
 };
-use deposed_history::{Effect, Episode, Header, History, Op, Process, episodes};
+use deposed_history::{Effect, Header, History, Injection, Op, Process, injections};
 use deposed_nemeses::{Nemeses, heal_all};
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -58,27 +58,27 @@ impl Run {
         run
     }
 
-    fn episodes(&self) -> Vec<Episode> {
-        episodes(&History::from_ops(Header::default(), &*self.ops.lock().unwrap()))
+    fn injections(&self) -> Vec<Injection> {
+        injections(&History::from_ops(Header::default(), &*self.ops.lock().unwrap()))
     }
 
     async fn until_applied(&self, count: usize) {
         until("faults are applied", || {
-            self.episodes().iter().filter(|e| e.applied.is_some()).count() >= count
+            self.injections().iter().filter(|e| e.applied.is_some()).count() >= count
         })
         .await;
     }
 
-    async fn finish(&mut self) -> Result<Vec<Episode>, FaultError> {
+    async fn finish(&mut self) -> Result<Vec<Injection>, FaultError> {
         self.stop.set();
         std::mem::take(&mut self.lanes).join_all().await.into_iter().collect::<Result<(), _>>()?;
-        Ok(self.episodes())
+        Ok(self.injections())
     }
 }
 
 /// Builds a replay of `(fault, at_ms, duration_ms)` on `n1`, recorded while `n1` led.
 fn replay(injections: &[(&str, u64, u64)]) -> FaultPlan {
-    let injection = |&(fault, at_ms, duration_ms): &(&str, u64, u64)| Injection {
+    let injection = |&(fault, at_ms, duration_ms): &(&str, u64, u64)| ScheduledInjection {
         at_ms,
         duration_ms,
         fault: fault.into(),
@@ -105,27 +105,30 @@ async fn by_default_faults_take_turns_and_hold_the_leader_until_a_failover() {
     run.until_applied(1).await;
     // Longer than any default duration.
     tokio::time::sleep(Duration::from_secs(6)).await;
-    assert!(matches!(run.episodes()[..], [Episode { heal: None, .. }]));
+    assert!(matches!(run.injections()[..], [Injection { heal: None, .. }]));
     *leader.lock().unwrap() = 1;
     run.until_applied(2).await;
-    let episodes = run.finish().await.unwrap();
-    assert!(episodes.iter().all(|e| e.effect() == Effect::Proven && e.is_healed()), "{episodes:?}");
-    assert!(episodes[0].healed.unwrap().position < episodes[1].begin.position);
-    assert_eq!(episodes[1].nodes, ["n2"]);
+    let injections = run.finish().await.unwrap();
+    assert!(
+        injections.iter().all(|e| e.effect() == Effect::Proven && e.is_healed()),
+        "{injections:?}"
+    );
+    assert!(injections[0].healed.unwrap().position < injections[1].begin.position);
+    assert_eq!(injections[1].nodes, ["n2"]);
 
     // Replayed under another leader, both faults follow the role.
     *leader.lock().unwrap() = 2;
     let text = std::fs::read_to_string(run.dir.path().join(SCHEDULE_FILE)).unwrap();
-    let mut schedule = Injection::parse_lines(&text).unwrap();
+    let mut schedule = ScheduledInjection::parse_lines(&text).unwrap();
     assert!(schedule[0].duration_ms > 6000);
     (schedule[0].at_ms, schedule[1].at_ms) = (0, 500);
     let mut run =
         Run::start(&cx, FaultPlan { schedule: Some(schedule), ..FaultPlan::default() }, usize::MAX)
             .await;
     run.until_applied(2).await;
-    let episodes = run.finish().await.unwrap();
-    assert_eq!(episodes[0].choice.get("cut").unwrap().as_str(), Some("n3 | n2 n1"));
-    assert_eq!(episodes[1].nodes, ["n3"]);
+    let injections = run.finish().await.unwrap();
+    assert_eq!(injections[0].choice.get("cut").unwrap().as_str(), Some("n3 | n2 n1"));
+    assert_eq!(injections[1].nodes, ["n3"]);
     until_clean(&net).await;
 }
 
@@ -153,7 +156,7 @@ async fn an_injection_that_fails_is_still_recorded_for_replay() {
     run.until_applied(1).await;
     assert_eq!(run.finish().await.unwrap()[0].effect(), Effect::Indeterminate);
     let text = std::fs::read_to_string(run.dir.path().join(SCHEDULE_FILE)).unwrap();
-    assert_eq!(Injection::parse_lines(&text).unwrap()[0].fault, "flag");
+    assert_eq!(ScheduledInjection::parse_lines(&text).unwrap()[0].fault, "flag");
 }
 
 #[tokio::test]
@@ -165,7 +168,7 @@ async fn a_fault_keeps_its_turn_during_an_election() {
     let mut run = Run::start(&cx, FaultPlan { faults, ..FaultPlan::default() }, usize::MAX).await;
     run.until_applied(1).await;
     *leader.lock().unwrap() = usize::MAX;
-    until("the first fault is healed", || run.episodes()[0].is_healed()).await;
+    until("the first fault is healed", || run.injections()[0].is_healed()).await;
     // Longer than the rest between turns.
     tokio::time::sleep(Duration::from_secs(6)).await;
     *leader.lock().unwrap() = 0;
@@ -180,7 +183,7 @@ async fn a_blocked_replay_waits_quietly_and_reports_its_deviations() {
     let mut run = Run::start(&cx, plan, usize::MAX).await;
     run.until_applied(2).await;
     let [flag, late, skipped] = &run.finish().await.unwrap()[..] else {
-        panic!("{:?}", run.episodes())
+        panic!("{:?}", run.injections())
     };
     assert_eq!(flag.evidence.as_ref().unwrap().summary, "n1: raised");
     assert!(flag.is_healed() && !flag.impact.excuses_crashes() && late.impact.excuses_crashes());
@@ -196,11 +199,11 @@ async fn a_failed_restart_is_recorded_as_a_finding_and_is_not_an_error() {
     net.node(1).sh(&format!("echo garbage >>{DATA}/beats"));
     let mut run = Run::start(&cx, replay(&[("kill", 0, FOREVER)]), usize::MAX).await;
     run.until_applied(1).await;
-    let episode = run.finish().await.unwrap().remove(0);
-    assert!(episode.is_healed());
+    let injection = run.finish().await.unwrap().remove(0);
+    assert!(injection.is_healed());
     assert!(
-        matches!(episode.failed_restarts()[..], [("n1", reason)] if reason.contains("damaged data")),
-        "{episode:?}"
+        matches!(injection.failed_restarts()[..], [("n1", reason)] if reason.contains("damaged data")),
+        "{injection:?}"
     );
     assert!(heal_all(&cx.cluster).await["n1"].is_ok());
 }
@@ -213,7 +216,7 @@ async fn an_unreachable_node_is_reported_and_later_healed_from_its_journal() {
         run.until_applied(1).await;
         net.node(1).set_unreachable(true);
         assert_fails(run.finish().await, "may still be active on n1");
-        assert!(!run.episodes()[0].is_healed());
+        assert!(!run.injections()[0].is_healed());
         assert!(heal_all(&cx.cluster).await["n1"].is_err());
         net.node(1).set_unreachable(false);
         net.node(1).sh("nft add table inet deposed; iptables -N DEPOSED-FLAP");

@@ -16,7 +16,7 @@ use deposed_core::{
 use deposed_history::Value;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::operation::Operation;
+use super::operation::ClientOperation;
 
 /// The time allowed for a status query.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,11 +49,11 @@ pub trait Connection: Send {
     /// Whether the next operation should use this connection rather than a new one.
     fn is_usable(&self) -> bool;
 
-    /// Performs an operation and returns the result for [`Operation::complete`].
+    /// Performs an operation and returns the result for [`ClientOperation::complete`].
     ///
     /// # Errors
     /// Those of `attempt`, [`ClientError::Precondition`] if the store found the condition false, or
-    /// [`Operation::unsupported`].
+    /// [`ClientOperation::unsupported`].
     async fn perform(
         &mut self,
         op: &Invocation,
@@ -202,7 +202,7 @@ struct DriverClient {
 impl Client for DriverClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
         let (driver, mut attempt) = (&self.endpoint.driver, Attempt::new(self.endpoint.timeout));
-        let on_replica = matches!(Operation::parse(op), Ok(Operation::ReplicaTxn(_)));
+        let on_replica = matches!(ClientOperation::parse(op), Ok(ClientOperation::ReplicaTxn(_)));
         let slot = if on_replica { &mut self.replica } else { &mut self.connection };
         let perform = async {
             let mut connection = match slot.take().filter(|open| open.is_usable()) {
@@ -218,7 +218,7 @@ impl Client for DriverClient {
         if slot.is_none() {
             sleep(FAILURE_DELAY).await;
         }
-        Ok(Operation::complete(op, result?))
+        Ok(ClientOperation::complete(op, result?))
     }
 }
 

@@ -6,7 +6,7 @@ use deposed_core::{Client, ClientError, Invocation, OpSet};
 use deposed_history::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::operation::{Operation, split_key};
+use super::operation::{ClientOperation, split_key};
 use super::shapes::{SHAPES, check_reply, parse};
 
 /// The time for which a read from a lagging replica is repeated.
@@ -74,13 +74,13 @@ fn applies(op: &Invocation, supports: &OpSet) -> bool {
 
 async fn step(client: &mut dyn Client, op: &Invocation, expected: &str) -> Result<Value, String> {
     let deadline = Instant::now() + MAX_LAG;
-    let repeatable = Operation::parse(op).is_ok_and(|operation| may_lag(&operation));
+    let repeatable = ClientOperation::parse(op).is_ok_and(|operation| may_lag(&operation));
     loop {
         let value = client.invoke(op).await.map_err(|error| format!("failed: {error}"))?;
         let shown = serde_json::json!(value);
         let value =
             check_reply(op, Some(value)).map_err(|why| format!("returned {shown}, but {why}"))?;
-        if matches!(Operation::parse(op), Ok(Operation::Cas { .. }))
+        if matches!(ClientOperation::parse(op), Ok(ClientOperation::Cas { .. }))
             && client.invoke(op).await != Err(ClientError::Precondition)
         {
             return Err("must fail with the error `precondition` when it is repeated".into());
@@ -96,8 +96,8 @@ async fn step(client: &mut dyn Client, op: &Invocation, expected: &str) -> Resul
 }
 
 /// Whether an operation returns what earlier ones wrote, which a replica may not have yet.
-fn may_lag(operation: &Operation<'_>) -> bool {
-    use Operation::*;
+fn may_lag(operation: &ClientOperation<'_>) -> bool {
+    use ClientOperation::*;
     matches!(
         operation,
         Read { .. }

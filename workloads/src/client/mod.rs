@@ -1,6 +1,6 @@
 //! Store clients: the built-in ones, and external programs that speak the stdio protocol.
 //!
-//! To add a built-in client, match on [`Operation`] in a [`deposed_core::Client`], describe it with
+//! To add a built-in client, match on [`ClientOperation`] in a [`deposed_core::Client`], describe it with
 //! a [`ClientKind`] and list that in [`KINDS`]. The operations are documented in
 //! `harness/docs/client-protocol.md`.
 
@@ -26,8 +26,8 @@ mod zookeeper;
 use deposed_core::ClientKind;
 
 pub use exercise::{Mismatch, exercise};
+pub use operation::{ClientOperation, MicroOp};
 pub(crate) use operation::{LOG_PREFIX, VOLUME};
-pub use operation::{MicroOp, Operation};
 pub use stdio::{ClientSource, ClientSpec, OnNodes, serve_client};
 pub(crate) use stdio::{PRIMARIES, READY};
 

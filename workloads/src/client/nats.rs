@@ -26,7 +26,7 @@ use futures_util::StreamExt;
 use serde_json::{Value as Json, json};
 
 use super::driver::{Attempt, Connection, Driver, DriverEndpoint, DriverError, decode, probe};
-use super::operation::Operation;
+use super::operation::ClientOperation;
 
 const MARKER_PREFIX: &str = "marker ";
 const STREAM_NOT_FOUND: u32 = 10059;
@@ -123,17 +123,17 @@ impl Connection for Stream {
         op: &Invocation,
         attempt: &mut Attempt,
     ) -> Result<Value, ClientError> {
-        match Operation::parse(op)? {
-            Operation::Append { key, id } => attempt.mutate(self.publish(key, id)).await,
-            Operation::ReadLog { key } => {
+        match ClientOperation::parse(op)? {
+            ClientOperation::Append { key, id } => attempt.mutate(self.publish(key, id)).await,
+            ClientOperation::ReadLog { key } => {
                 let ids = attempt.query(self.read(key)).await?;
                 Ok(json!({ "values": ids }).into())
             }
-            Operation::SetAdd(n) => attempt.mutate(self.publish("set", &n.to_string())).await,
-            Operation::SetRead => {
+            ClientOperation::SetAdd(n) => attempt.mutate(self.publish("set", &n.to_string())).await,
+            ClientOperation::SetRead => {
                 Ok(Value::List(attempt.query(self.read("set")).await?.iter().map(decode).collect()))
             }
-            _ => Err(Operation::unsupported(op)),
+            _ => Err(ClientOperation::unsupported(op)),
         }
     }
 }

@@ -12,11 +12,11 @@ pub(crate) const VOLUME: &str = "volume";
 
 /// A decoded [`Invocation`].
 ///
-/// Each variant names the result to pass to [`Operation::complete`]; where it names none, pass
+/// Each variant names the result to pass to [`ClientOperation::complete`]; where it names none, pass
 /// [`Value::Nil`]. Objects are created on first use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are described with their variants")]
-pub enum Operation<'a> {
+pub enum ClientOperation<'a> {
     /// `read` of a register. The result is its value, or nil if it does not exist.
     Read { key: &'a str },
     /// `write` to a register.
@@ -85,11 +85,11 @@ pub struct MicroOp {
     pub write: Option<i64>,
 }
 
-impl<'a> Operation<'a> {
+impl<'a> ClientOperation<'a> {
     /// Decodes an invocation.
     ///
     /// # Errors
-    /// [`Operation::unsupported`], if it is not an operation of a bundled workload.
+    /// [`ClientOperation::unsupported`], if it is not an operation of a bundled workload.
     pub fn parse(op: &'a Invocation) -> Result<Self, ClientError> {
         Self::decode(&op.name, &op.value).ok_or_else(|| Self::unsupported(op))
     }

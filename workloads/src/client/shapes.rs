@@ -9,7 +9,7 @@ use std::mem::discriminant;
 use deposed_core::Invocation;
 use deposed_history::{Server, Value};
 
-use super::operation::{Operation, split_key};
+use super::operation::{ClientOperation, split_key};
 
 /// One row of the table.
 pub(super) struct Shape {
@@ -79,9 +79,9 @@ impl Shape {
 
     /// Finds the row of an operation. The name is not enough, because `read` has three.
     fn of(op: &Invocation) -> Option<&'static Self> {
-        let operation = Operation::parse(op).ok()?;
+        let operation = ClientOperation::parse(op).ok()?;
         SHAPES.iter().filter(|shape| shape.name == &*op.name).find(|shape| {
-            Operation::parse(&shape.example())
+            ClientOperation::parse(&shape.example())
                 .is_ok_and(|example| discriminant(&example) == discriminant(&operation))
         })
     }
@@ -116,10 +116,10 @@ pub(super) fn check_reply(op: &Invocation, value: Option<Value>) -> Result<Value
 /// Adds the server to the result of an operation on a log or a volume, where the fencing checker
 /// expects it. Other results, and those that name a server already, are returned unchanged.
 pub(super) fn with_server(op: &Invocation, mut value: Value, server: Option<Server<'_>>) -> Value {
-    use Operation::{Append, FencedWrite, ReadLog, ReadVolume};
+    use ClientOperation::{Append, FencedWrite, ReadLog, ReadVolume};
     if let Some(Value::Map(server)) = server.map(Server::to_value)
         && let Ok(Append { .. } | ReadLog { .. } | FencedWrite { .. } | ReadVolume) =
-            Operation::parse(op)
+            ClientOperation::parse(op)
         && let Value::List(pair) = &mut value
         && let [_, Value::Map(result)] = &mut pair[..]
         && result.iter().all(|(field, _)| field.as_str() != Some("node"))

@@ -26,7 +26,7 @@ use tokio::net::TcpStream;
 use zookeeper_client::{Acls, Client, CreateMode, Error, SessionInfo, SessionState};
 
 use super::driver::{Attempt, Connection, Driver, DriverEndpoint, DriverError, decode, probe};
-use super::operation::Operation;
+use super::operation::ClientOperation;
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 const LOCK_SESSION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -146,48 +146,50 @@ impl Connection for Znodes {
         op: &Invocation,
         attempt: &mut Attempt,
     ) -> Result<Value, ClientError> {
-        match Operation::parse(op)? {
-            Operation::Read { key } => Ok(attempt.query(self.get(key, self.server.read)).await?.0),
-            Operation::Write { key, value } => attempt.mutate(self.put(key, value)).await,
-            Operation::ReadText { key } => {
+        match ClientOperation::parse(op)? {
+            ClientOperation::Read { key } => {
+                Ok(attempt.query(self.get(key, self.server.read)).await?.0)
+            }
+            ClientOperation::Write { key, value } => attempt.mutate(self.put(key, value)).await,
+            ClientOperation::ReadText { key } => {
                 let found = attempt.query(self.get_bytes(key, self.server.read)).await?;
                 Ok(found.map(|(data, _)| String::from_utf8_lossy(&data).into_owned()).into())
             }
-            Operation::WriteText { key, text } => attempt.mutate(self.put(key, text)).await,
-            Operation::Delete { key } => attempt.mutate(self.delete(key)).await,
-            Operation::Cas { key, old, new } => {
+            ClientOperation::WriteText { key, text } => attempt.mutate(self.put(key, text)).await,
+            ClientOperation::Delete { key } => attempt.mutate(self.delete(key)).await,
+            ClientOperation::Cas { key, old, new } => {
                 let (found, version) = attempt.query(self.get(key, Read::Quorum)).await?;
                 if found.as_int() != Some(old) {
                     return Err(ClientError::Precondition);
                 }
                 attempt.mutate(self.replace(key, version, new)).await
             }
-            Operation::SetAdd(n) => {
+            ClientOperation::SetAdd(n) => {
                 attempt.mutate(self.replace(&format!("set-{n}"), None, n)).await
             }
-            Operation::SetRead => {
+            ClientOperation::SetRead => {
                 attempt.query(catch_up(&self.client, self.server.read)).await?;
                 let names = attempt.query(self.client.list_children("/")).await?;
                 Ok(Value::List(
                     names.iter().filter_map(|n| n.strip_prefix("set-")).map(decode).collect(),
                 ))
             }
-            Operation::Acquire { lock } => {
+            ClientOperation::Acquire { lock } => {
                 let (session, token) = self.acquire(lock, attempt).await?;
                 Ok(self.hold(session, token, op))
             }
-            Operation::Renew { token, .. } => {
+            ClientOperation::Renew { token, .. } => {
                 let session = attempt.query(self.resume(token)).await?;
                 // The renewal counts only if the leader that accepted it still has a quorum.
                 attempt.mutate(catch_up(&session, Read::Quorum)).await?;
                 Ok(self.hold(session, token, op))
             }
             // An expired session cannot write, so this never deletes a successor's znode.
-            Operation::Release { lock, token } => {
+            ClientOperation::Release { lock, token } => {
                 let session = attempt.query(self.resume(token)).await?;
                 attempt.mutate(session.delete(&format!("/{lock}"), None)).await.map(|()| Value::Nil)
             }
-            Operation::FencedWrite { key, token: Some(token), .. } => {
+            ClientOperation::FencedWrite { key, token: Some(token), .. } => {
                 let key = format!("guarded-{key}");
                 let (newest, version) = attempt.query(self.get(&key, Read::Local)).await?;
                 if self.server.check_tokens && newest.as_int() > Some(token) {
@@ -195,7 +197,7 @@ impl Connection for Znodes {
                 }
                 attempt.mutate(self.replace(&key, version, token)).await
             }
-            _ => Err(Operation::unsupported(op)),
+            _ => Err(ClientOperation::unsupported(op)),
         }
     }
 }

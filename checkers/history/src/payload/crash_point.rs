@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Episode, Evidence};
+use crate::{Evidence, Injection};
 
 /// A class of system calls that a tracer can stop at.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -300,7 +300,7 @@ pub struct TraceFigures {
     pub crash_points: Option<Vec<SeenPoint>>,
 }
 
-impl Episode {
+impl Injection {
     /// Returns, for each node on which the fault's trigger fired, the call at which it did.
     pub fn hits(&self) -> Vec<(&str, Hit)> {
         let figures = self.trace_figures(self.evidence.as_ref());
@@ -331,7 +331,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{Effect, FaultAction, FaultEvent, Header, History, Value, episodes};
+    use crate::{Effect, FaultAction, FaultEvent, Header, History, Value, injections};
 
     #[test]
     fn triggers_are_displayed_as_they_are_written() {
@@ -404,8 +404,8 @@ mod tests {
             ),
         ];
         let history = History::from_ops(Header::default(), &ops.map(|event| event.to_op()));
-        let episode = &episodes(&history)[0];
-        assert_eq!(episode.hits(), [("n2", hit)]);
-        assert_eq!(episode.crash_points(), [("n2", seen)]);
+        let injection = &injections(&history)[0];
+        assert_eq!(injection.hits(), [("n2", hit)]);
+        assert_eq!(injection.crash_points(), [("n2", seen)]);
     }
 }

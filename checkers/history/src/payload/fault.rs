@@ -1,6 +1,6 @@
-//! Fault events in a history, the episodes that they form, and per-fault counts.
+//! Fault events in a history, the injections that they form, and per-fault counts.
 //!
-//! One injection of a fault is an *episode*. Its events belong to [`Process::Nemesis`], have the
+//! The events of one [`Injection`] of a fault belong to [`Process::Nemesis`], have the
 //! fault name as `f`, and are distinguished by `action` and operation type:
 //!
 //! | action   | type     | meaning                                             |
@@ -215,7 +215,7 @@ pub struct Moment {
 
 /// One injection of a fault, from start to healing. Steps that the run never reached are `None`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Episode {
+pub struct Injection {
     /// The fault name.
     pub fault: String,
     /// The injection's number within the run, from 1.
@@ -242,7 +242,7 @@ pub struct Episode {
     pub healing: Option<Evidence>,
 }
 
-impl Episode {
+impl Injection {
     /// Returns `(node, reason)` for each node on which the store did not come back after the fault
     /// was removed. This is a finding about the store; the fault itself counts as healed.
     pub fn failed_restarts(&self) -> Vec<(&str, &str)> {
@@ -285,8 +285,8 @@ impl Episode {
 }
 
 /// Every injection of a history, in the order they began.
-pub fn episodes(history: &History) -> Vec<Episode> {
-    let mut episodes: Vec<Episode> = Vec::new();
+pub fn injections(history: &History) -> Vec<Injection> {
+    let mut injections: Vec<Injection> = Vec::new();
     let mut by_id: BTreeMap<u64, usize> = BTreeMap::new();
     for (op, event) in fault_events(history) {
         let moment = Moment { position: op.position(), time: op.time() };
@@ -294,8 +294,8 @@ pub fn episodes(history: &History) -> Vec<Episode> {
             continue;
         }
         if event.action == FaultAction::Inject && event.evidence.is_none() {
-            by_id.insert(event.id, episodes.len());
-            episodes.push(Episode {
+            by_id.insert(event.id, injections.len());
+            injections.push(Injection {
                 fault: event.fault,
                 id: event.id,
                 lane: event.lane,
@@ -311,24 +311,24 @@ pub fn episodes(history: &History) -> Vec<Episode> {
             });
             continue;
         }
-        let Some(episode) = by_id.get(&event.id).map(|&at| &mut episodes[at]) else { continue };
+        let Some(injection) = by_id.get(&event.id).map(|&at| &mut injections[at]) else { continue };
         match (event.action, event.evidence) {
             (FaultAction::Inject, evidence) => {
-                episode.applied = Some(moment);
-                episode.evidence = evidence;
+                injection.applied = Some(moment);
+                injection.evidence = evidence;
             }
             (FaultAction::Hold, evidence) => {
-                episode.evidence = evidence.or_else(|| episode.evidence.take())
+                injection.evidence = evidence.or_else(|| injection.evidence.take())
             }
-            (FaultAction::Heal, None) => episode.heal = Some(moment),
+            (FaultAction::Heal, None) => injection.heal = Some(moment),
             (FaultAction::Heal, evidence) => {
-                episode.healed = Some(moment);
-                episode.healing = evidence;
+                injection.healed = Some(moment);
+                injection.healing = evidence;
             }
             (FaultAction::Plan, _) => {}
         }
     }
-    episodes
+    injections
 }
 
 /// Injection counts of one fault.
@@ -359,15 +359,15 @@ pub fn coverage(history: &History) -> BTreeMap<String, Coverage> {
     for (_, event) in fault_events(history) {
         faults.entry(event.fault).or_default();
     }
-    for episode in episodes(history) {
-        let coverage = faults.entry(episode.fault.clone()).or_default();
+    for injection in injections(history) {
+        let coverage = faults.entry(injection.fault.clone()).or_default();
         coverage.injected += 1;
-        match episode.effect() {
+        match injection.effect() {
             Effect::Proven => coverage.proven += 1,
             Effect::Skipped => coverage.skipped += 1,
             Effect::Indeterminate => coverage.indeterminate += 1,
         }
-        if episode.effect() != Effect::Skipped && episode.is_healed() {
+        if injection.effect() != Effect::Skipped && injection.is_healed() {
             coverage.healed += 1;
         }
     }
@@ -435,11 +435,11 @@ mod tests {
             event(1, FaultAction::Heal, None),
             event(1, FaultAction::Heal, Some(Effect::Proven)),
         ]);
-        let episodes = episodes(&history);
-        assert_eq!(episodes.len(), 1);
-        assert_eq!(episodes[0].effect(), Effect::Indeterminate);
-        assert_eq!(episodes[0].begin, Moment { position: Position::new(0), time: 0 });
-        assert_eq!(episodes[0].healed, Some(Moment { position: Position::new(4), time: 40 }));
+        let injections = injections(&history);
+        assert_eq!(injections.len(), 1);
+        assert_eq!(injections[0].effect(), Effect::Indeterminate);
+        assert_eq!(injections[0].begin, Moment { position: Position::new(0), time: 0 });
+        assert_eq!(injections[0].healed, Some(Moment { position: Position::new(4), time: 40 }));
     }
 
     /// Overlapping injections, one cut short, one skipped and one never tried are counted apart.
@@ -478,7 +478,7 @@ mod tests {
         let client =
             Op { process: Process::Client(0), ..event(1, FaultAction::Inject, None).to_op() };
         let history = History::from_ops(Header::default(), &[foreign, client]);
-        assert!(episodes(&history).is_empty());
+        assert!(injections(&history).is_empty());
         assert!(coverage(&history).is_empty());
     }
 }

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::monitor::{event, payload, unsigned};
-use crate::{Effect, Episode, History, Op, OpRef, Value, ValueRef, episodes};
+use crate::{Effect, History, Injection, Op, OpRef, Value, ValueRef, injections};
 
 const LEADERS: &str = "leaders";
 
@@ -115,7 +115,7 @@ pub struct Failover {
 /// primary count that still claims to lead, or claims again when its fault ends. Its claim is a new
 /// takeover only with a later epoch, or once it has been seen to step down.
 pub fn failovers(history: &History) -> Vec<Failover> {
-    let (polls, mut faults) = (leadership(history), episodes(history));
+    let (polls, mut faults) = (leadership(history), injections(history));
     faults.retain(|fault| fault.effect() != Effect::Skipped);
     let of_group = |group| failovers_of(group, &polls, &faults);
     let mut failovers: Vec<Failover> = groups(&polls).into_iter().flat_map(of_group).collect();
@@ -123,7 +123,7 @@ pub fn failovers(history: &History) -> Vec<Failover> {
     failovers
 }
 
-fn failovers_of(group: Option<&str>, polls: &[Leadership], faults: &[Episode]) -> Vec<Failover> {
+fn failovers_of(group: Option<&str>, polls: &[Leadership], faults: &[Injection]) -> Vec<Failover> {
     let mut failovers = Vec::new();
     let mut current: Option<&Leader> = None;
     // The nodes that have claimed and not stepped down, and whether they claimed in the last poll.
@@ -175,7 +175,7 @@ fn failovers_of(group: Option<&str>, polls: &[Leadership], faults: &[Episode]) -
 
 /// Returns whether faults affected a node from `from` to `to`. A probe fails in the same way on a
 /// stopped primary as on a replica, so only a node without a fault can be seen to step down.
-fn is_faulty_throughout(node: &str, from: u64, to: u64, faults: &[Episode]) -> bool {
+fn is_faulty_throughout(node: &str, from: u64, to: u64, faults: &[Injection]) -> bool {
     let mut covered = from;
     for fault in faults.iter().filter(|fault| fault.nodes.iter().any(|name| name == node)) {
         let end = fault.healed.map_or(u64::MAX, |healed| healed.time);

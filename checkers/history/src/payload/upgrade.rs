@@ -1,11 +1,11 @@
 //! The parameters of the `upgrade` fault, and the evidence of a graceful stop.
 //!
-//! A rolling upgrade is a series of [`Episode`]s on one node each. The injection stops the node, and
+//! A rolling upgrade is a series of [`Injection`]s on one node each. The injection stops the node, and
 //! healing starts it on the other build. A last `hold` event then says whether it runs that build.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Episode, Value};
+use crate::{Injection, Value};
 
 /// The name of the fault that moves nodes from one build of the store to another.
 pub const UPGRADE_FAULT: &str = "upgrade";
@@ -58,7 +58,7 @@ pub struct StopFigures {
     pub needed_sigkill: bool,
 }
 
-impl Episode {
+impl Injection {
     /// Returns the parameters of the injection, if it is a step of an upgrade.
     pub fn upgrade_step(&self) -> Option<UpgradeStep> {
         let parameter = |name| self.choice.get(name).filter(|_| self.fault == UPGRADE_FAULT);

@@ -1,6 +1,6 @@
 //! The verifier for leased keys.
 
-use deposed_history::{Effect, History, episodes};
+use deposed_history::{Effect, History, injections};
 
 use super::{Operation, operations, success_at};
 use crate::Anomaly;
@@ -44,7 +44,7 @@ pub(in crate::invariants) fn lease_expiry(
 /// Returns the latest time at which a key may exist, restarting its lease after every fault that
 /// may have changed the leader until nothing extends it any more.
 fn may_last_until(history: &History, from_ns: u64, length_ns: u64) -> u64 {
-    let mut faults = episodes(history);
+    let mut faults = injections(history);
     faults.retain(|fault| fault.fault != "clock" && fault.effect() != Effect::Skipped);
     let mut until_ns = from_ns.saturating_add(length_ns);
     loop {

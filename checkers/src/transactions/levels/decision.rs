@@ -18,7 +18,7 @@ use crate::transactions::order::{self, Isolation};
 use crate::transactions::report::{Decision, OpenQuestion};
 use crate::transactions::txns::{TxnId, Txns};
 use crate::transactions::witness::build::FindReason;
-use crate::transactions::witness::certificate::{EdgeReason, Findings, Proof};
+use crate::transactions::witness::certificate::{EdgeReason, FoundAnomalies, Proof};
 
 /// A level that is decided exactly.
 #[derive(Debug, Clone, Copy)]
@@ -115,7 +115,11 @@ fn elle_equivalent(level: Consistency) -> Consistency {
 
 /// Whether the findings rule out a level. An anomaly that only rules out its [`elle_equivalent`] is
 /// reported again, under the name that this level has for it.
-pub(crate) fn is_refuted(level: Consistency, history: &History, found: &mut Findings<'_>) -> bool {
+pub(crate) fn is_refuted(
+    level: Consistency,
+    history: &History,
+    found: &mut FoundAnomalies<'_>,
+) -> bool {
     if let Some(ExactLevel { anomaly, .. }) = ExactLevel::matching(level)
         && !found.rules_out(level)
     {
@@ -152,7 +156,7 @@ impl<'h, R: Copy> Decider<'_, 'h, R> {
     pub(crate) fn decide(
         &self,
         level: Consistency,
-        found: &mut Findings<'h>,
+        found: &mut FoundAnomalies<'h>,
     ) -> Result<Decision, Stop> {
         if let Some(exact) = ExactLevel::matching(level) {
             if found.rules_out(elle_equivalent(level)) {
@@ -173,7 +177,11 @@ impl<'h, R: Copy> Decider<'_, 'h, R> {
     }
 
     /// Like [`Self::decide`], for a level that is decided exactly.
-    pub(crate) fn decide_exact(&self, level: ExactLevel, found: &mut Findings<'h>) -> Decision {
+    pub(crate) fn decide_exact(
+        &self,
+        level: ExactLevel,
+        found: &mut FoundAnomalies<'h>,
+    ) -> Decision {
         let proof = match self.holds(level) {
             Ok(true) => return Decision::Decided,
             Ok(false) => self.no_order_proof(level),

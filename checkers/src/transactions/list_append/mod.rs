@@ -26,7 +26,7 @@ use super::levels::sessions::SessionGuarantee;
 use super::order::Isolation;
 use super::report::{Decision, OpenQuestion, Report, check_with_prefixes};
 use super::verify::Workload;
-use super::witness::certificate::Findings;
+use super::witness::certificate::FoundAnomalies;
 use crate::graph::{Graph, Relation, Relations, Stop};
 use crate::{Analysis, Budget, Checker};
 
@@ -51,7 +51,7 @@ impl Checker for ListAppend {
                 Ok(lists) => lists,
                 Err(stop) => return report.not_decoded(history, stop),
             };
-            let mut found = Findings::default();
+            let mut found = FoundAnomalies::default();
             report.record(lists.decide(level, &mut found));
             found.add_commit_evidence(&lists.txns, |write| lists.observer(write));
             report.conclude(&lists.txns, found, budget)
@@ -61,7 +61,7 @@ impl Checker for ListAppend {
 
 impl<'h> Lists<'h> {
     /// Adds the history's anomalies to `found`, and says whether that decides `level`.
-    fn decide(&self, level: Consistency, found: &mut Findings<'h>) -> Result<Decision, Stop> {
+    fn decide(&self, level: Consistency, found: &mut FoundAnomalies<'h>) -> Result<Decision, Stop> {
         let Self { txns, budget, .. } = self;
         self.scan(found)?;
         let order = required_order(level);

@@ -19,7 +19,7 @@ use crate::budget::ReservedVec;
 use crate::id::ReservedIdVec;
 use crate::transactions::direct_anomalies::{check_intermediate, check_origin, find_lost_updates};
 use crate::transactions::txns::{KeyId, Mop, Origin, Read, TxnId, ValueId, Write};
-use crate::transactions::witness::certificate::{Findings, Proof};
+use crate::transactions::witness::certificate::{FoundAnomalies, Proof};
 
 /// The index of a list's first element that no read may contain, for each reason.
 #[derive(Debug, Clone, Copy, Default)]
@@ -40,7 +40,7 @@ struct KeyUse {
 
 impl<'h> Lists<'h> {
     /// Reports the anomalies that are not cycles.
-    pub(super) fn scan(&self, found: &mut Findings<'h>) -> Result<(), Exhausted> {
+    pub(super) fn scan(&self, found: &mut FoundAnomalies<'h>) -> Result<(), Exhausted> {
         let Self { txns, budget, .. } = self;
         // A prefix has the invalid elements of its version order that are within its length.
         let invalid_in_orders = txns.keys().map(|key| self.first_invalid(self.order(key)));
@@ -95,7 +95,7 @@ impl<'h> Lists<'h> {
         reader: TxnId,
         elements: &[ValueId],
         invalid: FirstInvalid,
-        found: &mut Findings<'h>,
+        found: &mut FoundAnomalies<'h>,
     ) {
         let element = |index: Option<u32>| elements.get(index? as usize).copied();
         for value in [invalid.aborted, invalid.garbage].into_iter().filter_map(element) {
@@ -113,7 +113,7 @@ impl<'h> Lists<'h> {
 
     /// Reports a transaction's first read that contradicts its earlier accesses, and its first
     /// append that it had already read.
-    fn check_own_accesses(&self, txn: TxnId, found: &mut Findings<'h>) {
+    fn check_own_accesses(&self, txn: TxnId, found: &mut FoundAnomalies<'h>) {
         let txns = &self.txns;
         let mut uses: FxHashMap<KeyId, KeyUse> = FxHashMap::default();
         let (mut internal, mut future) = (None, None);
@@ -150,7 +150,7 @@ impl<'h> Lists<'h> {
     }
 
     /// Reports acknowledged appends that follow aborted ones.
-    fn check_dirty_updates(&self, key: KeyId, found: &mut Findings<'h>) {
+    fn check_dirty_updates(&self, key: KeyId, found: &mut FoundAnomalies<'h>) {
         let txns = &self.txns;
         let mut aborted = None;
         for &element in self.order(key) {
@@ -174,7 +174,7 @@ impl<'h> Lists<'h> {
 
     /// Reports an append that is in the version order without its transaction's previous append to
     /// the key before it.
-    fn check_own_order(&self, txn: TxnId, found: &mut Findings<'h>) {
+    fn check_own_order(&self, txn: TxnId, found: &mut FoundAnomalies<'h>) {
         let txns = &self.txns;
         for Write { key, value: first } in txns.unique_writes(txn) {
             if let Some(second) = txns.overwritten_by(first)

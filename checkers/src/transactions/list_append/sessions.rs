@@ -20,7 +20,7 @@ use crate::transactions::levels::sessions::SessionGuarantee::{
 };
 use crate::transactions::levels::sessions::{SessionNodes, VISIBILITY, for_each_session};
 use crate::transactions::txns::{KeyMap, Mop, Read, TxnId, Write};
-use crate::transactions::witness::certificate::{EdgeReason, Findings, Proof, Step};
+use crate::transactions::witness::certificate::{EdgeReason, FoundAnomalies, Proof, Step};
 
 /// A session's accesses to a key so far.
 #[derive(Debug, Clone, Copy, Default)]
@@ -65,7 +65,7 @@ impl<'h> Lists<'h> {
     pub(super) fn find_session_violations(
         &self,
         guarantees: &[SessionGuarantee],
-        found: &mut Findings<'h>,
+        found: &mut FoundAnomalies<'h>,
     ) -> Result<(), Exhausted> {
         if guarantees.is_empty() {
             return Ok(());

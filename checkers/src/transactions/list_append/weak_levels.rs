@@ -20,7 +20,7 @@ use crate::transactions::dependencies::events::{ConcurrentWriters, Events};
 use crate::transactions::dependencies::timing::OrderKind;
 use crate::transactions::levels::Consistency;
 use crate::transactions::txns::{KeyMap, TxnId};
-use crate::transactions::witness::certificate::{Findings, Proof};
+use crate::transactions::witness::certificate::{FoundAnomalies, Proof};
 
 /// The levels that hold if there is no G-single (PROOFS.md, S9 and S10).
 const WITHOUT_G_SINGLE: [&str; 7] =
@@ -41,7 +41,7 @@ impl<'h> Lists<'h> {
         &self,
         level: Consistency,
         graph: &Graph,
-        found: &mut Findings<'h>,
+        found: &mut FoundAnomalies<'h>,
     ) -> Result<bool, Stop> {
         let reason = |from, relation, to| self.reason(from, relation, to);
         let proof =

@@ -22,7 +22,7 @@ use super::levels::sessions::SessionGuarantee;
 use super::report::{Decision, Report, check_with_prefixes};
 use super::txns::{Decoder, KeyId, Read, TxnId, Txns, ValueId};
 use super::verify::Workload;
-use super::witness::certificate::{EdgeReason, Findings};
+use super::witness::certificate::{EdgeReason, FoundAnomalies};
 use crate::budget::ReservedVec;
 use crate::graph::{Relation, Stop};
 use crate::id::ReservedIdVec;
@@ -49,7 +49,7 @@ impl Checker for RwRegister {
                 Ok(registers) => registers,
                 Err(stop) => return report.not_decoded(history, stop),
             };
-            let mut found = Findings::default();
+            let mut found = FoundAnomalies::default();
             report.record(registers.decide(level, &mut found));
             found.add_commit_evidence(&registers.txns, |write| registers.last_readers[write.value]);
             report.conclude(&registers.txns, found, budget)
@@ -89,7 +89,7 @@ impl<'h> Registers<'h> {
     }
 
     /// Adds the history's anomalies to `found`, and says whether that decides `level`.
-    fn decide(&self, level: Consistency, found: &mut Findings<'h>) -> Result<Decision, Stop> {
+    fn decide(&self, level: Consistency, found: &mut FoundAnomalies<'h>) -> Result<Decision, Stop> {
         let Self { txns, budget, .. } = self;
         self.scan(found)?;
         let (order, facts) = (required_order(level), self.facts()?);

@@ -12,11 +12,11 @@ use crate::Exhausted;
 use crate::id::ReservedIdVec;
 use crate::transactions::direct_anomalies::{check_intermediate, check_origin, find_lost_updates};
 use crate::transactions::txns::{KeyMap, Mop, Origin, Read, Write};
-use crate::transactions::witness::certificate::{Findings, Proof};
+use crate::transactions::witness::certificate::{FoundAnomalies, Proof};
 
 impl<'h> Registers<'h> {
     /// Reports the anomalies that are not cycles.
-    pub(super) fn scan(&self, found: &mut Findings<'h>) -> Result<(), Exhausted> {
+    pub(super) fn scan(&self, found: &mut FoundAnomalies<'h>) -> Result<(), Exhausted> {
         let Self { txns, budget, .. } = self;
         // What the current transaction last read from or wrote to each key.
         let mut expected = KeyMap::new(txns.key_count(), budget)?;

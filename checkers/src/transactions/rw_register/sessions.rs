@@ -18,7 +18,7 @@ use crate::transactions::levels::sessions::SessionGuarantee::{
 };
 use crate::transactions::levels::sessions::{SessionNodes, VISIBILITY, for_each_session};
 use crate::transactions::txns::{KeyId, KeyMap, Mop, TxnId, ValueId};
-use crate::transactions::witness::certificate::{EdgeReason, Findings, Proof, Step};
+use crate::transactions::witness::certificate::{EdgeReason, FoundAnomalies, Proof, Step};
 
 /// A read or write of a version, and its transaction.
 type Access = (ValueId, TxnId);
@@ -68,7 +68,7 @@ impl<'h> Registers<'h> {
     pub(super) fn find_session_violations(
         &self,
         guarantees: &[SessionGuarantee],
-        found: &mut Findings<'h>,
+        found: &mut FoundAnomalies<'h>,
     ) -> Result<(), Stop> {
         if guarantees.is_empty() {
             return Ok(());

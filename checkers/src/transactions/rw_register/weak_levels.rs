@@ -12,7 +12,7 @@ use crate::transactions::levels::decision::{Decider, ExactLevel};
 use crate::transactions::levels::sessions::SessionGuarantee;
 use crate::transactions::order::{Isolation, exists_in_real_time};
 use crate::transactions::report::Decision;
-use crate::transactions::witness::certificate::{Findings, Visibility};
+use crate::transactions::witness::certificate::{FoundAnomalies, Visibility};
 
 /// A requirement of a level in addition to its visibility rule.
 #[derive(Debug, Clone, Copy)]
@@ -58,7 +58,7 @@ impl<'h> Registers<'h> {
         &self,
         level: Consistency,
         decider: &Decider<'_, 'h, RegisterRead>,
-        found: &mut Findings<'h>,
+        found: &mut FoundAnomalies<'h>,
     ) -> Result<Option<Decision>, Stop> {
         let facts = decider.facts()?;
         // Most stores give more than a weak level, and showing that takes only about linear time.

@@ -14,7 +14,7 @@ use crate::transactions::report::Report;
 use crate::transactions::txns::Decoder;
 use crate::transactions::verify::Workload;
 use crate::transactions::witness::certificate::{
-    Certificate, CommitEvidence, EdgeReason, Findings, Proof, Step, Visibility,
+    Certificate, CommitEvidence, EdgeReason, FoundAnomalies, Proof, Step, Visibility,
 };
 use crate::{Analysis, Budget, Verdict};
 
@@ -29,7 +29,7 @@ fn analyze(
     let analyze = |shown: &History, budget: &Budget| {
         let reading = Decoder::new(shown, workload(small).write(), budget, |_, _, _| Ok(Some(())));
         let txns = reading.unwrap_or_else(|stop| panic!("{stop}")).txns;
-        let mut found = Findings::default();
+        let mut found = FoundAnomalies::default();
         let whole = shown.len() == history.len();
         for Certificate { name, proof, commit_evidence } in forgeries.iter().filter(|_| whole) {
             found.add(name, || proof.clone());

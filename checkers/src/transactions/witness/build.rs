@@ -2,7 +2,7 @@
 
 use deposed_history::Position;
 
-use super::certificate::{Certificate, CommitEvidence, EdgeReason, Findings, Proof, Step};
+use super::certificate::{Certificate, CommitEvidence, EdgeReason, FoundAnomalies, Proof, Step};
 use crate::graph::{Edge, Relation};
 use crate::transactions::dependencies::cycles::Cycles;
 use crate::transactions::dependencies::timing::OrderKind;
@@ -49,7 +49,7 @@ impl<'h, R: Copy> Txns<'h, R> {
     }
 }
 
-impl<'h> Findings<'h> {
+impl<'h> FoundAnomalies<'h> {
     /// Adds the cycles of a dependency graph.
     pub(crate) fn add_cycles(
         &mut self,

@@ -210,12 +210,12 @@ fn txns_in(steps: &[Step<'_>]) -> Vec<Position> {
 
 /// The anomalies found so far: a count and the first few certificates for each name.
 #[derive(Debug, Default)]
-pub(crate) struct Findings<'h> {
+pub(crate) struct FoundAnomalies<'h> {
     pub(crate) shown: BTreeMap<&'static str, Vec<Certificate<'h>>>,
     pub(crate) counts: BTreeMap<&'static str, u64>,
 }
 
-impl<'h> Findings<'h> {
+impl<'h> FoundAnomalies<'h> {
     /// Whether any anomaly found violates `level`.
     pub(crate) fn rules_out(&self, level: Consistency) -> bool {
         self.counts.keys().any(|name| level.is_ruled_out_by(name))

@@ -4,7 +4,7 @@ use deposed_checkers::{
     Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Undecided, introduction,
 };
 use deposed_core::{DamageOutcome, GARBLED};
-use deposed_history::{Call, Effect, Episode, History, episodes};
+use deposed_history::{Call, Effect, History, Injection, injections};
 
 use crate::Interval;
 
@@ -63,7 +63,7 @@ impl Checker for Repairs {
     }
 
     fn check(&self, history: &History, _: &Budget) -> Analysis {
-        let mut faults = episodes(history);
+        let mut faults = injections(history);
         faults.retain(|fault| fault.effect() != Effect::Skipped);
         let (mut anomalies, mut undecided) = (Vec::new(), Vec::new());
         for damage in &faults {
@@ -72,7 +72,7 @@ impl Checker for Repairs {
             let Some(node) = damage.nodes.iter().find(is_refused) else { continue };
             let summary = format!("{node} did not serve again after {}", damage.fault);
             // A node may well be unable to start while it is cut off or its peers are down.
-            let disturbs = |other: &&Episode| {
+            let disturbs = |other: &&Injection| {
                 other.nodes != damage.nodes
                     && Interval::of_fault(other).overlaps(Interval::of_fault(damage))
             };

@@ -20,8 +20,8 @@ use deposed_checkers::{
 use deposed_core::recovery::STABLE_READS;
 use deposed_history::fencing::final_phase;
 use deposed_history::{
-    Call, Effect, Episode, History, Outcome, Position, ReplicaState, StateQuery, StateSample,
-    episodes, state_samples,
+    Call, Effect, History, Injection, Outcome, Position, ReplicaState, StateQuery, StateSample,
+    injections, state_samples,
 };
 
 use crate::{Ending, RunRecord, is_write};
@@ -107,7 +107,7 @@ impl<'a> Samples<'a> {
     /// Finds the first query to which every replica gave an answer that predates a committed write.
     fn all_went_back(&self) -> Option<Anomaly> {
         let (history, records) = (self.history, self.records());
-        let mut faults = episodes(history);
+        let mut faults = injections(history);
         faults.retain(|fault| fault.effect() != Effect::Skipped);
         let mut queries = BTreeMap::<Position, Vec<&StateSample>>::new();
         self.all.iter().for_each(|sample| queries.entry(sample.asked).or_default().push(sample));
@@ -121,7 +121,7 @@ impl<'a> Samples<'a> {
             let (from, to) =
                 (history.op(write).time(), history.op(answers.last()?.answered).time());
             let overlaps =
-                |e: &Episode| e.begin.time <= to && e.healed.is_none_or(|end| from <= end.time);
+                |e: &Injection| e.begin.time <= to && e.healed.is_none_or(|end| from <= end.time);
             if answers.len() < self.nodes.len()
                 || low.state.position >= high.state.position
                 || faults.iter().any(overlaps)

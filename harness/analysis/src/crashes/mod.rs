@@ -19,7 +19,7 @@ use std::io::{self, BufRead};
 use deposed_checkers::AnomalyKind;
 use deposed_core::plan::Plan;
 use deposed_core::{CollectedLog, Death, ExitStatus, Span};
-use deposed_history::{Build, Episode, History, Outcome};
+use deposed_history::{Build, History, Injection, Outcome};
 use regex::RegexSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -176,9 +176,9 @@ impl Judge<'_> {
         }
         let ended = status.map_or("ended".into(), |status| format!("ended with {status}"));
         (crash.status, crash.time_ns) = (*status, crash.time_ns.or(Some(at.to_ns)));
-        if let Some(episode) = restart {
-            let event = format!("{service} on {node} {ended} {}", self.occasion(episode));
-            return self.add_failed_restart(episode, Crash { event, ..crash }, *at);
+        if let Some(injection) = restart {
+            let event = format!("{service} on {node} {ended} {}", self.occasion(injection));
+            return self.add_failed_restart(injection, Crash { event, ..crash }, *at);
         }
         let kind = if logged { AnomalyKind::Crash } else { AnomalyKind::UnexpectedExit };
         self.add(Crash { kind, event: format!("{service} on {node} {ended}"), ..crash }, *at);
@@ -210,24 +210,24 @@ impl Judge<'_> {
             if self.result.found.iter().any(|crash| crash.node == node) {
                 continue;
             }
-            let failed = faults.stopping(node).rfind(|episode| failed_on(episode, node));
+            let failed = faults.stopping(node).rfind(|injection| failed_on(injection, node));
             let is_excused = faults.stopping(node).any(|e| excuses_outage(e, node, &record.deaths));
             match (failed, record.not_recovered.get(node)) {
-                (Some(episode), Some(_)) if has_quorum && !is_excused => {
-                    let at = active(episode);
-                    let started_ns = episode.heal.map_or(at.from_ns, |heal| heal.time as i64);
+                (Some(injection), Some(_)) if has_quorum && !is_excused => {
+                    let at = active(injection);
+                    let started_ns = injection.heal.map_or(at.from_ns, |heal| heal.time as i64);
                     let crash =
                         self.explain(node, "", Span { from_ns: started_ns, to_ns: i64::MAX });
                     let event = format!(
                         "the store never became ready on {node} {}",
-                        self.occasion(episode)
+                        self.occasion(injection)
                     );
                     let time_ns = crash.time_ns.or(Some(started_ns));
-                    let (kind, restart_after) = (AnomalyKind::CannotRestart, Some(episode.id));
+                    let (kind, restart_after) = (AnomalyKind::CannotRestart, Some(injection.id));
                     self.result.found.push(Crash { kind, restart_after, event, time_ns, ..crash });
                 }
-                (Some(episode), None) if !episode.impact.excuses_crashes() => {
-                    let reason = format!("{node} was not ready in time after {}", episode.fault);
+                (Some(injection), None) if !injection.impact.excuses_crashes() => {
+                    let reason = format!("{node} was not ready in time after {}", injection.fault);
                     self.doubt(
                         node,
                         Gap::new(reason).advice("if it only needs longer, raise `ready.within`"),
@@ -297,9 +297,9 @@ impl Judge<'_> {
     }
 
     /// Describes the restart that ends an injection, as the end of a clause.
-    fn occasion(&self, episode: &Episode) -> String {
-        let (verb, version) = match episode.upgrade_step().map(|step| step.build) {
-            None => return format!("when it was restarted after {}", episode.fault),
+    fn occasion(&self, injection: &Injection) -> String {
+        let (verb, version) = match injection.upgrade_step().map(|step| step.build) {
+            None => return format!("when it was restarted after {}", injection.fault),
             Some(Build::New) => ("upgraded", self.plan.upgrade_version()),
             Some(Build::Old) => ("rolled back", self.plan.system_version().map(Into::into)),
         };
@@ -309,11 +309,11 @@ impl Judge<'_> {
 
     /// Adds a failure to restart. Further attempts after the same fault are the same failure, and so
     /// are those after later faults if the node never came up on its other build.
-    fn add_failed_restart(&mut self, episode: &Episode, crash: Crash, at: Span) {
-        let restart_after = Some(episode.id);
+    fn add_failed_restart(&mut self, injection: &Injection, crash: Crash, at: Span) {
+        let restart_after = Some(injection.id);
         let failed_upgrade = (self.faults.stopping(&crash.node))
             .find(|step| step.upgrade_step().is_some() && failed_on(step, &crash.node));
-        let causes = [episode.id, failed_upgrade.map_or(episode.id, |step| step.id)];
+        let causes = [injection.id, failed_upgrade.map_or(injection.id, |step| step.id)];
         let same = |other: &Crash| {
             other.node == crash.node && other.restart_after.is_some_and(|id| causes.contains(&id))
         };
@@ -332,7 +332,7 @@ impl Judge<'_> {
                 self.result.found.push(crash);
             }
             Excuse::Full => self.add_excused(crash),
-            Excuse::Possible(Episode { fault, .. }) => {
+            Excuse::Possible(Injection { fault, .. }) => {
                 let reason = format!(
                     "{} {}, which may be a late response to the earlier {fault}",
                     crash.event,

@@ -3,7 +3,7 @@
 //! A store on such a disk may crash or lose writes through no defect of its own, and nothing shows
 //! which anomalies the disk caused. So the run has no findings, and is never `invalid`.
 
-use deposed_history::{Episode, FaultImpact};
+use deposed_history::{FaultImpact, Injection};
 
 use super::Gap;
 use crate::{Assessment, Crash, Run};
@@ -19,11 +19,11 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
 }
 
 /// Names a disk that filled up without a fault.
-pub(crate) fn full_disk(run: Run<'_>, faults: &[Episode]) -> Option<String> {
+pub(crate) fn full_disk(run: Run<'_>, faults: &[Injection]) -> Option<String> {
     // A store may delete the file that it could not finish, so that its disk has room again.
     let had_no_space = |crash: &&Crash| {
         let is_cause =
-            |f: &Episode| f.impact == FaultImpact::FailsDisk && f.nodes.contains(&crash.node);
+            |f: &Injection| f.impact == FaultImpact::FailsDisk && f.nodes.contains(&crash.node);
         crash.message.as_ref().is_some_and(|message| message.contains(NO_SPACE))
             && !faults.iter().any(is_cause)
     };

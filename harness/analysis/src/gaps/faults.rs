@@ -7,7 +7,7 @@ use super::Gap;
 use crate::Assessment;
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let unhealed = assessment.faults.iter().filter(|episode| !episode.is_healed());
+    let unhealed = assessment.faults.iter().filter(|injection| !injection.is_healed());
     unhealed
         .map(|e| {
             Gap::new(format!("{} on {} was not verified as healed", e.fault, e.nodes.join(" ")))
@@ -46,7 +46,7 @@ fn too_short(assessment: &Assessment<'_>) -> Option<Gap> {
     else {
         return None;
     };
-    let listed = assessment.faults.iter().all(|episode| faults.contains(&episode.lane));
+    let listed = assessment.faults.iter().all(|injection| faults.contains(&injection.lane));
     (listed && plan.required.failovers != Some(0)).then(|| {
         Gap::new(format!("no fault lasted as long as the system's failover time of {time:?}"))
             .advice("raise --time")

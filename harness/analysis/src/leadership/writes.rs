@@ -1,6 +1,6 @@
 //! The writes that the store acknowledged, and the nodes that they went through.
 
-use deposed_history::{Call, Effect, Episode, Failover, History, Server};
+use deposed_history::{Call, Effect, Failover, History, Injection, Server};
 
 use crate::{Interval, is_progress, is_write, split};
 
@@ -49,7 +49,7 @@ pub(crate) fn acknowledged_writes(history: &History) -> Vec<AcknowledgedWrite<'_
 /// and it was invoked when the takeover may have happened.
 pub(crate) fn writes_through_successor(
     change: &Failover,
-    faults: &[Episode],
+    faults: &[Injection],
     writes: &[AcknowledgedWrite<'_>],
 ) -> u64 {
     let on_old_leader = faults.iter().filter(|fault| {

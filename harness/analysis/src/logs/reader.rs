@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
 
 use deposed_core::{CollectedLog, Span, WrongTime, wrong_times};
-use deposed_history::{History, episodes};
+use deposed_history::{History, injections};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -57,7 +57,7 @@ impl LogReader {
         let end_ns = history.ops().next_back().map_or(0, |op| op.time());
         Self {
             start_wall_ns: history.header().start_wall_ns,
-            wrong_clocks: wrong_times(&episodes(history), end_ns),
+            wrong_clocks: wrong_times(&injections(history), end_ns),
         }
     }
 

@@ -6,7 +6,7 @@ use chrono::NaiveDate;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::night::{CellResult, Night, Status, Subject};
+use super::night::{CellResult, CellStatus, Night, TestedConfig};
 use crate::{FindingRecord, Signature};
 
 /// The factor by which the count of an anomaly must grow to be news.
@@ -49,7 +49,7 @@ pub struct Occurrence<'a> {
     /// The finding, as its run recorded it.
     pub found: &'a FindingRecord,
     /// The configuration under test.
-    pub subject: &'a Subject,
+    pub subject: &'a TestedConfig,
     /// The run in which it occurred.
     pub run: Option<&'a super::RunSummary>,
     /// The day on which the suite started.
@@ -186,6 +186,6 @@ fn reopen(cell: &mut CellResult, signature: &Signature, why: String) {
     let remark = format!("; {} is listed as known, but {why}", signature.anomaly);
     if cell.reopened.insert(signature.id(), why).is_none() {
         cell.detail += &remark;
-        cell.status = Status::Failed;
+        cell.status = CellStatus::Failed;
     }
 }

@@ -10,5 +10,5 @@ mod tests;
 mod triage;
 
 pub use known_issue::{KnownIssue, Occurrence, reopen_known_issues};
-pub use night::{CellResult, Night, RunSummary, Status, Subject};
-pub use triage::{Finding, Sighting, State, Triage};
+pub use night::{CellResult, CellStatus, Night, RunSummary, TestedConfig};
+pub use triage::{FindingState, Sighting, TrackedFinding, Triage};

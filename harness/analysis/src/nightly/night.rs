@@ -33,7 +33,7 @@ pub struct Night {
 /// The outcome of a cell, from best to worst.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Status {
+pub enum CellStatus {
     /// The cell met its expectation.
     Passed,
     /// It found only violations that are listed as known issues.
@@ -51,7 +51,7 @@ pub enum Status {
     Failed,
 }
 
-impl Status {
+impl CellStatus {
     /// All statuses, worst first.
     pub const ALL: [Self; 7] = [
         Self::Failed,
@@ -84,7 +84,7 @@ impl Status {
 
 /// The configuration under test.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Subject {
+pub struct TestedConfig {
     /// The system's name.
     pub system: String,
     /// The workload's name.
@@ -93,7 +93,7 @@ pub struct Subject {
     pub set: BTreeMap<String, String>,
 }
 
-impl fmt::Display for Subject {
+impl fmt::Display for TestedConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.system, self.workload)?;
         self.set.iter().try_for_each(|(name, value)| write!(f, " {name}={value}"))
@@ -110,9 +110,9 @@ pub struct CellResult {
     /// Extra table columns, as names and values.
     pub labels: Vec<(String, String)>,
     /// The configuration under test.
-    pub subject: Subject,
+    pub subject: TestedConfig,
     /// The outcome.
-    pub status: Status,
+    pub status: CellStatus,
     /// A short explanation of the status.
     pub detail: String,
     /// The findings of the last run that are against the expectation, known issues included.
@@ -195,8 +195,8 @@ impl CellResult {
 
 impl Night {
     /// The worst status of any cell. A night with a problem is at best an `error`.
-    pub fn status(&self) -> Status {
-        let problem = self.problem.as_ref().map(|_| Status::Error);
+    pub fn status(&self) -> CellStatus {
+        let problem = self.problem.as_ref().map(|_| CellStatus::Error);
         self.cells.iter().map(|cell| cell.status).chain(problem).max().unwrap_or_default()
     }
 
@@ -211,7 +211,7 @@ impl Night {
     }
 
     /// Counts the cells that have a status.
-    pub fn count(&self, status: Status) -> usize {
+    pub fn count(&self, status: CellStatus) -> usize {
         self.cells.iter().filter(|cell| cell.status == status).count()
     }
 }

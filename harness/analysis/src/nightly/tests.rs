@@ -41,17 +41,17 @@ fn play(nights: &[(&str, &[FindingRecord], &[KnownIssue])]) -> Vec<Night> {
             };
             let mut cell = CellResult {
                 name: name.into(),
-                subject: Subject { system: "toy".into(), ..Subject::default() },
+                subject: TestedConfig { system: "toy".into(), ..TestedConfig::default() },
                 unexpected: findings.into(),
                 link: Some(format!("{day}/report.html")),
                 runs: vec![run],
                 ..CellResult::default()
             };
             let status = |one| match issues.iter().any(|issue| issue.covers(one)) {
-                true => Status::Known,
-                false => Status::Failed,
+                true => CellStatus::Known,
+                false => CellStatus::Failed,
             };
-            cell.status = night.occurrences(&cell).map(status).max().unwrap_or(Status::Passed);
+            cell.status = night.occurrences(&cell).map(status).max().unwrap_or(CellStatus::Passed);
             night.cells.push(cell);
             night
         };
@@ -71,27 +71,27 @@ fn pattern(symbols: &str) -> Vec<Night> {
     nights
 }
 
-fn statuses(nights: &[Night]) -> Vec<Status> {
+fn statuses(nights: &[Night]) -> Vec<CellStatus> {
     nights.iter().map(Night::status).collect()
 }
 
 /// Returns the findings that the latest night made news.
-fn news(nights: &[Night]) -> Vec<Finding<'_>> {
+fn news(nights: &[Night]) -> Vec<TrackedFinding<'_>> {
     Triage::new(nights).unwrap().findings.into_iter().filter(|finding| finding.is_news).collect()
 }
 
 #[test]
 fn a_finding_is_gone_only_after_enough_conclusive_runs() {
     for (symbols, state, is_news) in [
-        ("..x", State::New, true),
-        (".xx", State::SeenBefore, false),
-        ("x....", State::SeenBefore, false),
-        ("x....???", State::SeenBefore, false),
-        ("x.....", State::Gone, true),
-        ("x......", State::Gone, false),
-        ("x.....x", State::Regressed, true),
-        ("xxxxx..", State::Gone, true),
-        ("x...x...x.....", State::SeenBefore, false),
+        ("..x", FindingState::New, true),
+        (".xx", FindingState::SeenBefore, false),
+        ("x....", FindingState::SeenBefore, false),
+        ("x....???", FindingState::SeenBefore, false),
+        ("x.....", FindingState::Gone, true),
+        ("x......", FindingState::Gone, false),
+        ("x.....x", FindingState::Regressed, true),
+        ("xxxxx..", FindingState::Gone, true),
+        ("x...x...x.....", FindingState::SeenBefore, false),
     ] {
         let nights = pattern(symbols);
         let finding = &Triage::new(&nights).unwrap().findings[0];
@@ -121,7 +121,7 @@ fn the_last_good_build_is_the_last_conclusive_one_before_the_finding_began() {
 
 #[test]
 fn a_second_crash_behind_a_known_issue_is_new_and_fails_until_it_is_listed() {
-    use Status::{Failed, Known};
+    use CellStatus::{Failed, Known};
     let both = [crash("KeyError: 'metrics' in worker 1"), crash("data corrupt")];
     let again = [crash("KeyError: 'metrics' in worker 2")];
     let broad = [issue("crash")];
@@ -138,7 +138,7 @@ fn a_second_crash_behind_a_known_issue_is_new_and_fails_until_it_is_listed() {
     assert_eq!(statuses(&nights), [Known, Known, Failed, Failed, Failed, Known]);
     assert!(news(&nights[..2]).is_empty());
     let [finding] = &news(&nights[..3])[..] else { panic!("one finding is news") };
-    assert_eq!((finding.signature, finding.state), (&both[1].signature, State::New));
+    assert_eq!((finding.signature, finding.state), (&both[1].signature, FindingState::New));
     let objection = finding.known_issue.as_ref().and_then(|(_, objection)| objection.as_deref());
     assert_eq!(objection, Some("it has another message than before"));
 }
@@ -147,16 +147,16 @@ fn a_second_crash_behind_a_known_issue_is_new_and_fails_until_it_is_listed() {
 fn a_known_finding_is_news_without_faults_ten_times_as_large_or_in_another_cell() {
     let (small, known) = ([found("lost", 3, &["kill"])], [issue("lost")]);
     for (cell, second, news, status) in [
-        ("a#2", found("lost", 29, &["pause"]), "", Status::Known),
-        ("a", found("lost", 30, &["kill"]), "it grew from 3 to 30", Status::Failed),
-        ("a", found("lost", 1, &[]), "it now occurs without faults", Status::Failed),
-        ("b", found("lost", 3, &["kill"]), "it is now in b", Status::Known),
+        ("a#2", found("lost", 29, &["pause"]), "", CellStatus::Known),
+        ("a", found("lost", 30, &["kill"]), "it grew from 3 to 30", CellStatus::Failed),
+        ("a", found("lost", 1, &[]), "it now occurs without faults", CellStatus::Failed),
+        ("b", found("lost", 3, &["kill"]), "it is now in b", CellStatus::Known),
     ] {
         // The entry is added only after the first sighting, which it must be measured against.
         let nights = play(&[("a#1", &small, &[]), (cell, &[second], &known)]);
         let finding = &Triage::new(&nights).unwrap().findings[0];
         assert_eq!((finding.is_news, nights[1].status()), (!news.is_empty(), status), "{news}");
-        assert_eq!(finding.is_known(), status == Status::Known);
+        assert_eq!(finding.is_known(), status == CellStatus::Known);
         assert!(finding.change.as_deref().unwrap_or_default().contains(news));
     }
 }
@@ -191,7 +191,7 @@ fn an_entry_for_the_old_version_does_not_cover_an_upgrade_from_it() {
         ..RunSummary::default()
     };
     assert_eq!(run.tested().as_deref(), Some("1.0 to 2.0"));
-    let (found, subject) = (&found("lost", 1, &["upgrade"]), &Subject::default());
+    let (found, subject) = (&found("lost", 1, &["upgrade"]), &TestedConfig::default());
     let occurrence = Occurrence { found, subject, run: Some(&run), date: Default::default() };
     for (versions, is_covered) in [("1.0", false), ("2", false), ("1.0 2", true)] {
         let versions = versions.split(' ').map(String::from).collect();

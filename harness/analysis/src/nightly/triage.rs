@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::known_issue::{KnownIssue, Occurrence, first_without_faults, growth};
-use super::night::{CellResult, Night, RunSummary, Status};
+use super::night::{CellResult, CellStatus, Night, RunSummary};
 use crate::{FindingRecord, HitRate, Signature};
 
 /// The state of a finding after a night, most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum State {
+pub enum FindingState {
     /// Seen for the first time.
     New,
-    /// Seen again after it was [`State::Gone`].
+    /// Seen again after it was [`FindingState::Gone`].
     Regressed,
     /// Seen before, but now for the first time without faults, in some cell, or ten times as often.
     Changed,
@@ -21,7 +21,7 @@ pub enum State {
     Gone,
 }
 
-impl State {
+impl FindingState {
     /// All states, most urgent first.
     pub const ALL: [Self; 5] =
         [Self::New, Self::Regressed, Self::Changed, Self::SeenBefore, Self::Gone];
@@ -51,14 +51,14 @@ pub struct Sighting<'a> {
 
 /// All sightings of one [`Signature`] in a suite.
 #[derive(Debug, Clone)]
-pub struct Finding<'a> {
+pub struct TrackedFinding<'a> {
     /// The identity.
     pub signature: &'a Signature,
     /// The state after the latest night.
-    pub state: State,
+    pub state: FindingState,
     /// Whether the latest night made the finding new, regressed, changed or gone.
     pub is_news: bool,
-    /// The way in which it changed, if its state is [`State::Changed`].
+    /// The way in which it changed, if its state is [`FindingState::Changed`].
     pub change: Option<String>,
     /// The first sighting.
     pub first: Sighting<'a>,
@@ -76,7 +76,7 @@ pub struct Finding<'a> {
     pub clean_runs: u32,
 }
 
-impl Finding<'_> {
+impl TrackedFinding<'_> {
     /// Whether a known issue tolerates the latest sighting.
     pub fn is_known(&self) -> bool {
         matches!(self.known_issue, Some((_, None)))
@@ -98,7 +98,7 @@ pub struct Triage<'a> {
     /// All nights, oldest first.
     pub nights: &'a [Night],
     /// The findings of all nights, most urgent first.
-    pub findings: Vec<Finding<'a>>,
+    pub findings: Vec<TrackedFinding<'a>>,
 }
 
 impl<'a> Triage<'a> {
@@ -121,22 +121,23 @@ impl<'a> Triage<'a> {
 
     /// The cells whose status differs from the last time that they were planned, with that status.
     /// A cell that is planned for the first time is compared with `passed`.
-    pub fn changed_cells(&self) -> impl Iterator<Item = (&CellResult, Status)> {
+    pub fn changed_cells(&self) -> impl Iterator<Item = (&CellResult, CellStatus)> {
         let earlier = self.nights[..self.nights.len() - 1].iter().flat_map(|night| &night.cells);
         let before: BTreeMap<_, _> = earlier.map(|cell| (&cell.name, cell.status)).collect();
-        let with_before =
-            move |cell: &'a CellResult| (cell, *before.get(&cell.name).unwrap_or(&Status::Passed));
+        let with_before = move |cell: &'a CellResult| {
+            (cell, *before.get(&cell.name).unwrap_or(&CellStatus::Passed))
+        };
         self.latest.cells.iter().map(with_before).filter(|(cell, before)| cell.status != *before)
     }
 }
 
 /// Replays the nights from the first of the sightings on.
-fn follow<'a>(sightings: &[Sighting<'a>], nights: &'a [Night]) -> Finding<'a> {
+fn follow<'a>(sightings: &[Sighting<'a>], nights: &'a [Night]) -> TrackedFinding<'a> {
     let first = sightings[0];
     let signature = &first.occurrence.found.signature;
-    let mut finding = Finding {
+    let mut finding = TrackedFinding {
         signature,
-        state: State::New,
+        state: FindingState::New,
         is_news: true,
         change: None,
         first,
@@ -159,18 +160,18 @@ fn follow<'a>(sightings: &[Sighting<'a>], nights: &'a [Night]) -> Finding<'a> {
         finding.rate.runs += hits.len() as u32 + clean;
         finding.clean_runs = if hits.is_empty() { finding.clean_runs + clean } else { 0 };
         (finding.state, finding.is_news) = match finding.state {
-            _ if night.path == first.night.path => (State::New, true),
-            State::Gone if hits.is_empty() => (State::Gone, false),
-            State::Gone => (State::Regressed, true),
-            _ if change.is_some() => (State::Changed, true),
-            _ if finding.clean_runs >= finding.clean_runs_needed() => (State::Gone, true),
-            _ => (State::SeenBefore, false),
+            _ if night.path == first.night.path => (FindingState::New, true),
+            FindingState::Gone if hits.is_empty() => (FindingState::Gone, false),
+            FindingState::Gone => (FindingState::Regressed, true),
+            _ if change.is_some() => (FindingState::Changed, true),
+            _ if finding.clean_runs >= finding.clean_runs_needed() => (FindingState::Gone, true),
+            _ => (FindingState::SeenBefore, false),
         };
-        if finding.state == State::Regressed {
+        if finding.state == FindingState::Regressed {
             finding.first_bad = *hits[0];
         }
         // Prefer a sighting that no known issue tolerates, and then the one that is news.
-        let change = change.filter(|_| finding.state == State::Changed);
+        let change = change.filter(|_| finding.state == FindingState::Changed);
         let candidates = hits.iter().copied().chain(change.as_ref().map(|(seen, _)| seen));
         finding.last = *candidates.max_by_key(|seen| seen.cell.status).unwrap_or(&finding.last);
         finding.change = change.map(|(_, how)| how);
@@ -179,7 +180,7 @@ fn follow<'a>(sightings: &[Sighting<'a>], nights: &'a [Night]) -> Finding<'a> {
     let (experiment, before) = (BTreeSet::from([cell.experiment()]), nights.iter().rev());
     finding.last_good = (before.skip_while(|night| night.path != first_bad.path).skip(1))
         .find_map(|night| Some((night, clean_runs(night, signature, &experiment).next()?)));
-    Finding { known_issue: known_issue(finding.last, nights), ..finding }
+    TrackedFinding { known_issue: known_issue(finding.last, nights), ..finding }
 }
 
 /// Says what is new about a sighting, given the experiments and findings of the earlier nights.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use deposed_core::DAMAGED;
-use deposed_history::{Call, Episode, FaultImpact};
+use deposed_history::{Call, FaultImpact, Injection};
 
 use super::calls::Calls;
 use super::{Doubt, Failure, RecoveryResult, RecoveryState, Subject};
@@ -84,7 +84,7 @@ impl<'a> Calls<'a> {
             Some(Doubt::Died)
         } else if self.has_disk_excuse(node) {
             Some(Doubt::DiskFault)
-        } else if !self.faults.iter().all(Episode::is_healed)
+        } else if !self.faults.iter().all(Injection::is_healed)
             || !self.record.missing.is_empty()
             || failure.error.starts_with("no client")
         {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_core::plan::Plan;
 use deposed_core::recovery::ServingNodes;
 use deposed_history::fencing::final_phase;
-use deposed_history::{Call, Effect, Episode, History, episodes, leadership, stalls};
+use deposed_history::{Call, Effect, History, Injection, injections, leadership, stalls};
 
 use crate::{Crashes, Interval, RunRecord, is_progress, is_served, is_write};
 
@@ -19,7 +19,7 @@ pub(super) struct Calls<'a> {
     pub(super) history: &'a History,
     pub(super) crashes: &'a Crashes,
     /// The injections that were not skipped.
-    pub(super) faults: Vec<Episode>,
+    pub(super) faults: Vec<Injection>,
     /// The periods in which deposed itself did not run, disjoint and in order.
     pub(super) stalls: Vec<Interval>,
     /// The time at which the last fault had been healed, or zero.
@@ -41,7 +41,7 @@ impl<'a> Calls<'a> {
     ) -> Option<Self> {
         let (start, calls) = (final_phase(history)?, history.calls());
         let (load, finals) = calls.split_at(calls.partition_point(|c| c.invocation() < start));
-        let mut faults = episodes(history);
+        let mut faults = injections(history);
         faults.retain(|fault| fault.effect() != Effect::Skipped);
         let final_start = history.op(start).time();
         let ends = faults.iter().map(|fault| Interval::of_fault(fault).to.min(final_start));

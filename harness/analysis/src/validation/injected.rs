@@ -1,7 +1,7 @@
 //! The summary of one injection that a validation keeps after its trial.
 
 use deposed_core::FaultFamily;
-use deposed_history::{CrashPoint, Effect, Episode, Trigger};
+use deposed_history::{CrashPoint, Effect, Injection, Trigger};
 use serde::{Deserialize, Serialize};
 
 use super::Column;
@@ -35,27 +35,27 @@ pub struct Injected {
 
 impl Injected {
     /// Summarizes the injections of a scenario. `family` looks up a fault by its name.
-    pub fn all(episodes: &[Episode], family: impl Fn(&str) -> FaultFamily) -> Vec<Self> {
-        let proven = episodes.iter().filter(|episode| episode.effect() == Effect::Proven);
-        let spans = Vec::from_iter(proven.map(|episode| (episode.id, span(episode))));
-        let summarize = |episode: &Episode| {
-            let (effect, (from, to)) = (episode.effect(), span(episode));
-            let overlaps = |&(id, (start, end))| id != episode.id && start < to && from < end;
-            let applying = episode.applied.map_or(0, |applied| applied.time.saturating_sub(from));
-            let healing = episode.heal.zip(episode.healed).map_or(0, |(a, b)| b.time - a.time);
+    pub fn all(injections: &[Injection], family: impl Fn(&str) -> FaultFamily) -> Vec<Self> {
+        let proven = injections.iter().filter(|injection| injection.effect() == Effect::Proven);
+        let spans = Vec::from_iter(proven.map(|injection| (injection.id, span(injection))));
+        let summarize = |injection: &Injection| {
+            let (effect, (from, to)) = (injection.effect(), span(injection));
+            let overlaps = |&(id, (start, end))| id != injection.id && start < to && from < end;
+            let applying = injection.applied.map_or(0, |applied| applied.time.saturating_sub(from));
+            let healing = injection.heal.zip(injection.healed).map_or(0, |(a, b)| b.time - a.time);
             Some(Self {
-                step: episode.step()?,
-                fault: episode.fault.clone(),
-                family: family(&episode.fault),
+                step: injection.step()?,
+                fault: injection.fault.clone(),
+                family: family(&injection.fault),
                 effect,
-                hit: episode.hits().pop().map(|(_, hit)| hit.trigger()),
-                corruption: deposed_core::corruption_of(episode).map(String::from),
+                hit: injection.hits().pop().map(|(_, hit)| hit.trigger()),
+                corruption: deposed_core::corruption_of(injection).map(String::from),
                 overlapped: effect == Effect::Proven && spans.iter().any(overlaps),
-                begin_ms: episode.begin.time / NS_PER_MS,
+                begin_ms: injection.begin.time / NS_PER_MS,
                 overhead_ms: (applying + healing) / NS_PER_MS,
             })
         };
-        episodes.iter().filter_map(summarize).collect()
+        injections.iter().filter_map(summarize).collect()
     }
 
     /// Returns the crash point at which the fault struck, on whichever side.
@@ -74,7 +74,8 @@ impl Injected {
 
 /// Returns the times between which a fault was in effect. One that waited for a crash point was
 /// merely armed until it was recorded as applied.
-fn span(episode: &Episode) -> (u64, u64) {
-    let from = episode.applied.filter(|_| !episode.hits().is_empty()).unwrap_or(episode.begin);
-    (from.time, episode.heal.map_or(u64::MAX, |heal| heal.time))
+fn span(injection: &Injection) -> (u64, u64) {
+    let from =
+        injection.applied.filter(|_| !injection.hits().is_empty()).unwrap_or(injection.begin);
+    (from.time, injection.heal.map_or(u64::MAX, |heal| heal.time))
 }

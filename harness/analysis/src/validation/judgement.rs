@@ -40,7 +40,7 @@ pub struct TrialResult<'a> {
 
 /// Something suspicious that the store did in a trial, short of a violation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Doubt {
+pub struct Suspicion {
     /// The trial's number.
     pub trial: usize,
     /// The store's behaviour, as a clause without a full stop.
@@ -53,10 +53,10 @@ pub struct Judgement {
     /// The outcome for each guarantee under each family of faults.
     pub guarantees: GuaranteeTable,
     /// The trials that are `unknown` because of something that the store did.
-    pub doubts: Vec<Doubt>,
+    pub doubts: Vec<Suspicion>,
     /// The lapses of progress that were no violations. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lapses: Vec<Doubt>,
+    pub lapses: Vec<Suspicion>,
     /// The headings of the columns in the scope that no `valid` trial has tested.
     pub untested_families: Vec<String>,
     /// The guarantees in the scope that no `valid` trial has tested.
@@ -219,11 +219,11 @@ impl TrialResult<'_> {
         self.gaps.iter().filter(move |gap| is_unknown && gap.cause == GapCause::Store)
     }
 
-    fn lapses(&self) -> impl Iterator<Item = Doubt> {
-        self.lapses.iter().map(|lapse| Doubt { trial: self.number, reason: lapse.clone() })
+    fn lapses(&self) -> impl Iterator<Item = Suspicion> {
+        self.lapses.iter().map(|lapse| Suspicion { trial: self.number, reason: lapse.clone() })
     }
 
-    fn doubt(&self) -> Option<Doubt> {
-        Some(Doubt { trial: self.number, reason: self.store_gaps().next()?.reason.clone() })
+    fn doubt(&self) -> Option<Suspicion> {
+        Some(Suspicion { trial: self.number, reason: self.store_gaps().next()?.reason.clone() })
     }
 }

@@ -10,5 +10,5 @@ mod table;
 mod tests;
 
 pub use injected::Injected;
-pub use judgement::{Doubt, Judgement, Scope, TrialResult, verdict_of_trial};
+pub use judgement::{Judgement, Scope, Suspicion, TrialResult, verdict_of_trial};
 pub use table::{Cell, Column, GuaranteeTable, Row};

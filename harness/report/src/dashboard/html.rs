@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use deposed_analysis::nightly::{
-    CellResult, Finding, Night, RunSummary, Sighting, State, Status, Triage,
+    CellResult, CellStatus, FindingState, Night, RunSummary, Sighting, TrackedFinding, Triage,
 };
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -88,7 +88,7 @@ pub fn dashboard(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
                     }
                 }
                 @for suite in suites { (grid(suite)) }
-                footer { @for status in Status::ALL { span { (square(status)) " " (status.as_str()) } }
+                footer { @for status in CellStatus::ALL { span { (square(status)) " " (status.as_str()) } }
                     span { "updated " (now.format("%Y-%m-%d %H:%M")) " UTC" } }
                 script { (PreEscaped(concat!(include_str!("filter.js"), include_str!("overdue.js")))) }
             }
@@ -99,7 +99,7 @@ pub fn dashboard(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
 
 /// Whether a cell has no result merely because its turn has not come.
 fn is_due(night: &Night, cell: &CellResult) -> bool {
-    night.in_progress && cell.status == Status::NotRun
+    night.in_progress && cell.status == CellStatus::NotRun
 }
 
 fn title(suites: &[Triage<'_>], problem_cells: usize) -> String {
@@ -110,7 +110,7 @@ fn title(suites: &[Triage<'_>], problem_cells: usize) -> String {
         false => format!("The suite {} has a problem", night.suite),
     }));
     let findings = suites.iter().flat_map(|suite| &suite.findings);
-    parts.extend(match findings.filter(|finding| finding.state <= State::Changed).count() {
+    parts.extend(match findings.filter(|finding| finding.state <= FindingState::Changed).count() {
         0 if !parts.is_empty() => None,
         0 if nights().any(|night| night.in_progress) => Some("No new findings so far".into()),
         0 => Some("No new findings".into()),
@@ -174,28 +174,28 @@ fn keywords(night: &Night, cell: &CellResult) -> String {
     )
 }
 
-fn square(status: Status) -> Markup {
+fn square(status: CellStatus) -> Markup {
     let symbol = match status {
-        Status::Passed => "✓",
-        Status::Known => "K",
-        Status::Unknown => "?",
-        Status::NotRun => "–",
-        Status::Error => "!",
-        Status::Missed => "M",
-        Status::Failed => "✕",
+        CellStatus::Passed => "✓",
+        CellStatus::Known => "K",
+        CellStatus::Unknown => "?",
+        CellStatus::NotRun => "–",
+        CellStatus::Error => "!",
+        CellStatus::Missed => "M",
+        CellStatus::Failed => "✕",
     };
     html! { span.square.(status.as_str()) { (symbol) } }
 }
 
-fn finding_row(finding: &Finding<'_>) -> Markup {
+fn finding_row(finding: &TrackedFinding<'_>) -> Markup {
     let Sighting { night, cell, .. } = finding.last;
     let signature = finding.signature;
     let colour = match finding.state {
-        State::Gone => Status::Passed,
-        State::Changed if finding.is_known() => Status::Unknown,
-        _ if finding.is_known() => Status::Known,
-        State::SeenBefore => Status::Unknown,
-        State::New | State::Regressed | State::Changed => Status::Failed,
+        FindingState::Gone => CellStatus::Passed,
+        FindingState::Changed if finding.is_known() => CellStatus::Unknown,
+        _ if finding.is_known() => CellStatus::Known,
+        FindingState::SeenBefore => CellStatus::Unknown,
+        FindingState::New | FindingState::Regressed | FindingState::Changed => CellStatus::Failed,
     };
     html! {
         tr data-search={ (night.suite) " " (cell.name) " " (wording::title(finding)) " " (finding.state.as_str()) } data-attention[!colour.is_green()] {
@@ -219,7 +219,7 @@ fn finding_row(finding: &Finding<'_>) -> Markup {
             }
             td.rate {
                 (finding.rate.with_interval())
-                @if finding.state == State::SeenBefore && finding.clean_runs > 0 {
+                @if finding.state == FindingState::SeenBefore && finding.clean_runs > 0 {
                     br; small { "clean since: " (finding.clean_runs) " of " (finding.clean_runs_needed()) " runs needed" }
                 }
             }

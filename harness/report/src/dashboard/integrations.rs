@@ -1,6 +1,6 @@
 //! The latest night as JUnit XML, as OpenMetrics text and as a chat message.
 
-use deposed_analysis::nightly::{CellResult, Night, RunSummary, State, Status, Triage};
+use deposed_analysis::nightly::{CellResult, CellStatus, FindingState, Night, RunSummary, Triage};
 use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 
 use super::wording;
@@ -13,10 +13,12 @@ pub fn junit(triage: &Triage<'_>) -> String {
     let mut suite = TestSuite::new(triage.latest.suite.as_str());
     for cell in &triage.latest.cells {
         let mut status = match cell.status {
-            Status::Passed => TestCaseStatus::success(),
-            Status::Known => TestCaseStatus::skipped(),
-            Status::Failed | Status::Missed => TestCaseStatus::non_success(NonSuccessKind::Failure),
-            Status::Unknown | Status::NotRun | Status::Error => {
+            CellStatus::Passed => TestCaseStatus::success(),
+            CellStatus::Known => TestCaseStatus::skipped(),
+            CellStatus::Failed | CellStatus::Missed => {
+                TestCaseStatus::non_success(NonSuccessKind::Failure)
+            }
+            CellStatus::Unknown | CellStatus::NotRun | CellStatus::Error => {
                 TestCaseStatus::non_success(NonSuccessKind::Error)
             }
         };
@@ -60,9 +62,9 @@ pub fn metrics(triage: &Triage<'_>) -> String {
         None,
         vec![("", night.status().is_green().into())],
     );
-    let cells = Status::ALL.map(|status| (status.as_str(), night.count(status) as f64));
+    let cells = CellStatus::ALL.map(|status| (status.as_str(), night.count(status) as f64));
     gauge("suite_cells", "Cells by status.", Some("status"), cells.into());
-    let findings = State::ALL.map(|state| {
+    let findings = FindingState::ALL.map(|state| {
         (state.as_str(), triage.findings.iter().filter(|f| f.state == state).count() as f64)
     });
     gauge("suite_findings", "Findings by state.", Some("state"), findings.into());

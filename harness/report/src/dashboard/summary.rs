@@ -1,6 +1,6 @@
 //! The summary of the latest night, for a terminal and as Markdown.
 
-use deposed_analysis::nightly::{CellResult, Finding, State, Triage};
+use deposed_analysis::nightly::{CellResult, FindingState, TrackedFinding, Triage};
 
 use super::wording;
 
@@ -28,8 +28,8 @@ fn remarks(triage: &Triage<'_>) -> Vec<[String; 2]> {
     remarks.into_iter().filter_map(|(label, text)| Some([label.into(), text?])).collect()
 }
 
-fn current_findings<'a>(triage: &'a Triage<'_>) -> impl Iterator<Item = &'a Finding<'a>> {
-    triage.findings.iter().filter(|finding| finding.state != State::Gone || finding.is_news)
+fn current_findings<'a>(triage: &'a Triage<'_>) -> impl Iterator<Item = &'a TrackedFinding<'a>> {
+    triage.findings.iter().filter(|finding| finding.state != FindingState::Gone || finding.is_news)
 }
 
 /// Returns the table's header, and its rows with the worst cells first.

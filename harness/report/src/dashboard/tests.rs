@@ -1,7 +1,7 @@
 //! The formats of a suite's report, on scripted nights.
 
 use chrono::DateTime;
-use deposed_analysis::nightly::{CellResult, Night, Status, Triage};
+use deposed_analysis::nightly::{CellResult, CellStatus, Night, Triage};
 use deposed_analysis::{FindingRecord, Severity, Signature};
 
 use super::*;
@@ -13,7 +13,7 @@ fn a_notification_names_and_links_a_finding_only_while_it_is_news() {
     let found = FindingRecord::new(signature, Severity::Violation);
     let nights = ["0", "1"].map(|day| {
         let cell = CellResult {
-            status: Status::Failed,
+            status: CellStatus::Failed,
             unexpected: vec![found.clone()],
             link: Some(format!("{day}/report.html")),
             ..CellResult::default()

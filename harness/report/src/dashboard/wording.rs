@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::nightly::{CellResult, Finding, Night, RunSummary, Sighting, Status};
+use deposed_analysis::nightly::{
+    CellResult, CellStatus, Night, RunSummary, Sighting, TrackedFinding,
+};
 
 /// Returns when a night started, in UTC: `2026-01-05 02:00`.
 pub(super) fn date(night: &Night) -> String {
@@ -17,7 +19,7 @@ pub(super) fn headline(night: &Night) -> String {
 
 /// Counts the cells by status: `1 failed, 2 not-run, 9 passed`.
 pub(super) fn tally(night: &Night) -> String {
-    let present = Status::ALL.into_iter().filter(|status| night.count(*status) > 0);
+    let present = CellStatus::ALL.into_iter().filter(|status| night.count(*status) > 0);
     let counts = present.map(|status| format!("{} {}", night.count(status), status.as_str()));
     let retried = night.cells.iter().filter(|cell| !cell.retries.is_empty()).count();
     match (Vec::from_iter(counts).join(", "), retried) {
@@ -47,12 +49,12 @@ pub(super) fn local_link<'a>(night: &Night, cell: &'a CellResult) -> Option<&'a 
 }
 
 /// Names a finding, its latest configuration and its id: `stale-read in etcd set [5d41402a]`.
-pub(super) fn title(finding: &Finding<'_>) -> String {
+pub(super) fn title(finding: &TrackedFinding<'_>) -> String {
     format!("{} in {} [{}]", finding.signature, finding.last.cell.subject, finding.signature.id())
 }
 
 /// Describes a finding and its past in one line.
-pub(super) fn finding_line(finding: &Finding<'_>) -> String {
+pub(super) fn finding_line(finding: &TrackedFinding<'_>) -> String {
     let mut parts = Vec::from_iter(finding.change.clone());
     parts.push(finding.rate.with_interval());
     parts.extend(last_good(finding).map(|build| format!("last good {build}")));
@@ -73,7 +75,7 @@ pub(super) fn seen_in(sighting: &Sighting<'_>) -> String {
 }
 
 /// Names the last night and build before a finding began.
-pub(super) fn last_good(finding: &Finding<'_>) -> Option<String> {
+pub(super) fn last_good(finding: &TrackedFinding<'_>) -> Option<String> {
     finding.last_good.map(|(night, run)| build(night, Some(run)))
 }
 

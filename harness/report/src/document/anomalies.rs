@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use deposed_analysis::{Crash, Finding, Interval, Status, acts_as};
 use deposed_checkers::Verdict;
 use deposed_core::FaultFamily;
-use deposed_history::Episode;
+use deposed_history::Injection;
 
 use super::model::{Block, Style, Text};
 use crate::plot;
@@ -106,9 +106,9 @@ pub(super) fn crash_time(report: &Report<'_>, crash: &Crash) -> Option<String> {
         return Some("It happened during setup.".into());
     };
     let begun = || report.faults.iter().filter(|fault| fault.begin.time <= time);
-    let named = |fault: &Episode| format!("#{} {}", fault.id, text::fault::name(fault));
+    let named = |fault: &Injection| format!("#{} {}", fault.id, text::fault::name(fault));
     let active = || begun().filter(|fault| Interval::of_fault(fault).to >= time);
-    let is_restarting = |fault: &&Episode| {
+    let is_restarting = |fault: &&Injection| {
         acts_as(fault, FaultFamily::Crash)
             && fault.nodes.contains(&crash.node)
             && fault.heal.is_some_and(|heal| heal.time <= time)

@@ -2,7 +2,7 @@
 
 use deposed_analysis::{Aspect, Check, Measure};
 use deposed_checkers::Verdict;
-use deposed_history::Episode;
+use deposed_history::Injection;
 
 use super::model::{Block, Style, Text};
 use crate::plot::{clock, performance::Performance};
@@ -86,15 +86,15 @@ fn plots(report: &Report<'_>) -> Vec<Block> {
 
 fn faults(report: &Report<'_>) -> Block {
     let mut all: Vec<_> = report.faults.iter().chain(&report.skipped_faults).collect();
-    all.sort_by_key(|episode| episode.begin.time);
-    let row = |episode: &Episode| {
-        let deviation = episode.deviation().map_or(String::new(), |text| format!(" ({text})"));
+    all.sort_by_key(|injection| injection.begin.time);
+    let row = |injection: &Injection| {
+        let deviation = injection.deviation().map_or(String::new(), |text| format!(" ({text})"));
         [
-            format!("#{} {}{deviation}", episode.id, fault::name(episode)),
-            text::timestamp(episode.begin.time),
-            episode.healed.map_or("–".into(), |healed| text::timestamp(healed.time)),
-            fault::evidence(episode.evidence.as_ref()),
-            fault::evidence(episode.healing.as_ref()),
+            format!("#{} {}{deviation}", injection.id, fault::name(injection)),
+            text::timestamp(injection.begin.time),
+            injection.healed.map_or("–".into(), |healed| text::timestamp(healed.time)),
+            fault::evidence(injection.evidence.as_ref()),
+            fault::evidence(injection.healing.as_ref()),
         ]
     };
     Block::table(

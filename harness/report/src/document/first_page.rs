@@ -253,11 +253,11 @@ fn crash_point(report: &Report<'_>, finding: &Finding<'_>) -> Option<String> {
     let observed = finding.times.first().filter(|_| !finding.is_loss());
     let mut earlier =
         report.faults.iter().rev().filter(|f| observed.is_none_or(|&time| f.begin.time <= time));
-    earlier.find_map(|episode| {
-        let (node, hit) = episode.hits().pop()?;
+    earlier.find_map(|injection| {
+        let (node, hit) = injection.hits().pop()?;
         let point = text::cut(&hit.trigger().to_string(), 200);
-        let verb = if episode.impact.excuses_crashes() { "hit" } else { "stopped" };
-        Some(format!("#{} {} {verb} {node} {point}.", episode.id, episode.fault))
+        let verb = if injection.impact.excuses_crashes() { "hit" } else { "stopped" };
+        Some(format!("#{} {} {verb} {node} {point}.", injection.id, injection.fault))
     })
 }
 
@@ -371,10 +371,10 @@ fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> 
             None => Text::new(Style::Soft, "not measured"),
         };
         let preceding = failover.fault.map_or("none".into(), |index| {
-            let episode = &report.faults[index];
+            let injection = &report.faults[index];
             let start = failover.outage.map_or(failover.change.time, |outage| outage.from);
-            let is_over = episode.healed.is_some_and(|healed| healed.time < start);
-            fault::name(episode) + if is_over { ", already healed" } else { "" }
+            let is_over = injection.healed.is_some_and(|healed| healed.time < start);
+            fault::name(injection) + if is_over { ", already healed" } else { "" }
         });
         let group = failover.change.to.group.as_ref().map(|group| format!(" ({group})"));
         [

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_analysis::{Finding, HitRate, Interval, Status};
 use deposed_core::scenario::Load;
-use deposed_history::{Effect, Episode, Process, leadership};
+use deposed_history::{Effect, Injection, Process, leadership};
 
 use super::anomalies::crash_details;
 use super::first_page::circumstances;
@@ -150,16 +150,16 @@ fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block
     let end = finding.spans.first().map_or(u64::MAX, |span| span.to);
     let mut timed = Vec::new();
     // A trace only observes the store.
-    for episode in report.faults.iter().filter(|episode| episode.fault != "trace") {
-        let observed = episode.evidence.as_ref().map(|evidence| match evidence.effect {
+    for injection in report.faults.iter().filter(|injection| injection.fault != "trace") {
+        let observed = injection.evidence.as_ref().map(|evidence| match evidence.effect {
             Effect::Proven => evidence.summary.clone(),
             effect => format!("{effect}: {}", evidence.summary),
         });
         let observed = text::cut(&observed.unwrap_or_default(), 300);
         timed.push((
-            episode.begin.time,
-            format!("#{}", episode.id),
-            action(report, episode, issue),
+            injection.begin.time,
+            format!("#{}", injection.id),
+            action(report, injection, issue),
             observed,
         ));
     }
@@ -201,31 +201,31 @@ fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block
 }
 
 /// Words an injection as an instruction: `On n1 (the leader): suspend the store with SIGSTOP.`
-fn action(report: &Report<'_>, episode: &Episode, issue: &Issue) -> String {
-    let about = issue.faults.get(&episode.fault).filter(|about| !about.is_empty());
+fn action(report: &Report<'_>, injection: &Injection, issue: &Issue) -> String {
+    let about = issue.faults.get(&injection.fault).filter(|about| !about.is_empty());
     // A parenthesis gives the syntax of the command line.
-    let about = about.and_then(|about| about.split(" (").next()).unwrap_or(&episode.fault);
-    let mut action = match episode.choice.get("cut").and_then(|cut| cut.as_str()) {
+    let about = about.and_then(|about| about.split(" (").next()).unwrap_or(&injection.fault);
+    let mut action = match injection.choice.get("cut").and_then(|cut| cut.as_str()) {
         Some(cut) => {
-            let is_node = |word: &&str| episode.nodes.iter().any(|node| node == word);
+            let is_node = |word: &&str| injection.nodes.iter().any(|node| node == word);
             let words =
                 Vec::from_iter(cut.split(' ').map(|word| if word == "|" { "and" } else { word }));
             let sides = words.chunk_by(|a, b| is_node(a) && is_node(b)).map(|side| side.join("+"));
             format!("Between {}: {about}", Vec::from_iter(sides).join(" "))
         }
-        None => format!("On {}: {about}", text::list(&episode.nodes)),
+        None => format!("On {}: {about}", text::list(&injection.nodes)),
     };
-    if let Some((_, hit)) = episode.hits().pop() {
+    if let Some((_, hit)) = injection.hits().pop() {
         action += &format!(", at the point \"{}\"", hit.trigger());
     }
-    action += &format!(" ({}).", fault::name(episode).split(' ').next().unwrap_or_default());
+    action += &format!(" ({}).", fault::name(injection).split(' ').next().unwrap_or_default());
     let polls = leadership(report.run.history);
-    let poll = polls.iter().rfind(|poll| poll.time <= episode.begin.time);
+    let poll = polls.iter().rfind(|poll| poll.time <= injection.begin.time);
     if let Some([leader]) = poll.map(|poll| &poll.leaders[..]) {
         action += &format!(" The last known leader is {}.", leader.node);
     }
     if let Some(heal) =
-        episode.heal.filter(|_| !report.run.plan.system.actions.contains(&episode.fault))
+        injection.heal.filter(|_| !report.run.plan.system.actions.contains(&injection.fault))
     {
         action += &format!(" End this at {}.", text::timestamp(heal.time));
     }

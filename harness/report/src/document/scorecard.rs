@@ -5,7 +5,7 @@ use deposed_checkers::Verdict;
 
 use super::model::{Block, Document, Entry, Style, Text, Tile};
 use crate::scorecard::wording::{clock_time, is_thin};
-use crate::scorecard::{Finding, Scorecard, ScorecardComparison};
+use crate::scorecard::{Scorecard, ScorecardComparison, ScorecardFinding};
 use crate::text::{self, count, counted};
 
 /// Builds the page: the table of guarantees, the findings, and the limits of the search.
@@ -146,7 +146,7 @@ fn short_count(n: u64) -> String {
     }
 }
 
-fn finding(number: usize, finding: &Finding) -> Block {
+fn finding(number: usize, finding: &ScorecardFinding) -> Block {
     let signature = &finding.signature;
     let found = clock_time(finding.found_after_seconds);
     let mut byline = Text::new(Style::Colored(Verdict::Invalid), &*signature.anomaly).and(

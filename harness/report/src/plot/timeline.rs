@@ -113,12 +113,16 @@ pub(crate) fn draw(report: &Report<'_>) -> Canvas {
 
 fn fault_row(frame: &mut Frame, report: &Report<'_>, kind: &str, top: f64) {
     frame.row("soft", top + BAR / 2.0, kind);
-    for episode in report.faults.iter().filter(|episode| episode.fault == kind) {
-        let time = Interval::of_fault(episode);
-        let (bar, name) = (frame.bar(time, top, BAR), fault::name(episode));
-        let class = if episode.effect() == Effect::Proven { "fault" } else { "unproven" };
+    for injection in report.faults.iter().filter(|injection| injection.fault == kind) {
+        let time = Interval::of_fault(injection);
+        let (bar, name) = (frame.bar(time, top, BAR), fault::name(injection));
+        let class = if injection.effect() == Effect::Proven { "fault" } else { "unproven" };
         frame.canvas.rect(class, bar, &format!("{name}, {}", frame.period(time)));
-        frame.canvas.label_inside("", bar, &[&fault::nodes(episode), &format!("#{}", episode.id)]);
+        frame.canvas.label_inside(
+            "",
+            bar,
+            &[&fault::nodes(injection), &format!("#{}", injection.id)],
+        );
     }
 }
 

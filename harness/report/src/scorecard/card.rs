@@ -43,7 +43,7 @@ pub struct Scorecard {
     #[serde(flatten)]
     pub judgement: Judgement,
     /// The violations, one for each cause, in the order of their discovery.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<ScorecardFinding>,
     /// The amount that was tried.
     pub depth: Depth,
     /// The parts of the search that were not carried out.
@@ -52,7 +52,7 @@ pub struct Scorecard {
 
 /// A violation, with what is known about its cause.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Finding {
+pub struct ScorecardFinding {
     /// The identity: the main symptom, with any crash message and what it is known to need.
     pub signature: Signature,
     /// One sentence that says what breaks and what that takes.
@@ -86,7 +86,7 @@ pub struct Finding {
     pub command: String,
 }
 
-impl Finding {
+impl ScorecardFinding {
     /// Returns the id of the signature. It changes until the finding is `reduced`.
     pub fn id(&self) -> String {
         self.signature.id()

@@ -2,7 +2,7 @@
 
 use deposed_checkers::Guarantee;
 
-use super::{Cell, Finding, Scorecard};
+use super::{Cell, Scorecard, ScorecardFinding};
 use crate::text::counted;
 
 /// The differences between the scorecards A and B. Every output format is a method.
@@ -24,11 +24,13 @@ impl<'a> ScorecardComparison<'a> {
     }
 
     /// Returns each distinct finding with its entry in A and in B.
-    pub(crate) fn findings(&self) -> Vec<(&'a Finding, [Option<&'a Finding>; 2])> {
-        let mut all: Vec<(&Finding, _)> = Vec::new();
+    pub(crate) fn findings(
+        &self,
+    ) -> Vec<(&'a ScorecardFinding, [Option<&'a ScorecardFinding>; 2])> {
+        let mut all: Vec<(&ScorecardFinding, _)> = Vec::new();
         let findings = || self.0.iter().flat_map(|card| &card.findings);
         for finding in findings() {
-            let is_same = |other: &Finding| {
+            let is_same = |other: &ScorecardFinding| {
                 let (own, other) = (&finding.signature, &other.signature);
                 let needs = own.needs.as_ref().zip(other.needs.as_ref());
                 own.has_symptom_of(other)
@@ -42,7 +44,12 @@ impl<'a> ScorecardComparison<'a> {
     }
 
     /// Says whether one side had a finding. Its absence counts only where the other side looked.
-    pub(crate) fn sighting(&self, side: usize, finding: &Finding, own: Option<&Finding>) -> String {
+    pub(crate) fn sighting(
+        &self,
+        side: usize,
+        finding: &ScorecardFinding,
+        own: Option<&ScorecardFinding>,
+    ) -> String {
         if let Some(own) = own {
             return format!("found; {}", own.rate_phrase());
         }

@@ -9,6 +9,6 @@ mod terminal;
 mod title;
 pub(crate) mod wording;
 
-pub use card::{Depth, Finding, Omission, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard};
+pub use card::{Depth, Omission, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard, ScorecardFinding};
 pub use comparison::ScorecardComparison;
 use deposed_analysis::validation::Cell;

@@ -5,13 +5,13 @@ use deposed_checkers::{AnomalyKind, Guarantee};
 use deposed_core::scenario::{Scenario, Step, Victim};
 use deposed_core::{FaultFamily, FaultPlan};
 
-use super::Finding;
+use super::ScorecardFinding;
 use crate::text::{counted, list};
 
 /// The most faults that a title names one by one.
 const FAULTS_MAX: usize = 3;
 
-impl Finding {
+impl ScorecardFinding {
     /// Words the title from the other fields: `toy loses acknowledged writes when all nodes lose power,
     /// on 3 nodes`. `scenario` is the one that shows the finding, and `family` looks up a fault by its
     /// name. Steps whose fault has none, such as a bulk load, are not named.

@@ -1,9 +1,9 @@
 //! The phrases that the scorecard's page and its terminal form share.
 
-use deposed_analysis::validation::{Column, Doubt, Judgement};
+use deposed_analysis::validation::{Column, Judgement, Suspicion};
 use deposed_checkers::Verdict;
 
-use super::{Cell, Depth, Finding, Scorecard};
+use super::{Cell, Depth, Scorecard, ScorecardFinding};
 use crate::text::{count, counted, list};
 
 const DOUBTS_SHOWN: usize = 3;
@@ -45,7 +45,7 @@ impl Scorecard {
                 )
             }
             Verdict::Unknown => match self.judgement.doubts.first() {
-                Some(Doubt { trial, reason }) => {
+                Some(Suspicion { trial, reason }) => {
                     format!("{store} is in doubt: in trial {trial}, {reason}")
                 }
                 None => format!("{store} was not tested enough for a verdict"),
@@ -73,14 +73,14 @@ impl Scorecard {
         }
         // The title of an `unknown` validation names the first.
         let named = usize::from(self.verdict() == Verdict::Unknown);
-        for Doubt { trial, reason } in doubts.iter().take(DOUBTS_SHOWN).skip(named) {
+        for Suspicion { trial, reason } in doubts.iter().take(DOUBTS_SHOWN).skip(named) {
             sentences.push(format!("In trial {trial}, {reason}."));
         }
         if let more @ 1.. = doubts.len().saturating_sub(DOUBTS_SHOWN) {
             sentences.push(format!("scorecard.json lists {more} more such trials."));
         }
         let lapses = &self.judgement.lapses;
-        for Doubt { trial, reason } in lapses.iter().take(DOUBTS_SHOWN) {
+        for Suspicion { trial, reason } in lapses.iter().take(DOUBTS_SHOWN) {
             sentences.push(format!("Not counted as a violation: in trial {trial}, {reason}."));
         }
         if let more @ 1.. = lapses.len().saturating_sub(DOUBTS_SHOWN) {
@@ -140,7 +140,7 @@ impl Scorecard {
     }
 }
 
-impl Finding {
+impl ScorecardFinding {
     /// Lists the workload and the faults: `set workload on 3 nodes; kill:victim after rename log.#`.
     pub(crate) fn conditions(&self) -> String {
         let faults: String =

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use deposed_analysis::{Caveat, FailedInjections, Untried};
 use deposed_checkers::Verdict;
 use deposed_core::FaultFamily;
-use deposed_history::Episode;
+use deposed_history::Injection;
 
 use super::Report;
 use crate::text::{self, counted};
@@ -29,7 +29,7 @@ impl Report<'_> {
                 text::cut(reason, 300)
             )));
         }
-        let killed: Vec<_> = self.faults.iter().flat_map(Episode::needed_sigkill).collect();
+        let killed: Vec<_> = self.faults.iter().flat_map(Injection::needed_sigkill).collect();
         if !killed.is_empty() {
             let nodes =
                 Vec::from_iter(BTreeSet::from_iter(&killed).into_iter().map(ToString::to_string));

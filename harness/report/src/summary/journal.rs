@@ -4,7 +4,7 @@ use std::fmt;
 
 use deposed_analysis::{Interval, LogExcerpt};
 use deposed_core::Span;
-use deposed_history::{Episode, leadership};
+use deposed_history::{Injection, leadership};
 
 use super::Report;
 use super::witness::Witness;
@@ -84,7 +84,7 @@ impl Report<'_> {
                 });
             }
         };
-        for (time, text) in self.faults.iter().flat_map(|episode| steps(episode, window)) {
+        for (time, text) in self.faults.iter().flat_map(|injection| steps(injection, window)) {
             add(time, false, JournalSource::Fault, text);
         }
         let mut polls = leadership(self.run.history);
@@ -152,18 +152,18 @@ impl Report<'_> {
 }
 
 /// The steps of an injection. One that began before `window` and lasts into it is noted at its start.
-fn steps(episode: &Episode, window: Span) -> Vec<(i64, String)> {
-    let name = format!("#{} {}", episode.id, fault::name(episode));
+fn steps(injection: &Injection, window: Span) -> Vec<(i64, String)> {
+    let name = format!("#{} {}", injection.id, fault::name(injection));
     let with = |step: &str, evidence| format!("{name} {step}; {}", fault::evidence(evidence));
     let steps = [
-        (Some(episode.begin), format!("{name} begins")),
-        (episode.applied, with("is applied", episode.evidence.as_ref())),
-        (episode.heal, format!("{name} is being healed")),
-        (episode.healed, with("ends", episode.healing.as_ref())),
+        (Some(injection.begin), format!("{name} begins")),
+        (injection.applied, with("is applied", injection.evidence.as_ref())),
+        (injection.heal, format!("{name} is being healed")),
+        (injection.healed, with("ends", injection.healing.as_ref())),
     ];
-    let earlier = (episode.begin.time as i64) < window.from_ns
-        && episode.healed.is_none_or(|end| end.time as i64 >= window.from_ns);
-    let since = format!("{name} has been active since {}", text::timestamp(episode.begin.time));
+    let earlier = (injection.begin.time as i64) < window.from_ns
+        && injection.healed.is_none_or(|end| end.time as i64 >= window.from_ns);
+    let since = format!("{name} has been active since {}", text::timestamp(injection.begin.time));
     let steps = steps.into_iter().filter_map(|(at, text)| Some((at?.time as i64, text)));
     earlier.then_some((window.from_ns, since)).into_iter().chain(steps).collect()
 }

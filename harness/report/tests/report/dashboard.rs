@@ -1,7 +1,7 @@
 //! The suite dashboard in a browser.
 
 use deposed_analysis::nightly::{
-    CellResult, KnownIssue, Night, RunSummary, Status, Subject, Triage,
+    CellResult, CellStatus, KnownIssue, Night, RunSummary, TestedConfig, Triage,
 };
 use deposed_analysis::{FindingRecord, Severity, Signature};
 use deposed_report::dashboard::dashboard;
@@ -11,7 +11,7 @@ use crate::chromium::Chromium;
 
 const HOSTILE: &str = "\"'></script></title><img src=http://x.invalid onerror=alert(1)>";
 
-fn cell(name: &str, status: Status, anomaly: Option<&str>) -> CellResult {
+fn cell(name: &str, status: CellStatus, anomaly: Option<&str>) -> CellResult {
     let run = RunSummary {
         version: Some(HOSTILE.into()),
         reason: HOSTILE.into(),
@@ -29,7 +29,7 @@ fn cell(name: &str, status: Status, anomaly: Option<&str>) -> CellResult {
         name: name.into(),
         about: HOSTILE.into(),
         detail: HOSTILE.into(),
-        subject: Subject { system: name.into(), ..Subject::default() },
+        subject: TestedConfig { system: name.into(), ..TestedConfig::default() },
         status,
         unexpected: run.findings.clone(),
         link: Some(format!("{}.html", status.as_str())),
@@ -50,13 +50,17 @@ fn the_dashboard_filters_links_to_reports_and_escapes_text() {
     let night = |path: &str, alpha, beta| Night {
         suite: "s".into(),
         path: path.into(),
-        cells: vec![cell(HOSTILE, Status::Known, Some("crash")), alpha, cell("beta", beta, None)],
+        cells: vec![
+            cell(HOSTILE, CellStatus::Known, Some("crash")),
+            alpha,
+            cell("beta", beta, None),
+        ],
         known_issues: vec![issue.clone()],
         ..Night::default()
     };
     let nights = [
-        night("1", cell("alpha", Status::Passed, None), Status::Passed),
-        night("2", cell("alpha", Status::Failed, Some("stale-read")), Status::NotRun),
+        night("1", cell("alpha", CellStatus::Passed, None), CellStatus::Passed),
+        night("2", cell("alpha", CellStatus::Failed, Some("stale-read")), CellStatus::NotRun),
     ];
     let mut browser = Chromium::start();
     browser.open(&dashboard(&[Triage::new(&nights).unwrap()], nights[1].started));

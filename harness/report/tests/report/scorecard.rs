@@ -4,7 +4,9 @@ use deposed_analysis::Signature;
 use deposed_analysis::validation::{Cell, Column, GuaranteeTable, Judgement};
 use deposed_checkers::Guarantee::{self, Durability, Fencing};
 use deposed_core::FaultFamily;
-use deposed_report::scorecard::{Depth, Finding, Omission, Scorecard, ScorecardComparison};
+use deposed_report::scorecard::{
+    Depth, Omission, Scorecard, ScorecardComparison, ScorecardFinding,
+};
 use deposed_report::{HitRate, OutputFile};
 
 use crate::chromium::Chromium;
@@ -17,11 +19,11 @@ fn held(operations: u64) -> Cell {
     Cell::Held { trials: 1, operations, injections: [("fault".into(), 20)].into() }
 }
 
-fn violated(finding: &Finding) -> Cell {
+fn violated(finding: &ScorecardFinding) -> Cell {
     Cell::Violated { findings: [finding.id()].into() }
 }
 
-fn card(cells: &[(Guarantee, Column, Cell)], findings: &[Finding]) -> Scorecard {
+fn card(cells: &[(Guarantee, Column, Cell)], findings: &[ScorecardFinding]) -> Scorecard {
     let mut guarantees = GuaranteeTable::new([Column::NoFaults, PARTITIONS, POWER_LOSS]);
     for (guarantee, column, cell) in cells {
         guarantees.record(*guarantee, *column, cell.clone());
@@ -32,8 +34,8 @@ fn card(cells: &[(Guarantee, Column, Cell)], findings: &[Finding]) -> Scorecard 
     Scorecard { system, trials, judgement, findings: findings.into(), ..Scorecard::default() }
 }
 
-fn loss() -> Finding {
-    Finding {
+fn loss() -> ScorecardFinding {
+    ScorecardFinding {
         signature: Signature::new("toy", "lost-acked-write"),
         title: format!("toy lost 12 of 3,140 acknowledged writes when {HOSTILE} lost its power"),
         workload: "set".into(),
@@ -43,7 +45,7 @@ fn loss() -> Finding {
         with_defaults: HitRate { hits: 0, runs: 5 },
         report: Some("javascript:alert(1)/report.html".into()),
         command: "deposed run --plan findings/1".into(),
-        ..Finding::default()
+        ..ScorecardFinding::default()
     }
 }
 
@@ -107,7 +109,7 @@ fn a_comparison_does_not_call_a_finding_absent_where_nobody_looked() {
 
 #[test]
 fn a_comparison_tells_findings_with_one_signature_apart_by_their_faults() {
-    let under = |family: &str| Finding {
+    let under = |family: &str| ScorecardFinding {
         signature: Signature { needs: Some(vec![family.into()]), ..loss().signature },
         ..loss()
     };

@@ -11,7 +11,7 @@ use deposed_report::dashboard::text_table;
 use crate::cli::out;
 use crate::cli::plan_args::PlanArgs;
 use crate::cli::runs::{Format, print_json};
-use crate::cluster::inventory::{ClusterArgs, Environment};
+use crate::cluster::inventory::{ClusterArgs, ControllerEnv};
 use crate::plan::{self, Consent, Plan};
 use crate::run_dir::RESULTS;
 use crate::suite::file::SuiteFile;
@@ -68,7 +68,7 @@ impl SelectArgs {
         let mut clusters = Vec::new();
         for path in &self.cluster {
             let args = ClusterArgs { cluster: Some(path.clone()), ..ClusterArgs::default() };
-            let inventory = args.inventory(&Environment::here()).map_err(Failure::usage)?;
+            let inventory = args.inventory(&ControllerEnv::here()).map_err(Failure::usage)?;
             let nodes = inventory.nodes.into_iter().map(|spec| spec.node).collect();
             clusters.push(ClusterPlan { origin: args.origin(), nodes, ..ClusterPlan::default() });
         }

@@ -12,7 +12,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use crate::Failure;
 use crate::cli::note;
 use crate::validate::dir::ValidationDir;
-use crate::validate::findings::{Finding, group};
+use crate::validate::findings::{FindingGroup, group};
 use crate::validate::trial::{FindingKey, Purpose, Trial};
 
 /// The time between updates of the scorecard, and between status lines if there is no terminal.
@@ -47,8 +47,9 @@ impl Progress {
         publish: impl Fn(&ValidationDir) -> Result<Scorecard, Failure>,
         work: impl FnOnce() -> T + Send,
     ) -> T {
-        let keys =
-            |dir: &ValidationDir| BTreeSet::from_iter(group(&dir.records).iter().map(Finding::key));
+        let keys = |dir: &ValidationDir| {
+            BTreeSet::from_iter(group(&dir.records).iter().map(FindingGroup::key))
+        };
         let (mut announced, mut updated) = (keys(dir), Instant::now());
         thread::scope(|scope| {
             let work = scope.spawn(work);

@@ -6,7 +6,7 @@ use anyhow::anyhow;
 use deposed_lab::MAX_NODES;
 
 use crate::cli::values::{GuaranteeArgs, image, pair, upgrade_to};
-use crate::cluster::inventory::{ClusterArgs, Environment, NodeSpec};
+use crate::cluster::inventory::{ClusterArgs, ControllerEnv, NodeSpec};
 use crate::plan::{self, Consent, Plan, Test};
 use crate::suite::manifest::expand_variables;
 use crate::validate::store::Store;
@@ -76,7 +76,7 @@ impl TargetArgs {
 
         let mut nodes = None;
         if cluster.name_a_cluster() {
-            let specs = cluster.inventory(&Environment::here()).map_err(Failure::usage)?.nodes;
+            let specs = cluster.inventory(&ControllerEnv::here()).map_err(Failure::usage)?.nodes;
             base.cluster.origin = cluster.origin();
             base.cluster.nodes = specs.iter().map(|spec| spec.node.clone()).collect();
             nodes = Some(specs);

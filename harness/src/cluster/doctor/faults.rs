@@ -7,12 +7,12 @@ use deposed_history::UPGRADE_FAULT;
 use deposed_nemeses::{Nemeses, SharedState};
 use futures_util::future::join_all;
 
-use super::finding::Finding;
+use super::diagnosis::Diagnosis;
 
 /// The faults without which a run with default flags is refused.
 const ESSENTIAL: [&str; 3] = ["partition", "kill", "pause"];
 
-pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Finding> {
+pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Diagnosis> {
     let shared = SharedState::default();
     let agents =
         join_all(cx.cluster.remotes().iter().map(|remote| shared.agents.start(remote))).await;
@@ -22,15 +22,15 @@ pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Finding> 
     for kind in nemeses.kinds().iter().filter(|kind| !left_out.contains(&&*kind.name)) {
         faults.push((&*kind.name, nemeses.prepare(&kind.name, cx, &shared).await.is_ok()));
     }
-    let mut findings = Vec::new();
+    let mut diagnoses = Vec::new();
     for (node, agent) in cx.cluster.nodes().zip(agents) {
         if let Err(error) = agent {
-            findings.push(
-                Finding::ok(node, "agent", format!("no fault is available: {error}")).fail(""),
+            diagnoses.push(
+                Diagnosis::ok(node, "agent", format!("no fault is available: {error}")).fail(""),
             );
             continue;
         }
-        findings.push(Finding::ok(node, "agent", "started"));
+        diagnoses.push(Diagnosis::ok(node, "agent", "started"));
         let mut by_reason = BTreeMap::<Option<String>, Vec<&str>>::new();
         for &(name, works_everywhere) in &faults {
             let error = match works_everywhere {
@@ -39,17 +39,17 @@ pub(super) async fn check(cx: &FaultContext, nemeses: &Nemeses) -> Vec<Finding> 
             };
             by_reason.entry(error.map(|error| error.to_string())).or_default().push(name);
         }
-        findings.extend(by_reason.into_iter().map(|(reason, names)| {
-            let finding =
-                |label| Finding::ok(node, "faults", format!("{label}: {}", names.join(" ")));
+        diagnoses.extend(by_reason.into_iter().map(|(reason, names)| {
+            let diagnosis =
+                |label| Diagnosis::ok(node, "faults", format!("{label}: {}", names.join(" ")));
             match reason {
-                None => finding("available"),
+                None => diagnosis("available"),
                 Some(reason) if names.iter().any(|name| ESSENTIAL.contains(name)) => {
-                    finding("unavailable").fail(reason)
+                    diagnosis("unavailable").fail(reason)
                 }
-                Some(reason) => finding("unavailable").warn(reason),
+                Some(reason) => diagnosis("unavailable").warn(reason),
             }
         }));
     }
-    findings
+    diagnoses
 }

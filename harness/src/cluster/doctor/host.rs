@@ -2,7 +2,7 @@
 
 use deposed_core::{ClockReading, Command, Node, Remote};
 
-use super::finding::Finding;
+use super::diagnosis::Diagnosis;
 
 /// The check for active faults and for another run's lock.
 pub(super) const LEFTOVERS: &str = "leftovers";
@@ -22,62 +22,64 @@ done
 read -r run expiry </run/deposed/claim && [ "$(cut -d. -f1 /proc/uptime)" -lt "$expiry" ] && echo "run $run"
 true"#;
 
-pub(super) async fn check(remote: &dyn Remote) -> Vec<Finding> {
+pub(super) async fn check(remote: &dyn Remote) -> Vec<Diagnosis> {
     let facts = remote.run(Command::new(SCRIPT).idempotent()).await;
     match (facts, ClockReading::take(remote).await) {
         (Ok(facts), Ok(clock)) => evaluate(remote.node(), &facts, clock),
         // Whether another run is using the node is then unknown as well.
         (Err(error), _) | (_, Err(error)) => {
-            vec![Finding::ok(remote.node(), LEFTOVERS, error.to_string()).fail("")]
+            vec![Diagnosis::ok(remote.node(), LEFTOVERS, error.to_string()).fail("")]
         }
     }
 }
 
-fn evaluate(node: &Node, facts: &str, clock: ClockReading) -> Vec<Finding> {
+fn evaluate(node: &Node, facts: &str, clock: ClockReading) -> Vec<Diagnosis> {
     let values =
         |key| facts.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix(' '));
     let list = |key| values(key).collect::<Vec<_>>().join(", ");
-    let finding = |check, message: &str| Finding::ok(node, check, message);
+    let diagnosis = |check, message: &str| Diagnosis::ok(node, check, message);
     let (offset_ms, error_ms) = (clock.offset_ns as f64 / 1e6, clock.error.as_secs_f64() * 1e3);
     let offset =
-        finding("clock", &format!("{offset_ms:+.1} ± {error_ms:.1} ms from this machine's"));
+        diagnosis("clock", &format!("{offset_ms:+.1} ± {error_ms:.1} ms from this machine's"));
     let free_mib: u64 = values("free").filter_map(|mib| mib.parse().ok()).min().unwrap_or(0);
-    let disk = finding("disk", &format!("at least {free_mib} MiB free in /, /var/lib and /tmp"));
+    let disk = diagnosis("disk", &format!("at least {free_mib} MiB free in /, /var/lib and /tmp"));
     vec![
         match &*list("uid") {
-            "0" => finding("root", "commands run as root"),
-            uid => finding("root", &format!("commands run as uid {uid}"))
+            "0" => diagnosis("root", "commands run as root"),
+            uid => diagnosis("root", &format!("commands run as uid {uid}"))
                 .fail("log in as root, or allow the user to use sudo"),
         },
         match &*list("missing") {
-            "" => finding("tools", "all present"),
-            missing => finding("tools", &format!("not found: {missing}"))
+            "" => diagnosis("tools", "all present"),
+            missing => diagnosis("tools", &format!("not found: {missing}"))
                 .fail("install util-linux, findutils, iproute2 and an awk"),
         },
         match values("address").any(|addr| addr.parse() == Ok(node.addr)) {
-            true => finding("address", &format!("peers use {}", node.addr)),
-            false => {
-                finding("address", &format!("the node does not have {}", node.addr)).fail(format!(
+            true => diagnosis("address", &format!("peers use {}", node.addr)),
+            false => diagnosis("address", &format!("the node does not have {}", node.addr)).fail(
+                format!(
                     "set `addr` to one of its own addresses ({}), and put a translated one in \
                  `ssh_addr` and `client_addr`",
                     list("address")
-                ))
-            }
+                ),
+            ),
         },
         match &*list("packages") {
-            "" => finding("packages", "no supported package manager (apt)")
+            "" => diagnosis("packages", "no supported package manager (apt)")
                 .warn("install the store's programs yourself before the run"),
-            manager => finding("packages", manager),
+            manager => diagnosis("packages", manager),
         },
         match &*list("cgroups") {
-            "" => finding("cgroups", "none are writable, so faults may miss daemonized processes")
-                .warn("mount cgroup2 at /sys/fs/cgroup"),
-            mounts => finding("cgroups", mounts),
+            "" => {
+                diagnosis("cgroups", "none are writable, so faults may miss daemonized processes")
+                    .warn("mount cgroup2 at /sys/fs/cgroup")
+            }
+            mounts => diagnosis("cgroups", mounts),
         },
         match &*list("timesync") {
-            "" => finding("time-sync", "no daemon, so log timestamps may drift")
+            "" => diagnosis("time-sync", "no daemon, so log timestamps may drift")
                 .warn("install chrony"),
-            daemons => finding("time-sync", &daemons.replace("timesyn", "timesyncd")),
+            daemons => diagnosis("time-sync", &daemons.replace("timesyn", "timesyncd")),
         },
         match offset_ms.abs() - error_ms {
             ..100.0 => offset,
@@ -89,10 +91,10 @@ fn evaluate(node: &Node, facts: &str, clock: ClockReading) -> Vec<Finding> {
             _ => disk,
         },
         match (&*list("run"), &*list("fault")) {
-            ("", "") => finding(LEFTOVERS, "none"),
-            ("", faults) => finding(LEFTOVERS, &format!("active faults: {faults}"))
+            ("", "") => diagnosis(LEFTOVERS, "none"),
+            ("", faults) => diagnosis(LEFTOVERS, &format!("active faults: {faults}"))
                 .fail("run `deposed heal` on this cluster"),
-            (run, _) => finding(LEFTOVERS, &format!("run {run} is using the node"))
+            (run, _) => diagnosis(LEFTOVERS, &format!("run {run} is using the node"))
                 .fail("wait for it to finish; a killed run's lock expires within 20 s"),
         },
     ]

@@ -3,8 +3,8 @@
 //! The agent, the faults and the system are checked by the same code that a run calls, so the two
 //! cannot disagree. The only change to a node is the installation of the agent.
 
+mod diagnosis;
 mod faults;
-mod finding;
 mod host;
 
 use std::io::ErrorKind;
@@ -17,53 +17,54 @@ use futures_util::future::join_all;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-pub use finding::{Finding, State, render};
+pub use diagnosis::{Diagnosis, Severity, render};
 
 use super::connect_node;
 use super::inventory::{ClockOwner, NodeSpec};
 
-/// Examines all nodes and returns the findings, ordered by node. Faults and client ports are
+/// Examines all nodes and returns the diagnoses, ordered by node. Faults and client ports are
 /// checked for `system`, and so are its own preconditions if `preflight` is set.
 pub async fn examine(
     nodes: &[NodeSpec],
     system: Arc<dyn System>,
     nemeses: &Nemeses,
     preflight: bool,
-) -> Vec<Finding> {
-    let (mut findings, mut remotes) = (Vec::new(), Vec::<Arc<dyn Remote>>::new());
+) -> Vec<Diagnosis> {
+    let (mut diagnoses, mut remotes) = (Vec::new(), Vec::<Arc<dyn Remote>>::new());
     for (spec, remote) in nodes.iter().zip(join_all(nodes.iter().map(connect_node)).await) {
-        let finding = |message| Finding::ok(&spec.node, "reach", message);
+        let diagnosis = |message| Diagnosis::ok(&spec.node, "reach", message);
         match remote {
             Ok(remote) => {
                 let key = remote.fingerprint().map_or_else(String::new, |key| format!(", {key}"));
-                findings.push(finding(format!("{}{key}", spec.ssh)));
+                diagnoses.push(diagnosis(format!("{}{key}", spec.ssh)));
                 remotes.push(Arc::new(remote));
             }
-            Err(error) => findings.push(finding(error.to_string()).fail("")),
+            Err(error) => diagnoses.push(diagnosis(error.to_string()).fail("")),
         }
     }
-    findings.extend(join_all(remotes.iter().map(|remote| host::check(&**remote))).await.concat());
+    diagnoses.extend(join_all(remotes.iter().map(|remote| host::check(&**remote))).await.concat());
     // Starting an agent would replace the one that a live run is using.
-    let is_idle = findings.iter().all(|f| f.check != host::LEFTOVERS || f.state == State::Ok);
+    let is_idle = diagnoses.iter().all(|f| f.check != host::LEFTOVERS || f.state == Severity::Ok);
     let own_clocks = nodes.iter().filter(|spec| spec.clock == ClockOwner::Own);
     let own_clocks = own_clocks.map(|spec| spec.node.name.to_string()).collect();
     let cx = FaultContext { cluster: Cluster::new(remotes), system, own_clocks };
 
     let clients = join_all(cx.cluster.nodes().map(|node| client_ports(node, &*cx.system)));
-    findings.extend(clients.await.into_iter().flatten());
+    diagnoses.extend(clients.await.into_iter().flatten());
     if preflight {
-        findings
+        diagnoses
             .extend(join_all(cx.cluster.remotes().iter().map(|r| preconditions(&cx, &**r))).await);
     }
     if is_idle && !cx.cluster.remotes().is_empty() {
-        findings.extend(faults::check(&cx, nemeses).await);
+        diagnoses.extend(faults::check(&cx, nemeses).await);
     }
-    findings.sort_by_key(|finding| nodes.iter().position(|spec| spec.node.name == finding.node));
-    findings
+    diagnoses
+        .sort_by_key(|diagnosis| nodes.iter().position(|spec| spec.node.name == diagnosis.node));
+    diagnoses
 }
 
 /// Checks that the controller can reach at least one of the system's TCP ports on a node.
-async fn client_ports(node: &Node, system: &dyn System) -> Option<Finding> {
+async fn client_ports(node: &Node, system: &dyn System) -> Option<Diagnosis> {
     let declared = system.services(node).into_iter().flat_map(|service| service.ports);
     let tcp = declared.filter(|port| matches!(port, ServicePort::Tcp(_)));
     let ports: Vec<u16> = tcp.map(ServicePort::number).collect();
@@ -79,22 +80,24 @@ async fn client_ports(node: &Node, system: &dyn System) -> Option<Finding> {
             .err()
             .is_none_or(|e| e.kind() == ErrorKind::ConnectionRefused && !system.info().attached)
     });
-    let finding = |verb| {
-        Finding::ok(node, "clients", format!("this machine {verb} {addr} on ports {ports:?}"))
+    let diagnosis = |verb| {
+        Diagnosis::ok(node, "clients", format!("this machine {verb} {addr} on ports {ports:?}"))
     };
     Some(match reachable {
-        true => finding("can reach"),
-        false => finding("cannot reach").warn("run with --clients on-nodes, or set `client_addr`"),
+        true => diagnosis("can reach"),
+        false => {
+            diagnosis("cannot reach").warn("run with --clients on-nodes, or set `client_addr`")
+        }
     })
 }
 
-async fn preconditions(cx: &FaultContext, remote: &dyn Remote) -> Finding {
-    let finding = |message| Finding::ok(remote.node(), "system", message);
+async fn preconditions(cx: &FaultContext, remote: &dyn Remote) -> Diagnosis {
+    let diagnosis = |message| Diagnosis::ok(remote.node(), "system", message);
     match cx.system.preflight(&cx.cluster, remote).await {
         Ok(warnings) if warnings.is_empty() => {
-            finding(format!("{} can run here", cx.system.name()))
+            diagnosis(format!("{} can run here", cx.system.name()))
         }
-        Ok(warnings) => finding(warnings.join("; ")).warn(""),
-        Err(error) => finding(error.to_string()).fail(""),
+        Ok(warnings) => diagnosis(warnings.join("; ")).warn(""),
+        Err(error) => diagnosis(error.to_string()).fail(""),
     }
 }

@@ -10,8 +10,8 @@ use clap::error::ErrorKind;
 use super::resolve::{Sources, resolve};
 use super::settings::{NodeEntry, Settings};
 use super::{
-    Environment, HostKeyPolicy, Inventory, InventoryError, LiteralSecretError, SecretSource, Sudo,
-    cluster_file, node_argument,
+    ControllerEnv, HostKeyPolicy, Inventory, InventoryError, LiteralSecretError, SecretSource,
+    Sudo, cluster_file, node_argument,
 };
 
 /// Flags for commands that use a cluster. They override `cluster.toml`.
@@ -85,7 +85,7 @@ impl ClusterArgs {
     /// # Errors
     /// All mistakes in the flags, `cluster.toml` and the SSH configuration, including host names
     /// that do not resolve and keys that cannot be read.
-    pub fn inventory(&self, env: &Environment) -> Result<Inventory, InventoryError> {
+    pub fn inventory(&self, env: &ControllerEnv) -> Result<Inventory, InventoryError> {
         let mut errors = Vec::new();
         let mut sources = Sources { flags: self.settings(env), ..Sources::default() };
         if let Some(path) = &self.cluster {
@@ -143,7 +143,7 @@ impl ClusterArgs {
         words
     }
 
-    fn settings(&self, env: &Environment) -> Settings {
+    fn settings(&self, env: &ControllerEnv) -> Settings {
         Settings {
             user: self.user.clone(),
             port: self.port,

@@ -11,7 +11,7 @@ type Lookup = Box<dyn Fn(&str) -> Option<String>>;
 type Prompter = Box<dyn Fn(&str) -> std::io::Result<String>>;
 
 /// The inputs to an inventory that come from the controller's environment.
-pub struct Environment {
+pub struct ControllerEnv {
     /// The expansion of `~`.
     pub home: PathBuf,
     /// The default OpenSSH configuration file.
@@ -24,7 +24,7 @@ pub struct Environment {
     pub ask: Prompter,
 }
 
-impl Environment {
+impl ControllerEnv {
     /// Returns the environment of this process.
     pub fn here() -> Self {
         let home = std::env::home_dir().unwrap_or_else(|| PathBuf::from("/"));

@@ -16,7 +16,7 @@ mod tests;
 
 pub use args::ClusterArgs;
 pub(crate) use cluster_file::cluster_schema;
-pub use environment::Environment;
+pub use environment::ControllerEnv;
 pub use node_spec::{ClockOwner, HostKeyPolicy, NodeSpec, PowerCommands, Proxy, SshHost, Sudo};
 pub use resolve::{Inventory, InventoryError};
 pub use secret::{LiteralSecretError, Secret, SecretSource};

@@ -10,7 +10,7 @@ use deposed_core::Node;
 use super::settings::{NodeEntry, Settings};
 use super::ssh_config::HostConfig;
 use super::{
-    Environment, HostKeyPolicy, NodeSpec, Proxy, Secret, SecretSource, SshHost, node_argument,
+    ControllerEnv, HostKeyPolicy, NodeSpec, Proxy, Secret, SecretSource, SshHost, node_argument,
 };
 
 /// The keys in `~/.ssh` that are tried without being configured.
@@ -46,7 +46,7 @@ pub(super) struct Sources {
     pub(super) errors: Vec<String>,
 }
 
-pub(super) fn resolve(sources: Sources, env: &Environment) -> Result<Inventory, InventoryError> {
+pub(super) fn resolve(sources: Sources, env: &ControllerEnv) -> Result<Inventory, InventoryError> {
     let Sources { flags, defaults, nodes: entries, ssh_config, mut errors } = sources;
     if entries.is_empty() && errors.is_empty() {
         errors.push("there are no nodes: add [[nodes]] tables, or use --nodes".into());
@@ -83,7 +83,7 @@ pub(super) fn resolve(sources: Sources, env: &Environment) -> Result<Inventory, 
 }
 
 struct Resolver<'a> {
-    env: &'a Environment,
+    env: &'a ControllerEnv,
     ssh_config: Option<PathBuf>,
     /// The location of the node being resolved.
     at: String,

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use super::Environment;
+use super::ControllerEnv;
 
 /// A password or passphrase. `Debug` hides the value, and it cannot be serialized.
 #[derive(Clone, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl std::str::FromStr for SecretSource {
 
 impl SecretSource {
     /// Reads the secret, using `what` as the prompt.
-    pub(super) fn find(&self, what: &str, env: &Environment) -> Result<Secret, String> {
+    pub(super) fn find(&self, what: &str, env: &ControllerEnv) -> Result<Secret, String> {
         match self {
             Self::Env(name) => (env.env)(name)
                 .map(Secret)

@@ -35,8 +35,8 @@ impl Home {
         cli.cluster.inventory(&self.environment())
     }
 
-    fn environment(&self) -> Environment {
-        Environment {
+    fn environment(&self) -> ControllerEnv {
+        ControllerEnv {
             home: self.0.path().to_owned(),
             ssh_config: Some(self.path(".ssh/config")),
             agent: Some(self.path("agent")),
@@ -152,7 +152,7 @@ fn all_errors_are_reported_together() {
 #[test]
 fn shared_secret_is_prompted_once_and_only_without_errors() {
     let home = Home::new(&[]);
-    let env = Environment { ask: Box::new(|_| panic!("asked")), ..home.environment() };
+    let env = ControllerEnv { ask: Box::new(|_| panic!("asked")), ..home.environment() };
     let args = |nodes: &str| ClusterArgs {
         nodes: nodes.split(',').map(str::to_owned).collect(),
         password: Some(SecretSource::Prompt),
@@ -166,7 +166,7 @@ fn shared_secret_is_prompted_once_and_only_without_errors() {
         Ok(what.to_owned())
     });
     let nodes = args("n1=127.0.0.1,n2=127.0.0.2")
-        .inventory(&Environment { ask, ..home.environment() })
+        .inventory(&ControllerEnv { ask, ..home.environment() })
         .unwrap()
         .nodes;
     assert_eq!(asked.get(), 1);

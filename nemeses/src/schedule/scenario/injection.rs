@@ -220,7 +220,7 @@ impl Task<'_> {
             link.progress.send_modify(|it| it.damaged.clone_from(&planned.choice.nodes));
         }
         let (event, name) = driver.announce(&planned).await;
-        let mut injection = Injection { driver, link, planned, event, name, is_optional };
+        let mut injection = AnnouncedInjection { driver, link, planned, event, name, is_optional };
         let effect = match injection.driver.fault.kind.instantaneous {
             true => injection.operate().await,
             false => injection.hold().await,
@@ -246,7 +246,7 @@ pub(super) fn choose(driver: &mut Driver<'_>, view: &ClusterView) -> Result<Plan
 }
 
 /// An injection that has been announced in the history.
-struct Injection<'a> {
+struct AnnouncedInjection<'a> {
     driver: Driver<'a>,
     link: Link,
     planned: Planned,
@@ -255,7 +255,7 @@ struct Injection<'a> {
     is_optional: bool,
 }
 
-impl Injection<'_> {
+impl AnnouncedInjection<'_> {
     /// Runs an administrative operation, or another fault that is a single event.
     async fn operate(&mut self) -> Effect {
         let Self { driver, link, planned, event, name, .. } = self;

@@ -17,7 +17,7 @@ use super::kv::Keyspace;
 use super::lock::{LockConfig, Locks};
 use super::messages::{GrantLease, Status};
 use super::watch::Watcher;
-use crate::client::operation::{MicroOp, Operation};
+use crate::client::operation::{ClientOperation, MicroOp};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -123,7 +123,7 @@ impl Client for EtcdClient {
         if op.then_suspend {
             self.locks.stop_heartbeats();
         }
-        Ok(Operation::complete(op, result))
+        Ok(ClientOperation::complete(op, result))
     }
 }
 
@@ -131,72 +131,74 @@ impl EtcdClient {
     async fn perform(&mut self, op: &Invocation) -> Result<Value, ClientError> {
         let Self { kv, locks, watcher, .. } = self;
         let keys = |steps: &[MicroOp]| steps.iter().map(|step| step.key).collect();
-        match Operation::parse(op)? {
-            Operation::Read { key } | Operation::ReadText { key } => kv.get(key).await,
-            Operation::Write { key, value } => kv.put(key, value.into(), 0).await,
-            Operation::WriteText { key, text } => kv.put(key, text.into(), 0).await,
-            Operation::Delete { key } => kv.delete(key).await,
-            Operation::Cas { key, old, new } => kv.cas(key, old, new).await,
-            Operation::Append { key, id } => kv.put(&format!("{key}/{id}"), id.into(), 0).await,
-            Operation::ReadLog { key } => {
+        match ClientOperation::parse(op)? {
+            ClientOperation::Read { key } | ClientOperation::ReadText { key } => kv.get(key).await,
+            ClientOperation::Write { key, value } => kv.put(key, value.into(), 0).await,
+            ClientOperation::WriteText { key, text } => kv.put(key, text.into(), 0).await,
+            ClientOperation::Delete { key } => kv.delete(key).await,
+            ClientOperation::Cas { key, old, new } => kv.cas(key, old, new).await,
+            ClientOperation::Append { key, id } => {
+                kv.put(&format!("{key}/{id}"), id.into(), 0).await
+            }
+            ClientOperation::ReadLog { key } => {
                 Ok(Value::Map(vec![("values".into(), kv.elements(key).await?)]))
             }
-            Operation::Acquire { lock } => locks.acquire(kv, lock).await,
-            Operation::Renew { token, .. } => {
+            ClientOperation::Acquire { lock } => locks.acquire(kv, lock).await,
+            ClientOperation::Renew { token, .. } => {
                 locks.renew(kv, token).await.inspect_err(|_| locks.abandon_session())
             }
-            Operation::Release { token, .. } => {
+            ClientOperation::Release { token, .. } => {
                 locks.release(kv, token).await.inspect_err(|_| locks.abandon_session())
             }
-            Operation::FencedWrite { key, token: Some(token), .. } => {
+            ClientOperation::FencedWrite { key, token: Some(token), .. } => {
                 locks.write(kv, key, token).await
             }
-            Operation::PutLeased { key, lease_ms } => {
+            ClientOperation::PutLeased { key, lease_ms } => {
                 let lease =
                     kv.connection.query(GrantLease { ttl_seconds: lease_ms / 1000 }).await?;
                 kv.put(key, 1.into(), lease.id).await?;
                 Ok(json!({ "lease_ms": lease.ttl_seconds * 1000 }).into())
             }
-            Operation::ListTxn(steps) => {
+            ClientOperation::ListTxn(steps) => {
                 let append = |list: &Value, n: i64| {
                     [list.as_list().unwrap_or_default(), &[n.into()]].concat().into()
                 };
                 kv.transact("list", keys(&steps), |rows| apply(rows, &steps, append)).await
             }
-            Operation::ReplicaTxn(steps) => {
+            ClientOperation::ReplicaTxn(steps) => {
                 let mut local = Keyspace { serializable: true, ..kv.clone() };
                 let read = |rows: &mut Rows| apply(rows, &steps, |list, _| list.clone());
                 let result = local.transact("list", keys(&steps), read).await;
                 kv.connection = local.connection;
                 result
             }
-            Operation::RegisterTxn(steps) => {
+            ClientOperation::RegisterTxn(steps) => {
                 kv.transact("register", keys(&steps), |rows| apply(rows, &steps, |_, n| n.into()))
                     .await
             }
-            Operation::BankTransfer { from, to, amount } => {
+            ClientOperation::BankTransfer { from, to, amount } => {
                 kv.transact("bank", vec![from, to], |rows| {
                     add(rows, &[(from, -amount), (to, amount)])
                 })
                 .await
             }
-            Operation::BankRead { accounts } => {
+            ClientOperation::BankRead { accounts } => {
                 let balances =
                     |rows: &mut Rows| Value::List(rows.values().cloned().map(or_zero).collect());
                 kv.transact("bank", (0..accounts).collect(), balances).await
             }
-            Operation::SetAdd(n) => kv.put(&format!("set/{n}"), n.into(), 0).await,
-            Operation::SetRead => kv.elements("set").await,
-            Operation::CounterAdd(n) => {
+            ClientOperation::SetAdd(n) => kv.put(&format!("set/{n}"), n.into(), 0).await,
+            ClientOperation::SetRead => kv.elements("set").await,
+            ClientOperation::CounterAdd(n) => {
                 kv.transact("counter", vec![0], |rows| add(rows, &[(0, n)])).await
             }
-            Operation::CounterRead => kv.get("counter/0").await.map(or_zero),
-            Operation::Enqueue(n) => kv.put(&format!("queue/{n:020}"), n.into(), 0).await,
-            Operation::Dequeue => kv.pop("queue").await,
-            Operation::Watch { key, after } => watcher.poll(kv, key, after).await,
-            Operation::FencedWrite { .. } | Operation::ReadVolume | Operation::Ack(_) => {
-                Err(Operation::unsupported(op))
-            }
+            ClientOperation::CounterRead => kv.get("counter/0").await.map(or_zero),
+            ClientOperation::Enqueue(n) => kv.put(&format!("queue/{n:020}"), n.into(), 0).await,
+            ClientOperation::Dequeue => kv.pop("queue").await,
+            ClientOperation::Watch { key, after } => watcher.poll(kv, key, after).await,
+            ClientOperation::FencedWrite { .. }
+            | ClientOperation::ReadVolume
+            | ClientOperation::Ack(_) => Err(ClientOperation::unsupported(op)),
         }
     }
 }

@@ -18,7 +18,7 @@ use super::connection::{Connection, query};
 use super::errors::classify;
 use super::sentinel::{Master, Sentinels};
 use crate::client::driver::{decode, nodes};
-use crate::client::operation::Operation;
+use crate::client::operation::ClientOperation;
 
 /// The interval at which a client asks its Sentinel whether the master has changed.
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
@@ -130,7 +130,7 @@ impl Client for RedisClient {
             let mut link = self.take_link().await.map_err(ClientError::Definite)?;
             let result = link.perform(op).await?;
             self.link = Some(link);
-            Ok(Operation::complete(op, result.into()))
+            Ok(ClientOperation::complete(op, result.into()))
         };
         let result = attempt.await;
         if matches!(result, Err(ClientError::Definite(_))) {
@@ -170,42 +170,44 @@ impl RedisClient {
 impl MasterLink {
     async fn perform(&mut self, op: &Invocation) -> Result<serde_json::Value, ClientError> {
         let none = |_: i64| serde_json::Value::Null;
-        Ok(match Operation::parse(op)? {
-            Operation::Read { key } => json!(self.get(key).await?.map(decode)),
-            Operation::ReadText { key } => self.get(key).await?.into(),
-            Operation::Write { key, value } => {
+        Ok(match ClientOperation::parse(op)? {
+            ClientOperation::Read { key } => json!(self.get(key).await?.map(decode)),
+            ClientOperation::ReadText { key } => self.get(key).await?.into(),
+            ClientOperation::Write { key, value } => {
                 self.write::<()>(cmd("SET").arg(key).arg(value)).await?.into()
             }
-            Operation::WriteText { key, text } => {
+            ClientOperation::WriteText { key, text } => {
                 self.write::<()>(cmd("SET").arg(key).arg(text)).await?.into()
             }
-            Operation::Delete { key } => none(self.write(cmd("DEL").arg(key)).await?),
-            Operation::Append { key, id } => {
+            ClientOperation::Delete { key } => none(self.write(cmd("DEL").arg(key)).await?),
+            ClientOperation::Append { key, id } => {
                 self.write::<i64>(cmd("RPUSH").arg(key).arg(id)).await?;
                 json!({ "id": id, "node": self.node, "epoch": self.master.epoch })
             }
-            Operation::ReadLog { key } => {
+            ClientOperation::ReadLog { key } => {
                 let ids: Vec<Vec<u8>> = self.read(cmd("LRANGE").arg(key).arg(0).arg(-1)).await?;
                 let ids = Vec::from_iter(ids.iter().map(|id| String::from_utf8_lossy(id)));
                 json!({ "values": ids, "node": self.node, "epoch": self.master.epoch })
             }
-            Operation::SetAdd(n) => none(self.write(cmd("SADD").arg("set").arg(n)).await?),
-            Operation::SetRead => {
+            ClientOperation::SetAdd(n) => none(self.write(cmd("SADD").arg("set").arg(n)).await?),
+            ClientOperation::SetRead => {
                 let members: Vec<Vec<u8>> = self.read(cmd("SMEMBERS").arg("set")).await?;
                 json!(Vec::from_iter(members.iter().map(decode)))
             }
-            Operation::CounterAdd(n) => {
+            ClientOperation::CounterAdd(n) => {
                 none(self.write(cmd("INCRBY").arg("counter").arg(n)).await?)
             }
-            Operation::CounterRead => {
+            ClientOperation::CounterRead => {
                 let stored: Option<Vec<u8>> = self.read(cmd("GET").arg("counter")).await?;
                 json!(stored.map_or(0.into(), decode))
             }
-            Operation::Enqueue(n) => none(self.write(cmd("RPUSH").arg("queue").arg(n)).await?),
-            Operation::Dequeue => {
+            ClientOperation::Enqueue(n) => {
+                none(self.write(cmd("RPUSH").arg("queue").arg(n)).await?)
+            }
+            ClientOperation::Dequeue => {
                 json!(self.write::<Option<Vec<u8>>>(cmd("LPOP").arg("queue")).await?.map(decode))
             }
-            _ => return Err(Operation::unsupported(op)),
+            _ => return Err(ClientOperation::unsupported(op)),
         })
     }
 

@@ -9,7 +9,7 @@ use deposed_history::Value;
 use serde_json::json;
 
 use crate::client::driver::{Attempt, Connection, DriverError, decode};
-use crate::client::operation::{MicroOp, Operation};
+use crate::client::operation::{ClientOperation, MicroOp};
 
 /// The operations of a client that can read from a standby. Only the first needs one.
 #[rustfmt::skip]
@@ -80,16 +80,16 @@ impl<S: Session> Connection for TableConnection<S> {
         attempt: &mut Attempt,
     ) -> Result<Value, ClientError> {
         let mut sql = Statements { table: &self.table.name, session: &mut self.session, attempt };
-        match Operation::parse(op)? {
-            Operation::Read { .. }
-            | Operation::ReadText { .. }
-            | Operation::ReadLog { .. }
-            | Operation::SetRead => sql.apply(op).await,
-            Operation::ReplicaTxn(steps) => sql.snapshot(&steps).await,
-            Operation::ListTxn(_)
-            | Operation::RegisterTxn(_)
-            | Operation::BankTransfer { .. }
-            | Operation::BankRead { .. } => sql.transact(self.table.isolation, op).await,
+        match ClientOperation::parse(op)? {
+            ClientOperation::Read { .. }
+            | ClientOperation::ReadText { .. }
+            | ClientOperation::ReadLog { .. }
+            | ClientOperation::SetRead => sql.apply(op).await,
+            ClientOperation::ReplicaTxn(steps) => sql.snapshot(&steps).await,
+            ClientOperation::ListTxn(_)
+            | ClientOperation::RegisterTxn(_)
+            | ClientOperation::BankTransfer { .. }
+            | ClientOperation::BankRead { .. } => sql.transact(self.table.isolation, op).await,
             // These lock their one row, so a stronger level would only add aborts.
             _ => sql.transact("READ COMMITTED", op).await,
         }
@@ -122,52 +122,52 @@ impl<S: Session> Statements<'_, S> {
     }
 
     async fn apply(&mut self, op: &Invocation) -> Result<Value, ClientError> {
-        match Operation::parse(op)? {
-            Operation::Read { key } => self.get(key).await,
-            Operation::Write { key, value } => self.put(key, value).await,
-            Operation::ReadText { key } => Ok(self.select(key, "").await?.into()),
-            Operation::WriteText { key, text } => {
+        match ClientOperation::parse(op)? {
+            ClientOperation::Read { key } => self.get(key).await,
+            ClientOperation::Write { key, value } => self.put(key, value).await,
+            ClientOperation::ReadText { key } => Ok(self.select(key, "").await?.into()),
+            ClientOperation::WriteText { key, text } => {
                 let text = literal(text)?;
                 self.upsert(key, &text, &text).await.map(|()| Value::Nil)
             }
-            Operation::Delete { key } => {
+            ClientOperation::Delete { key } => {
                 let sql = format!("DELETE FROM {} WHERE k = {}", self.table, literal(key)?);
                 self.run(&sql).await.map(|_| Value::Nil)
             }
-            Operation::Cas { key, old, new } => {
+            ClientOperation::Cas { key, old, new } => {
                 if self.select(key, "FOR UPDATE").await? != Some(old.to_string()) {
                     return Err(ClientError::Precondition);
                 }
                 self.put(key, new).await
             }
-            Operation::Append { key, id } => {
+            ClientOperation::Append { key, id } => {
                 self.append(key, id).await?;
                 Ok(self.log_reply("id", json!(id)))
             }
-            Operation::ReadLog { key } => {
+            ClientOperation::ReadLog { key } => {
                 let ids = self.list(key).await?;
                 Ok(self.log_reply("values", json!(ids)))
             }
-            Operation::SetAdd(element) => self.put(&format!("set/{element}"), element).await,
-            Operation::SetRead => {
+            ClientOperation::SetAdd(element) => self.put(&format!("set/{element}"), element).await,
+            ClientOperation::SetRead => {
                 let sql = format!("SELECT v FROM {} WHERE k LIKE 'set/%'", self.table);
                 Ok(Value::List(self.run(&sql).await?.iter().map(decode).collect()))
             }
-            Operation::ListTxn(steps) => self.list_steps(steps).await,
-            Operation::RegisterTxn(steps) => self.register_steps(steps).await,
-            Operation::BankTransfer { from, to, amount } => {
+            ClientOperation::ListTxn(steps) => self.list_steps(steps).await,
+            ClientOperation::RegisterTxn(steps) => self.register_steps(steps).await,
+            ClientOperation::BankTransfer { from, to, amount } => {
                 let (source, target) = (self.balance(from).await?, self.balance(to).await?);
                 self.put(&format!("account/{from}"), source - amount).await?;
                 self.put(&format!("account/{to}"), target + amount).await
             }
-            Operation::BankRead { accounts } => {
+            ClientOperation::BankRead { accounts } => {
                 let mut balances = Vec::new();
                 for account in 0..accounts {
                     balances.push(self.balance(account).await?.into());
                 }
                 Ok(Value::List(balances))
             }
-            _ => Err(Operation::unsupported(op)),
+            _ => Err(ClientOperation::unsupported(op)),
         }
     }
 

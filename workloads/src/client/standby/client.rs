@@ -15,7 +15,7 @@ use deposed_standby::{CallError, Link, Peer, Reply, Request};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::client::operation::Operation;
+use crate::client::operation::ClientOperation;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of nodes that one operation may be sent to.
@@ -140,8 +140,8 @@ struct StandbyClient {
 #[async_trait]
 impl Client for StandbyClient {
     async fn invoke(&mut self, op: &Invocation) -> Result<Value, ClientError> {
-        let operation = Operation::parse(op)?;
-        let request = self.request(&operation).ok_or_else(|| Operation::unsupported(op))?;
+        let operation = ClientOperation::parse(op)?;
+        let request = self.request(&operation).ok_or_else(|| ClientOperation::unsupported(op))?;
         let leader = self.presumed_leader();
         let (value, server) = match request {
             // A lock holder writes to the volume directly.
@@ -156,22 +156,23 @@ impl Client for StandbyClient {
         };
         let lease_ms = self.endpoint.lock_ms;
         let result = match operation {
-            Operation::Read { .. } => value,
-            Operation::ReadLog { .. } => {
+            ClientOperation::Read { .. } => value,
+            ClientOperation::ReadLog { .. } => {
                 server.result("values", value.as_array().cloned().unwrap_or_default().into())
             }
-            Operation::ReadVolume => server.result("last", value.as_str().into()),
-            Operation::Append { id, .. } | Operation::FencedWrite { token: None, id, .. } => {
+            ClientOperation::ReadVolume => server.result("last", value.as_str().into()),
+            ClientOperation::Append { id, .. }
+            | ClientOperation::FencedWrite { token: None, id, .. } => {
                 server.result("id", id.into())
             }
-            Operation::Acquire { .. } => json!({ "token": value, "lease_ms": lease_ms }),
-            Operation::Renew { token, .. } => json!({ "token": token, "lease_ms": lease_ms }),
+            ClientOperation::Acquire { .. } => json!({ "token": value, "lease_ms": lease_ms }),
+            ClientOperation::Renew { token, .. } => json!({ "token": token, "lease_ms": lease_ms }),
             _ => serde_json::Value::Null,
         };
         // The volume is not a store node, and its replies carry the token of a lock.
         let is_store_node = !matches!(request, Request::VolumeWrite { .. });
         self.served_by = is_store_node.then_some(server);
-        Ok(Operation::complete(op, result.into()))
+        Ok(ClientOperation::complete(op, result.into()))
     }
 
     fn server(&self) -> Option<deposed_history::Server<'_>> {
@@ -210,30 +211,32 @@ impl Server {
 }
 
 impl StandbyClient {
-    fn request(&self, operation: &Operation<'_>) -> Option<Request> {
+    fn request(&self, operation: &ClientOperation<'_>) -> Option<Request> {
         let unsigned = |token: i64| u64::try_from(token).ok();
         Some(match *operation {
-            Operation::Read { key } => Request::Read { key: key.into() },
-            Operation::ReadLog { key } => Request::List { list: key.into() },
-            Operation::ReadVolume => Request::Get,
-            Operation::Write { key, value } => {
+            ClientOperation::Read { key } => Request::Read { key: key.into() },
+            ClientOperation::ReadLog { key } => Request::List { list: key.into() },
+            ClientOperation::ReadVolume => Request::Get,
+            ClientOperation::Write { key, value } => {
                 Request::Write { key: key.into(), value: value.into() }
             }
-            Operation::Cas { key, old, new } => {
+            ClientOperation::Cas { key, old, new } => {
                 Request::Cas { key: key.into(), old: old.into(), new: new.into() }
             }
-            Operation::Append { key, id } => Request::Append { list: key.into(), value: id.into() },
-            Operation::Acquire { lock } => {
+            ClientOperation::Append { key, id } => {
+                Request::Append { list: key.into(), value: id.into() }
+            }
+            ClientOperation::Acquire { lock } => {
                 let (owner, ttl_ms) = (self.name.clone(), self.endpoint.lock_ms);
                 Request::Acquire { lock: lock.into(), owner, ttl_ms }
             }
-            Operation::Renew { lock, token } => {
+            ClientOperation::Renew { lock, token } => {
                 Request::Renew { lock: lock.into(), token: unsigned(token)? }
             }
-            Operation::Release { lock, token } => {
+            ClientOperation::Release { lock, token } => {
                 Request::Release { lock: lock.into(), token: unsigned(token)? }
             }
-            Operation::FencedWrite { key, token, id, value } => {
+            ClientOperation::FencedWrite { key, token, id, value } => {
                 let (id, value) = (id.into(), value.into());
                 match token {
                     Some(token) => Request::VolumeWrite {

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use deposed_core::{DamageOutcome, FaultFamily};
-use deposed_history::{Effect, Episode, FaultImpact, episodes};
+use deposed_history::{Effect, FaultImpact, Injection, injections};
 
 use super::ends_with_healing;
 use crate::Interval;
@@ -37,7 +37,7 @@ impl Period<'_> {
 
 /// Returns the periods of a run, in order.
 pub(super) fn find<'a>(calls: &Calls<'a>) -> Vec<Period<'a>> {
-    let (faults, nodes) = (episodes(calls.history), &calls.plan.cluster.nodes);
+    let (faults, nodes) = (injections(calls.history), &calls.plan.cluster.nodes);
     let moments = faults.iter().flat_map(|it| [Some(it.begin), it.applied, it.heal, it.healed]);
     let mut changes = BTreeSet::from_iter(moments.flatten().map(|moment| moment.time));
     changes.extend(calls.record.deaths.iter().map(|death| death.at.from_ns.max(0) as u64));
@@ -66,7 +66,7 @@ pub(super) fn find<'a>(calls: &Calls<'a>) -> Vec<Period<'a>> {
 
 /// Returns the time after which a fault was certainly gone. A trigger that never fired has no
 /// healing, but slowed its node down while it was armed.
-fn end(fault: &Episode) -> u64 {
+fn end(fault: &Injection) -> u64 {
     let end = match fault.effect() {
         Effect::Skipped => fault.applied,
         _ => fault.healed.filter(|_| fault.is_healed()),
@@ -76,7 +76,7 @@ fn end(fault: &Episode) -> u64 {
 
 /// Returns whether a node may be out of service although no fault is active on it.
 fn is_unsound(calls: &Calls<'_>, node: &str, time: Interval) -> bool {
-    let is_earlier = |fault: &&Episode| fault.begin.time <= time.from;
+    let is_earlier = |fault: &&Injection| fault.begin.time <= time.from;
     let own = calls.faults.iter().filter(|fault| fault.nodes.iter().any(|name| name == node));
     let own = Vec::from_iter(own.filter(is_earlier));
     let last_restart = own.iter().filter(|fault| fault.impact != FaultImpact::None);
@@ -93,7 +93,7 @@ fn is_unsound(calls: &Calls<'_>, node: &str, time: Interval) -> bool {
 }
 
 /// Returns whether a fault may leave its nodes damaged, or outside the cluster, for good.
-fn may_be_permanent(fault: &Episode) -> bool {
+fn may_be_permanent(fault: &Injection) -> bool {
     match family(fault) {
         _ if fault.impact == FaultImpact::CorruptsData => (fault.nodes.iter())
             .any(|node| !DamageOutcome::of(fault, node).is_some_and(DamageOutcome::ends_damage)),

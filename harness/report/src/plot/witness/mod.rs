@@ -5,7 +5,7 @@ mod arrows;
 mod axis;
 
 use deposed_analysis::{Interval, reply_field};
-use deposed_history::{Effect, Episode, Outcome};
+use deposed_history::{Effect, Injection, Outcome};
 
 use super::canvas::{Anchor, Canvas, Rect, shorten, text_width};
 use crate::summary::witness::{Member, Witness};
@@ -20,7 +20,7 @@ const ROW: f64 = 58.0;
 const BAR: f64 = 26.0;
 
 /// Draws a witness with the faults that overlap it.
-pub(crate) fn draw(witness: &Witness<'_>, faults: &[Episode]) -> Canvas {
+pub(crate) fn draw(witness: &Witness<'_>, faults: &[Injection]) -> Canvas {
     let (history, members) = (witness.history, &witness.members);
     let room = (700.0 / members.len() as f64).max(190.0);
     let labels: Vec<_> = (members.iter())
@@ -52,14 +52,14 @@ pub(crate) fn draw(witness: &Witness<'_>, faults: &[Episode]) -> Canvas {
     let mut canvas =
         Canvas::new("The operations of the witness over time", axis.right + 16.0, bottom);
 
-    for (episode, row) in faults.into_iter().zip(fault_rows) {
+    for (injection, row) in faults.into_iter().zip(fault_rows) {
         let (time, top, name) =
-            (Interval::of_fault(episode), FAULT_ROW * row, fault::name(episode));
+            (Interval::of_fault(injection), FAULT_ROW * row, fault::name(injection));
         let strip =
             Rect { left: axis.x(time.from), right: axis.x(time.to), top, bottom: top + 18.0 };
         canvas.rect("band", Rect { bottom, ..strip }, "");
         canvas.rect(
-            if episode.effect() == Effect::Proven { "fault" } else { "unproven" },
+            if injection.effect() == Effect::Proven { "fault" } else { "unproven" },
             strip,
             &name,
         );
@@ -67,9 +67,9 @@ pub(crate) fn draw(witness: &Witness<'_>, faults: &[Episode]) -> Canvas {
             "soft",
             (4.0, top + 9.0),
             Anchor::Start,
-            &shorten("", &episode.fault, GUTTER - 8.0),
+            &shorten("", &injection.fault, GUTTER - 8.0),
         );
-        canvas.label_inside("", strip, &[&fault::nodes(episode), &format!("#{}", episode.id)]);
+        canvas.label_inside("", strip, &[&fault::nodes(injection), &format!("#{}", injection.id)]);
     }
     for ((member, &bar), label) in members.iter().zip(&bars).zip(&labels) {
         let (invoke, y) = (history.op(member.op.invocation()), bar.center().1);

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use deposed_core::Node;
 
-/// The severity of a finding.
+/// The severity of a diagnosis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum State {
+pub enum Severity {
     /// The check passed.
     Ok,
     /// A run is possible, with limitations.
@@ -18,44 +18,44 @@ pub enum State {
 
 /// The result of one check on one node.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
-pub struct Finding {
+pub struct Diagnosis {
     /// The node's name.
     pub node: Arc<str>,
     /// The name of the check, such as `reach` or `faults`.
     pub check: &'static str,
     /// The severity.
-    pub state: State,
+    pub state: Severity,
     /// The observation.
     pub message: String,
     /// The cause or a suggested fix. Empty if the message says it all.
     pub fix: String,
 }
 
-impl Finding {
+impl Diagnosis {
     pub(super) fn ok(node: &Node, check: &'static str, message: impl Into<String>) -> Self {
         Self {
             node: node.name.clone(),
             check,
-            state: State::Ok,
+            state: Severity::Ok,
             message: message.into(),
             fix: String::new(),
         }
     }
 
     pub(super) fn warn(self, fix: impl Into<String>) -> Self {
-        Self { state: State::Warn, fix: fix.into(), ..self }
+        Self { state: Severity::Warn, fix: fix.into(), ..self }
     }
 
     pub(super) fn fail(self, fix: impl Into<String>) -> Self {
-        Self { state: State::Fail, fix: fix.into(), ..self }
+        Self { state: Severity::Fail, fix: fix.into(), ..self }
     }
 }
 
-/// Renders findings as an aligned table that ends with the totals.
-pub fn render(findings: &[Finding]) -> String {
-    let width = findings.iter().map(|finding| finding.node.len()).max().unwrap_or(0);
+/// Renders diagnoses as an aligned table that ends with the totals.
+pub fn render(diagnoses: &[Diagnosis]) -> String {
+    let width = diagnoses.iter().map(|diagnosis| diagnosis.node.len()).max().unwrap_or(0);
     let (mut text, mut counts) = (String::new(), [0; 3]);
-    for Finding { node, check, state, message, fix } in findings {
+    for Diagnosis { node, check, state, message, fix } in diagnoses {
         counts[*state as usize] += 1;
         let head =
             format!("{node:width$}  {:4}  {check:9}  ", ["ok", "warn", "FAIL"][*state as usize]);
