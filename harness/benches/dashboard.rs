@@ -1,5 +1,5 @@
-//! Measures `deposed dashboard` on 10,000 runs: 100 nights of 100 cells, all copied from one real
-//! run with violations. The copies have no histories. Needs root for that one run.
+//! Measures `deposed suite dashboard` on 10,000 runs: 100 nights of 100 cells, all copied from one
+//! real run with violations. The copies have no histories. Needs root for that one run.
 
 #![expect(clippy::print_stdout, reason = "the measurement is the output")]
 
@@ -43,7 +43,7 @@ fn main() -> anyhow::Result<()> {
     }
 
     let (start, before) = (Instant::now(), getrusage(UsageWho::RUSAGE_CHILDREN)?);
-    deposed("dashboard")?;
+    deposed("suite dashboard")?;
     let (elapsed, after) = (start.elapsed(), getrusage(UsageWho::RUSAGE_CHILDREN)?);
     let page = fs::read_to_string(results.path().join("dashboard.html"))?;
     anyhow::ensure!(page.contains("10000 of 10000 runs"), "not all runs were read");

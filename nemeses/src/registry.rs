@@ -67,26 +67,6 @@ impl Nemeses {
         kinds
     }
 
-    /// Gives `trigger` to each of `specs` whose kind takes one, replacing any that it has.
-    ///
-    /// # Errors
-    /// If there is no such specification.
-    pub fn set_trigger(
-        &self,
-        specs: &mut [String],
-        trigger: &TriggerSpec,
-    ) -> Result<(), InputError> {
-        let mut result = Err(format!("--at needs --faults with {}", self.trigger_takers()).into());
-        for spec in specs {
-            let head = split(spec.trim(), ' ').0;
-            let name = head.split([':', '@']).next();
-            if self.kinds.iter().any(|kind| kind.takes_trigger && Some(&*kind.name) == name) {
-                (*spec, result) = (format!("{head} {trigger}"), Ok(()));
-            }
-        }
-        result
-    }
-
     fn trigger_takers(&self) -> String {
         let kinds = self.kinds.iter().filter(|kind| kind.takes_trigger);
         Vec::from_iter(kinds.map(|kind| format!("`{}`", kind.name))).join(" or ")

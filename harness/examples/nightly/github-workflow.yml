@@ -46,7 +46,7 @@ jobs:
       - run: sudo install artifacts/deposed/deposed /usr/local/bin
       - uses: actions/cache/restore@v4
         with: { path: results, key: "nights-${{ github.run_id }}-${{ github.run_attempt }}", restore-keys: nights- }
-      - run: deposed prune --max-size 1G --yes
+      - run: deposed runs prune --max-size 1G --yes
       - run: deposed suite merge artifacts
         env: { DEPOSED_WEBHOOK: "${{ secrets.DEPOSED_WEBHOOK }}" }
       - uses: actions/cache/save@v4

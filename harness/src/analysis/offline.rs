@@ -232,7 +232,7 @@ impl Analyzed {
         read.filter(|excerpt| !excerpt.lines.is_empty()).collect()
     }
 
-    /// Writes only `results.json`, from which `deposed report` can render the reports later.
+    /// Writes only `results.json`. `deposed check` can write the reports later.
     ///
     /// # Errors
     /// If the file cannot be written.

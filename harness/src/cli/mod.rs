@@ -18,7 +18,6 @@ mod new;
 mod output;
 mod plan_args;
 mod replay;
-mod report;
 mod run;
 mod run_log;
 mod runs;
@@ -70,24 +69,24 @@ enum Command {
     Shrink(shrink::Args),
     Bisect(bisect::Args),
     Export(export::Args),
-    Report(report::Args),
     Logs(logs::Args),
     Compare(compare::Args),
     List(list::Args),
     New(new::Args),
     Doctor(doctor::Args),
     Suite(suite::Args),
-    Protections(suite::protections::Args),
-    /// Rebuild the dashboard of all suites from their run directories.
-    Dashboard(ResultsArgs),
-    Runs(runs::ListArgs),
-    Prune(runs::PruneArgs),
+    Runs(runs::Args),
     Lab(lab::Args),
     Heal(heal::Args),
     Convert(convert::Args),
     Schema(schema::Args),
     Completions(completions::Args),
+    // Only packagers need it.
+    #[command(hide = true)]
     Man(man::Args),
+    // Existing scripts spell `suite dashboard` this way.
+    #[command(hide = true)]
+    Dashboard(ResultsArgs),
     #[command(hide = true)]
     Client(client::Args),
     #[command(hide = true)]
@@ -123,17 +122,14 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Shrink(args) => shrink::main(&args, &registry),
         Command::Bisect(args) => bisect::main(&args),
         Command::Export(args) => export::main(&args, &registry),
-        Command::Report(args) => report::main(&args),
         Command::Logs(args) => logs::main(&args),
         Command::Compare(args) => compare::main(&args),
         Command::List(args) => list::main(&args, &registry),
         Command::New(args) => new::main(&args),
         Command::Doctor(args) => doctor::main(&args, &registry),
         Command::Suite(args) => suite::main(&args, &registry),
-        Command::Protections(args) => suite::protections::main(&args, &registry),
         Command::Dashboard(args) => suite::dashboard(&args),
-        Command::Runs(args) => runs::list(&args),
-        Command::Prune(args) => runs::prune(&args),
+        Command::Runs(args) => runs::main(&args),
         Command::Lab(args) => lab::main(args, &registry),
         Command::Heal(args) => heal::main(&args),
         Command::Convert(args) => convert::main(&args),

@@ -11,94 +11,95 @@ use super::values::{GuaranteeArgs, duration, pair, upgrade_to};
 use crate::Failure;
 use crate::run_dir::{RunDir, read_scenario, read_schedule};
 
-/// Overrides of a plan. An absent flag leaves its field unchanged.
+/// Overrides of a plan. An absent flag leaves its field unchanged. `-h` must fit on a screen, so
+/// flags that few runs need appear only under `--help`.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct PlanArgs {
     /// Set an option of the system: see `deposed list systems`
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair::<'=', String>, help_heading = "System")]
     set: Vec<(String, String)>,
-    /// Short for --set read=KIND, e.g. linearizable or serializable
-    #[arg(long, value_name = "KIND", help_heading = "System")]
-    read: Option<String>,
-    /// Fetch and test this version of the store instead of the packaged one
+    /// Fetch and test this version instead of the packaged one
     #[arg(long, value_name = "VERSION", help_heading = "System")]
     store_version: Option<String>,
     /// Test your own build of the store from this directory
     #[arg(long, value_name = "DIR", conflicts_with = "store_version", help_heading = "System")]
     store_path: Option<PathBuf>,
-    /// Test this container image: a registry reference, or an archive such as ./store.tar
+    /// Test this container image: a registry reference or an archive
     #[arg(long, help_heading = "System", value_name = "IMAGE", value_parser = super::values::image, conflicts_with_all = ["store_version", "store_path"])]
     store_image: Option<String>,
     /// Upgrade the store to this version, directory or image during the run, one node at a time
-    #[arg(long, value_name = "BUILD", help_heading = "System")]
+    #[arg(long, value_name = "BUILD", help_heading = "System", hide_short_help = true)]
     upgrade_to: Option<String>,
 
-    /// The operations to perform: names from `deposed list workloads`, separated by commas, or `all` [default: the system's]
+    /// Operations to perform: see `deposed list workloads`
+    ///
+    /// Separate several names by commas, or pass `all`. The default is the system's workload.
     #[arg(long, help_heading = "Workload")]
     workload: Option<String>,
     /// Set an option of the workload
-    #[arg(long, short = 'o', value_name = "NAME=N", value_parser = workload_option, help_heading = "Workload")]
+    #[arg(long, short = 'o', value_name = "NAME=N", value_parser = workload_option, help_heading = "Workload", hide_short_help = true)]
     workload_option: Vec<(String, u64)>,
-    /// Duration of the faults and the workload, which goes on while the store recovers
-    /// [default: 60s, or until every fault has had a turn]
+    /// Duration of the faults [default: 60s, or a turn for each]
+    ///
+    /// The workload goes on while the store recovers.
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
     time: Option<Duration>,
     /// Total operations per second, or max for no limit [default: 300]
     #[arg(long, value_name = "N|max", value_parser = rate, help_heading = "Workload")]
     rate: Option<f64>,
     /// Number of concurrent clients [default: three per node]
-    #[arg(long, value_name = "N", help_heading = "Workload")]
+    #[arg(long, value_name = "N", help_heading = "Workload", hide_short_help = true)]
     concurrency: Option<NonZeroUsize>,
     /// Where clients run; on a node they share its network faults [default: on-controller]
-    #[arg(long, value_parser = ["on-controller", "on-nodes"], help_heading = "Workload")]
+    #[arg(long, value_parser = ["on-controller", "on-nodes"], help_heading = "Workload", hide_short_help = true)]
     clients: Option<String>,
     /// Time after which an operation counts as indeterminate, unless the system declares its own
     /// [default: 5s]
-    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload", hide_short_help = true)]
     op_timeout: Option<Duration>,
     /// Time that the healed store gets to serve again; its replicas get twice as long to agree
     /// [default: three failover times, and at least 15s]
-    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload")]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Workload", hide_short_help = true)]
     recovery_time: Option<Duration>,
     /// Random seed for operations and faults [default: random]
     #[arg(long, value_parser = seed, help_heading = "Workload")]
     seed: Option<u64>,
 
-    /// Faults to inject, a preset, or none: see `deposed list faults` [default: the system's]
+    /// Faults to inject, a preset, or none: see `deposed list faults`
+    ///
+    /// The default is the system's faults. Some faults can wait for a file operation or a log
+    /// line, as in 'kill:one after rename */currentEpoch'.
     #[arg(long, value_name = "FAULT[:TARGET],…", value_delimiter = ',', help_heading = "Faults")]
     faults: Vec<String>,
-    /// Make faults such as `kill` wait for a file operation or log line: 'after rename */currentEpoch'
-    #[arg(long, value_name = "TRIGGER", conflicts_with = "schedule", help_heading = "Faults")]
-    at: Option<deposed_core::TriggerSpec>,
     /// Mean time between injections of each fault; faults may then overlap [default: they take turns]
-    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
+    #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Faults", hide_short_help = true)]
     fault_interval: Option<Duration>,
-    /// Duration of each injection [default: long enough for a failover]
+    /// Duration of each injection [default: enough for a failover]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
     fault_duration: Option<Duration>,
     /// Replay the faults of an earlier run: its directory, id, `latest`, or a schedule.jsonl
-    #[arg(long, value_name = "RUN|FILE", conflicts_with_all = ["faults", "fault_interval", "fault_duration"], help_heading = "Faults")]
+    #[arg(long, value_name = "RUN|FILE", conflicts_with_all = ["faults", "fault_interval", "fault_duration"], help_heading = "Faults", hide_short_help = true)]
     schedule: Option<String>,
-    /// Take the steps of a scenario instead of a schedule; the run ends with the last one
-    #[arg(long, value_name = "FILE|JSON", conflicts_with_all = ["faults", "at", "fault_interval", "fault_duration", "schedule"], help_heading = "Faults")]
+    /// Take the steps of a scenario instead; the run ends with the last
+    #[arg(long, value_name = "FILE|JSON", conflicts_with_all = ["faults", "fault_interval", "fault_duration", "schedule"], help_heading = "Faults")]
     scenario: Option<String>,
 
     #[command(flatten, next_help_heading = "Checking")]
     guarantees: GuaranteeArgs,
     /// Proven injections of a fault that `valid` requires [default: one of each]
-    #[arg(long, value_name = "FAULT:N", value_delimiter = ',', value_parser = pair::<':', u64>)]
+    #[arg(long, value_name = "FAULT:N", value_delimiter = ',', value_parser = pair::<':', u64>, hide_short_help = true)]
     require: Vec<(String, u64)>,
     /// Failovers that `valid` requires [default: 1 for a failover workload under faults, else 0]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", hide_short_help = true)]
     min_failovers: Option<u64>,
     /// Also run a checker that this binary has added to the registry
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", hide_short_help = true)]
     checker: Vec<String>,
-    /// Check the history during the run, and stop at the first violation
+    /// Check during the run, and stop at the first violation
     #[arg(long)]
     fail_fast: bool,
     /// Time budget of each checker [default: 60s]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = duration, hide_short_help = true)]
     check_time: Option<Duration>,
 }
 
@@ -112,7 +113,6 @@ impl PlanArgs {
         let is_default = plan.id.is_empty() && plan.limits.time == Plan::default().limits.time;
         let overtime = if is_default { Some(OVERTIME) } else { plan.faults.overtime };
         let Plan { system, workload, faults, required, load, limits, .. } = plan;
-        system.set.extend(self.read.map(|read| ("read".into(), read)));
         system.set.extend(self.set);
         system.guarantee_overrides.extend(self.guarantees.assignments());
         if self.store_version.is_some() || self.store_path.is_some() || self.store_image.is_some() {
@@ -140,11 +140,6 @@ impl PlanArgs {
         if !self.faults.is_empty() {
             (faults.faults, faults.schedule, faults.scenario) = (self.faults, None, None);
             required.faults.clear();
-        }
-        if let Some(trigger) = &self.at {
-            deposed_nemeses::Nemeses::builtin()
-                .set_trigger(&mut faults.faults, trigger)
-                .map_err(Failure::usage)?;
         }
         let is_fixed = faults.schedule.is_some() || faults.scenario.is_some();
         if is_fixed && self.fault_interval.or(self.fault_duration).is_some() {

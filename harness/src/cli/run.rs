@@ -20,7 +20,7 @@ use crate::{Failure, Registry, exit};
 /// Without --cluster or --nodes, the run creates a temporary lab on this machine, using sudo.
 ///
 ///   deposed run etcd --time 30s --faults partition,kill,pause
-///   deposed run etcd --read serializable --faults partition --time 30s
+///   deposed run etcd --set read=serializable --faults partition --time 30s
 ///   deposed run etcd --cluster cluster.toml --dry-run
 ///   deposed run --plan latest
 ///
@@ -31,22 +31,24 @@ pub(super) struct Args {
     /// A system from `deposed list`, or the path of a system.toml
     #[arg(required_unless_present = "plan")]
     system: Option<String>,
-    /// Repeat a plan: a run's directory, id, `latest`, or a plan.json. Other flags override it
+    /// Repeat a run, given by its directory, id, `latest`, or plan.json
+    ///
+    /// Other flags override the plan.
     #[arg(long, value_name = "RUN|FILE")]
     plan: Option<String>,
     /// Run the commands of a plan that was written elsewhere. They run as root: see --dry-run first
-    #[arg(long, requires = "plan")]
+    #[arg(long, requires = "plan", hide_short_help = true)]
     trust_plan: bool,
-    /// Print what would be installed, written, deleted and injected, and change nothing
+    /// Only print what would be installed, written, deleted and injected
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     results: ResultsArgs,
     /// Store the run in exactly this new directory, instead of below --results
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", hide_short_help = true)]
     run_dir: Option<PathBuf>,
     /// Format of the progress output
-    #[arg(long, value_enum, default_value_t = Output::Auto)]
+    #[arg(long, value_enum, default_value_t = Output::Auto, hide_short_help = true)]
     output: Output,
     #[command(flatten)]
     overrides: PlanArgs,
@@ -56,13 +58,13 @@ pub(super) struct Args {
     #[arg(long, value_name = "N", help_heading = "Cluster", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
     lab_nodes: Option<u8>,
     /// Fail if packages are missing, here or on the nodes, instead of installing them
-    #[arg(long, help_heading = "Cluster")]
+    #[arg(long, help_heading = "Cluster", hide_short_help = true)]
     no_install: bool,
     /// Allow deleting or corrupting data directories that deposed did not create
-    #[arg(long, help_heading = "Cluster")]
+    #[arg(long, help_heading = "Cluster", hide_short_help = true)]
     allow_data_loss: bool,
     /// Whether to leave the store running on your cluster afterwards
-    #[arg(long, value_enum, default_value_t = Keep::Never, help_heading = "Cluster")]
+    #[arg(long, value_enum, default_value_t = Keep::Never, help_heading = "Cluster", hide_short_help = true)]
     keep: Keep,
 }
 

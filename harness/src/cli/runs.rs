@@ -1,4 +1,4 @@
-//! `deposed runs` and `deposed prune`: list and delete stored runs.
+//! `deposed runs` and `deposed runs prune`: list and delete stored runs.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -22,22 +22,21 @@ pub(super) enum Format {
     Json,
 }
 
-/// List stored runs, newest first.
+/// List stored runs, newest first, or delete old ones.
 ///
 ///   deposed runs --verdict invalid --since 7d
 ///   deposed runs --suite nightly --anomaly stale-read --output json
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(super) struct ListArgs {
+#[command(verbatim_doc_comment, args_conflicts_with_subcommands = true)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    command: Option<Command>,
     /// Only runs of this system
     #[arg(long, value_name = "NAME")]
     system: Option<String>,
     /// Only runs of this workload
     #[arg(long, value_name = "NAME")]
     workload: Option<String>,
-    /// Only runs whose faults contain this text
-    #[arg(long, value_name = "TEXT")]
-    fault: Option<String>,
     /// Only runs of this suite
     #[arg(long, value_name = "NAME")]
     suite: Option<String>,
@@ -50,9 +49,6 @@ pub(super) struct ListArgs {
     /// Only runs newer than this, e.g. 12h or 7d
     #[arg(long, value_name = "AGE", value_parser = duration)]
     since: Option<Duration>,
-    /// Show at most this many runs
-    #[arg(long, short = 'n', value_name = "N")]
-    limit: Option<usize>,
     /// Output format
     #[arg(long, value_enum, default_value_t)]
     output: Format,
@@ -60,7 +56,19 @@ pub(super) struct ListArgs {
     results: ResultsArgs,
 }
 
-pub(super) fn list(args: &ListArgs) -> Result<u8, Failure> {
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    Prune(PruneArgs),
+}
+
+pub(super) fn main(args: &Args) -> Result<u8, Failure> {
+    match &args.command {
+        None => list(args),
+        Some(Command::Prune(args)) => prune(args),
+    }
+}
+
+fn list(args: &Args) -> Result<u8, Failure> {
     let results = &args.results.results;
     let root = args
         .suite
@@ -73,14 +81,13 @@ pub(super) fn list(args: &ListArgs) -> Result<u8, Failure> {
         is(&args.system, &run.subject.system)
             && is(&args.workload, &run.subject.workload)
             && is(&args.verdict, verdict(run))
-            && args.fault.as_ref().is_none_or(|text| run.faults.contains(text))
             && args
                 .anomaly
                 .as_ref()
                 .is_none_or(|name| run.findings.iter().any(|found| found.signature.matches(name)))
             && args.since.is_none_or(|age| run.created >= ago(age))
     });
-    let runs: Vec<_> = matching.take(args.limit.unwrap_or(usize::MAX)).collect();
+    let runs: Vec<_> = matching.collect();
     // A name that some run has is right, even if it comes from a checker that the user added.
     let is_id = |name: &str| name.chars().all(|c| c.is_ascii_hexdigit());
     if let Some(name) = args.anomaly.as_deref().filter(|name| runs.is_empty() && !is_id(name)) {
@@ -125,10 +132,10 @@ pub(super) fn list(args: &ListArgs) -> Result<u8, Failure> {
 /// The plan is shown first. Suites keep a summary of each deleted run, so trends are unaffected.
 /// A file named .keep pins the runs in and below its directory.
 ///
-///   deposed prune --older-than 30d --max-size 20G
+///   deposed runs prune --older-than 30d --max-size 20G
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub(super) struct PruneArgs {
+struct PruneArgs {
     /// Delete runs older than this, e.g. 30d
     #[arg(long, value_name = "AGE", value_parser = duration, required_unless_present = "max_size")]
     older_than: Option<Duration>,
@@ -142,7 +149,7 @@ pub(super) struct PruneArgs {
     results: ResultsArgs,
 }
 
-pub(super) fn prune(args: &PruneArgs) -> Result<u8, Failure> {
+fn prune(args: &PruneArgs) -> Result<u8, Failure> {
     let results = &args.results.results;
     let (mut candidates, remaining) =
         prune::select(results, args.older_than.map(ago), args.max_size, &note);

@@ -20,7 +20,7 @@ pub(super) fn upgrade_to(word: Option<&str>) -> Result<Option<UpgradePlan>, Fail
 /// The location of run directories.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct ResultsArgs {
-    /// Directory in which runs are stored
+    /// Where runs are stored
     #[arg(long, value_name = "DIR", default_value = RESULTS, env = RESULTS_VARIABLE)]
     pub(super) results: PathBuf,
 }
@@ -28,10 +28,12 @@ pub(super) struct ResultsArgs {
 /// Overrides of the guarantees to check.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct GuaranteeArgs {
-    /// Require or waive a guarantee, e.g. durability=false, clock-error=100ms, clock-drift=1%
+    /// Require or waive a guarantee, e.g. durability=false
+    ///
+    /// Other examples are clock-error=100ms and clock-drift=1%.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(super) guarantee: Vec<String>,
-    /// Consistency level to check, named as in Elle, e.g. snapshot-isolation
+    /// Level to check, named as in Elle, e.g. snapshot-isolation
     #[arg(long, value_name = "LEVEL")]
     pub(super) consistency: Option<String>,
 }

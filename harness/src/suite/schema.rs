@@ -33,7 +33,8 @@ pub(crate) fn suite_schema(generator: SchemaGenerator, flags: &Command) -> Schem
 }
 
 fn flag_schema(flag: &Arg) -> Value {
-    let description = flag.get_help().map(ToString::to_string).unwrap_or_default();
+    let description = flag.get_long_help().or(flag.get_help());
+    let description = description.map(ToString::to_string).unwrap_or_default();
     let choices = flag.get_possible_values();
     let choices: Vec<&str> = choices.iter().map(|choice| choice.get_name()).collect();
     let mut schema = match flag.get_action() {

@@ -18,7 +18,7 @@ fn run_works_through_a_bastion_with_clients_on_nodes() {
     let keys = format!("/run/deposed/labs/{}", lab.name);
     let nodes = [1, 2, 3]
         .map(|i| format!("[[nodes]]\nname = 'n{i}'\naddr = '10.73.0.{i}'\nssh_addr = 'n{i}'\n"));
-    std::fs::write(&cluster, nodes.concat()).unwrap();
+    std::fs::write(&cluster, format!("ssh_config = '{config}'\n{}", nodes.concat())).unwrap();
     let hosts = "Host n?\nProxyJump gate\nHost gate\nHostName 10.73.0.4\n";
     std::fs::write(
         &config,
@@ -26,7 +26,7 @@ fn run_works_through_a_bastion_with_clients_on_nodes() {
     )
     .unwrap();
     let deposed = |args: &str| {
-        let args = args.split(' ').chain(["--cluster", &cluster, "--ssh-config", &config]);
+        let args = args.split(' ').chain(["--cluster", &cluster]);
         exited(lab.exec(&[&*program].into_iter().chain(args).collect::<Vec<_>>()), 0)
     };
 

@@ -36,6 +36,15 @@ fn documented_commands_parse() {
 }
 
 #[test]
+fn the_short_help_of_the_main_commands_fits_on_a_screen() {
+    for name in ["run", "validate"] {
+        let command = deposed::cli::command().find_subcommand(name).unwrap().clone();
+        let help = command.term_width(100).render_help().to_string();
+        assert!(help.lines().count() <= 45, "{help}");
+    }
+}
+
+#[test]
 fn relative_links_resolve() {
     let link = Regex::new(r"\]\(([^):#]+)[)#]").unwrap();
     for (path, text) in documents() {

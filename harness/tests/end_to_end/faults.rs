@@ -23,11 +23,10 @@ fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_director
     assert_eq!(std::fs::read_to_string(dir.join("status")).unwrap().trim(), "analysed");
     let logs = std::fs::read_dir(dir.join("nodes")).unwrap().count();
     assert_eq!(logs, 5, "a directory of logs for each node");
-    // Checking and reporting are repeatable.
+    // Checking again writes the reports again.
+    std::fs::remove_file(dir.join("report.html")).unwrap();
     sandbox.run("check latest").exits(0);
-    let before = std::fs::read(dir.join("report.html")).unwrap();
-    sandbox.run("report latest").exits(0);
-    assert_eq!(std::fs::read(dir.join("report.html")).unwrap(), before);
+    assert!(dir.join("report.html").is_file());
     // A run can be compared with a directory of runs, but not with an empty one.
     sandbox.run("compare latest etcd").exits(0).prints(&["Failover time", "comparison.html"]);
     sandbox.run("compare latest comparisons").exits(4);

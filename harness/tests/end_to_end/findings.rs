@@ -28,7 +28,7 @@ fn a_lease_outlives_a_clock_that_is_set_back() {
 fn stale_reads_stop_a_run_with_fail_fast() {
     let sandbox = Sandbox::new();
     sandbox
-        .run("run etcd --read serializable --faults partition --time 2m --fail-fast")
+        .run("run etcd --set read=serializable --faults partition --time 2m --fail-fast")
         .exits(1)
         .prints(&["INVALID", "linearizable", "interrupted by --fail-fast"]);
     let results = sandbox.json("results.json");

@@ -135,8 +135,8 @@ fn a_thread_that_is_held_when_its_controller_is_killed_runs_on_untraced() {
     let sandbox = &Sandbox::new();
     let lab = DetachedLab::new(sandbox, "held", 1);
     let mut run = lab
-        .deposed("run etcd --time 5m --fault-duration 4m --faults hold --at")
-        .arg("before 3rd sync member/wal/*")
+        .deposed("run etcd --time 5m --fault-duration 4m --faults")
+        .arg("hold before 3rd sync member/wal/*")
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
@@ -188,5 +188,5 @@ fn an_interrupted_run_is_healed_and_checked_and_a_second_interrupt_only_heals() 
     finished.prints(&["healing only", "kept ", "deposed check "]);
     assert!(!sandbox.latest().join("results.json").exists(), "nobody asked for a verdict any more");
     assert!(sandbox.latest().join("history.jsonl").exists(), "what was recorded is kept");
-    sandbox.run("report").exits(64).prints(&["has not been checked", "deposed check"]);
+    sandbox.run("logs").exits(64).prints(&["has not been checked", "deposed check"]);
 }

@@ -195,7 +195,8 @@ fn a_crash_before_a_disk_fault_is_a_violation_in_any_copy_of_the_run() {
     sandbox.run("check copy").exits(1);
     fs::remove_dir_all(copy.join("nodes")).unwrap();
     sandbox.run("check copy").exits(2).prints(&["could not be searched", "were not updated"]);
-    sandbox.run("report copy").exits(0).prints(&["INVALID"]);
+    let results = fs::read_to_string(copy.join("results.json")).unwrap();
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&results).unwrap()["verdict"], "invalid");
 }
 
 #[test]

@@ -65,7 +65,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
             .used_as(Pause, Usage::AtCrashPoints)
             .taking_trigger()
             .excluding(Exclusion::Tracer),
-        Kind::new("trace", "list the store's crash points, for use with --at", |args| {
+        Kind::new("trace", "list the store's crash points, for use in triggers", |args| {
             adapt(trace::List(args.shared.tried.clone()), args, args.argument)
         })
         .used_as(Other, Usage::NoFault)

@@ -102,15 +102,6 @@ fn errors_say_what_was_expected_and_are_reported_together() {
 }
 
 #[test]
-fn a_trigger_is_given_to_the_faults_that_take_one() {
-    let (registry, trigger) = (Nemeses::builtin(), "after sync *".parse().unwrap());
-    let mut specs = ["pause", "kill@main", "hold:n1 before log *"].map(String::from);
-    registry.set_trigger(&mut specs, &trigger).unwrap();
-    assert_eq!(specs, ["pause", "kill@main after sync *", "hold:n1 after sync *"]);
-    assert_fails(registry.set_trigger(&mut specs[..1], &trigger), "`kill` or `hold`");
-}
-
-#[test]
 fn destructive_faults_on_an_attached_store_need_consent() {
     let (registry, mut store) = (Nemeses::builtin(), Store::new(3));
     (store.info.attached, store.faults[0].destructive) = (true, true);

@@ -283,7 +283,7 @@ fn protection(report: &Report<'_>, finding: &Finding<'_>) -> Option<Text> {
         None => text,
         Some(cell) => text
             .plain(" Demonstration: ")
-            .and(Style::Code, format!("deposed protections --only {cell}")),
+            .and(Style::Code, format!("deposed suite run protections --only {cell}")),
     })
 }
 

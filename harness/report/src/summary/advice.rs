@@ -14,7 +14,7 @@ pub(crate) struct Advice {
     pub(crate) setting: Option<String>,
     /// Whole sentences.
     pub(crate) text: String,
-    /// The cell of `deposed protections` that demonstrates the mechanism.
+    /// The cell of the suite `protections` that demonstrates the mechanism.
     pub(crate) cell: Option<&'static str>,
 }
 

@@ -13,7 +13,7 @@ pub(crate) struct Entry {
 /// A mechanism that prevents a class of anomalies.
 pub(crate) struct Protection {
     pub(crate) advice: &'static str,
-    /// The cell of `deposed protections` that demonstrates the mechanism.
+    /// The cell of the suite `protections` that demonstrates the mechanism.
     pub(crate) cell: Option<&'static str>,
     /// The guarantee that shows the mechanism at work if it holds in spite of the anomaly.
     pub(crate) shown_by: Option<Guarantee>,

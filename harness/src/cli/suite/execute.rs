@@ -23,7 +23,7 @@ use crate::{Failure, Registry, exit, runner};
 #[derive(Debug, clap::Args)]
 pub(super) struct ExecuteArgs {
     #[command(flatten)]
-    pub(super) select: SelectArgs,
+    select: SelectArgs,
     /// Continue the suite's latest execution with the cells that it planned
     #[arg(long)]
     resume: bool,
@@ -40,13 +40,8 @@ pub(super) struct ExecuteArgs {
 }
 
 impl ExecuteArgs {
-    /// Executes the suite that `locator` names, after `edit` has adjusted it.
-    pub(super) fn run(
-        &self,
-        locator: &str,
-        edit: impl FnOnce(&mut SuiteFile),
-        registry: &Registry,
-    ) -> Result<u8, Failure> {
+    /// Executes the suite that `locator` names.
+    pub(super) fn run(&self, locator: &str, registry: &Registry) -> Result<u8, Failure> {
         // A selection is a suite of its own. Otherwise its success would replace a failed night.
         let name = match &self.select.only[..] {
             [] => SuiteFile::name_of(locator),
@@ -56,7 +51,6 @@ impl ExecuteArgs {
             true => self.reopen(&name, registry),
             false => {
                 let mut file = SuiteFile::find(locator)?;
-                edit(&mut file);
                 file.name.clone_from(&name);
                 let manifest =
                     Manifest { label: self.label.clone(), ..self.select.plan(file, registry)? };

@@ -22,20 +22,23 @@ enum Executor {
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct ExecutorArgs {
-    /// Number of runs at a time [default: one per cluster; in labs, one per core for a validation and 1 for a suite; for a suite on Slurm no limit]
+    /// Number of runs at a time
+    ///
+    /// The default is one per cluster. In labs, it is one per core for a validation and 1 for a
+    /// suite. A suite on Slurm has no limit.
     #[arg(long, short, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Where runs take place
     #[arg(long, value_enum, default_value_t = Executor::Local)]
     executor: Executor,
     /// Pass an option to sbatch, e.g. --sbatch-arg=--partition=night
-    #[arg(long, value_name = "OPTION", allow_hyphen_values = true)]
+    #[arg(long, value_name = "OPTION", allow_hyphen_values = true, hide_short_help = true)]
     sbatch_arg: Vec<String>,
     /// Stop when the results directory has less free space than this
-    #[arg(long, value_name = "SIZE", value_parser = size, default_value = "1G")]
+    #[arg(long, value_name = "SIZE", value_parser = size, default_value = "1G", hide_short_help = true)]
     min_free: u64,
     /// Fail if packages are missing, instead of installing them
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub(in crate::cli) no_install: bool,
 }
 

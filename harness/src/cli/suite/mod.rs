@@ -1,9 +1,8 @@
-//! `deposed suite`, `deposed protections` and `deposed dashboard`.
+//! `deposed suite`: runs, lists and merges suites, and rebuilds their dashboard.
 
 mod execute;
 mod executor;
 mod progress;
-pub(super) mod protections;
 mod publish;
 pub(super) mod select;
 
@@ -30,6 +29,7 @@ use crate::{Failure, Registry, exit};
 ///
 ///   deposed suite list
 ///   deposed suite run smoke
+///   deposed suite run protections --only lease
 ///   deposed suite run nightly.toml --jobs 4
 ///   deposed suite run nightly.toml --resume
 ///   deposed suite run nightly.toml --executor slurm
@@ -74,6 +74,8 @@ enum Command {
         #[command(flatten)]
         publish: PublishArgs,
     },
+    /// Rebuild the dashboard of all suites from their run directories
+    Dashboard(ResultsArgs),
     /// Execute one cell as a Slurm task
     #[command(hide = true)]
     Worker { dir: PathBuf, cell: usize, settings: String },
@@ -81,7 +83,7 @@ enum Command {
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     match &args.command {
-        Command::Run { suite, execute } => execute.run(suite, |_| {}, registry),
+        Command::Run { suite, execute } => execute.run(suite, registry),
         Command::List { suite: Some(suite), select, output } => {
             select.list(SuiteFile::find(suite)?, *output, registry)
         }
@@ -91,6 +93,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
             out(&text_table(&rows?)).map(|()| exit::VALID)
         }
         Command::Merge { dirs, suite, publish } => merge(dirs, suite.as_deref(), publish),
+        Command::Dashboard(results) => dashboard(results),
         Command::Worker { dir, cell, settings } => execute::work(dir, *cell, settings),
     }
 }

@@ -51,7 +51,7 @@ const DEFAULT_JOBS_MAX: usize = 8;
 pub(super) struct Args {
     #[command(flatten)]
     target: TargetArgs,
-    /// Time for the whole validation [default: 20m, or with --resume what it was]
+    /// Total time [default: 20m, or with --resume what it was]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     budget: Option<Duration>,
     /// Continue the latest validation of the same build and settings
@@ -66,7 +66,7 @@ pub(super) struct Args {
     #[command(flatten)]
     results: ResultsArgs,
     /// Store the validation in exactly this new directory, instead of below --results
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", hide_short_help = true)]
     run_dir: Option<PathBuf>,
     /// Run on this cluster instead of in labs. Repeat it for a pool of clusters of equal size
     #[arg(long, value_name = "FILE", env = "DEPOSED_CLUSTER", conflicts_with = "lab_nodes")]

@@ -19,16 +19,18 @@ const DEFAULT_LAB_NODES: u8 = 3;
 pub(super) struct TargetArgs {
     /// A system from `deposed list`, or the path of a system.toml
     system: String,
-    /// Set an option of the system in all trials. Pass a secret as '${VARIABLE}'
+    /// Set an option of the system in all trials
+    ///
+    /// Pass a secret as '${VARIABLE}'.
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair::<'=', String>)]
     set: Vec<(String, String)>,
-    /// Fetch and test this version of the store instead of the packaged one
+    /// Fetch and test this version instead of the packaged one
     #[arg(long, value_name = "VERSION")]
     store_version: Option<String>,
     /// Test your own build of the store from this directory
     #[arg(long, value_name = "DIR", conflicts_with = "store_version")]
     store_path: Option<PathBuf>,
-    /// Test this container image: a registry reference, or an archive such as ./store.tar
+    /// Test this container image: a registry reference or an archive
     #[arg(long, value_name = "IMAGE", value_parser = image, conflicts_with_all = ["store_version", "store_path"])]
     store_image: Option<String>,
     /// Also test rolling upgrades to this version, directory or image
@@ -36,7 +38,7 @@ pub(super) struct TargetArgs {
     upgrade_to: Option<String>,
     #[command(flatten)]
     guarantees: GuaranteeArgs,
-    /// Number of nodes in each temporary lab [default: the system's or 3, and also 5]
+    /// Nodes in each lab [default: the system's or 3, and also 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
     lab_nodes: Option<u8>,
 }

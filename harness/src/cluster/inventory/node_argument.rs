@@ -22,7 +22,8 @@ pub(super) fn parse(word: &str, at: &str) -> Result<NodeEntry, String> {
     if user.is_some_and(|user| user.contains(':')) {
         // Do not echo the entry, which contains a password.
         return Err(format!(
-            "{at}: a password does not go into a node's address; use --password env:NAME"
+            "{at}: a password does not go into a node's address; set `password = \"env:NAME\"` \
+             in cluster.toml"
         ));
     }
     let (host, port) = if let Some(rest) = rest.strip_prefix('[') {

@@ -26,7 +26,7 @@ pub enum HostKeyPolicy {
 }
 
 /// Whether commands on a node run through sudo.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ValueEnum, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Sudo {
     /// Use sudo unless the login user is root.

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use deposed_core::Node;
 
-use super::settings::{NodeEntry, Settings};
+use super::settings::{NO_SSH_CONFIG, NodeEntry, Settings};
 use super::ssh_config::HostConfig;
 use super::{
     ControllerEnv, HostKeyPolicy, NodeSpec, Proxy, Secret, SecretSource, SshHost, node_argument,
@@ -42,17 +42,16 @@ pub(super) struct Sources {
     pub(super) flags: Settings,
     pub(super) defaults: Settings,
     pub(super) nodes: Vec<NodeEntry>,
-    pub(super) ssh_config: Option<PathBuf>,
     pub(super) errors: Vec<String>,
 }
 
 pub(super) fn resolve(sources: Sources, env: &ControllerEnv) -> Result<Inventory, InventoryError> {
-    let Sources { flags, defaults, nodes: entries, ssh_config, mut errors } = sources;
+    let Sources { flags, defaults, nodes: entries, mut errors } = sources;
     if entries.is_empty() && errors.is_empty() {
         errors.push("there are no nodes: add [[nodes]] tables, or use --nodes".into());
     }
     let (notes, secrets) = Default::default();
-    let mut resolver = Resolver { env, ssh_config, at: String::new(), errors, notes, secrets };
+    let mut resolver = Resolver { env, at: String::new(), errors, notes, secrets };
     let mut nodes: Vec<NodeSpec> = Vec::new();
     for entry in entries {
         resolver.at.clone_from(&entry.at);
@@ -84,7 +83,6 @@ pub(super) fn resolve(sources: Sources, env: &ControllerEnv) -> Result<Inventory
 
 struct Resolver<'a> {
     env: &'a ControllerEnv,
-    ssh_config: Option<PathBuf>,
     /// The location of the node being resolved.
     at: String,
     errors: Vec<String>,
@@ -159,7 +157,9 @@ impl Resolver<'_> {
             self.report("port 0 is invalid".into());
         }
         let (env, home) = (self.env, &self.env.home);
-        let config = match &self.ssh_config {
+        let default_file = env.ssh_config.as_ref().filter(|file| file.exists());
+        let file = settings.ssh_config.as_ref().or(default_file);
+        let config = match file.filter(|file| file.as_os_str() != NO_SSH_CONFIG) {
             Some(file) => HostConfig::query(file, alias, settings.user.as_deref(), default_user)?,
             None => HostConfig::default(),
         };

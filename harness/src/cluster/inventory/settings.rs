@@ -7,6 +7,9 @@ use schemars::JsonSchema;
 
 use super::{ClockOwner, HostKeyPolicy, PowerCommands, SecretSource, Sudo};
 
+/// The value of `ssh_config` that ignores OpenSSH's configuration.
+pub(super) const NO_SSH_CONFIG: &str = "none";
+
 /// The settings given by flags, by a node's table or at the top of `cluster.toml`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -29,6 +32,8 @@ pub(super) struct Settings {
     pub(super) host_keys: Option<HostKeyPolicy>,
     /// A known-hosts file to use instead of OpenSSH's.
     pub(super) known_hosts: Option<PathBuf>,
+    /// The OpenSSH configuration to honour, or `none`. The default is `~/.ssh/config`.
+    pub(super) ssh_config: Option<PathBuf>,
     /// An OpenSSH user certificate. The default is `KEY-cert.pub`.
     pub(super) certificate: Option<PathBuf>,
     /// Comma-separated bastions, or `none`.
@@ -70,6 +75,7 @@ impl Settings {
             sudo_password: self.sudo_password.or(below.sudo_password),
             host_keys: self.host_keys.or(below.host_keys),
             known_hosts: self.known_hosts.or(below.known_hosts),
+            ssh_config: self.ssh_config.or(below.ssh_config),
             clock: self.clock.or(below.clock),
             interface: self.interface.or(below.interface),
             spare_addr: self.spare_addr.or(below.spare_addr),
@@ -82,6 +88,9 @@ impl Settings {
         self.key = self.key.map(&path);
         self.certificate = self.certificate.map(&path);
         self.known_hosts = self.known_hosts.map(&path);
+        self.ssh_config = self
+            .ssh_config
+            .map(|file| if file.as_os_str() == NO_SSH_CONFIG { file } else { path(file) });
         self.lab_socket = self.lab_socket.map(&path);
         for secret in [&mut self.key_passphrase, &mut self.password, &mut self.sudo_password] {
             if let Some(SecretSource::File(file)) = secret {

@@ -37,7 +37,8 @@ impl HostConfig {
         };
         let text = run().map_err(|error| {
             format!(
-                "`ssh -G` cannot evaluate {}: {error}; use --ssh-config none to ignore the file",
+                "`ssh -G` cannot evaluate {}: {error}; to ignore the file, set `ssh_config = \"none\"` \
+                 in cluster.toml",
                 file.display()
             )
         })?;

@@ -35,6 +35,14 @@ impl Home {
         cli.cluster.inventory(&self.environment())
     }
 
+    /// Writes a `cluster.toml` with these top-level settings and nodes at these addresses.
+    fn cluster(&self, settings: &str, addresses: &[&str]) -> ClusterArgs {
+        let nodes = Vec::from_iter(addresses.iter().map(|it| format!("[[nodes]]\naddr = '{it}'")));
+        let path = self.path("cluster.toml");
+        std::fs::write(&path, format!("{settings}\n{}", nodes.join("\n"))).unwrap();
+        ClusterArgs { cluster: Some(path), ..ClusterArgs::default() }
+    }
+
     fn environment(&self) -> ControllerEnv {
         ControllerEnv {
             home: self.0.path().to_owned(),
@@ -49,18 +57,14 @@ impl Home {
 #[test]
 fn flags_alone_define_a_cluster() {
     let home = Home::new(&[(".ssh/id_rsa", ""), ("key", "")]);
-    let line = "--nodes n1=127.0.0.1,n2=ada@[::1]:23 --user bob --key %/key --password env:SECRET";
+    let line = "--nodes n1=127.0.0.1,n2=ada@[::1]:23 --key %/key";
     let nodes = home.resolve(line).unwrap().nodes;
-    assert_eq!(nodes[0].ssh.to_string(), "bob@127.0.0.1:22");
-    assert_eq!(nodes[1].ssh.to_string(), "bob@[::1]:23");
-    assert_eq!(nodes[1].ssh.user, "bob", "flags take precedence");
+    assert_eq!(nodes[0].ssh.to_string(), "root@127.0.0.1:22");
+    assert_eq!(nodes[1].ssh.to_string(), "ada@[::1]:23");
     assert_eq!(nodes[0].ssh.keys, [home.path("key")]);
     assert_eq!(nodes[0].ssh.fallback_keys, [home.path(".ssh/id_rsa")]);
     assert_eq!(nodes[0].ssh.known_hosts[0], home.path(".ssh/known_hosts"));
-    assert_eq!(nodes[0].ssh.password, Some(Secret::new("hunter2")));
     assert_eq!(nodes[0].ssh.agent, Some(home.path("agent")));
-    let shown = format!("{nodes:?}");
-    assert!(!shown.contains("hunter2"));
 }
 
 #[test]
@@ -81,6 +85,9 @@ fn node_overrides_file_and_file_overrides_openssh() {
     assert_eq!(nodes[0].ssh.keys, [home.path("lab/keys/all")]);
     assert_eq!(nodes[1].ssh.keys, [home.path("mine")]);
 
+    let nodes_with_flag = home.resolve("--cluster %/lab/cluster.toml --key %/lab/keys/all");
+    assert_eq!(nodes_with_flag.unwrap().nodes[1].ssh.keys, [home.path("lab/keys/all")]);
+
     let one = home.resolve("--cluster %/lab/cluster.toml --nodes n2").unwrap().nodes;
     assert_eq!(one, nodes[1..]);
     let error = home.resolve("--cluster %/lab/cluster.toml --nodes n3").unwrap_err();
@@ -90,23 +97,27 @@ fn node_overrides_file_and_file_overrides_openssh() {
 #[test]
 fn a_spare_address_must_not_belong_to_a_node() {
     let home = Home::new(&[]);
-    let resolve = |flags| home.resolve(&format!("--nodes 10.0.0.1,10.0.0.2{flags}"));
+    let resolve =
+        |settings| home.cluster(settings, &["10.0.0.1", "10.0.0.2"]).inventory(&home.environment());
     assert_eq!(resolve("").unwrap().nodes[0].node.spare_addr, None);
-    let node = resolve(" --spare-addr 10.0.0.9 --interface ens3").unwrap().nodes.remove(1).node;
+    let node = resolve("spare_addr = '10.0.0.9'\ninterface = 'ens3'").unwrap().nodes.remove(1).node;
     assert_eq!(
         (node.spare_addr, node.interface),
         (Some([10, 0, 0, 9].into()), Some("ens3".into()))
     );
-    let error = resolve(" --spare-addr 10.0.0.2").unwrap_err().to_string();
+    let error = resolve("spare_addr = '10.0.0.2'").unwrap_err().to_string();
     assert!(error.contains("`spare_addr` must be unused"), "{error}");
 }
 
 #[test]
-fn nodes_file_has_one_node_per_line() {
-    let home = Home::new(&[("nodes", "# lab\nn1=127.0.0.1\n\nn2=127.0.0.2:2222 # two\n")]);
-    let nodes = home.resolve("--nodes-file %/nodes").unwrap().nodes;
-    assert_eq!(nodes.len(), 2);
-    assert_eq!(nodes[1].ssh.port, 2222);
+fn the_openssh_configuration_can_be_replaced_or_ignored() {
+    let home = Home::new(&[(".ssh/config", "Port 2201\n"), ("other", "Port 2202\n")]);
+    for (settings, port) in
+        [("", 2201), ("ssh_config = 'other'", 2202), ("ssh_config = 'none'", 22)]
+    {
+        let inventory = home.cluster(settings, &["127.0.0.1"]).inventory(&home.environment());
+        assert_eq!(inventory.unwrap().nodes[0].ssh.port, port, "{settings}");
+    }
 }
 
 #[test]
@@ -145,7 +156,7 @@ fn all_errors_are_reported_together() {
     ] {
         assert!(error.contains(part), "{part}: {error}");
     }
-    let error = home.resolve("--nodes-file %/none").unwrap_err().to_string();
+    let error = home.resolve("--cluster %/none").unwrap_err().to_string();
     assert!(error.contains("cannot be read"), "{error}");
 }
 
@@ -153,31 +164,21 @@ fn all_errors_are_reported_together() {
 fn shared_secret_is_prompted_once_and_only_without_errors() {
     let home = Home::new(&[]);
     let env = ControllerEnv { ask: Box::new(|_| panic!("asked")), ..home.environment() };
-    let args = |nodes: &str| ClusterArgs {
-        nodes: nodes.split(',').map(str::to_owned).collect(),
-        password: Some(SecretSource::Prompt),
-        ..ClusterArgs::default()
-    };
-    assert!(args("n1=127.0.0.1,bad=127.0.0.1:0").inventory(&env).is_err());
+    let addresses = ["127.0.0.1", "127.0.0.2"];
+    assert!(home.cluster("password = 'prompt'\nprot = 1", &addresses).inventory(&env).is_err());
     let asked = std::rc::Rc::new(std::cell::Cell::new(0));
     let counter = asked.clone();
     let ask = Box::new(move |what: &str| {
         counter.set(counter.get() + 1);
         Ok(what.to_owned())
     });
-    let nodes = args("n1=127.0.0.1,n2=127.0.0.2")
+    let nodes = home
+        .cluster("password = 'prompt'", &addresses)
         .inventory(&ControllerEnv { ask, ..home.environment() })
         .unwrap()
         .nodes;
     assert_eq!(asked.get(), 1);
     assert_eq!(nodes[1].ssh.password, Some(Secret::new("password for all nodes")));
-}
-
-#[test]
-fn literal_password_flag_is_refused_without_being_echoed() {
-    let parsed = Cli::try_parse_from(["deposed", "--nodes", "n1", "--password", "hunter2"]);
-    let error = parsed.err().unwrap().to_string();
-    assert!(!error.contains("hunter2"), "{error}");
 }
 
 #[test]
@@ -193,6 +194,8 @@ fn proxies_and_separate_addresses_are_resolved() {
     let home = Home::new(&[("cluster.toml", cluster), (".ssh/config", config)]);
     let nodes = home.resolve("--cluster %/cluster.toml").unwrap().nodes;
     assert_eq!(nodes[0].ssh.to_string(), "root@db1.internal:22 via ops@gate:2222");
+    assert_eq!(nodes[0].ssh.password, Some(Secret::new("hunter2")));
+    assert!(!format!("{nodes:?}").contains("hunter2"));
     assert_eq!(nodes[0].node.addr.to_string(), "10.0.0.1");
     assert_eq!(nodes[0].node.client_addr().to_string(), "192.0.2.1");
     assert!(matches!(&nodes[0].ssh.proxy, Some(Proxy::Jump(gate)) if gate.password.is_none()));

@@ -43,6 +43,7 @@ impl Guests {
             r#"user = "admin"
             key = "../vm-image/id"
             known_hosts = "../vm-image/known_hosts"
+            ssh_config = "none"
             clock = "own"
             power.off = 'printf "stop\nsystem_reset\n" >$DEPOSED_NODE.in'
             power.on = 'echo cont >$DEPOSED_NODE.in'

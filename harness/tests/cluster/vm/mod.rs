@@ -45,7 +45,7 @@ fn faults_are_proven_on_virtual_machines_and_leave_no_trace() {
     };
     let deposed = |args: &str| {
         let mut command = Command::new(PROGRAM);
-        command.args(args.split(' ')).args(["--cluster", "cluster.toml", "--ssh-config", "none"]);
+        command.args(args.split(' ')).args(["--cluster", "cluster.toml"]);
         command.current_dir(&guests.dir);
         command
     };

@@ -8,7 +8,10 @@ fn the_bundled_suites_are_valid() {
     for (name, _) in deposed_workloads::SUITES {
         sandbox.run(&format!("suite list {name}")).exits(0);
     }
-    sandbox.run("protections --only nosuchcell").exits(4).prints(&["nosuchcell", "suite list"]);
+    sandbox
+        .run("suite list protections --only nosuchcell")
+        .exits(4)
+        .prints(&["nosuchcell", "suite list"]);
 }
 
 #[test]
@@ -30,7 +33,7 @@ fn the_documented_examples_are_valid() {
     let text =
         [guide, &example("deposed-nightly.service"), &example("github-workflow.yml")].concat();
     let command =
-        regex::Regex::new(r"(?m)(?:^|run: |bin/)(deposed (?:suite|runs|prune)[^#\n]*)").unwrap();
+        regex::Regex::new(r"(?m)(?:^|run: |bin/)(deposed (?:suite|runs)[^#\n]*)").unwrap();
     for found in command.captures_iter(&text.replace("${{ matrix.shard }}", "1")) {
         deposed::cli::command().try_get_matches_from(found[1].split_whitespace()).unwrap();
     }

@@ -91,7 +91,7 @@ fn shards_merge_into_one_night_and_a_missing_shard_shows() {
 #[test]
 fn protections_hold_and_break_as_expected() {
     Sandbox::new()
-        .run("protections --only locks-token-pause --only mistake-last-token --seconds 15 --jobs 2")
+        .run("suite run protections --only locks-token-pause --only mistake-last-token --jobs 2")
         .exits(0)
         .prints(&["held", "broke as expected", "stale-token-accepted", "2 passed"]);
 }

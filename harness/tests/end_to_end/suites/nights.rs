@@ -85,21 +85,21 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
         sandbox.write("results/notes/status", "mine"),
         sandbox.write("results/notes/plan.json", "{}"),
     ];
-    sandbox.run("prune --older-than 1d --max-size 1G --yes").exits(0);
+    sandbox.run("runs prune --older-than 1d --max-size 1G --yes").exits(0);
     sandbox
-        .run("prune --max-size 1K")
+        .run("runs prune --max-size 1K")
         .exits(0)
         .prints(&["evidence of a finding", "nothing was deleted"]);
     let pin = sandbox.write("results/suites/.keep", "");
-    sandbox.run("prune --max-size 1K --yes").exits(0);
+    sandbox.run("runs prune --max-size 1K --yes").exits(0);
     assert_eq!(ids("").len(), 4);
     fs::remove_file(pin).unwrap();
-    sandbox.run("prune --older-than 1s --yes").exits(0);
+    sandbox.run("runs prune --older-than 1s --yes").exits(0);
     assert_eq!(ids(""), [&*evidence[0], &evidence[2]]);
     assert!(foreign.iter().all(|file| file.exists()));
     sandbox.run(&format!("check {}", evidence[2])).exits(1);
 
-    sandbox.run("dashboard").exits(0);
+    sandbox.run("suite dashboard").exits(0);
     let page = fs::read_to_string(sandbox.results().join("dashboard.html")).unwrap();
     assert!(page.contains("3 of 3 runs") && page.contains("/report.html"), "{page}");
     for link in page.split("href=\"./").skip(1).filter_map(|rest| rest.split('"').next()) {

@@ -173,8 +173,7 @@ impl<'a> Renderer<'a> {
         let is_needed = |name: &str| source.contains(&format!(".{name}"));
         let (name, _, what) =
             settings.into_iter().find(|(name, is_unset, _)| *is_unset && is_needed(name))?;
-        let flag = name.replace('_', "-");
-        Some(format!("needs {what}: set `{name}` in cluster.toml, or pass --{flag}"))
+        Some(format!("needs {what}: set `{name}` in cluster.toml"))
     }
 
     fn render(&self, environment: &Environment<'_>, source: &str) -> Result<String, String> {

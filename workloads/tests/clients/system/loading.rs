@@ -115,9 +115,9 @@ fn bundled_systems_load_and_support_their_default_workload() {
 #[test]
 fn a_spare_address_and_an_interface_are_never_guessed() {
     for (field, value, advice) in [
-        ("spare_addr | host", "[fd00::ff]", "--spare-addr"),
-        ("spare_addr", "fd00::ff", "--spare-addr"),
-        ("interface", "ens3", "--interface"),
+        ("spare_addr | host", "[fd00::ff]", "`spare_addr` in cluster.toml"),
+        ("spare_addr", "fd00::ff", "`spare_addr` in cluster.toml"),
+        ("interface", "ens3", "`interface` in cluster.toml"),
     ] {
         let text = format!(
             "schema = 2\nname = 's'\nsupports = ['read']\nclient.run = ['sh']\n\
