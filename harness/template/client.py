@@ -20,11 +20,4 @@ def perform(session, operation, value):
     return [key, result] if operation == "read" else value
 
 
-def main():
-    session = Session(supports=["read", "write", "cas"])
-    for request in session:
-        reply = perform(session, request["f"], request.get("value"))
-        session.reply(request, reply)
-
-
-main()
+Session(supports=["read", "write", "cas"]).serve(perform)

@@ -159,6 +159,13 @@ pub enum Exclusion {
     Cluster(&'static str),
 }
 
+impl Exclusion {
+    /// Returns whether the fault acts between nodes, and so also on one that is no member.
+    pub(crate) const fn is_on_links(self) -> bool {
+        matches!(self, Self::Cluster(_))
+    }
+}
+
 /// State that all nemeses of a run share.
 #[derive(Clone, Default)]
 pub struct SharedState {

@@ -4,7 +4,9 @@ Its store is this process's memory, so run it with --concurrency 1. Replace the 
 with requests to a real store.
 """
 
-import collections, itertools, json, sys, time
+import collections, itertools, time
+
+from deposed_client import Fail, Ok, Session, classified
 
 SUPPORTS = """read write cas watch append acquire renew release fenced-write put-leased list-txn
 register-txn bank-transfer bank-read set-add set-read counter-add counter-read enqueue
@@ -14,10 +16,6 @@ registers, expiries, holders = {}, {}, {}
 lists = collections.defaultdict(list)
 numbers = collections.Counter()
 revisions = itertools.count(1)
-
-
-class Fail(Exception):
-    """The operation certainly had no effect."""
 
 
 def transaction_step(f, step):
@@ -33,7 +31,8 @@ def transaction_step(f, step):
     return step
 
 
-def perform(f, value):
+@classified
+def perform(session, f, value):
     """Returns the reply's value. An operation without a result repeats the request's."""
     match f, value:
         case "read", [key, _] if key.startswith("log-"):
@@ -85,18 +84,7 @@ def perform(f, value):
         case "enqueue", element:
             lists["queue"].append(element)
         case "dequeue", _:
-            return lists["queue"].pop(0) if lists["queue"] else None
-    return value
+            return Ok(value=lists["queue"].pop(0) if lists["queue"] else None)
 
 
-hello = json.loads(input())  # A real client connects to hello["node"] here.
-print(json.dumps({"hello": 1, "supports": SUPPORTS}), flush=True)
-for line in sys.stdin:
-    request = json.loads(line)
-    try:
-        reply = {"type": "ok", "value": perform(request["f"], request["value"])}
-    except Fail as error:
-        reply = {"type": "fail", "error": str(error)}
-    except OSError as error:  # A timeout or a lost connection: the outcome is unknown.
-        reply = {"type": "info", "error": str(error)}
-    print(json.dumps({"id": request["id"], **reply}), flush=True)
+Session(SUPPORTS).serve(perform)

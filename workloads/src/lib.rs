@@ -14,5 +14,8 @@ pub use suites::SUITES;
 pub use system::*;
 pub use workload::{workload, workloads};
 
+/// The source of `deposed_client.py`: the part of a client in Python that is the same for every store.
+pub const PYTHON_CLIENT: &str = include_str!("../examples/deposed_client.py");
+
 /// The bundled system that stands in for a store when a command needs one and none is named.
 pub const REFERENCE_SYSTEM: &str = "etcd";

@@ -83,6 +83,10 @@ pub struct SystemPlan {
     /// Derived: the version and checksum of the selected build. Resolving the plan again keeps
     /// the digest of an image, unless this field is cleared.
     pub build: Option<StoreBuild>,
+    /// Derived: the images of the services that do not run in the store's, by the service's name.
+    /// Resolving the plan again keeps their digests.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_images: BTreeMap<String, StoreBuild>,
     /// Derived: the SHA-256 of the files that a system from a directory uploads.
     pub uploads_sha256: Option<String>,
     /// Derived: all options, including defaults.

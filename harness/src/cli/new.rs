@@ -15,7 +15,7 @@ use crate::{Failure, exit};
 const TEMPLATE: [(&str, &str); 4] = [
     ("system.toml", include_str!("../../template/system.toml")),
     ("client.py", include_str!("../../template/client.py")),
-    ("deposed_client.py", include_str!("../../template/deposed_client.py")),
+    ("deposed_client.py", deposed_workloads::PYTHON_CLIENT),
     ("server.py", include_str!("../../template/server.py")),
 ];
 

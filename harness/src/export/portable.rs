@@ -90,7 +90,8 @@ impl Portable {
             }
         }
         let second = system.upgrade.iter_mut().flat_map(|upgrade| &mut upgrade.build);
-        for StoreBuild { dir, node_dir, .. } in system.build.iter_mut().chain(second) {
+        let builds = system.build.iter_mut().chain(second).chain(system.other_images.values_mut());
+        for StoreBuild { dir, node_dir, .. } in builds {
             // A fetched version has the same directory on every machine, and commands refer to it.
             if dir != Path::new(node_dir) {
                 paths.push((std::mem::replace(dir, "./build".into()), "./build"));

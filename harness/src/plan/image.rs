@@ -3,7 +3,9 @@
 use deposed_core::plan::SystemPlan;
 use deposed_core::{StoreBuild, SystemSource};
 use deposed_lab::packages::{self, Install, Requirement};
-use deposed_workloads::{ImageReference, LoadError, check_takes_image, declared_image, pull_image};
+use deposed_workloads::{
+    ImageReference, LoadError, check_takes_image, declared_images, pull_image,
+};
 
 use super::resolve::Consent;
 use crate::Failure;
@@ -16,7 +18,7 @@ pub(super) fn selected_image(
     if system.version.is_some() || system.path.is_some() {
         return Ok(None);
     }
-    let Some(image) = &system.image else { return declared_image(source) };
+    let Some(image) = &system.image else { return Ok(declared_images(source)?.store) };
     check_takes_image(source)?;
     ImageReference::parse(image, ".".as_ref()).map(Some)
 }

@@ -16,8 +16,8 @@ use deposed_history::UPGRADE_FAULT;
 use deposed_lab::{LabSpec, MAX_NODES};
 use deposed_nemeses::AGENT_PROGRAM;
 use deposed_workloads::{
-    AgentProgram, ImageReference, SystemOptions, check_takes_image, fetch_store, load_source,
-    local_store,
+    AgentProgram, ImageReference, SystemOptions, check_takes_image, declared_images, fetch_store,
+    load_source, local_store,
 };
 use sha2::{Digest, Sha256};
 
@@ -95,6 +95,7 @@ pub fn resolve(
     notice: &mut dyn FnMut(&str),
 ) -> Result<Test, Failure> {
     let earlier = plan.system.build.take();
+    let earlier_others = std::mem::take(&mut plan.system.other_images);
     let earlier_upgrade = plan.system.upgrade.as_mut().and_then(|upgrade| upgrade.build.take());
     let mut test = validate(plan.clone(), registry, consent)?;
     plan.system.uploads_sha256 = uploads_checksum(&*test.system);
@@ -118,6 +119,10 @@ pub fn resolve(
     let first = first.or(system.version.clone().map(BuildChoice::Version));
     let image = selected_image(system, &source).map_err(Failure::usage)?;
     let first = first.or(image.map(|image| BuildChoice::Image(image.to_string())));
+    for (service, image) in declared_images(&source).map_err(Failure::usage)?.others {
+        let build = obtain(&BuildChoice::Image(image.to_string()), earlier_others.get(&service))?;
+        system.other_images.insert(service, build);
+    }
     if first.is_none() && system.upgrade.is_none() {
         return Ok(test);
     }
@@ -329,6 +334,7 @@ fn load_system(
         }
     };
     let options = SystemOptions {
+        other_images: planned.other_images.clone(),
         set: planned.set.clone(),
         op_limit: plan.limits.op_timeout,
         install: consent.install,

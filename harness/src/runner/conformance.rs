@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use deposed_core::{
-    ClientFactory, Cluster, Command, CustomFault, Primaries, Primary, StateDetail, StateProbe,
-    System, SystemError, quote,
+    ClientFactory, Cluster, ClusterView, Command, CustomFault, Effect, FaultContext, FaultError,
+    MEMBERSHIP_FAULT, Primaries, Primary, StateDetail, StateProbe, System, SystemError, quote,
 };
-use deposed_nemeses::perform_action;
+use deposed_nemeses::{Nemeses, SharedState, perform_action};
 use deposed_workloads::client::exercise;
+use rand::SeedableRng;
+use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
@@ -46,10 +48,12 @@ pub struct ConformanceCheck {
 /// The least time that a store gets for its first election.
 const ELECTION_LIMIT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(400);
+/// The attempts, of about 15 s each, to bring a removed node back.
+const JOIN_ATTEMPTS: usize = 3;
 
 type Steps = Vec<(String, Result<String, String>)>;
 
-/// Sets the system up, tries its client, probes and administrative operations, and tears it down.
+/// Sets the system up, tries its client, probes, administrative operations and membership, and tears it down.
 ///
 /// # Errors
 /// If the nodes cannot be reached, are in use, or fail the preflight.
@@ -158,6 +162,34 @@ async fn try_operation(operation: &CustomFault, deployment: &Deployment) -> Resu
     }
 }
 
+/// Removes one node from the cluster and adds it back, as the fault does.
+async fn try_membership(deployment: &Deployment) -> Result<String, FaultError> {
+    let Deployment { cluster, system } = deployment.clone();
+    let cx = &FaultContext { cluster, system, own_clocks: BTreeSet::new() };
+    let (name, spec) = (MEMBERSHIP_FAULT, format!("{MEMBERSHIP_FAULT}:one"));
+    let mut fault = Nemeses::builtin().prepare(&spec, cx, &SharedState::default()).await?;
+    fault.baseline(cx).await?;
+    let nodes = cx.node_names();
+    let view = ClusterView { available: nodes.clone(), nodes, ..ClusterView::default() };
+    let choice = &fault.choose(&view, &mut ChaCha8Rng::seed_from_u64(0))?;
+    fault.inject(cx, choice, name).await?;
+    let removal = fault.verify(cx, choice, name).await?.summary;
+    let mut healing = fault.heal(cx, choice, name).await?;
+    for _ in 1..JOIN_ATTEMPTS {
+        if healing.effect != Effect::Proven {
+            healing = fault.heal(cx, choice, name).await?;
+        }
+    }
+    let problem = match healing.effect {
+        Effect::Proven => deployment.await_recovery().await.into_values().next(),
+        _ => return Err(FaultError::Contradicted(format!("{removal}; then {}", healing.summary))),
+    };
+    match problem {
+        Some(error) => Err(FaultError::Contradicted(format!("after the node's return, {error}"))),
+        None => Ok(format!("{removal}; then {}", healing.summary)),
+    }
+}
+
 /// Asks for the primaries until there is one, and returns the last answer.
 async fn await_election(
     discovery: &dyn Primaries,
@@ -245,6 +277,18 @@ async fn try_system(deployment: &Deployment, op_timeout: Duration, events: &Even
             steps.push((fault.name.clone(), try_operation(fault, deployment).await));
         } else {
             untried.push(&*fault.name);
+        }
+    }
+    match system.membership() {
+        None => {}
+        Some(_) if system.info().attached => untried.push(MEMBERSHIP_FAULT),
+        Some(membership) if membership.scripts.len() < 3 => {
+            events.warn("[membership] was not tried, because that needs three replicas".to_owned());
+        }
+        Some(_) => {
+            events.working("trying [membership]");
+            let tried = try_membership(deployment).await;
+            steps.push(("membership".into(), tried.map_err(|error| error.to_string())));
         }
     }
     if !untried.is_empty() {

@@ -303,7 +303,7 @@ async fn catches_up(node: &TargetNode) -> bool {
 impl NodeFault for Damage {
     type State = State;
     const SCOPE: FaultScope = FaultScope::Directory;
-    const NEEDS_PROCESSES: bool = false;
+    const SHOWS_USE_OF_DATA: bool = true;
 
     fn disables_node(&self) -> bool {
         false

@@ -30,7 +30,6 @@ async fn is_writable(node: &TargetNode) -> Result<bool> {
 impl NodeFault for DiskFull {
     type State = ();
     const SCOPE: FaultScope = FaultScope::Disk;
-    const NEEDS_PROCESSES: bool = false;
 
     fn disables_node(&self) -> bool {
         false

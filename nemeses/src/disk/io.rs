@@ -1,7 +1,8 @@
 //! The `disk-error` and `slow-disk` faults, which fail or delay I/O on the data directory.
 //!
 //! The agent mounts a pass-through FUSE layer over the directory. Open files would bypass it, so
-//! the store is restarted when the layer is mounted and again when it is removed.
+//! the store is restarted when the layer is mounted and again when it is removed. A store that is
+//! stopped is left so, and later starts under the fault.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::Result;
 use crate::evidence::{ensure, eventually, require};
@@ -108,10 +110,13 @@ impl NodeFault for DiskIo {
             data: fault.data.clone(),
             stop: node.script(Service::stop_script),
             start: node.start_script(),
+            is_stopped: node.is_stopped(),
         };
         node.agent.apply(&layer_name(node), Spec::DiskLayer(layer)).await?;
-        let ready = tokio::time::timeout(READY_TIMEOUT, node.cx.system.ready(&*node.remote)).await;
-        tracing::debug!(node = node.name, ?ready, "restarted on the FUSE layer");
+        if !node.is_stopped() {
+            let ready = timeout(READY_TIMEOUT, node.cx.system.ready(&*node.remote)).await;
+            tracing::debug!(node = node.name, ?ready, "restarted on the FUSE layer");
+        }
         node.apply(Spec::IoFault(fault)).await
     }
 

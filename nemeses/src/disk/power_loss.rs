@@ -5,6 +5,8 @@
 //! millisecond, which a cut at a random time almost always misses. So the cut waits for the store's
 //! next sync, and stalls that and all further ones, as a slow disk would. A correct store acknowledges
 //! nothing that depends on them.
+//!
+//! A store that is already stopped loses what it left unsynced, and the fault that stopped it starts it.
 
 use std::time::Duration;
 
@@ -84,6 +86,9 @@ impl NodeFault for PowerLoss {
     }
 
     async fn inject(&self, node: &TargetNode, stalled: &mut Self::State) -> Result<()> {
+        if node.is_stopped() {
+            return node.apply(power_cut(node, None)).await;
+        }
         if let Some(suppress_restart) = node.suppress_restart_script() {
             // A kill of no processes only journals and applies the suppression.
             let kill = deposed_agent::Kill {
@@ -112,9 +117,12 @@ impl NodeFault for PowerLoss {
     }
 
     async fn verify(&self, node: &TargetNode, stalled: &mut Self::State) -> Result<Observation> {
-        node.ensure_down().await?;
+        if !node.is_stopped() {
+            node.ensure_down().await?;
+        }
         let mut observation = node.observe().await?;
         observation.summary += &match stalled {
+            _ if node.is_stopped() => ", cut while the store was stopped".into(),
             Some(file) => format!(", cut before a sync of {file}"),
             None => ", cut at a random time because no sync was seen".into(),
         };

@@ -41,7 +41,7 @@ fn cut_name(node: &TargetNode) -> String {
 impl NodeFault for TriggeredPowerLoss {
     type State = State;
     const SCOPE: FaultScope = FaultScope::Disk;
-    const NEEDS_PROCESSES: bool = false;
+    const SHOWS_USE_OF_DATA: bool = true;
 
     fn draw(&self, _: &[String], rng: &mut ChaCha8Rng) -> Value {
         self.loss.draw(rng)

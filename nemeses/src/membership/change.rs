@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use deposed_core::{Command, FaultContext, FaultError, Membership, Service};
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Removed;
 use super::poll::{self, Poll};
@@ -24,12 +24,26 @@ const REMOVAL_TIME: Duration = Duration::from_secs(20);
 const ATTEMPT_TIME: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The place of a node on its way back, which outlasts a failed attempt to heal.
+/// The progress of a node's return, which outlasts a failed attempt to heal.
+pub(super) struct WayBack {
+    phase: Phase,
+    /// The time after which the node is killed while it joins, until that has been tried.
+    kill_after: Option<Duration>,
+    was_killed: bool,
+}
+
+impl WayBack {
+    pub(super) const fn new(kill_after: Option<Duration>) -> Self {
+        Self { phase: Phase::Leaving, kill_after, was_killed: false }
+    }
+}
+
+/// The place of a node on its way back.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Phase {
+enum Phase {
     /// It may or may not be a member, and still has its data.
     Leaving,
-    /// It exited while joining. It may have half of a new member's data, so it has to leave again.
+    /// It ended while joining. It may have half of a new member's data, so it has to leave again.
     Abandoned,
     /// It is known to be out, is stopped, and has been wiped if the system says so.
     Out,
@@ -91,11 +105,11 @@ impl Change {
         }
     }
 
-    /// Goes on from `phase` until the node is a member. Returns the evidence.
-    pub(super) async fn bring_back(&self, phase: &mut Phase) -> Result<String> {
+    /// Goes on until the node is a member. Returns the evidence.
+    pub(super) async fn bring_back(&self, way_back: &mut WayBack) -> Result<String> {
         let deadline = Instant::now() + ATTEMPT_TIME;
         loop {
-            match self.advance(phase).await {
+            match self.advance(way_back).await {
                 Ok(Some(evidence)) => return Ok(evidence),
                 Ok(None) => {}
                 Err(error) if Instant::now() > deadline => return Err(error),
@@ -105,7 +119,8 @@ impl Change {
     }
 
     /// Tries to reach the next phase. Returns the evidence after the last.
-    async fn advance(&self, phase: &mut Phase) -> Result<Option<String>> {
+    async fn advance(&self, way_back: &mut WayBack) -> Result<Option<String>> {
+        let WayBack { phase, kill_after, was_killed } = way_back;
         let Self { cx, membership, node, .. } = self;
         let remote = &**cx.remote(node)?;
         match *phase {
@@ -140,16 +155,25 @@ impl Change {
             }
             Phase::Joining => {
                 let listed = self.set_member(true).await;
+                let restart = if membership.wipe { Phase::Abandoned } else { Phase::Out };
+                // Only a node that is known to have been added is killed. Otherwise it might be wiped
+                // while that is undecided, and then become a member that has forgotten its promises.
                 if listed.is_ok() {
                     // The lane judges a node that runs but does not become ready.
-                    let _ = cx.system.ready(remote).await;
+                    let limit = kill_after.take().unwrap_or(Duration::MAX);
+                    if timeout(limit, cx.system.ready(remote)).await.is_err() {
+                        (*phase, *was_killed) = (restart, true);
+                        return self.stop().await.map(|()| None);
+                    }
                 }
                 if !self.is_running().await? {
-                    *phase = if membership.wipe { Phase::Abandoned } else { Phase::Out };
+                    *phase = restart;
                     return Err(FaultError::Contradicted(format!("{node} exited while joining")));
                 }
                 let data = if membership.wipe { "without" } else { "with" };
-                return Ok(Some(format!("{node} joined {data} its data; {} list it", listed?)));
+                let how = if *was_killed { "was killed while joining, and then " } else { "" };
+                let listed = listed?;
+                return Ok(Some(format!("{node} {how}joined {data} its data; {listed} list it")));
             }
         }
         Ok(None)

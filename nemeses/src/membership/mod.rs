@@ -10,6 +10,7 @@ mod poll;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_core::{
@@ -23,17 +24,27 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use self::change::{Change, Phase};
+use self::change::{Change, WayBack};
 use crate::Result;
 use crate::evidence::on_nodes;
 use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind, Usage};
-use crate::syntax::{Keyword, option_index};
+use crate::syntax::{Keyword, log_uniform, option_index};
 use crate::target::{Target, minority};
 
-const OPTIONS: [Keyword; 2] = [
+const OPTIONS: [Keyword; 3] = [
     ("running", "remove the node while it runs"),
     ("stopped", "kill the node first, as if it had failed"),
+    ("interrupted", "kill the node while it joins again; combine options with +"),
 ];
+/// The share of a walk's removals in which the node is killed while it joins.
+const INTERRUPTED_IN_WALK: f64 = 0.3;
+/// The figure in the evidence of healing that names a node which the store did not take back.
+const FAILED_JOIN: &str = "failed_join";
+
+/// Returns whether an attempt to heal failed only because the store did not take a node back.
+pub(crate) fn has_failed_to_join(healing: &Evidence) -> bool {
+    healing.figures.as_object().into_iter().flatten().any(|(_, it)| it.get(FAILED_JOIN).is_some())
+}
 
 pub(crate) fn kind() -> NemesisKind {
     let about = "remove a node from the cluster, then add it back";
@@ -83,7 +94,14 @@ fn build(args: &FaultArgs<'_>) -> Built {
         return Err("this fault acts on whole nodes and cannot target a service".into());
     }
     let (option, target) = args.option_and_target(&OPTIONS);
-    let stopped = option.map(|word| option_index(word, &OPTIONS)).transpose()?.map(|at| at == 1);
+    let mut stopped = None;
+    let mut interrupted = if args.shared.is_walk { INTERRUPTED_IN_WALK } else { 0.0 };
+    for word in option.iter().flat_map(|text| text.split('+')) {
+        match OPTIONS[option_index(word, &OPTIONS)?].0 {
+            "interrupted" => interrupted = 1.0,
+            state => stopped = Some(state == "stopped"),
+        }
+    }
     if membership.stop_first && stopped == Some(false) {
         return Err("the system's [membership] has `stop_first`, so use `stopped`".into());
     }
@@ -105,6 +123,7 @@ fn build(args: &FaultArgs<'_>) -> Built {
     }
     Ok(Box::new(RemoveMember {
         start_scripts,
+        interrupted,
         stopped: stopped.or(membership.stop_first.then_some(true)),
         membership: Arc::new(membership.clone()),
         target,
@@ -118,6 +137,8 @@ struct RemoveMember {
     target: Option<Target>,
     /// Whether the node is killed first, unless each injection draws that.
     stopped: Option<bool>,
+    /// The probability that the node is killed while it joins.
+    interrupted: f64,
     /// The script that starts the services of each node.
     start_scripts: BTreeMap<String, String>,
     removed: Removed,
@@ -130,6 +151,9 @@ struct Parameters {
     stopped: bool,
     /// The place among the other members at which the turns to run a command begin.
     first_turn: usize,
+    /// The time after which the node is killed, if it has been added and is not yet ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    kill_after_ms: Option<u64>,
 }
 
 struct MembershipInjection {
@@ -137,7 +161,7 @@ struct MembershipInjection {
     /// The task that removes the node, until its result is in `evidence`.
     removal: JoinSet<Result<String>>,
     evidence: Result<String>,
-    phase: Phase,
+    way_back: WayBack,
 }
 
 impl MembershipInjection {
@@ -195,6 +219,9 @@ impl Nemesis for RemoveMember {
             target: target.to_string(),
             stopped: self.stopped.unwrap_or_else(|| rng.random()),
             first_turn: rng.random_range(0..replicas.len() - 1),
+            kill_after_ms: rng
+                .random_bool(self.interrupted)
+                .then(|| log_uniform(1.0..500.0, rng) as u64),
         });
         Ok(Choice { nodes, parameters })
     }
@@ -210,7 +237,8 @@ impl Nemesis for RemoveMember {
     }
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
-        let Parameters { stopped, first_turn, .. } = Parameters::deserialize(&choice.parameters)?;
+        let Parameters { stopped, first_turn, kill_after_ms, .. } =
+            Parameters::deserialize(&choice.parameters)?;
         let replicas = &self.membership.scripts;
         let node = match &choice.nodes[..] {
             [node] if replicas.contains_key(node) => node,
@@ -224,8 +252,8 @@ impl Nemesis for RemoveMember {
         let (mut removal, remover) = (JoinSet::new(), change.clone());
         removal.spawn(async move { remover.remove(stopped).await });
         let evidence = Err(FaultError::Contradicted("the removal was cut off".into()));
-        self.active =
-            Some(MembershipInjection { change, removal, evidence, phase: Phase::Leaving });
+        let way_back = WayBack::new(kill_after_ms.map(Duration::from_millis));
+        self.active = Some(MembershipInjection { change, removal, evidence, way_back });
         Ok(())
     }
 
@@ -253,7 +281,14 @@ impl Nemesis for RemoveMember {
 
     async fn heal(&mut self, _: &FaultContext, choice: &Choice, _: &str) -> Result<Evidence> {
         let Some(injection) = &mut self.active else { return Ok(nothing_changed(Effect::Proven)) };
-        let summary = injection.change.bring_back(&mut injection.phase).await?;
+        let summary = match injection.change.bring_back(&mut injection.way_back).await {
+            Err(FaultError::Contradicted(reason)) => {
+                let figures = choice.nodes.iter().map(|node| (node, json!({ FAILED_JOIN: true })));
+                let (effect, figures) = (Effect::Indeterminate, figures.collect());
+                return Ok(Evidence { effect, summary: reason, figures });
+            }
+            other => other?,
+        };
         self.removed.lock().retain(|node| !choice.nodes.contains(node));
         self.active = None;
         Ok(Evidence::new(Effect::Proven, summary))

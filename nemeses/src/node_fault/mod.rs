@@ -49,8 +49,12 @@ pub trait NodeFault: Send + Sync + 'static {
     type State: Default + Send + Sync;
     /// The part of a node that the fault acts on.
     const SCOPE: FaultScope = FaultScope::Processes;
-    /// Whether the fault leaves out nodes on which its services are not running.
-    const NEEDS_PROCESSES: bool = !matches!(Self::SCOPE, FaultScope::Node);
+    /// Whether the fault leaves out nodes on which its services are not running. If other faults
+    /// have stopped all its nodes, a scenario injects it when they start.
+    const NEEDS_PROCESSES: bool = matches!(Self::SCOPE, FaultScope::Processes);
+    /// Whether the evidence of a disk fault shows by itself that a stopped store uses the data
+    /// directory. Otherwise the store must have been seen to, since the run began.
+    const SHOWS_USE_OF_DATA: bool = false;
 
     /// Returns whether the fault takes its nodes out of service, so that a failover is expected.
     fn disables_node(&self) -> bool {
@@ -200,6 +204,7 @@ pub fn adapt<F: NodeFault>(fault: F, args: &FaultArgs<'_>, target: Option<&str>)
         active: Vec::new(),
         footprints: BTreeMap::new(),
         reaches: BTreeMap::new(),
+        at_baseline: BTreeMap::new(),
     }))
 }
 
@@ -217,6 +222,9 @@ struct Adapter<F: NodeFault> {
     footprints: BTreeMap<String, Result<()>>,
     /// For disk faults, whether the store has been seen to write nowhere else on each node.
     reaches: BTreeMap<String, Result<()>>,
+    /// For disk faults, each node before the first fault, unless its data was out of reach then. It
+    /// stands in for a node whose store is stopped.
+    at_baseline: BTreeMap<String, Result<TargetNode>>,
 }
 
 impl<F: NodeFault> Adapter<F> {
@@ -265,12 +273,22 @@ impl<F: NodeFault> Adapter<F> {
     async fn find_footprints(&mut self) {
         let mut searches = Vec::new();
         for (node, _) in &self.active {
-            // A fault that strikes while the store is down has to find evidence of its own.
-            if !node.processes().is_empty()
-                && !matches!(self.footprints.get(&node.name), Some(Ok(())))
+            if matches!(self.footprints.get(&node.name), Some(Ok(())))
+                || node.is_stopped() && F::SHOWS_USE_OF_DATA
             {
-                searches.push(async { (node.name.clone(), node.ensure_footprint().await) });
+                continue;
             }
+            let running = match self.at_baseline.get(&node.name) {
+                Some(earlier) if node.is_stopped() => earlier.as_ref(),
+                _ => Ok(node),
+            };
+            searches.push(async move {
+                let found = match running {
+                    Ok(running) => running.ensure_footprint().await,
+                    Err(error) => Err(error.clone()),
+                };
+                (node.name.clone(), found)
+            });
         }
         let found = join_all(searches).await;
         self.footprints.extend(found);
@@ -289,10 +307,12 @@ impl<F: NodeFault> Adapter<F> {
         self.reaches.extend(found);
     }
 
-    async fn check(&self, cx: &FaultContext, deployed: bool) -> Result<()> {
-        let check =
-            |name| async move { self.fault.check(&self.resolve(cx, name, deployed).await?).await };
-        on_nodes(&self.candidates, check).await.map(drop)
+    async fn check(&self, cx: &FaultContext, deployed: bool) -> Result<Vec<TargetNode>> {
+        let check = |name| async move {
+            let node = self.resolve(cx, name, deployed).await?;
+            self.fault.check(&node).await.map(|()| node)
+        };
+        Ok(on_nodes(&self.candidates, check).await?.into_values().collect())
     }
 }
 
@@ -303,14 +323,25 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
         if F::SCOPE == FaultScope::Disk && cx.system.info().attached {
             return Ok(());
         }
-        self.check(cx, false).await
+        self.check(cx, false).await.map(drop)
     }
 
     async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
-        match F::SCOPE {
-            FaultScope::Directory | FaultScope::Disk => self.check(cx, true).await,
-            FaultScope::Processes | FaultScope::Node => Ok(()),
+        if matches!(F::SCOPE, FaultScope::Processes | FaultScope::Node) {
+            return Ok(());
         }
+        let nodes = self.check(cx, true).await?;
+        if !F::SHOWS_USE_OF_DATA {
+            let mut searches = Vec::new();
+            for node in nodes {
+                searches.push(async move {
+                    let reach = node.ensure_reach().await;
+                    (node.name.clone(), reach.map(|()| node))
+                });
+            }
+            self.at_baseline = join_all(searches).await.into_iter().collect();
+        }
+        Ok(())
     }
 
     fn choose(&self, view: &ClusterView, rng: &mut ChaCha8Rng) -> Result<Choice> {
@@ -363,7 +394,7 @@ impl<F: NodeFault> Nemesis for Adapter<F> {
             on_nodes(&choice.nodes, |node| self.resolve(cx, node, true)).await?.into_values()
         {
             (node.injection, node.parameters) = (name.to_owned(), choice.parameters.clone());
-            if !F::NEEDS_PROCESSES || !node.processes().is_empty() {
+            if !F::NEEDS_PROCESSES || !node.is_stopped() {
                 self.active.push((node, F::State::default()));
             }
         }

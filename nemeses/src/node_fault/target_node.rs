@@ -76,6 +76,11 @@ impl TargetNode {
         self.services.iter().flat_map(|target| target.processes.clone()).collect()
     }
 
+    /// Returns whether none of the affected services was running just before the injection.
+    pub fn is_stopped(&self) -> bool {
+        self.services.iter().all(|target| target.processes.is_empty())
+    }
+
     pub(crate) fn start_script(&self) -> String {
         self.services.iter().map(|target| target.start_script() + "\n").collect()
     }

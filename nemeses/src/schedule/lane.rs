@@ -32,7 +32,7 @@ use crate::Result;
 use crate::agents::Agents;
 use crate::disk::damage::DamageLog;
 use crate::kind::{AT_CRASH_POINTS, NemesisKind, SharedState};
-use crate::membership::Removed;
+use crate::membership::{Removed, has_failed_to_join};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 pub(super) const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -45,6 +45,8 @@ const WRITES_THROUGH_SUCCESSOR: usize = 10;
 const REPLAY_TOLERANCE: Duration = Duration::from_secs(1);
 /// The number of attempts to heal after the run has ended.
 const FINAL_HEAL_ATTEMPTS: u32 = 4;
+/// The time without other faults in which a removed node has to join, besides a failover.
+const JOIN_TIME: Duration = Duration::from_secs(30);
 
 /// A parsed fault specification with its nemesis.
 pub(crate) struct Fault {
@@ -619,7 +621,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Removes the fault, repeatedly until that is proven or the run is over.
+    /// Removes the fault, repeatedly until that is proven, the run is over, or the store has had a
+    /// fair chance to take a removed node back.
     pub(super) async fn undo(
         &mut self,
         choice: &Choice,
@@ -628,11 +631,20 @@ impl<'a> Driver<'a> {
     ) -> Evidence {
         self.fault.nemesis.before_healing().await;
         self.record(event, FaultAction::Heal, None).await;
-        let mut final_attempts = 0;
+        let (locks, patience) = (&self.run.locks, JOIN_TIME + self.run.timing.failover_limit);
+        locks.begin_healing(self.index);
+        let (mut final_attempts, mut period, mut since) =
+            (0, locks.healing_period(), Instant::now());
         loop {
             final_attempts += u32::from(self.is_stopped());
             let evidence = conclude(self.remove(choice, name).await);
-            if evidence.effect == Effect::Proven || final_attempts == FINAL_HEAL_ATTEMPTS {
+            if period.is_none() || period != locks.healing_period() {
+                (period, since) = (locks.healing_period(), Instant::now());
+            }
+            if evidence.effect == Effect::Proven
+                || final_attempts == FINAL_HEAL_ATTEMPTS
+                || has_failed_to_join(&evidence) && since.elapsed() > patience
+            {
                 return evidence;
             }
             tracing::warn!(name, "not healed yet: {}", evidence.summary);
@@ -649,6 +661,11 @@ impl<'a> Driver<'a> {
         name: &str,
         mut evidence: Evidence,
     ) -> Result<Vec<String>> {
+        // That is the store's doing, so the run goes on. Nothing may start a node that is no member.
+        if has_failed_to_join(&evidence) {
+            self.record(event, FaultAction::Heal, Some(evidence)).await;
+            return self.discard_undo_scripts(choice, name).await.map(|()| choice.nodes.clone());
+        }
         let (healed, mut failed) = (evidence.effect == Effect::Proven, Vec::new());
         if healed && self.fault.kind.restarts_services {
             failed = self.restart_services(&choice.nodes, &mut evidence).await;
@@ -704,12 +721,17 @@ impl<'a> Driver<'a> {
     pub(super) async fn remove(&mut self, choice: &Choice, name: &str) -> Result<Evidence> {
         let evidence = self.fault.nemesis.heal(&self.run.cx, choice, name).await?;
         if evidence.effect == Effect::Proven {
-            for (node, _) in self.fault.nemesis.undo_scripts(choice) {
-                let agent = self.run.agents.on(self.run.cx.remote(&node)?).await?;
-                agent.undo(&format!("{name}-undo")).await?;
-            }
+            self.discard_undo_scripts(choice, name).await?;
         }
         Ok(evidence)
+    }
+
+    async fn discard_undo_scripts(&self, choice: &Choice, name: &str) -> Result<()> {
+        for (node, _) in self.fault.nemesis.undo_scripts(choice) {
+            let agent = self.run.agents.on(self.run.cx.remote(&node)?).await?;
+            agent.undo(&format!("{name}-undo")).await?;
+        }
+        Ok(())
     }
 
     /// Restarts the services of `nodes` and adds the outcomes to the evidence of healing. Returns
@@ -755,12 +777,15 @@ impl<'a> Driver<'a> {
         let in_use = self.events.activity().last_primary();
         let turn = self.index as usize + self.injections;
         let primaries = names(targeted(&self.primaries, in_use.as_deref(), turn));
-        let available = self.run.locks.available(self.fault.kind.exclusion, &nodes);
+        let (exclusion, removed) = (self.fault.kind.exclusion, self.run.removed.nodes());
+        let mut available = self.run.locks.available(exclusion, &nodes);
+        // A node that has failed to join is no longer locked.
+        available.retain(|node| exclusion.is_on_links() || !removed.contains(node));
         ClusterView {
             nodes,
             available,
             primaries,
-            removed: self.run.removed.nodes(),
+            removed,
             bias: TargetBias::default(),
             ..ClusterView::default()
         }

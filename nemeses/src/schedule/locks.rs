@@ -27,6 +27,8 @@ struct Lock {
     nodes: Vec<String>,
     /// The family of a scenario's fault.
     family: Option<FaultFamily>,
+    /// Whether the healing of the fault has begun.
+    healing: bool,
     /// Whether the fault is gone and the lock only covers the restart of services.
     recovering: bool,
     /// Whether this is a fault of a scenario that restarts its nodes when it is healed.
@@ -44,8 +46,9 @@ impl State {
         }
         self.generation += 1;
         let (nodes, inherited) = (nodes.to_vec(), Vec::new());
-        let (family, recovering) = (None, false);
-        let lock = Lock { exclusion, nodes, family, recovering, restarts, nested: 0, inherited };
+        let (family, healing, recovering) = (None, false, false);
+        let lock =
+            Lock { exclusion, nodes, family, healing, recovering, restarts, nested: 0, inherited };
         self.by_lane.insert(lane, lock);
     }
 
@@ -162,6 +165,10 @@ impl TargetLocks {
         self.state().stops.iter().filter(|node| nodes.contains(node)).count()
     }
 
+    pub(super) fn begin_healing(&self, lane: u32) {
+        self.state().by_lane.entry(lane).and_modify(|lock| lock.healing = true);
+    }
+
     pub(super) fn begin_recovery(&self, lane: u32) {
         self.state().by_lane.entry(lane).and_modify(|lock| lock.recovering = true);
     }
@@ -178,6 +185,13 @@ impl TargetLocks {
     pub(super) fn quiet_period(&self) -> Option<u64> {
         let state = self.state();
         state.by_lane.values().all(|lock| lock.recovering).then_some(state.generation)
+    }
+
+    /// Like [`Self::quiet_period`], but faults that are being healed do not count either.
+    pub(super) fn healing_period(&self) -> Option<u64> {
+        let state = self.state();
+        let is_over = |lock: &Lock| lock.healing || lock.recovering;
+        state.by_lane.values().all(is_over).then_some(state.generation)
     }
 
     /// Counts how often any of `nodes` has been frozen or powered off.
@@ -250,7 +264,9 @@ mod tests {
     fn a_recovered_node_is_free_before_the_others() {
         let (locks, nodes) = (TargetLocks::default(), ["n1", "n2"].map(String::from));
         assert!(locks.try_lock(0, Exclusion::Nodes, &nodes));
-        assert_eq!(locks.quiet_period(), None);
+        assert_eq!(locks.healing_period(), None);
+        locks.begin_healing(0);
+        assert_eq!((locks.healing_period(), locks.quiet_period()), (Some(1), None));
         locks.begin_recovery(0);
         assert!(locks.quiet_period().is_some());
         locks.unlock_node(0, "n1");

@@ -60,6 +60,8 @@ pub struct DescribedSystem {
     pub(super) nodes: Vec<NodeConfig>,
     pub(super) may_install: bool,
     pub(super) store: Option<StoreBuild>,
+    /// The images of the services that do not run in the store's, by the service's name.
+    pub(super) other_images: BTreeMap<String, StoreBuild>,
     pub(super) upgrade: Option<UpgradePlan>,
     /// The programs that commands take from an image by name.
     pub(super) image_programs: Vec<String>,
@@ -288,7 +290,8 @@ impl System for DescribedSystem {
                 format!("install {} if it is missing, and leave it installed", package.name)
             })
             .collect();
-        steps.extend(self.store.iter().map(|store| {
+        let others = config.services.iter().filter_map(|one| self.other_images.get(&one.name));
+        steps.extend(self.store.iter().chain(others).map(|store| {
             format!("copy {} to {}, and delete it at teardown", store.dir.display(), store.node_dir)
         }));
         steps.extend(
@@ -405,8 +408,17 @@ impl System for DescribedSystem {
     async fn configure(&self, remote: &dyn Remote) -> Result<(), SystemError> {
         let config = self.config(remote.node())?;
         let state = NodeState::new(self.name(), remote.node());
+        let mut deployed = BTreeSet::new();
         for store in [Build::Old, Build::New].into_iter().filter_map(|build| self.build(build)) {
             self.deploy(store, &state, remote).await?;
+            deployed.insert(&store.node_dir);
+        }
+        for service in &config.services {
+            if let Some(other) = self.other_images.get(&service.name)
+                && deployed.insert(&other.node_dir)
+            {
+                image::deploy(other, &[], &config.services, self.agent, &state, remote).await?;
+            }
         }
         for file in &config.files {
             file.write(&state, remote).await?;

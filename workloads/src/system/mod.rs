@@ -15,8 +15,8 @@ mod upgrade;
 
 pub use described::{DescribedSystem, SystemSummary};
 pub use load::{
-    SystemOptions, check_takes_image, declared_image, describe_source, describe_system,
-    load_source, load_system,
+    DeclaredImages, SystemOptions, check_takes_image, declared_images, describe_source,
+    describe_system, load_source, load_system,
 };
 pub use schema::{SystemOption, system_schema};
 pub use source::{LoadError, bundled_systems, find_system};

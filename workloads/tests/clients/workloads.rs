@@ -6,7 +6,7 @@ use deposed_checkers::Verdict;
 use deposed_core::{Client, ClientError, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
 use deposed_workloads::client::{ClientSource, exercise};
-use deposed_workloads::{workload, workloads};
+use deposed_workloads::{PYTHON_CLIENT, workload, workloads};
 use serde_json::json;
 
 use crate::support::{check, connect, invoke, run, run_on_nodes, spec};
@@ -14,7 +14,9 @@ use crate::support::{check, connect, invoke, run, run_on_nodes, spec};
 const REFERENCE: &str = include_str!("../../examples/client.py");
 
 async fn python(source: &str) -> Box<dyn Client> {
-    let argv = ["python3", "-c", source].map(String::from).into();
+    let source =
+        source.replace("from deposed_client import Fail, Ok, Session, classified", PYTHON_CLIENT);
+    let argv = ["python3", "-c", source.as_str()].map(String::from).into();
     let source = ClientSource::Program { argv, dir: None, on_node: Vec::new(), log: String::new() };
     connect(&spec(source)).await.unwrap()
 }

@@ -1,7 +1,7 @@
 //! Gaps in the evidence of faults.
 
-use deposed_core::FaultPlan;
-use deposed_history::{Effect, UPGRADE_FAULT};
+use deposed_core::{FaultPlan, MEMBERSHIP_FAULT};
+use deposed_history::{Effect, Injection, UPGRADE_FAULT};
 
 use super::Gap;
 use crate::Assessment;
@@ -9,12 +9,23 @@ use crate::Assessment;
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let unhealed = assessment.faults.iter().filter(|injection| !injection.is_healed());
     unhealed
-        .map(|e| {
-            Gap::new(format!("{} on {} was not verified as healed", e.fault, e.nodes.join(" ")))
-        })
+        .map(not_healed)
         .chain(unfinished_upgrade(assessment))
         .chain(too_short(assessment))
         .collect()
+}
+
+/// Reports a fault that may still be active. Only the store can end a removal.
+fn not_healed(injection: &Injection) -> Gap {
+    let (fault, nodes) = (&injection.fault, injection.nodes.join(" "));
+    match &injection.healing {
+        Some(healing) if fault == MEMBERSHIP_FAULT => {
+            Gap::new(format!("{nodes} was not seen to rejoin after {fault}: {}", healing.summary))
+                .advice(format!("see nodes/{nodes}/, and try [membership] with `deposed doctor`"))
+                .by_store()
+        }
+        _ => Gap::new(format!("{fault} on {nodes} was not verified as healed")),
+    }
 }
 
 /// Reports an upgrade of which a step is missing or was not proven.

@@ -49,10 +49,12 @@ pub(crate) fn all(plan: &Plan) -> BTreeMap<String, String> {
     let time = |time: Duration| text::duration(time.as_nanos() as u64);
     let (system, load) = (&plan.system, plan.load);
     let upgrade = system.upgrade.as_ref().filter(|_| plan.has_upgrade());
+    let others = Vec::from_iter(system.other_images.values().filter_map(image));
     let fixed = [
         ("system", Some(system.name.clone())),
         ("version", plan.system_banner().map(Into::into)),
         ("image", system.build.as_ref().and_then(image)),
+        ("other images", (!others.is_empty()).then(|| others.join(", "))),
         ("build", system.build.as_ref().and_then(checksum)),
         ("uploads", system.uploads_sha256.as_ref().map(|sha256| format!("{sha256:.12}"))),
         ("upgrade to", plan.upgrade_version()),

@@ -72,6 +72,8 @@ impl TargetArgs {
         base.system.path = self.store_path.as_deref().map(absolute).transpose()?;
         base.system.image.clone_from(&self.store_image);
         base.system.build = begun.and_then(|plan| plan.system.build.clone());
+        base.system.other_images =
+            begun.map(|plan| plan.system.other_images.clone()).unwrap_or_default();
         let second = begun.and_then(|plan| plan.system.upgrade.clone());
         base.system.upgrade = second.or(upgrade_to(self.upgrade_to.as_deref())?);
         base.faults.faults = vec!["none".into()];
@@ -92,6 +94,7 @@ impl TargetArgs {
             plan::resolve(base.clone(), registry, consent, notice)
         })?;
         base.system.build.clone_from(&test.plan.system.build);
+        base.system.other_images.clone_from(&test.plan.system.other_images);
         base.system.upgrade.clone_from(&test.plan.system.upgrade);
 
         // One workload need not check every guarantee that the user asks for, but some workload must.

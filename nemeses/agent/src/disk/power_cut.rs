@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
@@ -212,9 +212,9 @@ impl Primitive for PowerCut {
         fs::write(undo.unsynced(), vec![0x55; UNSYNCED]).map_err(undo.failed("write to"))?;
         self.kill()?;
         undo.file_system.shut_down().map_err(undo.failed("shut down"))?;
-        let before = Inventory::of(&self.data);
+        let (cut, before) = (SystemTime::now(), Inventory::of(&self.data));
         undo.remount()?;
-        let losses = before.losses(&Inventory::of(&self.data));
+        let losses = before.losses(&Inventory::of(&self.data), cut);
         files::write_json(&undo.outcome, &Outcome { written_back, losses })
             .map_err(AgentError::at("write", &undo.outcome))
     }

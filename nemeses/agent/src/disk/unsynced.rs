@@ -6,6 +6,7 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use fastrand::Rng;
 
@@ -35,21 +36,23 @@ impl Inventory {
         Self(files)
     }
 
-    /// Describes the files that are gone or shorter in `later`, as in `wal lost 80 of 900 bytes`.
-    /// A change that was lost inside a file does not show.
-    pub(super) fn losses(&self, later: &Self) -> Vec<String> {
+    /// Describes the files that are gone or shorter in `later`, as in `wal lost 80 of 900 bytes`,
+    /// with their ages at the time of the `cut`. A change that was lost inside a file does not show.
+    pub(super) fn losses(&self, later: &Self, cut: SystemTime) -> Vec<String> {
         let describe = |(path, before): (&PathBuf, &fs::Metadata)| {
             let (name, length) = (path.display(), before.len());
-            match later.0.get(path) {
-                None => Some(format!("{name} ({length} bytes) is gone")),
+            let (loss, survivor) = match later.0.get(path) {
+                None => (format!("{name} ({length} bytes) is gone"), None),
                 Some(after) if after.ino() != before.ino() => {
-                    Some(format!("{name} is the file that it had replaced"))
+                    (format!("{name} is the file that it had replaced"), None)
                 }
                 Some(after) if after.len() < length => {
-                    Some(format!("{name} lost {} of {length} bytes", length - after.len()))
+                    let loss = format!("{name} lost {} of {length} bytes", length - after.len());
+                    (loss, Some(after).filter(|after| after.len() > 0))
                 }
-                Some(_) => None,
-            }
+                Some(_) => return None,
+            };
+            Some(loss + &ages(before, survivor, cut).unwrap_or_default())
         };
         self.0.iter().filter_map(describe).collect()
     }
@@ -71,6 +74,24 @@ impl Inventory {
         }
         Ok(count)
     }
+}
+
+/// Says in parentheses how long lost data had been unsynced, given the part of its file that
+/// survived, if any. `None` if a time is unknown or the clock was set back.
+///
+/// The kernel does not tell when a page became dirty, so this gives only what timestamps prove. A
+/// sync after an append also saves the modification time. So no append after the time that survived
+/// was synced, although older ones may have been lost too.
+fn ages(before: &fs::Metadata, survivor: Option<&fs::Metadata>, cut: SystemTime) -> Option<String> {
+    let age =
+        |time: io::Result<SystemTime>| Some(cut.duration_since(time.ok()?).ok()?.as_secs_f64());
+    let written = format!("last written {:.2} s before the cut", age(before.modified())?);
+    let unsynced = match survivor {
+        Some(after) => age(after.modified())
+            .map(|age| format!(" ({written}, no append was synced for at least {age:.2} s)")),
+        None => age(before.created()).map(|age| format!(" (created {age:.2} s and {written})")),
+    };
+    unsynced.or(Some(format!(" ({written})")))
 }
 
 /// Joins the first of some [losses](Inventory::losses) into a clause that begins with a comma.
@@ -133,9 +154,28 @@ mod tests {
         fs::write(path("sub/cut"), "12").unwrap();
         fs::rename(path(".deposed-old"), path("replaced")).unwrap();
         fs::remove_file(path("gone")).unwrap();
+        // No file is older than this cut, so none has an age.
         assert_eq!(
-            summarize(&before.losses(&Inventory::of(dir.path()))),
+            summarize(&before.losses(&Inventory::of(dir.path()), SystemTime::UNIX_EPOCH)),
             ", gone (5 bytes) is gone, replaced is the file that it had replaced, sub/cut lost 3 of 5 bytes"
+        );
+    }
+
+    #[test]
+    fn a_loss_is_dated_by_the_last_write_and_by_the_time_that_survived() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |seconds| SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(seconds);
+        let [before, after] = [("12345", 9), ("12", 6)].map(|(text, seconds)| {
+            fs::write(dir.path().join("wal"), text).unwrap();
+            File::open(dir.path().join("wal")).unwrap().set_modified(at(seconds)).unwrap();
+            Inventory::of(dir.path())
+        });
+        assert_eq!(
+            before.losses(&after, at(10)),
+            [
+                "wal lost 3 of 5 bytes (last written 1.00 s before the cut, no append was synced for \
+              at least 4.00 s)"
+            ]
         );
     }
 }

@@ -207,7 +207,12 @@ fn full_disk_stays_full_until_undone() {
 fn layer(machine: &Machine) -> Spec {
     let note = |word: &str| format!("echo {word} >>{}/log", machine.path().display());
     let data = machine.path().join("data");
-    Spec::DiskLayer(Layer { data, stop: note("stopped"), start: note("started") })
+    Spec::DiskLayer(Layer {
+        data,
+        stop: note("stopped"),
+        start: note("started"),
+        is_stopped: false,
+    })
 }
 
 /// A script that exercises every kind of file operation and prints the resulting tree.
@@ -477,7 +482,7 @@ fn heal_undoes_persistent_faults_after_a_reboot() {
     let data = machine.path().join("data/store");
     let mut node = machine.agent();
     let start = format!("echo started >>{}/log", machine.path().display());
-    let lay = Layer { data: data.clone(), stop: "true".into(), start };
+    let lay = Layer { data: data.clone(), stop: "true".into(), start, is_stopped: false };
     node.try_apply_as("layer-1", Spec::DiskLayer(lay)).unwrap();
     node.apply(Spec::IoFault(IoFault { data, fail: vec![IoKind::Write], fsync_ms: 0 }));
     machine.reboot(&mut node);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use deposed_core::scenario::Role;
 use deposed_core::{
-    Choice, ClusterView, Effect, EventSender, Evidence, FaultError, FaultFamily, Stop,
+    Choice, ClusterView, Effect, EventSender, Evidence, FaultContext, FaultError, FaultFamily, Stop,
 };
 use deposed_history::{FaultAction, FaultEvent, FaultImpact};
 use serde_json::Value;
@@ -21,7 +21,7 @@ use crate::schedule::lane::{Coordinator, Driver, Fault, Planned, TRIGGER_POLL_IN
 pub(super) enum Stage {
     #[default]
     Due,
-    /// A trigger is armed, or an administrative operation is running.
+    /// A trigger is armed, the fault waits for the store to start, or an administrative operation is running.
     Pending,
     /// The fault is in effect.
     Active,
@@ -111,7 +111,7 @@ impl Handle {
 
     /// Returns the nodes that the fault can hit. Only a fault of the network hits `removed` ones.
     pub(super) fn available(&self, nodes: &[String], removed: &[String]) -> Vec<String> {
-        let is_on_links = matches!(self.exclusion, Exclusion::Cluster(_));
+        let is_on_links = self.exclusion.is_on_links();
         nodes.iter().filter(|node| is_on_links || !removed.contains(node)).cloned().collect()
     }
 
@@ -305,7 +305,7 @@ impl AnnouncedInjection<'_> {
 
     /// Applies a lasting fault and keeps it until the order to end.
     async fn hold(&mut self) -> Effect {
-        let applied = self.driver.inject(&self.planned.choice, &self.name).await;
+        let applied = self.apply().await;
         let evidence = match &applied {
             Ok(()) => self.await_effect().await,
             Err(error) => not_applied(error),
@@ -331,6 +331,25 @@ impl AnnouncedInjection<'_> {
             driver.record(event, FaultAction::Hold, Some(evidence)).await;
         }
         effect
+    }
+
+    /// Applies the fault. One that needs a running store, on nodes that other faults have stopped,
+    /// is armed until they start.
+    async fn apply(&mut self) -> Result<()> {
+        let Self { driver, link, planned: Planned { choice, .. }, name, .. } = self;
+        let run = driver.run;
+        let is_stopped =
+            choice.nodes.iter().all(|node| run.locks.is_stopped_by_another(driver.index, node));
+        let applied = driver.inject(choice, name).await;
+        if !is_stopped || !matches!(applied, Err(FaultError::NoTarget(_))) {
+            return applied;
+        }
+        link.enter(Stage::Pending);
+        tokio::select! {
+            () = until_started(&run.cx, &choice.nodes) => {}
+            () = link.ended() => return applied,
+        }
+        driver.inject(choice, name).await
     }
 
     /// Waits for the fault's trigger, if it has one, and returns the first evidence.
@@ -385,6 +404,18 @@ impl AnnouncedInjection<'_> {
         };
         driver.run.locks.unlock(driver.index);
         result
+    }
+}
+
+/// Waits until every service of `nodes` has a process.
+async fn until_started(cx: &FaultContext, nodes: &[String]) {
+    for node in nodes {
+        let Some(remote) = cx.cluster.remote(node) else { continue };
+        for service in cx.system.services(remote.node()) {
+            while !service.processes(&**remote).await.is_ok_and(|set| !set.processes.is_empty()) {
+                sleep(TRIGGER_POLL_INTERVAL).await;
+            }
+        }
     }
 }
 

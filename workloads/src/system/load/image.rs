@@ -1,32 +1,44 @@
-//! Placing the services of one node in the image that is being tested.
+//! Placing the services of one node in their images.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use deposed_core::{ImageMount, Service, ServiceImage, StoreBuild, SystemSource};
+use deposed_core::{ImageMount, Service, ServiceImage, SystemSource};
 
+use super::options::SystemOptions;
 use super::template::Renderer;
 use crate::system::described::NodeFile;
 use crate::system::schema::{ImageData, SystemFile, locate};
 use crate::system::spanned::Spanned;
 use crate::system::{ImageReference, LoadError};
 
-/// Returns the image that the services of a description name.
+/// The images that the services of a description name.
+#[derive(Debug, Default)]
+pub struct DeclaredImages {
+    /// The image under test, which another build replaces: that of the first service that names one,
+    /// auxiliary services last.
+    pub store: Option<ImageReference>,
+    /// The image of each service that names another, by the service's name.
+    pub others: BTreeMap<String, ImageReference>,
+}
+
+/// Returns the images that the services of a description name.
 ///
 /// # Errors
-/// [`LoadError::Invalid`] if the description or the reference is malformed, or if there are several.
-pub fn declared_image(source: &SystemSource) -> Result<Option<ImageReference>, LoadError> {
-    let mut declared = None;
-    for (_, field, section) in SystemFile::parse(source)?.services() {
+/// [`LoadError::Invalid`] if the description or a reference is malformed.
+pub fn declared_images(source: &SystemSource) -> Result<DeclaredImages, LoadError> {
+    let (file, mut declared) = (SystemFile::parse(source)?, DeclaredImages::default());
+    let mut sections = file.services();
+    sections.sort_by_key(|(.., section)| section.get_ref().auxiliary);
+    for (name, field, section) in sections {
         let Some(image) = &section.get_ref().image else { continue };
-        let invalid = |reason: String| {
-            let message = format!("{field}.image: {reason}");
-            LoadError::Invalid(vec![locate(source, image.span().start, &message)])
-        };
         let base = source.dir.as_deref().unwrap_or(".".as_ref());
-        let reference = ImageReference::parse(image.get_ref(), base);
-        let reference = reference.map_err(|error| invalid(error.to_string()))?;
-        if *declared.get_or_insert(reference.clone()) != reference {
-            return Err(invalid("all services that have an `image` must name the same".into()));
+        let reference = ImageReference::parse(image.get_ref(), base).map_err(|error| {
+            let message = format!("{field}.image: {error}");
+            LoadError::Invalid(vec![locate(source, image.span().start, &message)])
+        })?;
+        if *declared.store.get_or_insert(reference.clone()) != reference {
+            declared.others.insert(name.into(), reference);
         }
     }
     Ok(declared)
@@ -37,7 +49,7 @@ pub fn declared_image(source: &SystemSource) -> Result<Option<ImageReference>, L
 /// # Errors
 /// [`LoadError::Unavailable`] if none of its commands would enter the image.
 pub fn check_takes_image(source: &SystemSource) -> Result<(), LoadError> {
-    if declared_image(source)?.is_some() || SystemFile::parse(source)?.builds.is_some() {
+    if declared_images(source)?.store.is_some() || SystemFile::parse(source)?.builds.is_some() {
         return Ok(());
     }
     Err(LoadError::Unavailable(format!(
@@ -56,11 +68,11 @@ pub(super) fn programs(file: &SystemFile) -> Vec<String> {
     [builds.program.clone()].into_iter().chain(others).collect()
 }
 
-/// Moves services into the image, if `build` is one: those that name an `image` or, if none does,
-/// all that are not auxiliary. Their `logs` then refer to the node's side of the mounts.
+/// Moves services into their builds, if those are images: the services that name an `image` or, if
+/// none does, all that are not auxiliary. Their `logs` then refer to the node's side of the mounts.
 pub(super) fn place(
     file: &SystemFile,
-    build: Option<&StoreBuild>,
+    options: &SystemOptions,
     services: &mut [Service],
     files: &mut [NodeFile],
     r: &mut Renderer<'_>,
@@ -71,7 +83,6 @@ pub(super) fn place(
         .flat_map(|service| service.data.iter().chain([&service.log_dir]).cloned())
         .collect();
     let is_in_a_directory = |path: &str| directories.iter().any(|dir| is_below(path, dir));
-    let build = build.filter(|build| build.image.is_some());
     for service in services {
         let Some((_, field, at)) = sections.iter().find(|(name, ..)| *name == service.name) else {
             continue;
@@ -81,6 +92,7 @@ pub(super) fn place(
             volumes(declared, service.data.as_deref(), &format!("{field}.image_data"), r)
         });
         let runs_in_it = if is_declared { section.image.is_some() } else { !section.auxiliary };
+        let build = options.build_of(&service.name).filter(|build| build.image.is_some());
         let Some(build) = build.filter(|_| runs_in_it) else { continue };
 
         if !service.capabilities.is_empty() {

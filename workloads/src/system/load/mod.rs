@@ -20,7 +20,7 @@ use super::described::{
 use super::schema::{SystemFile, locate};
 use super::source::{LoadError, find_system};
 use super::state::StateCommands;
-pub use image::{check_takes_image, declared_image};
+pub use image::{DeclaredImages, check_takes_image, declared_images};
 pub use options::SystemOptions;
 use template::Renderer;
 
@@ -65,7 +65,7 @@ pub fn load_source(
 ) -> Result<DescribedSystem, LoadError> {
     let file = SystemFile::parse(source)?;
     let (values, mut errors) = options::resolve(&file, &options.set);
-    errors.extend(declared_image(source).err().map(|error| error.to_string()));
+    errors.extend(declared_images(source).err().map(|error| error.to_string()));
     let mut summary = summarize(&file, options);
     let mut guarantees = Guarantees::default();
     let (mut configs, mut claims, mut protections) = (Vec::new(), Vec::new(), Vec::new());
@@ -140,6 +140,7 @@ pub fn load_source(
         nodes: configs,
         may_install: options.install,
         store: options.store.clone(),
+        other_images: options.other_images.clone(),
         upgrade: options.upgrade.clone(),
         image_programs: image::programs(&file),
         agent: options.agent,
@@ -242,7 +243,7 @@ fn render_node(
     summary: &mut SystemSummary,
     r: &mut Renderer<'_>,
 ) -> Option<NodeConfig> {
-    let (mut services, mut files) = services::render(file, options.allow_data_loss, r);
+    let (mut services, mut files) = services::render(file, options, r);
     for upload in &file.install.upload {
         let from =
             source.dir.clone().unwrap_or_default().join(r.text("install.upload", &upload.from));
@@ -255,7 +256,7 @@ fn render_node(
             service: None,
         });
     }
-    image::place(file, options.store.as_ref(), &mut services, &mut files, r);
+    image::place(file, options, &mut services, &mut files, r);
     let install = file.install.run.iter().map(|run| r.command("install.run", run)).collect();
     let init = file.init.as_ref().filter(|init| r.has_role(init.role.as_ref()));
     let init = init.map(|init| r.command("init.run", &init.run));

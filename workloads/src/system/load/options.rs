@@ -24,6 +24,8 @@ pub struct SystemOptions {
     pub allow_data_loss: bool,
     /// The build to test instead of the installed one.
     pub store: Option<StoreBuild>,
+    /// The images of the services that do not run in the store's, by the service's name.
+    pub other_images: BTreeMap<String, StoreBuild>,
     /// A second build, to which nodes can be switched.
     pub upgrade: Option<UpgradePlan>,
     /// The node agent, which is needed to deploy an image.
@@ -32,6 +34,13 @@ pub struct SystemOptions {
     pub client_kinds: Vec<ClientKind>,
     /// The template variable `run_id`, which keeps the keys of runs on an attached store apart.
     pub run_id: String,
+}
+
+impl SystemOptions {
+    /// Returns the build whose programs the commands of a service find first.
+    pub(super) fn build_of(&self, service: &str) -> Option<&StoreBuild> {
+        self.other_images.get(service).or(self.store.as_ref())
+    }
 }
 
 impl Default for SystemOptions {
@@ -43,6 +52,7 @@ impl Default for SystemOptions {
             clients_on_nodes: false,
             allow_data_loss: false,
             store: None,
+            other_images: BTreeMap::new(),
             upgrade: None,
             agent: AgentProgram::default(),
             client_kinds: Vec::new(),

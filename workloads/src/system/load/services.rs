@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use deposed_core::{Readiness, Service, ServicePort, quote};
 use minijinja::Value;
 
+use super::options::SystemOptions;
 use super::template::Renderer;
 use crate::system::described::{Contents, NodeFile};
 use crate::system::schema::{
@@ -19,7 +20,7 @@ const ENTRYPOINT: &str = "exec deposed_entrypoint";
 /// `services`, and also `data` and `log` if the system has just one service.
 pub(super) fn render(
     file: &SystemFile,
-    allow_data_loss: bool,
+    options: &SystemOptions,
     r: &mut Renderer<'_>,
 ) -> (Vec<Service>, Vec<NodeFile>) {
     let sections = file.services();
@@ -45,9 +46,14 @@ pub(super) fn render(
         }
         service.log_dir += &subdirectory;
         service.ports = section.ports.keys().map(|name| ports[name]).collect();
-        let directories = [("data", data_value(&service)), ("log", service.log_dir.clone().into())];
+        let bin = options.build_of(name).map_or("", |build| &build.node_bin);
+        let directories = [
+            ("data", data_value(&service)),
+            ("log", service.log_dir.clone().into()),
+            ("bin", bin.into()),
+        ];
         variables.insert(service.name.clone(), Value::from(BTreeMap::from(directories)));
-        services.push(Service { stage, allow_data_loss, ..service });
+        services.push(Service { stage, allow_data_loss: options.allow_data_loss, ..service });
     }
     r.define("services", variables);
 
@@ -56,8 +62,10 @@ pub(super) fn render(
         r.define("data", data_value(&service));
         r.define("log", service.log_dir.clone());
         if r.has_role(section.get_ref().role.as_ref()) {
+            r.use_build(options.build_of(&service.name));
             commands(&mut service, field, section, r);
             readiness(&mut service, field, section, &ports, r);
+            r.use_build(options.store.as_ref());
             let logs =
                 section.get_ref().logs.iter().chain(&file.logs.files).chain(&file.logs.audit);
             service.logs = logs.map(|pattern| r.path("logs", pattern)).collect();

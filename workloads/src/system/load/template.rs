@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv6Addr, SocketAddr};
 
-use deposed_core::{Node, quote};
+use deposed_core::{Node, StoreBuild, quote};
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value};
 
 use super::options::SystemOptions;
@@ -53,16 +53,15 @@ impl<'a> Renderer<'a> {
                 ("options", Value::from(values.clone())),
                 ("program", Value::from_function(program)),
                 ("run_id", Value::from(options.run_id.clone())),
-                ("store", Value::from(BTreeMap::from([("dir", dir), ("bin", bin.clone())]))),
+                ("store", Value::from(BTreeMap::from([("dir", dir), ("bin", bin)]))),
+                ("python_client", Value::from(crate::PYTHON_CLIENT)),
             ]),
             roles: BTreeMap::new(),
             shell: shell_environment(text.clone()),
             text,
-            prelude: match bin.as_str() {
-                "" => String::new(),
-                bin => format!("export PATH={}:\"$PATH\"\n", quote(bin)),
-            },
+            prelude: String::new(),
         };
+        renderer.use_build(options.store.as_ref());
         let mut roles = BTreeMap::new();
         for (name, condition) in &file.roles {
             let mut members = all.clone();
@@ -78,6 +77,13 @@ impl<'a> Renderer<'a> {
         }
         renderer.define("node", all[index].clone());
         renderer
+    }
+
+    /// Makes the commands that are rendered from now on find the programs of `build` first.
+    pub(super) fn use_build(&mut self, build: Option<&StoreBuild>) {
+        let export =
+            |build: &StoreBuild| format!("export PATH={}:\"$PATH\"\n", quote(&build.node_bin));
+        self.prelude = build.map(export).unwrap_or_default();
     }
 
     pub(super) fn define(&mut self, name: &'static str, value: impl Into<Value>) {

@@ -1,7 +1,7 @@
 //! Rendering of services that run in an image.
 
 use deposed_core::{Node, Service, StoreBuild, System, SystemSource};
-use deposed_workloads::{LoadError, SystemOptions, declared_image, load_source};
+use deposed_workloads::{LoadError, SystemOptions, declared_images, load_source};
 
 fn source(services: &str) -> SystemSource {
     let text = format!(
@@ -22,7 +22,10 @@ fn services(text: &str) -> Result<Vec<Service>, LoadError> {
         node_bin: "/image/bin".into(),
     };
     let node = Node::new("n1", [10, 0, 0, 1].into());
-    let options = SystemOptions { store: Some(build), ..SystemOptions::default() };
+    let other =
+        StoreBuild { node_dir: "/other".into(), node_bin: "/other/bin".into(), ..build.clone() };
+    let other_images = [("sidecar".into(), other)].into();
+    let options = SystemOptions { store: Some(build), other_images, ..SystemOptions::default() };
     Ok(load_source(&source(text), std::slice::from_ref(&node), &options)?.services(&node))
 }
 
@@ -72,14 +75,25 @@ fn several_volumes_share_the_data_directory() {
 }
 
 #[test]
-fn a_description_has_one_image() {
+fn each_service_runs_in_the_image_that_it_names() {
+    let text = "[services.sidecar]\nimage = './b.tar'\nauxiliary = true\nREADY\n\
+                [services.a]\nimage = './a.tar'\nREADY\n";
+    let declared = declared_images(&source(text)).unwrap();
+    assert_eq!(declared.store.unwrap().to_string(), "/stores/s/a.tar");
+    assert_eq!(Vec::from_iter(declared.others.keys()), ["sidecar"]);
+    for service in services(text).unwrap() {
+        let dir = if service.name == "a" { "/image" } else { "/other" };
+        assert_eq!(service.image.unwrap().dir, dir);
+        assert!(service.start.contains(&format!("{dir}/bin")), "{}", service.start);
+    }
+}
+
+#[test]
+fn what_cannot_work_in_an_image_is_refused() {
     let one = "[services.a]\nimage = './a.tar'\nREADY\n";
-    assert_eq!(declared_image(&source(one)).unwrap().unwrap().to_string(), "/stores/s/a.tar");
-    for (more, expected) in [
-        ("[services.b]\nimage = 'b'\nREADY", "s.toml:9:9: services.b.image: all services"),
-        ("logs = ['/*.log']", "needs a fixed directory"),
-        ("unit = 'a'", "files and image"),
-    ] {
+    for (more, expected) in
+        [("logs = ['/*.log']", "needs a fixed directory"), ("unit = 'a'", "files and image")]
+    {
         let error = services(&format!("{one}{more}")).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }

@@ -19,7 +19,11 @@ owns() {
         [ "$(head -n 1 "$state/$1/$(key "$2")" 2>/dev/null)" = "$(identity "$2")" ]
 }
 
-is_empty() { [ -z "$(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name '.deposed*' -print -quit)" ]; }
+# A directory that cannot be listed, as under a disk fault, is not empty.
+is_empty() {
+    entry=$(find "$1/" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name '.deposed*' -print -quit) ||
+        [ ! -e "$1" ] && [ -z "$entry" ]
+}
 
 # `find -xdev` is not enough: it descends into bind mounts of the same file system.
 check_no_mounts() {

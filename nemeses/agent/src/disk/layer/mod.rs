@@ -41,6 +41,8 @@ pub struct Layer {
     pub stop: String,
     /// A script that starts the store without waiting for it.
     pub start: String,
+    /// Whether the store is stopped, and is not to be started on the layer.
+    pub is_stopped: bool,
 }
 
 /// The undo record of a [`Layer`].
@@ -102,7 +104,9 @@ impl Primitive for Layer {
         // The kernel has already applied the caller's umask to each request.
         let mask = umask(Mode::empty()).bits();
         let session = pass_through::mount(&undo.data, KIND, &inodes, &injector).map_err(&failed)?;
-        run_script(&format!("umask {mask:04o}\n{}", undo.start))?;
+        if !self.is_stopped {
+            run_script(&format!("umask {mask:04o}\n{}", undo.start))?;
+        }
         fs::write(ready, "").map_err(&failed)?;
         let drop_caches = || {
             for inode in inodes.numbers() {

@@ -9,7 +9,7 @@ import socket
 import sys
 
 # The operations that change nothing, so that any error is a definite failure.
-READS = {"read", "watch", "set-read", "counter-read", "bank-read", "ready", "primaries"}
+READS = {"read", "read-text", "replica-txn", "watch", "set-read", "counter-read", "bank-read", "ready", "primaries"}
 
 
 class Fail(Exception):
@@ -20,17 +20,22 @@ class Unknown(Exception):
     """Raise this if the operation may have taken effect, or may still."""
 
 
+class Ok(dict):
+    """Return this to add fields to an `ok` reply, as in `Ok(value=value, node=server, epoch=term)`."""
+
+
 class Session:
     """The conversation with deposed. Iterating over it yields the requests, each of which needs a reply.
 
-    `host` is the address of this client's node, `nodes` lists all nodes, and `settings` holds the
-    strings of `[client] settings`.
+    `host` is the address of this client's node, `nodes` lists all nodes, `process` is the client's
+    number, and `settings` holds the strings of `[client] settings`.
     """
 
     def __init__(self, supports):
         hello = json.loads(sys.stdin.readline())
         self.node, self.nodes, self.settings = hello["node"], hello["nodes"], hello["settings"]
         self.host = self.node.get("client_addr", self.node["addr"])
+        self.process = hello.get("process")
         self._has_connected = False
         # Whatever else the program prints goes to the log, where it cannot be taken for a reply.
         self._replies, sys.stdout = sys.stdout, sys.stderr
@@ -41,19 +46,24 @@ class Session:
             self._has_connected = False
             yield json.loads(line)
 
+    def serve(self, perform):
+        """Answers every request with `perform(session, operation, value)`, which is `classified`."""
+        for request in self:
+            self.reply(request, perform(self, request["f"], request.get("value")))
+
     def reply(self, request, reply):
         """Answers a request with a dictionary that has a `type`, and perhaps a `value` or an `error`."""
         self._send({"id": request["id"], **reply})
 
-    def connect(self, port, timeout):
-        """Returns a TCP connection to the node, on which each step may take `timeout` seconds.
+    def connect(self, port, timeout, host=None):
+        """Returns a TCP connection to the node or to `host`, on which each step may take `timeout` seconds.
 
         If an operation cannot make its first connection, it has certainly failed. So do not call this
         after the operation has sent something in another way, such as on a connection that you keep.
         """
         is_first, self._has_connected = not self._has_connected, True
         try:
-            return socket.create_connection((self.host, int(port)), timeout)
+            return socket.create_connection((host or self.host, int(port)), timeout)
         except OSError as error:
             raise (Fail if is_first else Unknown)(f"connect: {error}") from error
 
@@ -96,6 +106,7 @@ def classified(perform):
             return {"type": "fail", "error": str(error)}
         except (Unknown, OSError, EOFError, ValueError) as error:
             return {"type": "fail" if operation in READS else "info", "error": str(error) or repr(error)}
-        return {"type": "ok", "value": value if result is None else result}
+        fields = result if isinstance(result, Ok) else {"value": value if result is None else result}
+        return {"type": "ok", "value": value, **fields}
 
     return reply
