@@ -72,6 +72,7 @@ fn nats_returns_what_was_published() {
 fn galera_loses_updates_at_repeatable_read() {
     Sandbox::new()
         .run("run galera --lab-nodes 2 --workload rw-register --set isolation=repeatable-read \
+             --set innodb_snapshot_isolation=OFF \
              -o keys=2 -o keys-per-txn=1 -o writes-per-key=32 --concurrency 12 --faults none --time 10s --rate max")
         .exits(1)
         .prints(&["lost-update"]);

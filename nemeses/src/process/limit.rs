@@ -71,7 +71,7 @@ impl NodeFault for Limit {
             &*node.remote,
             &test,
             &format!(
-                "the {name} cgroup controller is not available; boot with cgroup_enable={name}"
+                "the {name} cgroup controller is not available; boot with cgroup_enable={name}, or start a container with --cgroupns=host"
             ),
         )
         .await

@@ -49,7 +49,7 @@ impl Hub {
 /// Gives this thread (or its future children, for the process namespace) new namespaces.
 pub(crate) fn isolate(namespaces: CloneFlags) -> Result<(), LabError> {
     use nix::errno::Errno;
-    let attempted = format!("make namespaces ({namespaces:?})");
+    let attempted = String::from("create namespaces");
     unshare(namespaces).map_err(|errno| match errno {
         Errno::EPERM => LabError::NotPermitted { attempted },
         Errno::EINVAL => LabError::Kernel {
