@@ -645,14 +645,17 @@ async fn lanes_report_into_the_history_and_heal_before_the_run_ends() {
 async fn interrupted(times: usize, fs: &'static str) -> (Run, usize) {
     let healed = Arc::new(AtomicUsize::new(0));
     let lanes: Vec<Box<dyn Lane>> = vec![Box::new(OneFault::new(&healed))];
-    let interrupt = Interrupt::new();
+    let (interrupt, invoked) = (Interrupt::new(), Arc::new(tokio::sync::Notify::new()));
+    let notifier = Arc::clone(&invoked);
+    let generator = endless(fs).inspect(move |_| notifier.notify_one());
     let spec = RunSpec {
         op_timeout: Duration::from_secs(2),
         final_generator: Some(once(op("ok")).boxed()),
-        ..spec(endless(fs), Factory::new(Connect::Works))
+        ..spec(generator.boxed(), Factory::new(Connect::Works))
     };
     let switch = interrupt.clone();
     tokio::spawn(async move {
+        invoked.notified().await;
         tokio::time::sleep(Duration::from_millis(100)).await;
         for _ in 0..times {
             switch.raise("SIGINT");
@@ -680,7 +683,7 @@ async fn interrupted_twice_it_only_heals() {
     assert_eq!(run.outcome.ended, Ended::Interrupted);
     assert_eq!(run.outcome.interrupts, 2);
     assert_eq!(healed, 1);
-    assert!(run.took < Duration::from_secs(1), "{:?}", run.took);
+    assert!(run.took < Duration::from_secs(2), "{:?}", run.took);
     assert!(completions(run.dir.path()).contains(&completion(
         "0",
         "info",
@@ -695,13 +698,13 @@ async fn a_cancelled_run_heals_and_ends() {
     let spec = spec(endless("hang"), Factory::new(Connect::Works));
     let run = perform(spec, lanes, Interrupt::new());
     assert!(tokio::time::timeout(Duration::from_millis(100), run).await.is_err());
-    for _ in 0..50 {
+    for _ in 0..3000 {
         if healed.load(Ordering::Relaxed) == 1 {
             return;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!("the lane was not result to heal within a second");
+    panic!("the lane was not told to heal within a minute");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -83,7 +83,7 @@ async fn deadline_kills_the_command() {
     assert!(matches!(error, RemoteError::Deadline { .. }), "{error}");
 
     let pid = std::fs::read_to_string(pid).unwrap();
-    let end = Instant::now() + Duration::from_secs(2);
+    let end = Instant::now() + Duration::from_secs(10);
     while is_running(pid.trim()) {
         assert!(Instant::now() < end, "the child lives");
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -26,7 +26,7 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
         let text = std::fs::read(dir.join("scorecard.json")).unwrap_or_default();
         serde_json::from_slice(&text).unwrap_or_default()
     };
-    let mut validate = sandbox.deposed("validate journalkv --budget 10m --jobs 1");
+    let mut validate = sandbox.deposed("validate journalkv --budget 10m --jobs 1 --seed 1");
     let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     within(Duration::from_secs(630), "a finding that recurs", || {
         scorecard()["findings"][0]["repeats"]["hits"].as_u64() > Some(0)

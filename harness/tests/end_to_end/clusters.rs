@@ -1,11 +1,10 @@
 //! Client placement, existing clusters, and the lock that a run holds on its nodes.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use crate::lab::DetachedLab;
 use crate::sandbox::{Finished, Sandbox};
-use crate::waiting::within;
+use crate::waiting::until;
 
 #[test]
 fn clients_run_on_the_nodes_they_connect_to() {
@@ -18,8 +17,7 @@ fn clients_run_on_the_nodes_they_connect_to() {
         words.starts_with(b"/var/lib/deposed-agent/client\0client\0")
     };
     let mut networks = std::collections::BTreeSet::new();
-    // Each node first receives a debug binary of up to 150 MB.
-    within(Duration::from_secs(120), "a client on each node", || {
+    until("a client on each node", || {
         let entries = std::fs::read_dir("/proc").unwrap().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         networks.extend(pids.filter(is_client).filter_map(network));

@@ -5,8 +5,9 @@ use crate::sandbox::Sandbox;
 #[test]
 fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_directory() {
     let sandbox = Sandbox::new();
+    let turns = sandbox.one_turn_each("6s");
     sandbox
-        .run("run etcd --time 40s --faults partition,kill:primaries,pause --fail-fast")
+        .run(&format!("run etcd {turns} --faults partition,kill:primaries,pause --fail-fast"))
         .exits(0)
         .prints(&["valid", "partition", "kill", "pause", "report.html"])
         .prints(&["not tried", "power loss", "deposed validate etcd"]);
@@ -36,10 +37,14 @@ fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_director
 fn clocks_links_and_disks_fail_and_come_back() {
     let sandbox = Sandbox::new();
     let faults = ["clock", "packets", "disk-power-loss"];
-    sandbox
-        .run("run etcd --lab-nodes 3 --time 35s --faults clock:jump=-30s,packets,disk-power-loss:all")
-        .exits(0)
-        .prints(&["valid", " ± ", "unsynced bytes gone", "cut before a sync of member/"]);
+    let (turns, specs) =
+        (sandbox.one_turn_each("6s"), "clock:jump=-30s,packets,disk-power-loss:all");
+    sandbox.run(&format!("run etcd {turns} --lab-nodes 3 --faults {specs}")).exits(0).prints(&[
+        "valid",
+        " ± ",
+        "unsynced bytes gone",
+        "cut before a sync of member/",
+    ]);
     sandbox.assert_proven_and_healed(&faults);
 }
 
@@ -48,8 +53,9 @@ fn clocks_links_and_disks_fail_and_come_back() {
 fn disks_fill_up_fail_and_slow_down() {
     let sandbox = Sandbox::new();
     let faults = "disk-full:n1,disk-error:n2,slow-disk:n3";
+    let turns = sandbox.one_turn_each("15s");
     sandbox
-        .run(&format!("run etcd --time 15s --fault-interval 5s --faults {faults}"))
+        .run(&format!("run etcd {turns} --fault-interval 5s --faults {faults}"))
         .exits(0)
         .prints(&["valid", "MiB taken, no room", "input/output errors", "a sync takes"]);
     sandbox.assert_proven_and_healed(&["disk-full", "disk-error", "slow-disk"]);
@@ -60,8 +66,9 @@ fn disks_fill_up_fail_and_slow_down() {
 #[test]
 fn a_corrupted_log_on_one_node_is_tolerated() {
     let sandbox = Sandbox::new();
+    let turns = sandbox.one_turn_each("12s");
     sandbox
-        .run("run etcd --time 12s --faults corrupt:flip=*.wal:n4")
+        .run(&format!("run etcd {turns} --faults corrupt:flip=*.wal:n4"))
         .exits(0)
         .prints(&["valid", " and was "]);
     sandbox.assert_proven_and_healed(&["corrupt"]);
@@ -83,7 +90,7 @@ fn an_empty_disk_loses_writes_only_beside_a_node_that_is_behind() {
         );
         let file = sandbox.write("amnesia.toml", &scenario);
         let store = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv");
-        sandbox.run(&format!("run {store} --workload set --scenario {}", file.display()))
+        sandbox.run(&format!("run {store} --workload set --time 5m --scenario {}", file.display()))
     };
     let heal = r#"{ heal = "kill:spares" },"#;
     run("wipe", heal, "").exits(0).prints(&["Damage is not served or spread"]);
@@ -94,9 +101,12 @@ fn an_empty_disk_loses_writes_only_beside_a_node_that_is_behind() {
 #[test]
 fn a_paused_leader_has_its_power_cut() {
     let sandbox = Sandbox::new();
+    let steps =
+        r#"steps = [{ wait = "writes:10" }, { inject = "pause:leader" }, { wait = "failover" }]"#;
+    sandbox.write("pause.toml", steps);
     let finished = sandbox.run(
         "run standby --workload fenced-register --set failover=timeout --set fencing=power-off \
-         --faults pause:primaries --fault-interval 4s --fault-duration 3s --time 10s",
+         --scenario pause.toml --time 5m",
     );
     let results = sandbox.json("results.json");
     let counts = &results["faults"]["pause"];

@@ -7,17 +7,17 @@ use crate::sandbox::Sandbox;
 fn a_lease_outlives_a_clock_that_is_set_back() {
     let sandbox = Sandbox::new();
     let faults = "clock:jump=-600s:primaries --fault-duration 15s";
+    let turns = sandbox.one_turn_each("18s");
     sandbox
-        .run(&format!(
-            "run etcd --lab-nodes 3 --workload lease-expiry --time 18s --faults {faults}"
-        ))
+        .run(&format!("run etcd --lab-nodes 3 --workload lease-expiry {turns} --faults {faults}"))
         .exits(1)
         .prints(&["INVALID", "lease-expiry", "after the end of the lease of 3.0 s"]);
     let results = sandbox.json("results.json");
     let check = results["checks"].as_array().unwrap().iter();
     let check = check.map(|check| &check["analysis"]).find(|a| a["checker"] == "lease-expiry");
     let anomalies = check.unwrap()["anomalies"].as_array().unwrap();
-    assert!(anomalies.iter().all(|anomaly| anomaly["name"] == "lease-outlived"), "{anomalies:?}");
+    // Healing moves the clock forward, which may cut another lease short.
+    assert!(anomalies.iter().any(|anomaly| anomaly["name"] == "lease-outlived"), "{anomalies:?}");
     let page = std::fs::read_to_string(sandbox.latest().join("report.html")).unwrap();
     assert!(page.contains("lease-outlived") && page.contains("clock"));
     crate::schemas::validate(&sandbox, "results", &[sandbox.latest().join("results.json")])
@@ -42,28 +42,26 @@ fn stale_reads_stop_a_run_with_fail_fast() {
     assert!(history.contains("[T1] process"), "{history}");
 }
 
-/// Redis does not promise durability, so the loss is reported but permitted. The run is repeated if
-/// the sentinels fail to agree on a new master.
+/// Redis does not promise durability, so the loss is reported but permitted.
 #[test]
 fn acknowledged_writes_are_lost_over_a_partition_of_a_master() {
     let sandbox = Sandbox::new();
-    let lost = (1..=3).any(|seed| {
-        sandbox.run(&format!(
-            "run redis-sentinel --workload failover-log --time 10s --seed {seed} \
-             --faults partition:primaries --fault-duration 6s --require partition:1 \
-             --set down-after-milliseconds=500 --set failover-timeout=1000"
-        ));
-        let results = sandbox.json("results.json");
-        let mut checks = results["checks"].as_array().unwrap().iter();
-        let fencing = checks.find(|check| check["analysis"]["checker"] == "fencing").unwrap();
-        let details = &fencing["analysis"]["figures"];
-        let count = details["permitted"]["lost-acked-write"]["count"].as_u64();
-        let window = details["measures"]["lost_acknowledgements_window"]["max_ns"].as_u64();
-        assert_eq!(count.is_some(), window.is_some(), "{details}");
-        count.is_some()
-    });
-    assert!(lost, "three runs, and nothing was lost");
+    let steps = r#"steps = [
+        { wait = "writes:20" }, { inject = "partition:leader" }, { wait = "failover" }, { wait = "3s" },
+    ]"#;
+    sandbox.write("partition.toml", steps);
+    sandbox
+        .run(
+            "run redis-sentinel --workload failover-log --scenario partition.toml --time 5m \
+              --set down-after-milliseconds=500 --set failover-timeout=1000",
+        )
+        .exits(0);
     let results = sandbox.json("results.json");
+    let mut checks = results["checks"].as_array().unwrap().iter();
+    let fencing = checks.find(|check| check["analysis"]["checker"] == "fencing").unwrap();
+    let details = &fencing["analysis"]["figures"];
+    assert!(details["permitted"]["lost-acked-write"]["count"].is_u64(), "{details}");
+    assert!(details["measures"]["lost_acknowledgements_window"]["max_ns"].is_u64(), "{details}");
     assert_eq!(results["verdict"], "valid");
     let reason = results["reason"].as_str().unwrap();
     assert!(

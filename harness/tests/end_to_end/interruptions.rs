@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::lab::DetachedLab;
@@ -166,10 +166,14 @@ fn an_interrupted_run_is_healed_and_checked_and_a_second_interrupt_only_heals() 
     let sandbox = Sandbox::new();
     let start =
         || sandbox.start_recording(sandbox.deposed("run etcd --faults partition --lab-nodes 3"));
+    // One shell sends both signals, so that the run cannot end between them.
+    let send = |child: &Child, first: &str, second: &str| {
+        let script = format!("kill -{first} {0}; kill -{second} {0}", child.id());
+        assert!(Command::new("sh").args(["-c", &script]).status().unwrap().success());
+    };
     let child = start();
     // As timeout(1) does, which means one interruption.
-    let twice = format!("kill -INT {0}; kill -INT {0}", child.id());
-    assert!(std::process::Command::new("sh").args(["-c", &twice]).status().unwrap().success());
+    send(&child, "INT", "INT");
     Finished::of(child.wait_with_output().unwrap()).exits(130).prints(&[
         "interrupted",
         "linearizable",
@@ -181,8 +185,7 @@ fn an_interrupted_run_is_healed_and_checked_and_a_second_interrupt_only_heals() 
     std::fs::remove_dir_all(sandbox.results()).unwrap();
     // Two signals of the same kind would count as one.
     let child = start();
-    signal(&child, "INT");
-    signal(&child, "TERM");
+    send(&child, "INT", "TERM");
     let finished = Finished::of(child.wait_with_output().unwrap());
     assert!(matches!(finished.code, Some(130 | 143)), "{:?}: {}", finished.code, finished.text);
     finished.prints(&["healing only", "kept ", "deposed check "]);

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::sandbox::{Finished, Sandbox};
+use crate::sandbox::{Finished, Sandbox, seeded};
 
 /// A lab with etcd installed, which is taken down when dropped.
 pub(crate) struct DetachedLab<'a> {
@@ -20,7 +20,7 @@ impl<'a> DetachedLab<'a> {
 
     /// A command that runs deposed in the lab's network.
     pub(crate) fn deposed(&self, words: &str) -> Command {
-        let (name, binary) = (&self.name, env!("CARGO_BIN_EXE_deposed"));
+        let (name, binary, words) = (&self.name, env!("CARGO_BIN_EXE_deposed"), seeded(words));
         self.sandbox.deposed(&format!("lab exec --name {name} -- {binary} {words}"))
     }
 

@@ -12,8 +12,9 @@ use crate::waiting::within;
 #[test]
 fn whole_nodes_freeze_and_lose_their_power() {
     let sandbox = Sandbox::new();
+    let turns = sandbox.one_turn_each("6s");
     sandbox
-        .run("run etcd --lab-nodes 3 --time 30s --faults node-freeze:one,power-off:one")
+        .run(&format!("run etcd {turns} --lab-nodes 3 --faults node-freeze:one,power-off:one"))
         .exits(0)
         .prints(&["valid", " processes frozen", "unsynced bytes lost", "no answer over SSH"]);
     sandbox.assert_proven_and_healed(&["node-freeze", "power-off"]);
@@ -39,7 +40,7 @@ fn faults_on_a_frozen_or_powered_off_node_do_not_fail_the_run() {
 #[test]
 fn frozen_and_powered_off_nodes_recover_without_their_controller() {
     let sandbox = Sandbox::new();
-    let lab = DetachedLab::new(&sandbox, "held", 3);
+    let lab = DetachedLab::new(&sandbox, "frozen", 3);
     let stores = || {
         let runs = |node: &&&str| lab.on(node, "grep -qx etcd /proc/[0-9]*/comm").code == Some(0);
         ["n1", "n2", "n3"].iter().filter(runs).count()
@@ -47,7 +48,7 @@ fn frozen_and_powered_off_nodes_recover_without_their_controller() {
     for healed in [false, true] {
         let mut run = lab
             .deposed(
-                "run etcd --time 60s --output plain \
+                "run etcd --output plain \
                  --faults node-freeze:n1,power-off:n2 --fault-interval 60s --fault-duration 55s",
             )
             .stdout(Stdio::piped())
@@ -70,7 +71,7 @@ fn frozen_and_powered_off_nodes_recover_without_their_controller() {
         within(3 * HEALED_WITHIN, "etcd on every node", || stores() == 3);
 
         let status = sandbox.run("lab status");
-        assert!(!status.text.contains("degraded"), "{}", status.text);
+        assert!(status.text.contains(&format!("{}  up  ", lab.name)), "{}", status.text);
         lab.run("heal").exits(0);
     }
     lab.run("run etcd --time 2s --faults none").exits(0);

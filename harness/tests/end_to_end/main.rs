@@ -2,6 +2,9 @@
 //!
 //! They need root on a Debian machine and fail without it. At most two run at a time, because more
 //! would distort each other's timing.
+//!
+//! No test may depend on the speed of the machine. If a fault must have happened, use a scenario or
+//! `Sandbox::one_turn_each`: a run with `--time` ends whether or not its faults have had their turns.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop where it stands")]
 

@@ -3,9 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Condvar, Mutex};
-use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 static RUNNING: Mutex<usize> = Mutex::new(0);
@@ -35,15 +34,22 @@ impl Sandbox {
 
     /// A command that runs deposed with the given space-separated arguments.
     pub(crate) fn deposed(&self, words: &str) -> Command {
-        self.command(env!("CARGO_BIN_EXE_deposed").as_ref(), words)
+        self.command(env!("CARGO_BIN_EXE_deposed").as_ref(), &seeded(words))
+    }
+
+    /// Returns the flags of a run that lasts for `time`, and on until every fault has had a full turn.
+    pub(crate) fn one_turn_each(&self, time: &str) -> &'static str {
+        let (limits, faults) = (json!({ "time": time }), json!({ "overtime": "5m" }));
+        let plan = json!({ "schema": 2, "seed": 1, "limits": limits, "faults": faults });
+        self.write("turns.json", &plan.to_string());
+        "--plan turns.json"
     }
 
     /// Spawns a run and waits until it has recorded some operations.
     pub(crate) fn start_recording(&self, mut run: Command) -> Child {
         let child = run.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let history = self.results().join("latest/history.jsonl");
-        // Setup may have to install the store.
-        crate::waiting::within(Duration::from_secs(120), "recording", || {
+        crate::waiting::until("recording", || {
             history.metadata().is_ok_and(|file| file.len() > 10_000)
         });
         child
@@ -92,6 +98,16 @@ impl Sandbox {
                 "{fault}: {counts}"
             );
         }
+    }
+}
+
+/// Gives a `run` that has no seed a fixed one, so that a test makes the same choices every time.
+pub(crate) fn seeded(words: &str) -> String {
+    match words.strip_prefix("run ") {
+        Some(rest) if !rest.contains("--seed") && !rest.contains("--plan") => {
+            format!("run --seed 1 {rest}")
+        }
+        _ => words.to_owned(),
     }
 }
 

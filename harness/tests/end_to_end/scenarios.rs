@@ -69,7 +69,8 @@ fn a_cluster_that_shrinks_and_grows_again_exposes_a_wrong_majority() {
         ]"#;
     sandbox.write("shrink.toml", scenario);
     let store = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv");
-    let run = format!("run {store} --lab-nodes 5 --scenario shrink.toml --op-timeout 1s --rate 60");
+    let flags = "--lab-nodes 5 --time 5m --op-timeout 1s --rate 60";
+    let run = format!("run {store} --scenario shrink.toml {flags}");
     sandbox.run(&run).exits(0).prints(&["removed while running", "joined without its data"]);
     sandbox.assert_proven_and_healed(&["remove-member", "kill"]);
     assert_eq!(targets(&sandbox)["kill:all"].as_array().unwrap().len(), 3);
@@ -85,7 +86,8 @@ fn a_scenario_that_ends_early_is_healed_and_not_valid() {
         { "wait": "ready:victim", "within": "200ms" },
         { "inject": "pause:others" },
     ]);
-    let run = sandbox.run(&format!("run standby --scenario {}", json!({ "steps": steps })));
+    let scenario = json!({ "steps": steps });
+    let run = sandbox.run(&format!("run etcd --lab-nodes 3 --scenario {scenario}"));
     run.exits(2).prints(&["scenario ended at step 3 of 4", "200ms"]);
     sandbox.assert_proven_and_healed(&["pause"]);
 }

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-/// Waits up to half a minute for a condition.
+/// Waits for a condition, for long enough that a busy machine can install and start a store.
 #[track_caller]
 pub(crate) fn until(what: &str, happens: impl FnMut() -> bool) {
-    within(Duration::from_secs(30), what, happens);
+    within(Duration::from_secs(180), what, happens);
 }
 
 #[track_caller]

@@ -91,7 +91,8 @@ fn etcd_runs_from_an_image_under_faults() {
     assert!(!sandbox.results().exists());
 
     let faults = ["kill", "pause", "partition", "clock", "disk-power-loss"];
-    let schedule = format!("--faults {} --fault-duration 2s --time 40s", faults.join(","));
+    let turns = sandbox.one_turn_each("15s");
+    let schedule = format!("{turns} --faults {} --fault-duration 2s", faults.join(","));
     deposed(&format!("{run} {schedule}")).exits(0);
     sandbox.assert_proven_and_healed(&faults);
     assert_eq!(sandbox.json("plan.json")["system"]["build"]["sha256"], digest);

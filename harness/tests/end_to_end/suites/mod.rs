@@ -7,7 +7,6 @@ mod slurm;
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use deposed_lab::packages::{self, Install, Requirement};
 use serde_json::Value;
@@ -44,9 +43,7 @@ impl Sandbox {
     fn start_until(&self, mut suite: Command, cell: &str) -> Child {
         let child = suite.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let history = self.night(&format!("cells/{cell}/1/history.jsonl"));
-        crate::waiting::within(Duration::from_secs(180), cell, || {
-            history.metadata().is_ok_and(|file| file.len() > 2000)
-        });
+        crate::waiting::until(cell, || history.metadata().is_ok_and(|file| file.len() > 2000));
         child
     }
 }

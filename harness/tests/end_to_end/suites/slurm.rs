@@ -1,14 +1,14 @@
 //! The Slurm executor, on a real controller with two workers.
 
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use serde_json::Value;
 
 use super::{CANARY, install};
 use crate::processes::signal;
 use crate::sandbox::{Finished, Sandbox};
-use crate::waiting::{until, within};
+use crate::waiting::until;
 
 /// The daemons of `slurm.sh`, which end when this is dropped.
 struct Slurm<'a> {
@@ -51,16 +51,37 @@ impl Drop for Slurm<'_> {
     }
 }
 
+/// Returns the name of the Slurm node on which a process has `file` open.
+fn node_that_has_open(file: &Path) -> String {
+    let entries = |dir: &Path| {
+        Vec::from_iter(dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()))
+    };
+    let has_open = |process: &Path| {
+        entries(&process.join("fd")).iter().any(|fd| fd.read_link().is_ok_and(|to| to == file))
+    };
+    let node = |process: &Path| {
+        let environment = std::fs::read(process.join("environ")).ok()?;
+        let environment = String::from_utf8_lossy(&environment);
+        environment.split('\0').find_map(|it| it.strip_prefix("SLURMD_NODENAME=")).map(String::from)
+    };
+    let processes = entries(Path::new("/proc"));
+    processes.iter().filter(|it| has_open(it)).find_map(|it| node(it)).unwrap()
+}
+
 #[test]
 fn a_validation_goes_on_when_one_of_its_two_workers_is_lost() {
     let sandbox = Sandbox::new();
     let slurm = Slurm::start(&sandbox);
-    let words = "validate etcd --executor slurm --jobs 2 --budget 80s --run-dir v";
+    let words =
+        "validate etcd --executor slurm --jobs 2 --lab-nodes 3 --seed 1 --budget 80s --run-dir v";
     let mut validate = slurm.command(&format!("{} {words}", env!("CARGO_BIN_EXE_deposed")));
     let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let file = |name: &str| sandbox.dir.path().join(name);
-    within(Duration::from_secs(75), "two trials", || file("v/trials/0002/history.jsonl").exists());
-    slurm.run("scontrol update nodename=w1 state=down reason=lost").exits(0);
+    // The first trial is short, and might end before its worker does. The second is a long walk.
+    let history = file("v/trials/0002/history.jsonl");
+    until("the second trial", || history.exists());
+    let node = node_that_has_open(&history.canonicalize().unwrap());
+    slurm.run(&format!("scontrol update nodename={node} state=down reason=lost")).exits(0);
     let finished = Finished::of(child.wait_with_output().unwrap());
 
     let json = |path| serde_json::from_slice::<Value>(&std::fs::read(path).unwrap()).unwrap();

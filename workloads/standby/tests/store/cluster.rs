@@ -15,7 +15,7 @@ use tempfile::TempDir;
 /// The timeout of a client request.
 pub(crate) const LIMIT: Duration = Duration::from_secs(3);
 /// The timeout when waiting for a condition.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// n1 to n3 are nodes, n4 is the observer, n5 the volume and the external service.
 pub(crate) struct Cluster {
@@ -128,6 +128,15 @@ impl Cluster {
     pub(crate) async fn ask(&self, i: usize, request: Request) -> Reply {
         let reply = self.client(i).call(&request, LIMIT).await;
         reply.unwrap_or_else(|error| Reply::Info { error: error.to_string() })
+    }
+
+    /// Waits until a process accepts connections.
+    pub(crate) async fn started(&self, i: usize) {
+        let start = Instant::now();
+        while self.client(i).open(LIMIT).await.is_err() {
+            assert!(start.elapsed() < PATIENCE, "n{} does not start", i + 1);
+            pause(20).await;
+        }
     }
 
     /// Waits for a leader other than `not` that can serve requests.

@@ -26,9 +26,17 @@ async fn a_killed_leader_is_replaced() {
         let list: Vec<i64> = all.as_array().unwrap().iter().filter_map(|v| v.as_i64()).collect();
         assert_eq!(list, (1..=21).collect::<Vec<_>>(), "{failover}");
         cluster.restart(old);
-        pause(300).await;
-        let leader = Some(format!("n{}", next + 1));
-        assert_eq!(cluster.ask(old, append(22)).await, Reply::NotLeader { leader });
+        cluster.started(old).await;
+        // It refuses from the start, and learns later who leads.
+        let mut refusal = cluster.ask(old, append(22)).await;
+        for _ in 0..500 {
+            if refusal != (Reply::NotLeader { leader: None }) {
+                break;
+            }
+            pause(20).await;
+            refusal = cluster.ask(old, append(22)).await;
+        }
+        assert_eq!(refusal, Reply::NotLeader { leader: Some(format!("n{}", next + 1)) });
     }
 }
 

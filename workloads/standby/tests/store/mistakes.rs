@@ -21,7 +21,7 @@ async fn write(cluster: &Cluster, token: u64, id: u64) -> Reply {
 async fn last_token() {
     for (flags, has_bug) in [("", false), ("--mistake last-token", true)] {
         let cluster = Cluster::start(flags);
-        pause(100).await;
+        cluster.started(4).await;
         assert!(matches!(write(&cluster, 1, 1).await, Reply::Ok { .. }));
         assert!(matches!(write(&cluster, 2, 2).await, Reply::Ok { .. }));
         assert_eq!(write(&cluster, 1, 3).await, Reply::Stale { token: 2 });

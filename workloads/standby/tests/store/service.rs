@@ -35,16 +35,15 @@ async fn the_leader_serves() {
 #[tokio::test]
 async fn locks_expire_and_tokens_rise() {
     let cluster = Cluster::start("--failover quorum");
-    let (first, _) = cluster.done(acquire("p", 300)).await;
+    let (first, _) = cluster.done(acquire("p", 1500)).await;
     let leader = cluster.leader(None).await;
     let lock = || "a".to_owned();
     assert!(matches!(cluster.ask(leader, acquire("q", 300)).await, Reply::Fail { .. }));
     let token = first.as_u64().unwrap();
-    pause(200).await;
+    pause(800).await;
     cluster.done(Request::Renew { lock: lock(), token }).await;
-    pause(200).await;
+    pause(800).await;
     assert!(matches!(cluster.ask(leader, acquire("q", 300)).await, Reply::Fail { .. }));
-    pause(200).await;
     let (second, _) = cluster.done(acquire("q", 10_000)).await;
     assert!(second.as_u64() > first.as_u64(), "{second} {first}");
     let renewal = cluster.ask(leader, Request::Renew { lock: lock(), token }).await;
@@ -105,7 +104,7 @@ async fn any_node_reads_old_data() {
 #[tokio::test]
 async fn a_revoked_client_cannot_reconnect() {
     let cluster = Cluster::start("--fencing revoke");
-    pause(200).await;
+    cluster.started(4).await;
     let client = || "client".to_owned();
     let done = cluster.ask(4, Request::VolumeRead { grant: "a".into() }).await;
     assert!(matches!(done, Reply::Ok { .. }), "{done:?}");
