@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Instant;
 
 use tokio::sync::broadcast::{self, error::RecvError};
+use tokio::sync::watch;
 
 /// The number of writes that a slow observer can fall behind before it misses some.
 const BACKLOG: usize = 1024;
@@ -33,13 +34,15 @@ impl AcknowledgedWrite {
     }
 }
 
-/// A live view of the writes of a run. The default is that of a run without clients.
+/// A live view of the operations of a run. The default is that of a run without clients.
 #[derive(Debug, Clone, Default)]
 pub struct Activity(Option<Arc<Shared>>);
 
 #[derive(Debug)]
 struct Shared {
     writes: broadcast::Sender<AcknowledgedWrite>,
+    /// The number of reads that were served, and whether one has been invoked since the last.
+    reads: watch::Sender<(u64, bool)>,
     last_primary: Mutex<Option<Arc<str>>>,
     prolongations: Mutex<Vec<Weak<Instant>>>,
 }
@@ -54,9 +57,9 @@ pub struct Prolongation {
 impl Activity {
     /// Creates the view of a run whose writes are reported with [`Activity::acknowledge`].
     pub fn of_clients() -> Self {
-        let writes = broadcast::Sender::new(BACKLOG);
+        let (writes, reads) = (broadcast::Sender::new(BACKLOG), watch::Sender::default());
         let (last_primary, prolongations) = (Mutex::default(), Mutex::default());
-        Self(Some(Arc::new(Shared { writes, last_primary, prolongations })))
+        Self(Some(Arc::new(Shared { writes, reads, last_primary, prolongations })))
     }
 
     /// Keeps the clients working for as long as the result lives, but at most `until` then.
@@ -85,6 +88,29 @@ impl Activity {
             // An error means that nobody is waiting.
             let _ = shared.writes.send(write);
         }
+    }
+
+    /// Reports that a read was invoked.
+    pub fn read_invoked(&self) {
+        if let Some(shared) = &self.0 {
+            shared.reads.send_modify(|(_, is_due)| *is_due = true);
+        }
+    }
+
+    /// Reports that a read was served.
+    pub fn read_served(&self) {
+        if let Some(shared) = &self.0 {
+            shared.reads.send_modify(|reads| *reads = (reads.0 + 1, false));
+        }
+    }
+
+    /// Waits, without a time limit, until a read is served, unless none has been invoked since the
+    /// last one was.
+    pub async fn until_reads_are_served(&self) {
+        let Some(shared) = &self.0 else { return };
+        let (served, is_due) = *shared.reads.borrow();
+        // The sender lives as long as `shared`, so this cannot fail.
+        let _ = shared.reads.subscribe().wait_for(|now| !is_due || now.0 > served).await;
     }
 
     /// Returns the primary that acknowledged the latest write, if its reply named one.
@@ -128,6 +154,18 @@ mod tests {
         assert!(!activity.is_prolonged(now + second * 3));
         drop(long);
         assert!(activity.is_prolonged(now) && !activity.is_prolonged(now + second * 2));
+    }
+
+    #[test]
+    fn reads_are_awaited_only_if_one_is_due() {
+        let activity = Activity::of_clients();
+        assert!(activity.until_reads_are_served().now_or_never().is_some());
+        activity.read_invoked();
+        let mut waiting = Box::pin(activity.until_reads_are_served());
+        assert!(waiting.as_mut().now_or_never().is_none());
+        activity.read_served();
+        activity.read_invoked();
+        assert!(waiting.now_or_never().is_some());
     }
 
     #[test]

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use deposed_core::generator::Threads;
 use deposed_core::scenario::Load;
 use deposed_core::{
-    AcknowledgedWrite, Answer, ClientError, Generator, Invocation, NemesisEvent, Next, Node,
-    NotRecorded, Thread,
+    AcknowledgedWrite, Answer, ClientError, Function, Generator, Invocation, NemesisEvent, Next,
+    Node, NotRecorded, Thread,
 };
 use deposed_history::{
     FaultAction, FaultEvent, Header, History, Leadership, LogEvent, Op, OpType, PRECONDITION,
@@ -619,6 +619,9 @@ impl Interpreter {
         if is_write {
             self.resumption.observe_write(&slot.node.name, flight.invoked_at, op.time, answer);
         }
+        if Function::named(&op.f) == Some(Function::Read) && answer != Answer::Unserved {
+            self.lanes.activity.read_served();
+        }
         if is_write && answer == Answer::Progress {
             let age = Duration::from_nanos(self.clock.now().saturating_sub(flight.invoked_at));
             let primary = Server::of_op(&op).filter(|server| server.leader);
@@ -686,6 +689,9 @@ impl Interpreter {
         };
         self.recorder.append(&mut op);
         self.update_generator(thread, &op);
+        if Function::named(&op.f) == Some(Function::Read) {
+            self.lanes.activity.read_invoked();
+        }
         let limit = if self.slots[thread].has_client { self.op_timeout } else { self.start_limit };
         let deadline = at.time.saturating_add(nanos(limit));
         self.next_deadline = self.next_deadline.min(deadline);

@@ -27,12 +27,17 @@ impl Played<'_> {
     /// occurred, and `earlier` stretches before that. A lost write is dated by its acknowledgement, so
     /// for it the next stretch is included too.
     pub(crate) fn steps_around(&self, violation: &FindingRecord, earlier: usize) -> Range<usize> {
-        let before = |it: &&Injected| violation.first_ms.is_none_or(|time| it.begin_ms <= time);
-        let step = self.applied().filter(before).map(|it| it.step).max().unwrap_or(0);
+        let is_loss = AnomalyKind::from(&*violation.signature.anomaly).is_loss();
+        self.steps_at(violation.first_ms.unwrap_or(u64::MAX), earlier, usize::from(is_loss))
+    }
+
+    /// Returns the positions of the stretch that was played at a time, and of some before and after it.
+    pub(crate) fn steps_at(&self, time_ms: u64, earlier: usize, later: usize) -> Range<usize> {
+        let before = self.applied().filter(|injection| injection.begin_ms <= time_ms);
+        let step = before.map(|injection| injection.step).max().unwrap_or(0);
         let stretches = self.scenario.stretches();
         let own = stretches.iter().position(|stretch| stretch.contains(&step)).unwrap_or(0);
-        let is_loss = AnomalyKind::from(&*violation.signature.anomaly).is_loss();
-        let last = (own + usize::from(is_loss)).min(stretches.len() - 1);
+        let last = (own + later).min(stretches.len() - 1);
         stretches[own.saturating_sub(earlier)].start..stretches[last].end
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use chrono::{DateTime, Utc};
 use deposed_analysis::validation::{Injected, verdict_of_trial};
-use deposed_analysis::{Ending, Lapse};
+use deposed_analysis::{Ending, Excuse, Lapse};
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::{ReadOptions, injections};
@@ -300,6 +300,9 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
         findings: results.findings,
         gaps: results.gaps,
         lapses: results.recovery.excused_lapses().map(Lapse::describe).collect(),
+        single_lapse_ms: (results.recovery.excused_lapses())
+            .find(|lapse| lapse.excuse == Some(Excuse::Once))
+            .map(|lapse| lapse.from_ns / 1_000_000),
         injections: Injected::all(&injections, family),
         steps_taken: record.steps_taken.unwrap_or(0),
         crash_points: seen.map(|seen| seen.point).collect(),

@@ -2,7 +2,7 @@
 //!
 //! Nearly all trials are walks. They differ in their cluster, workloads, settings and families of
 //! faults, since a test that leaves some features out reaches states that one with all of them does
-//! not (Groce et al., "Swarm testing", 2012). Trials without faults and the follow-ups of findings
+//! not (Groce et al., "Swarm testing", 2012). Trials under a full load and the follow-ups of findings
 //! run in between, each within a share of the time.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +11,7 @@ use std::time::Duration;
 use deposed_analysis::Standing;
 use deposed_analysis::validation::Column;
 use deposed_checkers::Verdict;
+use deposed_core::scenario::{Load, Step};
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use deposed_nemeses::{AT_CRASH_POINTS, Usage};
 use rand::seq::IteratorRandom;
@@ -26,9 +27,14 @@ use crate::shrink::Recipe;
 
 /// The part of the budget after which follow-ups come before everything else.
 const SEARCH_UNTIL: f64 = 0.8;
-/// The parts of the time that follow-ups may take until then, and that trials without faults get.
+/// The part of the time that follow-ups may take until then.
 const FOLLOW_UP_SHARE: f64 = 0.3;
-const FAULTLESS_SHARE: f64 = 0.05;
+/// The parts of the time for trials under a full load, until each workload has had one and afterwards.
+const FULL_LOAD_SHARE: (f64, f64) = (0.2, 0.04);
+/// The part of the time that attempts to make a lapse of progress recur may take.
+const LAPSE_SHARE: f64 = 0.15;
+/// The number of times that such an attempt plays the steps which led to the lapse.
+const LAPSE_ROUNDS: usize = 8;
 /// The part of the time of all walks that those which sweep crash points may take.
 const SWEEP_SHARE: f64 = 0.4;
 /// The time for the user's size of cluster, relative to that for each other size.
@@ -37,8 +43,8 @@ const OWN_SIZE_WEIGHT: u32 = 4;
 const WALKS_PER_BUDGET: u32 = 12;
 /// The bounds of that length, unless the store needs longer for a few failovers.
 const WALK_TIME: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(180));
-/// The bounds of the length of a trial without faults. No trial is shorter.
-const FAULTLESS_TIME: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(15));
+/// The bounds of the length of a trial under a full load. No trial is shorter.
+const FULL_LOAD_TIME: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(15));
 /// The time that a trial needs besides its workload, until some have shown it.
 const OVERHEAD: Duration = Duration::from_secs(4);
 /// More moves than any store gets through in a second.
@@ -78,11 +84,19 @@ impl<'a> Search<'a> {
             return Some(trial);
         }
         let time_left = self.remaining.checked_sub(self.overhead())?;
-        if time_left < FAULTLESS_TIME.0 {
+        if time_left < FULL_LOAD_TIME.0 {
             return None;
         }
-        Some(match has_share(FAULTLESS_SHARE, |it| *it == Purpose::Faultless) {
-            true => self.faultless(&findings, time_left, &mut rng),
+        if self.spent(|trial| trial.repeats.is_some()) <= self.spent(|_| true).mul_f64(LAPSE_SHARE)
+            && let Some(trial) = self.repeat_lapse(time_left)
+        {
+            return Some(trial);
+        }
+        let full_loads = self.records.iter().filter(|it| it.trial.purpose == Purpose::FullLoad);
+        let is_first_round = full_loads.count() <= self.store.workloads.len();
+        let share = if is_first_round { FULL_LOAD_SHARE.0 } else { FULL_LOAD_SHARE.1 };
+        Some(match has_share(share, |it| *it == Purpose::FullLoad) {
+            true => self.full_load(&findings, time_left, &mut rng),
             false => self.walk(&findings, time_left, &mut rng),
         })
     }
@@ -100,23 +114,60 @@ impl<'a> Search<'a> {
         fitting.min_by_key(|(trials, _)| *trials).map(|(_, trial)| trial)
     }
 
-    /// A trial at the full rate: first of all workloads together, then of each on its own.
-    fn faultless(
+    /// A lapse of progress is a violation only if it recurs, and a walk rarely does the same twice.
+    /// So this one plays the steps that led to a single lapse again and again.
+    fn repeat_lapse(&self, most: Duration) -> Option<Trial> {
+        let is_repeated = |number| self.records.iter().any(|it| it.trial.repeats == Some(number));
+        let is_open = |it: &&Record| {
+            it.trial.purpose == Purpose::Walk
+                && it.trial.repeats.is_none()
+                && it.violations().next().is_none()
+                && !is_repeated(it.number)
+        };
+        self.records.iter().filter(is_open).find_map(|record| {
+            let (played, time_ms) = (record.played()?, record.outcome.as_ref()?.single_lapse_ms?);
+            // The first start cannot be had twice, and an upgrade must be complete.
+            let steps = played.steps_at(time_ms, 2, 0);
+            let mut scenario = played.within(steps.start.max(1)..steps.end)?;
+            if scenario.faults().any(|spec| spec.starts_with("upgrade")) {
+                return None;
+            }
+            scenario.steps.insert(0, Step::Load(Load::Normal));
+            scenario.steps = std::iter::repeat_n(scenario.steps, LAPSE_ROUNDS).flatten().collect();
+            let mut recipe = record.trial.recipe.clone();
+            recipe.faults.scenario = Some(scenario);
+            recipe.time = Duration::from_secs((recipe.time * 2).min(most).as_secs());
+            let (time, repeats) = (recipe.time, Some(record.number));
+            Some(Trial { repeats, ..Trial::new(Purpose::Walk, recipe, time) })
+        })
+    }
+
+    /// A trial at the full rate: first of all workloads together, then of each on its own. Those meet
+    /// the store's operations too, since few of a mix's operations are those of any one workload.
+    fn full_load(
         &self,
         findings: &[FindingGroup<'_>],
         most: Duration,
         rng: &mut ChaCha8Rng,
     ) -> Trial {
-        let is_own = |trial: &Trial| trial.purpose == Purpose::Faultless;
+        let is_own = |trial: &Trial| trial.purpose == Purpose::FullLoad;
         let layout = &self.store.layouts[0];
-        let (workloads, concurrency) = match self.records.iter().any(|it| is_own(&it.trial)) {
-            false => (self.workloads(findings, false, rng), 0),
-            true => self.one_workload(is_own, layout, rng),
-        };
-        let time = (self.budget / 100).clamp(FAULTLESS_TIME.0, FAULTLESS_TIME.1).min(most);
+        let time = (self.budget / 100).clamp(FULL_LOAD_TIME.0, FULL_LOAD_TIME.1).min(most);
         let (settings, nodes) = (self.store.stress.clone(), layout.nodes);
-        let recipe = Recipe { workloads, concurrency, settings, nodes, time, ..Recipe::default() };
-        Trial::new(Purpose::Faultless, recipe, time)
+        let mut recipe = Recipe { settings, nodes, time, ..Recipe::default() };
+        if self.records.iter().any(|it| is_own(&it.trial)) {
+            (recipe.workloads, recipe.concurrency) = self.one_workload(is_own, layout, rng);
+            let mut operations = self.usable(layout);
+            let is_suspect = |it: &FindingGroup<'_>| {
+                it.suspects() == [Column::Family(FaultFamily::Operation)].into()
+                    && it.sightings_in_search() > 1
+            };
+            operations.retain(|_| !findings.iter().any(is_suspect));
+            recipe.faults = walk::only_operations(&operations, time, rng);
+        } else {
+            recipe.workloads = self.workloads(findings, false, rng);
+        }
+        Trial::new(Purpose::FullLoad, recipe, time)
     }
 
     fn walk(&self, findings: &[FindingGroup<'_>], most: Duration, rng: &mut ChaCha8Rng) -> Trial {

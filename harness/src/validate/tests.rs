@@ -264,6 +264,25 @@ fn a_crash_point_whose_trials_were_inconclusive_does_not_count_as_tried() {
 }
 
 #[test]
+fn the_steps_before_a_single_lapse_of_progress_are_played_again_and_again() {
+    let is_first = std::cell::Cell::new(true);
+    let records = simulate(|_, outcome| {
+        if outcome.injections.len() > 10 && is_first.take() {
+            outcome.single_lapse_ms = Some(outcome.injections[10].begin_ms);
+        }
+    });
+    let repeating = Vec::from_iter(records.iter().filter(|it| it.trial.repeats.is_some()));
+    let [again] = repeating[..] else { panic!("expected one repetition") };
+    let scenario = again.trial.recipe.faults.scenario.as_ref().unwrap();
+    let (first, second) = scenario.steps.split_at(scenario.steps.len() / 2);
+    assert!(first == second && scenario.faults().count() > 0);
+    let base = Plan { cluster: test_of("toy").plan.cluster, ..Plan::new("toy", 1) };
+    let plan = store_of("toy").plan(&again.trial.recipe, &base, 1);
+    let registry = Registry::builtin().with_system_toml("toy", TOY);
+    plan::validate(plan, &registry, Consent::default()).unwrap();
+}
+
+#[test]
 fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
     let records = simulate(|_, outcome| {
         violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);

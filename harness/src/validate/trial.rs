@@ -26,11 +26,14 @@ pub(crate) struct Trial {
     /// Whether it is a walk that spends most of its time on untried crash points.
     #[serde(default)]
     pub(crate) sweeps: bool,
+    /// The number of the walk whose lapse of progress it is meant to make recur.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) repeats: Option<usize>,
 }
 
 impl Trial {
     pub(super) const fn new(purpose: Purpose, recipe: Recipe, estimate: Duration) -> Self {
-        Self { purpose, recipe, estimate, entries: BTreeMap::new(), sweeps: false }
+        Self { purpose, recipe, estimate, entries: BTreeMap::new(), sweeps: false, repeats: None }
     }
 
     /// The position of the first step of each excursion of a walk, and its kind.
@@ -46,8 +49,8 @@ impl Trial {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Purpose {
-    /// Does the store keep its guarantees under a full load alone?
-    Faultless,
+    /// Does the store keep its guarantees under a full load, and its own administrative operations?
+    FullLoad,
     /// Does it keep them through many faults?
     Walk,
     /// Does a finding recur with this trial's recipe?
@@ -137,6 +140,8 @@ pub(crate) struct Outcome {
     pub(crate) gaps: Vec<Gap>,
     /// Its lapses of progress that are no violations, each as a clause.
     pub(crate) lapses: Vec<String>,
+    /// The start of a lapse whose only excuse is that it did not recur, in milliseconds.
+    pub(crate) single_lapse_ms: Option<u64>,
     pub(crate) injections: Vec<Injected>,
     /// The number of its scenario's steps that were begun.
     pub(crate) steps_taken: usize,

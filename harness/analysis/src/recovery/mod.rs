@@ -7,7 +7,7 @@
 //! A [`Failure`] is a violation unless there is a [`Doubt`] that the store is to blame. With a
 //! doubt, it is a gap, and the run is `unknown`.
 //!
-//! Three more subjects are about the time during the run: see [`progress`].
+//! Four more subjects are about the time during the run: see [`progress`].
 
 mod blame;
 mod calls;
@@ -84,6 +84,8 @@ pub enum Subject {
     LoadWrites,
     /// Writes at any time in the run at which a majority of the nodes was healthy and connected.
     Majority,
+    /// Reads at such times.
+    MajorityReads,
     /// The positions of the replicas at any time at which no fault was active.
     CatchUp,
     /// The activity of the store at any time at which no fault and no client was active.
@@ -233,7 +235,9 @@ impl fmt::Display for RecoveryResult {
             Subject::LoadWrites => {
                 write!(out, "writes kept failing until the load ended, {attempts} of them")
             }
-            Subject::Majority | Subject::CatchUp | Subject::Idle => write!(out, "{subject} failed"),
+            Subject::Majority | Subject::MajorityReads | Subject::CatchUp | Subject::Idle => {
+                write!(out, "{subject} failed")
+            }
         }?;
         write!(out, ": {error}")
     }
@@ -249,6 +253,7 @@ impl fmt::Display for Subject {
             Self::NodeWrites { node } => write!(out, "writes through {node}"),
             Self::LoadWrites => write!(out, "the writes of the load"),
             Self::Majority => write!(out, "a healthy majority"),
+            Self::MajorityReads => write!(out, "reads from a healthy majority"),
             Self::CatchUp => write!(out, "replication"),
             Self::Idle => write!(out, "the idle store"),
         }

@@ -38,6 +38,9 @@ impl ScorecardFinding {
         let mut title = format!("{} {}", self.signature.system, failure(&self.signature));
         title += &match clauses.len() {
             0 => " without faults".into(),
+            1..=FAULTS_MAX if !self.reduced => {
+                format!(", seen when {}", clauses.join(" and then "))
+            }
             _ if !self.reduced => format!(", seen with {families}"),
             1..=FAULTS_MAX => format!(" when {}", clauses.join(" and then ")),
             _ => format!(" after a series of {families}"),
@@ -74,7 +77,7 @@ fn failure(signature: &Signature) -> String {
         Guarantee::Progress => match AnomalyKind::from(&*signature.anomaly) {
             AnomalyKind::NoCatchUp => "has a replica that does not catch up",
             AnomalyKind::NeverQuiet => "keeps working while idle",
-            _ => "stops serving writes despite a healthy majority",
+            _ => "stops serving despite a healthy majority",
         },
         _ => return format!("shows {}", signature.anomaly),
     };

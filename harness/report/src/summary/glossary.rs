@@ -265,8 +265,8 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
         ),
         Kind::NoProgress => (
             "stall{s} of a healthy majority",
-            "More than once, the store served no write for longer than the recovery time, although \
-             a majority of its nodes was healthy and connected.",
+            "More than once, the store served no write, or no read, for longer than the recovery time, \
+             although a majority of its nodes was healthy and connected.",
             PROGRESS,
         ),
         Kind::NoCatchUp => (

@@ -65,8 +65,10 @@ impl Report<'_> {
                 None if damage.fault == "wipe" => format!(" after the disk of {nodes} was emptied"),
                 None => format!(" after the data of {nodes} was damaged"),
             };
-            if finding.is_loss() && !nearby.is_empty() && !nearby.contains(&damage) {
-                impact += &format!(" and {}", text::fault::circumstance(&nearby, true));
+            // The damage is related by time alone, so the faults nearby may be the cause instead.
+            if !nearby.is_empty() && !nearby.contains(&damage) {
+                let active = finding.is_loss() || nearby.iter().any(|it| finding.overlaps(it));
+                impact += &format!(" and {}", text::fault::circumstance(&nearby, active));
             }
         } else if self.faults.is_empty() {
             impact += " without any fault";

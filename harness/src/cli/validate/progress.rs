@@ -98,7 +98,7 @@ fn status(dir: &ValidationDir) -> String {
 
 fn describe(Trial { purpose, recipe, .. }: &Trial) -> String {
     match purpose {
-        Purpose::Faultless => "full load without faults".into(),
+        Purpose::FullLoad => "full load".into(),
         Purpose::Walk => format!("walk on {}", counted(recipe.nodes as u64, "node")),
         Purpose::FollowUp { finding } => format!("following up trial {finding}"),
     }

@@ -176,6 +176,18 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Strikes at a point of the present victim's everyday work, and returns whether any fault can.
+    pub(super) fn strike_at_work(&mut self) -> bool {
+        let mut actions = self.actions();
+        actions.retain(|action| action.outage.is_none() && self.request.with_crash_points);
+        let Some(&action) = actions.choose(self.rng) else { return false };
+        let made = self.arm(action, Situation::Serving(Victim::Follower), false);
+        let count = self.count(100, 1000);
+        self.unless_fired(&made, Condition::Writes(count));
+        self.pause_briefly();
+        true
+    }
+
     /// Perhaps has the setup strike at a point of one node's very first start. It is the first step.
     pub(super) fn interrupt_first_start(&mut self) {
         if !self.request.with_crash_points {

@@ -144,7 +144,7 @@ impl Planner<'_> {
         self.set_load(Load::Full);
         let is_alone = self.request.layout.replicas == 1;
         self.run_operations(Operation::Load, if is_alone { Role::Victim } else { Role::Partners });
-        self.wait([Condition::Snapshot], self.failovers(5));
+        self.wait([Condition::Snapshot], self.failovers(2) + START_TIME * 2);
     }
 
     /// Runs each of the store's operations of one kind to its end.
@@ -181,7 +181,7 @@ impl Planner<'_> {
             self.steps.push(Step::Lead { role, within: Some(self.failovers(2)) });
         }
         self.set_load(Load::Normal);
-        self.await_progress();
+        self.wait([Condition::Progress], self.lapse_time().unwrap_or(self.patience()));
         let count = self.count(3, 30);
         self.wait([Condition::Writes(count)], self.failovers(4));
         if has_returns {

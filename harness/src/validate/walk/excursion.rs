@@ -18,6 +18,9 @@ const UNPLAYED: f64 = 8.0;
 /// The factor for crash points in a walk that sweeps them.
 const SWEEP: f64 = 20.0;
 
+/// The factor for operations until each has met every family of faults.
+const UNMET: f64 = 3.0;
+
 /// A kind of excursion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Excursion {
@@ -27,6 +30,8 @@ enum Excursion {
     Succession,
     /// A majority goes down at once, and mostly has to carry on from what it comes back with.
     Outage,
+    /// Nodes that lag [learn from one](super::relay) that has just been through a fault.
+    Relay,
     /// A fault strikes at a [crash point](super::crash_points).
     CrashPoint,
     /// An [administrative operation](super::operations) meets a fault.
@@ -39,13 +44,14 @@ enum Excursion {
 
 impl Excursion {
     /// Every kind, with its name in the ledger and its share of the time.
-    const ALL: [(Self, &'static str, f64); 7] = [
-        (Self::Mix, "mix", 25.0),
-        (Self::Succession, "succession", 14.0),
+    const ALL: [(Self, &'static str, f64); 8] = [
+        (Self::Mix, "mix", 20.0),
+        (Self::Succession, "succession", 12.0),
         (Self::Outage, "outage", 10.0),
-        (Self::CrashPoint, "crash point", 18.0),
-        (Self::Membership, "membership", 12.0),
-        (Self::Operation, "operation", 8.0),
+        (Self::Relay, "relay", 12.0),
+        (Self::CrashPoint, "crash point", 16.0),
+        (Self::Membership, "membership", 10.0),
+        (Self::Operation, "operation", 6.0),
         (Self::Damage, "damage", 12.0),
     ];
 }
@@ -54,10 +60,13 @@ impl Planner<'_> {
     /// Makes one excursion, and returns whether any was possible.
     pub(super) fn excursion(&mut self) -> bool {
         let mut kinds = Vec::from_iter(Excursion::ALL.map(|(kind, name, share)| {
-            let is_urgent = kind == Excursion::CrashPoint
-                && self.request.sweeps
-                && self.has_untried_crash_points();
-            let share = if is_urgent { share * SWEEP } else { share };
+            let share = match kind {
+                Excursion::CrashPoint if self.request.sweeps && self.has_untried_crash_points() => {
+                    share * SWEEP
+                }
+                Excursion::Operation if self.has_untried_meetings() => share * UNMET,
+                _ => share,
+            };
             let weight = match self.ledger.usual_time(name) {
                 Some(time) => share / time.as_secs_f64(),
                 None => share / (self.request.failover_time * 3).as_secs_f64(),
@@ -75,6 +84,7 @@ impl Planner<'_> {
                 Excursion::Mix => self.mix(),
                 Excursion::Succession => self.succession(),
                 Excursion::Outage => self.outage(),
+                Excursion::Relay => self.relay(),
                 Excursion::CrashPoint => self.crash_point(),
                 Excursion::Membership => self.change_membership(),
                 Excursion::Operation => self.operation_under_fault(),

@@ -24,6 +24,7 @@ mod membership;
 mod moves;
 mod operations;
 mod progress;
+mod relay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,6 +38,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 pub(super) use self::crash_points::situations;
 use self::moves::Relation;
 pub(super) use self::moves::{Fault, Target};
+pub(super) use self::operations::only_operations;
 use super::ledger::{Entry, Ledger};
 use super::store::Layout;
 

@@ -1,9 +1,12 @@
 //! The excursions in which an administrative operation meets a fault, and the use of the store
 //! afterwards.
 
-use deposed_core::scenario::{Condition, Load, Role, Step, Victim};
-use deposed_core::{FaultFamily, Operation};
+use std::time::Duration;
+
+use deposed_core::scenario::{Condition, Load, Role, Scenario, Step, Victim};
+use deposed_core::{ChaCha8Rng, FaultFamily, FaultPlan, Operation};
 use deposed_nemeses::Usage;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::{Fault, Planner, Target};
@@ -12,6 +15,42 @@ use crate::validate::ledger::Entry;
 /// The factors by which a fault is preferred until it, and any of its family, has met an operation.
 const NEW_FAULT: f64 = 8.0;
 const NEW_FAMILY: f64 = 8.0;
+/// The least time from one operation to the next, in a walk that has nothing else.
+const OPERATION_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Plans a walk that leaves the store alone for a third of `time`, and then runs its operations one
+/// after another. Those that only a leader takes are left out, since they interrupt the load. The plan
+/// is empty if no other is among the `faults`.
+pub(in crate::validate) fn only_operations(
+    faults: &[Fault],
+    time: Duration,
+    rng: &mut ChaCha8Rng,
+) -> FaultPlan {
+    let target = Target::Node(Victim::Follower);
+    let is_usable = |it: &&Fault| it.operation.is_some() && it.targets.contains(&target);
+    let mut operations = Vec::from_iter(faults.iter().filter(is_usable));
+    if operations.is_empty() {
+        return FaultPlan::default();
+    }
+    let can_lead = operations[0].targets.contains(&Target::Node(Victim::Leader));
+    let mut steps = vec![Step::wait(Condition::Time(time / 3))];
+    for _ in 0..time.div_duration_f64(OPERATION_INTERVAL * operations.len() as u32) as usize {
+        operations.shuffle(rng);
+        steps.push(Step::Victim(if can_lead && rng.random() {
+            Victim::Leader
+        } else {
+            Victim::Follower
+        }));
+        for operation in &operations {
+            let name = format!("{}-{}", operation.name, steps.len() + 1);
+            steps.push(Step::Inject { fault: target.spec(&operation.name), name: name.clone() });
+            steps.push(Step::wait(Condition::Done(name)));
+            steps.push(Step::wait(Condition::Time(OPERATION_INTERVAL)));
+        }
+    }
+    let scenario = Scenario { name: "operations".into(), walk: true, steps, ..Scenario::default() };
+    FaultPlan { scenario: Some(scenario), ..FaultPlan::default() }
+}
 
 impl<'a> Planner<'a> {
     /// Lets one operation meet one fault on its node. A fault that leaves the store running comes
@@ -42,28 +81,38 @@ impl<'a> Planner<'a> {
         self.use_again();
     }
 
-    fn draw_meeting(&mut self) -> Option<(&'a Fault, &'a Fault)> {
+    /// Whether some operation has yet to meet some family of this walk's faults.
+    pub(super) fn has_untried_meetings(&self) -> bool {
+        let pair = |&(operation, fault): &(&Fault, &Fault)| meeting_names(operation, fault).1;
+        self.meetings().iter().any(|meeting| !self.ledger.has_pair(&pair(meeting)))
+    }
+
+    /// Returns each operation with each fault that it can meet.
+    fn meetings(&self) -> Vec<(&'a Fault, &'a Fault)> {
         let on_one_node =
             |fault: &&'a Fault| matches!(fault.targets.first(), Some(Target::Node(_)));
         let usable = self.request.faults.iter().copied().filter(on_one_node);
         let (operations, mut faults): (Vec<_>, Vec<_>) =
             usable.partition(|fault| fault.operation.is_some());
-        faults.retain(|fault| fault.can_meet_operations());
-        let mut meetings = Vec::new();
-        for &operation in &operations {
-            for &fault in &faults {
-                let (name, pair) = meeting_names(operation, fault);
-                let mut weight = self.ledger.overhead(&fault.name).as_secs_f64().recip();
-                if !self.ledger.has_move(&name) {
-                    weight *= NEW_FAULT;
-                }
-                if !self.ledger.has_pair(&pair) {
-                    weight *= NEW_FAMILY;
-                }
-                meetings.push(((operation, fault), weight));
+        faults.retain(|fault| fault.leaves_machine_up());
+        let with_each = |operation| faults.iter().map(move |&fault| (operation, fault));
+        operations.into_iter().flat_map(with_each).collect()
+    }
+
+    fn draw_meeting(&mut self) -> Option<(&'a Fault, &'a Fault)> {
+        let mut weights = Vec::new();
+        for (operation, fault) in self.meetings() {
+            let (name, pair) = meeting_names(operation, fault);
+            let mut weight = self.ledger.overhead(&fault.name).as_secs_f64().recip();
+            if !self.ledger.has_move(&name) {
+                weight *= NEW_FAULT;
             }
+            if !self.ledger.has_pair(&pair) {
+                weight *= NEW_FAMILY;
+            }
+            weights.push(((operation, fault), weight));
         }
-        meetings.choose_weighted(self.rng, |it| it.1).ok().map(|it| it.0)
+        weights.choose_weighted(self.rng, |it| it.1).ok().map(|it| it.0)
     }
 
     /// Perhaps gives an operation something to work on.
@@ -102,7 +151,7 @@ impl<'a> Planner<'a> {
 
 impl Fault {
     /// Whether the fault lasts, and leaves its node's machine able to take a command.
-    fn can_meet_operations(&self) -> bool {
+    pub(super) fn leaves_machine_up(&self) -> bool {
         let is_usable = match self.usage {
             Usage::AnyNodes | Usage::OneNode | Usage::Links(_) => true,
             Usage::Alone => self.family == FaultFamily::Disk,

@@ -56,7 +56,7 @@ impl Planner<'_> {
     }
 
     /// The time in which a lapse shows. It allows for a restart that ends after the wait has begun.
-    fn lapse_time(&self) -> Option<Duration> {
+    pub(super) fn lapse_time(&self) -> Option<Duration> {
         self.request.layout.progress_bound.map(|bound| bound * 3 / 2)
     }
 }

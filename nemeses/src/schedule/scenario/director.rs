@@ -130,6 +130,9 @@ impl<'a> Director<'a> {
             Step::Wait { any, within } if any.contains(&Condition::Progress) => {
                 self.await_progress(any, *within, position).await
             }
+            Step::Wait { any, within } if self.scenario.walk && *any == [Condition::Snapshot] => {
+                self.await_snapshot(*within, position).await
+            }
             Step::Wait { any, within } => self.wait(any, *within, position).await,
             Step::Load(load) => self.set_load(*load).await,
             Step::Victim(rule) => {
@@ -275,6 +278,21 @@ impl<'a> Director<'a> {
         Ok(())
     }
 
+    /// Waits for the writes that force a snapshot, but gives up early if they come too slowly.
+    async fn await_snapshot(
+        &mut self,
+        within: Option<Duration>,
+        position: usize,
+    ) -> Result<(), Obstacle> {
+        let (count, quarter) = (self.snapshot_after(), self.snapshot_after().div_ceil(4));
+        self.wait(&[Condition::Writes(quarter)], within.map(|time| time / 4), position).await?;
+        self.wait(&[Condition::Writes(count - quarter)], within, position).await
+    }
+
+    fn snapshot_after(&self) -> usize {
+        self.run.cx.system.info().snapshot_after.unwrap_or(DEFAULT_SNAPSHOT_AFTER)
+    }
+
     /// Waits for conditions that include `progress`, unless no write can be expected.
     async fn await_progress(
         &mut self,
@@ -286,6 +304,16 @@ impl<'a> Director<'a> {
             matches!(self.load.order().load, Load::Normal | Load::Full | Load::Writes(_));
         let absent = self.absent_minority().filter(|it| self.tolerance.expects_service(it));
         let Some(absent) = absent.filter(|_| is_offered) else { return Ok(()) };
+        // A later fault could get a stuck store going again, and so hide that it does not recover.
+        if self.scenario.walk && absent.is_empty() {
+            self.is_stuck = false;
+            return match self.wait(any, within.map(|time| time * 2), position).await {
+                Err(Obstacle::Skipped(_)) => {
+                    Err(Obstacle::Fatal("the store stopped serving without a fault".into()))
+                }
+                other => other,
+            };
+        }
         // A store that is still stuck shows nothing new. A later fault may get it going again.
         let within = within.map(|time| if self.is_stuck { time / 10 } else { time });
         let outcome = self.wait(any, within, position).await;
@@ -323,10 +351,7 @@ impl<'a> Director<'a> {
         match condition {
             Condition::Time(time) => sleep(*time).await,
             Condition::Writes(count) => writes(*count).await,
-            Condition::Snapshot => {
-                let declared = self.run.cx.system.info().snapshot_after;
-                writes(declared.unwrap_or(DEFAULT_SNAPSHOT_AFTER)).await;
-            }
+            Condition::Snapshot => writes(self.snapshot_after()).await,
             Condition::Drained => self.load.drained().await,
             Condition::Failover => loop {
                 let mut leaders = self.cast.leaders(&self.holding()).await.into_iter();
@@ -340,7 +365,12 @@ impl<'a> Director<'a> {
                 let waiting = Vec::from_iter(nodes.map(|node| self.until_ready(node)));
                 join_all(waiting).await.into_iter().collect::<Result<(), _>>()?;
             }
-            Condition::Progress => writes(1).await,
+            Condition::Progress => {
+                writes(1).await;
+                if matches!(self.load.order().load, Load::Normal | Load::Full) {
+                    self.events.activity().until_reads_are_served().await;
+                }
+            }
             Condition::CaughtUp(role) => {
                 let (remotes, nodes) =
                     (self.cast.free_remotes(&self.holding()), self.cast.roles.nodes(*role));

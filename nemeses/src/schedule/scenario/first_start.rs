@@ -80,11 +80,11 @@ pub(super) async fn start_under(
     mark_first_start(run, &node, true).await?;
     let (event, name) = driver.announce(&planned).await;
     let armed = driver.inject(choice, &name).await;
-    let is_over = AtomicBool::new(false);
+    let (start, is_over) = (Instant::now(), AtomicBool::new(false));
     let first_attempt = async {
         let result = cx.system.start_services(&cx.cluster).await;
         is_over.store(true, Ordering::Relaxed);
-        result
+        (result, start.elapsed())
     };
     let strike = async {
         let nemesis = &mut driver.fault.nemesis;
@@ -108,15 +108,19 @@ pub(super) async fn start_under(
         while runs_on && Instant::now() < deadline && !is_over.load(Ordering::Relaxed) {
             sleep(TRIGGER_POLL_INTERVAL).await;
         }
-        Ok(Some(driver.undo(choice, &event, &name).await))
+        Ok(Some((driver.undo(choice, &event, &name).await, start.elapsed())))
     };
-    let (first_result, healing) = join(first_attempt, strike).await;
+    let ((first_result, ended_after), healing) = join(first_attempt, strike).await;
     locks.unlock(INDEX);
     let outcome = match healing? {
         None => FirstStart { victim: None, result: first_result },
-        Some(mut evidence) => {
-            // This starts only the services that the first attempt did not get to.
-            let result = cx.system.start_services(&cx.cluster).await;
+        Some((mut evidence, healed_after)) => {
+            let result = match first_result {
+                // The restarted node has had nearly all of the time that a start may take.
+                Err(SystemError::NotReady { .. }) if ended_after > healed_after * 5 => first_result,
+                // This starts only the services that the first attempt did not get to.
+                _ => cx.system.start_services(&cx.cluster).await,
+            };
             add_outcome(&mut evidence, &node, &result);
             driver.record(&event, FaultAction::Heal, Some(evidence)).await;
             FirstStart { victim: Some(node.clone()), result }

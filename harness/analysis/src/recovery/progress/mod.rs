@@ -2,7 +2,7 @@
 //!
 //! The run is divided into [`Period`]s in which no fault began or ended, and a majority of the nodes
 //! was healthy and connected. A [`Lapse`] is a time within one period, at least as long as the
-//! recovery time, in which the store took no [write](writes), a replica did not [catch
+//! recovery time, in which the store [served](stalls) no write or no read, a replica did not [catch
 //! up](catch_up), or an idle store did not become [quiet].
 //!
 //! No finite history proves that a store would never have gone on. So a lapse is a violation only
@@ -11,9 +11,9 @@
 mod catch_up;
 mod periods;
 mod quiet;
+mod stalls;
 #[cfg(test)]
 mod tests;
-mod writes;
 
 use std::collections::BTreeMap;
 
@@ -133,6 +133,7 @@ pub(super) fn results(calls: &Calls<'_>) -> Vec<RecoveryResult> {
         results.push(RecoveryResult { subject: Subject::Majority, state });
     }
     for (subject, mut lapses) in [
+        (Subject::MajorityReads, progress.reads(&stalls)),
         (Subject::Majority, stalls),
         (Subject::CatchUp, progress.lagging_replicas()),
         (Subject::Idle, progress.busy_idle_times()),

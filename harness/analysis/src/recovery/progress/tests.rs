@@ -44,9 +44,23 @@ impl Story {
     }
 
     fn write(&mut self, node: &str, outcome: OpType) {
+        self.call("write", node, outcome);
+    }
+
+    /// Takes writes for some seconds, and answers reads like this.
+    fn read(mut self, outcome: OpType, seconds: u64) -> Self {
+        for _ in 0..seconds {
+            NODES.iter().for_each(|node| self.call("read", node, outcome));
+            self = self.serve();
+            self.now += SECOND - 12 * SECOND / 100;
+        }
+        self
+    }
+
+    fn call(&mut self, f: &str, node: &str, outcome: OpType) {
         for kind in [OpType::Invoke, outcome] {
             let error = if kind == OpType::Fail { "no leader".into() } else { Value::Nil };
-            let op = Op::new(kind, Process::Client(0), "write", Value::Nil);
+            let op = Op::new(kind, Process::Client(0), f, Value::Nil);
             self.push(Op { node: Some(node.into()), error, ..op });
         }
     }
@@ -186,6 +200,15 @@ fn a_stall_is_a_violation_only_if_it_is_long_and_recurs() {
     assert_eq!(impatient.outcome(), "held");
     let uninterrupted = |story: Story| story.inject("crash", "n1").heal().refuse(&NODES, 20);
     assert_eq!(Story::new().twice(uninterrupted).outcome(), "not tested, Once");
+}
+
+#[test]
+fn reads_that_stall_while_writes_go_on_are_a_lapse_too() {
+    let stuck = |story: Story| story.bounce("n1").read(OpType::Fail, 20).read(OpType::Ok, 1);
+    assert_eq!(Story::new().read(OpType::Ok, 1).twice(stuck).outcome(), "violated, 2 no-progress");
+    let mut slow = Story::new().read(OpType::Ok, 1).twice(stuck);
+    slow.plan.limits.op_timeout = Duration::from_millis(20);
+    assert_eq!(slow.outcome(), "held");
 }
 
 #[test]

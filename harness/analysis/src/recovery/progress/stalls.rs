@@ -1,6 +1,8 @@
-//! Finds the times in which a healthy majority served no write, and the writes that it did serve.
+//! Finds the times in which a healthy majority served no write or no read, and the writes that it
+//! did serve.
 
 use deposed_checkers::introduction;
+use deposed_core::Function;
 use deposed_history::{Call, Effect};
 
 use super::periods::Period;
@@ -8,32 +10,73 @@ use super::{Excuse, Lapse, Progress, Served};
 use crate::service::IDLE_MIN;
 use crate::{Interval, SECOND, is_progress, is_write};
 
+/// The part of the clients' timeout within which a read counts as quick.
+const QUICK_READ_SHARE: f64 = 0.25;
+
+/// The calls of one sort, divided by whether the store served them.
+struct Attempts<'a> {
+    /// `write` or `read`.
+    noun: &'static str,
+    served: Vec<&'a Call>,
+    failed: Vec<&'a Call>,
+}
+
 impl<'a> Progress<'a> {
     /// Returns the writes that show progress, and the lapses. A store that stays stuck from one
     /// period into the next has had one lapse.
     pub(super) fn writes(&self) -> (Served, Vec<Lapse>) {
-        let (calls, history) = (self.calls, self.calls.history);
-        let writes = calls.load.iter().filter(|call| is_write(history, call));
-        let (answered, failed): (Vec<&Call>, Vec<&Call>) =
-            writes.partition(|call| calls.is_served(call));
+        let writes = self.attempts("write", |call| is_write(self.calls.history, call));
+        let mut answers = Vec::from_iter(writes.served.iter().map(|it| self.calls.time(it).to));
+        answers.push(self.calls.final_start);
+        answers.sort_unstable();
+        let gaps = answers.windows(2).map(|two| Interval { from: two[0], to: two[1] });
+        (self.served(&self.serving(&writes)), self.stalls(&writes, gaps))
+    }
+
+    /// Returns the lapses of reads that are not those of the writes too. Each must end with a quick
+    /// read, since reads may also time out because the data has grown.
+    pub(super) fn reads(&self, of_writes: &[Lapse]) -> Vec<Lapse> {
+        let calls = self.calls;
+        let is_read = |call: &Call| Function::of(calls.history, call) == Some(Function::Read);
+        let reads = self.attempts("read", is_read);
+        let mut answers = Vec::from_iter(reads.served.iter().map(|call| calls.time(call)));
+        answers.sort_unstable_by_key(|time| time.to);
+        let quick = calls.plan.limits.op_timeout.mul_f64(QUICK_READ_SHARE).as_nanos() as u64;
+        let gaps = answers.windows(2).filter(|two| two[1].length() <= quick);
+        let gaps = gaps.map(|two| Interval { from: two[0].to, to: two[1].to });
+        let is_own = |gap: &Interval| {
+            let time = |it: &Lapse| Interval { from: it.from_ns, to: it.from_ns + it.lasted_ns };
+            !of_writes.iter().any(|lapse| time(lapse).overlaps(*gap))
+        };
+        self.stalls(&reads, gaps.filter(is_own))
+    }
+
+    fn attempts(&self, noun: &'static str, select: impl Fn(&Call) -> bool) -> Attempts<'a> {
+        let selected = self.calls.load.iter().filter(|call| select(call));
+        let (served, failed) = selected.partition(|call| self.calls.is_served(call));
+        Attempts { noun, served, failed }
+    }
+
+    /// Returns the periods in which some attempts made progress, with the number of those.
+    fn serving(&self, attempts: &Attempts<'_>) -> Vec<(&Period<'a>, u64)> {
+        let calls = self.calls;
         let mut acknowledged = vec![0; self.periods.len()];
-        for call in answered.iter().filter(|call| is_progress(history, call)) {
+        for call in attempts.served.iter().filter(|call| is_progress(calls.history, call)) {
             let time = calls.time(call);
             let at = self.periods.partition_point(|period| period.time.to < time.to);
             if self.periods.get(at).is_some_and(|period| period.contains(time)) {
                 acknowledged[at] += 1;
             }
         }
-        let serving = self.periods.iter().zip(acknowledged).filter(|&(_, writes)| writes > 0);
-        let serving = Vec::from_iter(serving);
+        self.periods.iter().zip(acknowledged).filter(|&(_, count)| count > 0).collect()
+    }
 
-        let mut answers = Vec::from_iter(answered.iter().map(|call| calls.time(call).to));
-        answers.push(calls.final_start);
-        answers.sort_unstable();
-        let gaps = answers.windows(2).map(|two| Interval { from: two[0], to: two[1] });
+    /// Returns the longest lapse in each gap between two attempts that were served.
+    fn stalls(&self, attempts: &Attempts<'_>, gaps: impl Iterator<Item = Interval>) -> Vec<Lapse> {
+        let serving = self.serving(attempts);
         let longest_lapse = |gap: Interval| {
             let lapses = self.periods.iter().filter_map(|period| {
-                let mut lapse = self.stall(period, gap, &failed)?;
+                let mut lapse = self.stall(period, gap, attempts)?;
                 let can_do_without = period.unhealthy.is_empty()
                     || serving.iter().any(|(other, _)| other.absent.is_superset(&period.unhealthy));
                 if !can_do_without {
@@ -43,12 +86,12 @@ impl<'a> Progress<'a> {
             });
             lapses.max_by_key(|lapse| (lapse.excuse.is_none(), lapse.lasted_ns))
         };
-        let lapses = gaps.filter(|gap| gap.length() >= self.bound).filter_map(longest_lapse);
-        (self.served(&serving), lapses.collect())
+        gaps.filter(|gap| gap.length() >= self.bound).filter_map(longest_lapse).collect()
     }
 
-    /// Judges the part of a period that lies in a gap between two writes that were served.
-    fn stall(&self, period: &Period<'_>, gap: Interval, failed: &[&Call]) -> Option<Lapse> {
+    /// Judges the part of a period that lies in such a gap.
+    fn stall(&self, period: &Period<'_>, gap: Interval, all: &Attempts<'_>) -> Option<Lapse> {
+        let Attempts { noun, failed, .. } = all;
         let (calls, within) = (self.calls, period.clip(gap)?);
         let is_attempt = |call: &&Call| {
             let time = calls.time(call);
@@ -65,7 +108,7 @@ impl<'a> Progress<'a> {
         if lasted_ns < self.bound {
             return None;
         }
-        // Only one node may take writes, so each must have been asked once the store had had time.
+        // Only one node may serve, so each must have been asked once the store had had time.
         let mut last_attempts = Vec::new();
         for node in &calls.plan.cluster.client_nodes {
             if !period.unhealthy.contains(node.as_str()) {
@@ -88,7 +131,7 @@ impl<'a> Progress<'a> {
         }
         let (seconds, count) = (lasted_ns / SECOND, attempts.len());
         sentences.push(format!(
-            "From T1 on, {count} writes through healthy nodes failed in {seconds} s, and no write \
+            "From T1 on, {count} {noun}s through healthy nodes failed in {seconds} s, and no {noun} \
              through any node was served."
         ));
         let state = match Vec::from_iter(period.unhealthy.iter().copied()).join(" and ") {
@@ -98,7 +141,7 @@ impl<'a> Progress<'a> {
         Some(Lapse {
             from_ns: from,
             lasted_ns,
-            summary: format!("no write was served for {seconds} s {state}"),
+            summary: format!("no {noun} was served for {seconds} s {state}"),
             witness: witness.iter().map(|call| call.invocation()).collect(),
             sentences,
             excuse,
