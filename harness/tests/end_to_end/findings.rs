@@ -2,16 +2,18 @@
 
 use crate::sandbox::Sandbox;
 
-/// See etcd issue 12291.
+/// See etcd issue 12291, which 3.5 fixed.
 #[test]
 fn a_lease_outlives_a_clock_that_is_set_back() {
     let sandbox = Sandbox::new();
     let faults = "clock:jump=-600s:primaries --fault-duration 15s";
     let turns = sandbox.one_turn_each("18s");
-    sandbox
-        .run(&format!("run etcd --lab-nodes 3 --workload lease-expiry {turns} --faults {faults}"))
-        .exits(1)
-        .prints(&["INVALID", "lease-expiry", "after the end of the lease of 3.0 s"]);
+    let run = "run etcd --store-version 3.4.23 --lab-nodes 3 --workload lease-expiry";
+    sandbox.run(&format!("{run} {turns} --faults {faults}")).exits(1).prints(&[
+        "INVALID",
+        "lease-expiry",
+        "after the end of the lease of 3.0 s",
+    ]);
     let results = sandbox.json("results.json");
     let check = results["checks"].as_array().unwrap().iter();
     let check = check.map(|check| &check["analysis"]).find(|a| a["checker"] == "lease-expiry");
