@@ -21,6 +21,8 @@ fn a_former_leader_is_killed_while_it_starts_and_the_run_ends_with_the_scenario(
           { inject = "kill:victim", name = "away" },
           { wait = "failover" },
           { wait = "writes:10" },
+          { inject = "disk-power-loss:victim", name = "cut" },
+          { heal = "cut" },
           { load = "idle" },
           { wait = "drained" },
           { inject = "load:leader" },
@@ -28,7 +30,13 @@ fn a_former_leader_is_killed_while_it_starts_and_the_run_ends_with_the_scenario(
           { inject = "kill:victim after sync *", name = "crash" },
           { heal = "away" },
           { wait = "fired:crash" },
+          { inject = "slow-disk:10ms:victim", name = "slow" },
+          { inject = "pause:victim", name = "paused" },
           { heal = "crash" },
+          { wait = "fired:paused" },
+          { heal = "paused" },
+          { wait = "ready:victim" },
+          { heal = "slow" },
           { wait = "ready:victim" },
           { load = "normal" },
           { wait = "writes:10" },
@@ -36,7 +44,7 @@ fn a_former_leader_is_killed_while_it_starts_and_the_run_ends_with_the_scenario(
     sandbox.write("crash.toml", scenario);
     let run = sandbox.run("run etcd --lab-nodes 3 --scenario crash.toml --time 5m --op-timeout 1s");
     run.exits(0).prints(&["killed after syncing", "is left to the next fault"]);
-    sandbox.assert_proven_and_healed(&["kill", "load"]);
+    sandbox.assert_proven_and_healed(&["kill", "load", "disk-power-loss", "slow-disk", "pause"]);
     let targets = targets(&sandbox);
     assert_eq!(targets["kill:victim"], targets["kill:victim after sync *"]);
     assert_ne!(targets["kill:victim"], targets["load:leader"]);

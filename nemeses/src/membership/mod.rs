@@ -34,7 +34,7 @@ use crate::target::{Target, minority};
 const OPTIONS: [Keyword; 3] = [
     ("running", "remove the node while it runs"),
     ("stopped", "kill the node first, as if it had failed"),
-    ("interrupted", "kill the node while it joins again; combine options with +"),
+    ("interrupted", "kill it while it joins; combine options with +"),
 ];
 /// The share of a walk's removals in which the node is killed while it joins.
 const INTERRUPTED_IN_WALK: f64 = 0.3;
