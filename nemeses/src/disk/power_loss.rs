@@ -13,6 +13,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use deposed_agent::disk::PowerCut;
 use deposed_agent::{Observation, Spec};
+use deposed_core::Service;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
@@ -61,6 +62,7 @@ pub(super) fn power_cut(node: &TargetNode, start: Option<String>) -> Spec {
         processes: node.processes(),
         data: node.data.clone().into(),
         owned: node.data_directories(),
+        stop: node.script(Service::stop_script),
         start,
         partial: node.parameters["seed"].as_u64(),
     })

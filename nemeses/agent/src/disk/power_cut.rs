@@ -44,6 +44,8 @@ pub struct PowerCut {
     pub data: PathBuf,
     /// The store's other data directories. A file outside these and `data` prevents the fault.
     pub owned: Vec<PathBuf>,
+    /// An idempotent shell script that kills any processes forked since `processes` was listed.
+    pub stop: String,
     /// An idempotent shell script that starts the store without waiting for it.
     pub start: Option<String>,
     /// The seed that chooses a part of the unsynced data to survive. Without one, none does.
@@ -64,6 +66,8 @@ struct Outcome {
 pub struct PowerCutUndo {
     file_system: FileSystem,
     processes: Vec<Process>,
+    #[serde(default)]
+    stop: String,
     start: Option<String>,
     /// Tells the canary files from those of another cut, which may be armed before this is undone.
     canaries: String,
@@ -95,6 +99,9 @@ impl PowerCutUndo {
             match if alive { Err(Errno::EBUSY) } else { self.file_system.unmount() } {
                 Err(Errno::EBUSY) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
                 result => return result.map_err(self.failed("unmount")),
+            }
+            if !alive {
+                run_script(&self.stop)?;
             }
         }
     }
@@ -150,7 +157,8 @@ impl PowerCut {
     /// a signal only when the sync is complete, which would hide lost writes.
     fn kill(&self) -> Result<()> {
         // A fast disk syncs in the time that it takes to read `/proc`, so all lookups come first.
-        let recipients = Vec::from_iter(self.processes.iter().filter_map(|it| it.recipient()));
+        let processes = process_tree::with_descendants(&self.processes);
+        let recipients = Vec::from_iter(processes.iter().filter_map(|it| it.recipient()));
         for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
             recipients.iter().try_for_each(|recipient| recipient.send(signal))?;
         }
@@ -188,6 +196,7 @@ impl Primitive for PowerCut {
         Ok(PowerCutUndo {
             file_system,
             processes: self.processes.clone(),
+            stop: self.stop.clone(),
             start: self.start.clone(),
             outcome: state.volatile().join(format!("faults/{canaries}.cut")),
             canaries,

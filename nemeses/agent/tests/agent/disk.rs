@@ -87,6 +87,7 @@ impl Machine {
             processes: vec![store],
             owned: vec![],
             data: self.path().join("data"),
+            stop: String::new(),
             start: Some(format!("echo started >>{}/log", self.path().display())),
         }
     }
@@ -129,6 +130,23 @@ fn a_partial_power_cut_keeps_a_prefix_of_each_file() {
     let kept = Vec::from_iter((1..=30).map(|n| machine.sh(&format!("cat data/f{n}"))));
     assert!(kept.iter().all(|kept| whole.starts_with(kept)));
     assert!(kept.iter().any(|kept| (1..whole.len()).contains(&kept.len())));
+}
+
+/// PostgreSQL forks for each connection, and the child leaves the session and outlives its parent.
+#[test]
+fn power_cut_kills_a_process_that_was_forked_after_the_listing() {
+    let machine = Machine::new();
+    let stop = format!("kill -KILL $(cat {}/pid) || true", machine.path().display());
+    let spec = Spec::PowerCut(PowerCut { stop, ..machine.power_cut(machine.store()) });
+    let mut node = machine.agent();
+    node.try_request(&Request::Apply { name: "test-1".into(), spec }).unwrap();
+    machine.sh(&format!(
+        "rm pid; cd data; setsid -f sh -c '{RECORD_PID}; exec sleep 1000' >/dev/null 2>&1 </dev/null
+         cd ..; until [ -s pid ]; do sleep 0.01; done"
+    ));
+    node.try_request(&Request::Fire { name: "test-1".into() }).unwrap();
+    let seen = node.prove();
+    assert!(seen.holds, "{seen:?}");
 }
 
 /// The namespace of a containerized store holds the file system a little longer than the store lives.
