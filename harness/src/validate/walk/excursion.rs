@@ -5,11 +5,11 @@
 //! their faults, loads and durations to chance.
 
 use deposed_core::FaultFamily;
-use deposed_core::scenario::Victim;
+use deposed_core::scenario::{Condition, Step, Victim};
 use rand::seq::IndexedRandom;
 
 use super::moves::Relation;
-use super::{Planner, Target};
+use super::{Fault, Planner, Target};
 use crate::validate::ledger::Entry;
 
 /// The factor by which a kind of excursion is preferred until one has been played or planned.
@@ -30,6 +30,8 @@ enum Excursion {
     Succession,
     /// A majority goes down at once, and mostly has to carry on from what it comes back with.
     Outage,
+    /// A node starts while a fault is already in place.
+    Start,
     /// Nodes that lag [learn from one](super::relay) that has just been through a fault.
     Relay,
     /// A fault strikes at a [crash point](super::crash_points).
@@ -44,10 +46,11 @@ enum Excursion {
 
 impl Excursion {
     /// Every kind, with its name in the ledger and its share of the time.
-    const ALL: [(Self, &'static str, f64); 8] = [
-        (Self::Mix, "mix", 20.0),
+    const ALL: [(Self, &'static str, f64); 9] = [
+        (Self::Mix, "mix", 18.0),
         (Self::Succession, "succession", 12.0),
         (Self::Outage, "outage", 10.0),
+        (Self::Start, "start", 4.0),
         (Self::Relay, "relay", 12.0),
         (Self::CrashPoint, "crash point", 16.0),
         (Self::Membership, "membership", 10.0),
@@ -84,6 +87,7 @@ impl Planner<'_> {
                 Excursion::Mix => self.mix(),
                 Excursion::Succession => self.succession(),
                 Excursion::Outage => self.outage(),
+                Excursion::Start => self.start_under_fault(),
                 Excursion::Relay => self.relay(),
                 Excursion::CrashPoint => self.crash_point(),
                 Excursion::Membership => self.change_membership(),
@@ -155,6 +159,33 @@ impl Planner<'_> {
             self.inject(crash, Target::Node(Victim::Leader), "", None);
             self.heal_where(|it| it.fault.holds_network());
         }
+    }
+
+    /// Stops a node, and starts it with a failing disk, a bad network or a wrong clock.
+    fn start_under_fault(&mut self) {
+        use FaultFamily::{Clock, Crash, Disk, Packets, Partition};
+        let target = Target::Node(Victim::Follower);
+        let mut faults = self.request.faults.clone();
+        faults.retain(|fault| {
+            matches!(fault.family, Disk | Partition | Packets | Clock)
+                && fault.leaves_machine_up()
+                && fault.targets.contains(&target)
+        });
+        let weights = faults.into_iter().map(|it| (it, self.weight(Relation::Swap, (it, target))));
+        let weights = Vec::from_iter(weights);
+        let Ok(&(fault, _)) = weights.choose_weighted(self.rng, |it| it.1) else { return };
+        let is_kill = |other: &Fault, target| {
+            other.is_plain() && other.family == Crash && matches!(target, Target::Node(_))
+        };
+        if !self.draw_move(Relation::AfterRecovery, is_kill) {
+            return;
+        }
+        let pair = Some(format!("{} during a start", fault.family.title()));
+        let entry = Entry::Move { name: fault.move_name(target), pair };
+        let made = self.inject(fault, target, "", Some(entry));
+        self.heal_where(|it| it.name != made.name);
+        let time = self.time(0.3, 2.0);
+        self.steps.push(Step::wait(Condition::Time(time)));
     }
 
     /// Takes down a majority or all nodes. Data that only a minority loses is replaced by the others.
