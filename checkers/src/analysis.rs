@@ -4,7 +4,7 @@ use deposed_history::{Call, History, Outcome, Position};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{AnomalyKind, Budget, Exhausted, Figures, Guarantee};
+use crate::{Anomaly, Budget, Exhausted, Figures, Guarantee};
 
 /// A verdict. The variants are ordered so that the worst of several is their maximum.
 #[derive(
@@ -37,95 +37,6 @@ impl std::fmt::Display for Verdict {
     }
 }
 
-/// The rule by which one operation must precede another in every legal order.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
-#[serde(rename_all = "kebab-case")]
-pub enum EdgeKind {
-    /// The first completed before the second was invoked.
-    RealTime,
-    /// The same process performed the first, then the second.
-    Process,
-    /// The second observed what the first wrote.
-    WriteRead,
-    /// The second overwrote what the first wrote.
-    WriteWrite,
-    /// The first observed a version that the second overwrote.
-    ReadWrite,
-    /// The first has the lower fencing token or epoch.
-    TokenOrder,
-    /// The resource handled the first before the second.
-    ResourceOrder,
-    /// The second uses the token that the first granted.
-    GrantUse,
-    /// The first ends a legal order that the second cannot extend.
-    DeadEnd,
-}
-
-/// An ordering constraint between two operations of a witness, with its explanation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Edge {
-    /// The position of the earlier operation's invocation.
-    pub from: Position,
-    /// The position of the later operation's invocation.
-    pub to: Position,
-    /// The rule that orders them.
-    pub kind: EdgeKind,
-    /// The reason in words, e.g. `process 3 read 5, which process 1 wrote`.
-    pub because: String,
-}
-
-/// An anomaly, with the few operations that prove it.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Anomaly {
-    /// The kind, which is stored as its name.
-    #[serde(rename = "name")]
-    pub kind: AnomalyKind,
-    /// The key concerned, if the history has keys.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key: Option<String>,
-    /// A one-sentence description for a headline.
-    pub summary: String,
-    /// The proof, one sentence per entry.
-    pub sentences: Vec<String>,
-    /// The positions of the invocations (or log events) that prove the anomaly. Sentences call them
-    /// `T1`, `T2` and so on.
-    pub witness: Vec<Position>,
-    /// The ordering constraints that contradict each other, if the anomaly is about order.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub edges: Vec<Edge>,
-}
-
-impl Anomaly {
-    /// Creates an anomaly without a key or edges.
-    pub(crate) fn new(
-        kind: AnomalyKind,
-        summary: String,
-        sentences: Vec<String>,
-        witness: Vec<Position>,
-    ) -> Self {
-        Self { kind, key: None, summary, sentences, witness, edges: Vec::new() }
-    }
-
-    /// Returns the name (`T1`, `T2`, ...) of the witness member at a position.
-    pub fn name_of(&self, position: Position) -> Option<String> {
-        let at = self.witness.iter().position(|&other| other == position)?;
-        Some(format!("T{}", at + 1))
-    }
-
-    /// Returns the whole proof: the sentences, followed by the reasons for the edges unless the
-    /// sentences already give them.
-    pub fn argument(&self) -> impl Iterator<Item = String> + '_ {
-        let steps = || self.edges.iter().map(|edge| &*edge.because).filter(|why| !why.is_empty());
-        let reports = |why: &str| self.sentences.iter().any(|sentence| sentence.contains(why));
-        let unreported =
-            steps().filter(|_| !steps().any(reports)).map(|why| format!("{}.", capital(why)));
-        let unreported: Vec<String> = unreported.collect();
-        self.sentences.iter().cloned().chain(unreported)
-    }
-}
-
 /// Introduces the witness member with a 1-based number: `Let T2 = process 3 read 5 (ops 4 to 7).`
 pub fn introduction(history: &History, number: usize, invocation: Position, did: &str) -> String {
     let (op, end) =
@@ -135,12 +46,6 @@ pub fn introduction(history: &History, number: usize, invocation: Position, did:
         None => format!("op {}", op.index()),
     };
     format!("Let T{number} = process {} {did} ({ops}).", op.process())
-}
-
-/// Capitalizes the first letter.
-pub(crate) fn capital(text: &str) -> String {
-    let mut chars = text.chars();
-    chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
 
 /// The advice given when a verifier rejects an anomaly.

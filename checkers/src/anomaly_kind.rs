@@ -9,7 +9,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Guarantee;
-use crate::transactions::anomaly_named;
+use crate::consistency::anomaly_named;
 
 /// Defines [`AnomalyKind`] from one entry per kind.
 macro_rules! anomaly_kinds {

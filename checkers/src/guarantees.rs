@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::Consistency;
-use crate::transactions::UnknownLevel;
+use crate::UnknownLevel;
 
 /// A property that a run can put to the test: one row of its table of guarantees.
 #[derive(

@@ -21,9 +21,11 @@
 //! ```
 
 mod analysis;
+mod anomaly;
 mod anomaly_kind;
 mod budget;
 mod by_key;
+mod consistency;
 mod distribution;
 pub mod fencing;
 mod figures;
@@ -42,9 +44,11 @@ mod random;
 mod registry;
 pub mod transactions;
 
-pub use analysis::{Analysis, Anomaly, Edge, EdgeKind, Undecided, Verdict, introduction};
+pub use analysis::{Analysis, Undecided, Verdict, introduction};
+pub use anomaly::{Anomaly, Edge, EdgeKind};
 pub use anomaly_kind::AnomalyKind;
 pub use budget::{Budget, Exhausted};
+pub use consistency::{Boundary, Consistency, UnknownLevel, boundary};
 pub use distribution::Distribution;
 pub use fencing::{FENCING_ANOMALIES, Fencing};
 pub use figures::{DualLeaderWindow, Figures, Occurrences};
@@ -56,7 +60,7 @@ pub use invariants::{
 pub use linearizable::{Linearizable, ModelKind, Registers};
 pub use metrics::{Staleness, Stats};
 pub use registry::{MODELS, ModelError, ModelOptions, NamedModel, checker, model_guarantees};
-pub use transactions::{Consistency, ListAppend, LongFork, RwRegister};
+pub use transactions::{ListAppend, LongFork, RwRegister};
 
 use deposed_history::History;
 

@@ -1,8 +1,8 @@
 //! The models available to `deposed check FILE --model MODEL`.
 
+use crate::UnknownLevel;
 use crate::by_key::ByKey;
 use crate::linearizable::models::{MultiRegister, Register};
-use crate::transactions::UnknownLevel;
 use crate::{
     Bank, Checker, Consistency, CounterBounds, Fencing, Guarantee, Guarantees, LeaseExpiry,
     Linearizable, ListAppend, LongFork, ModelKind, RwRegister, SetFull, Staleness, TotalQueue,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 /// Direct normal dependencies of each workspace member.
 fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
@@ -103,38 +104,12 @@ fn crates_depend_only_on_lower_layers() {
     }
 }
 
-#[test]
-fn harness_modules_do_not_import_each_other_in_a_circle() {
-    let src = root().join("harness/src");
-    let mut files = Vec::new();
-    sources(&src, &mut files);
-    let import = regex::Regex::new(r"crate::(\w+|\{[^}]*\})").expect("a valid pattern");
-    let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for file in files {
-        let top =
-            file.strip_prefix(&src).ok().and_then(|path| path.iter().next()).expect("a module");
-        let module = top.to_string_lossy().replace(".rs", "");
-        let text = std::fs::read_to_string(&file).expect("a readable source");
-        let code: String =
-            text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-        let names = import
-            .find_iter(&code)
-            .flat_map(|found| found.as_str().split([':', '{', ',', ' ', '}']));
-        // The re-exported `Registry` and `Failure` are named like their modules.
-        let names = names.map(str::to_lowercase).filter(|name| *name != module);
-        imports.entry(module.clone()).or_default().extend(names);
-    }
-    assert!(imports["runner"].contains("analysis"));
-    while let Some((leaf, _)) =
-        imports.iter().find(|(_, used)| used.iter().all(|name| !imports.contains_key(name)))
-    {
-        imports.remove(&leaf.clone());
-    }
-    assert!(imports.is_empty(), "there is a cycle among {imports:#?}");
-}
-
 /// The paths within its own crate that a source file names, from the root of the crate.
 fn internal_paths(src: &Path, file: &Path) -> Vec<String> {
+    static PATH: LazyLock<regex::Regex> = LazyLock::new(|| {
+        regex::Regex::new(r"\b(crate::|(?:super::)+)((?:\w+::)*)(\{[^}]*\}|[\w*]+)")
+            .expect("a valid pattern")
+    });
     let module = file.strip_prefix(src).expect("it is in the crate").with_extension("");
     let module =
         Vec::from_iter(module.iter().filter_map(|part| part.to_str()).filter(|&p| p != "mod"));
@@ -142,9 +117,8 @@ fn internal_paths(src: &Path, file: &Path) -> Vec<String> {
     let code = text.split("#[cfg(test)]\nmod tests {").next().expect("split has a first part");
     let code = code.lines().filter(|line| !line.trim_start().starts_with("//"));
     let code = Vec::from_iter(code).join(" ").replace("pub(in crate::", "pub(in ");
-    let path = regex::Regex::new(r"\b(crate::|(?:super::)+)((?:\w+::)*)(\{[^}]*\}|[\w*]+)");
     let mut paths = Vec::new();
-    for found in path.expect("a valid pattern").captures_iter(&code) {
+    for found in PATH.captures_iter(&code) {
         let depth = match found[1].matches("super").count() {
             0 => 0,
             levels => module.len() - levels,
@@ -155,6 +129,57 @@ fn internal_paths(src: &Path, file: &Path) -> Vec<String> {
         paths.extend(names.map(|name| format!("{parent}{}{name}", &found[2])));
     }
     paths
+}
+
+/// The other top-level modules that each top-level module of a crate names, outside its tests.
+fn module_imports(src: &Path) -> BTreeMap<String, BTreeSet<String>> {
+    let lib = std::fs::read_to_string(src.join("lib.rs")).expect("a library");
+    let export = regex::Regex::new(r"(?m)^(?:pub\S* )?use (?:crate::)?(\w+)::([^;]*);");
+    // The module behind each name that the root of the crate re-exports.
+    let mut origins = BTreeMap::new();
+    for found in export.expect("a valid pattern").captures_iter(&lib) {
+        let (_, [module, names]) = found.extract();
+        let names = names.split(',').filter_map(|name| {
+            name.split([':', '{', '}', ' ', '\n']).rfind(|word| !word.is_empty())
+        });
+        origins.extend(names.map(|name| (name, module)));
+    }
+    let (mut files, mut imports) = (Vec::new(), BTreeMap::<_, BTreeSet<_>>::new());
+    sources(src, &mut files);
+    for file in files {
+        let place = file.strip_prefix(src).expect("it is in the crate").with_extension("");
+        let place = Vec::from_iter(place.iter().filter_map(|part| part.to_str()));
+        if place.contains(&"tests") {
+            continue;
+        }
+        let used = imports.entry(place[0].to_owned()).or_default();
+        for path in internal_paths(src, &file) {
+            let first = path.split("::").next().expect("split has a first part");
+            used.insert(origins.get(first).copied().unwrap_or(first).to_owned());
+        }
+        used.remove(place[0]);
+    }
+    imports
+}
+
+#[test]
+fn the_modules_of_a_crate_do_not_import_each_other_in_a_cycle() {
+    let workspace = std::fs::read_to_string(root().join("Cargo.toml")).expect("a manifest");
+    let workspace: toml::Table = workspace.parse().expect("it is TOML");
+    for member in workspace["workspace"]["members"].as_array().expect("a list of members") {
+        let member = member.as_str().expect("a path");
+        let mut imports = module_imports(&root().join(member).join("src"));
+        let is_imported = |module| imports.values().any(|used| used.contains(module));
+        assert!(imports.keys().any(is_imported), "no import was found in {member}");
+        // A module that imports none of the others, or that none imports, is on no cycle.
+        while let Some((module, _)) = imports.iter().find(|(module, used)| {
+            used.iter().all(|name| !imports.contains_key(name))
+                || imports.values().all(|used| !used.contains(*module))
+        }) {
+            imports.remove(&module.clone());
+        }
+        assert!(imports.is_empty(), "{member} has a cycle among {imports:#?}");
+    }
 }
 
 /// A verifier that shared code with its checker would repeat the checker's mistakes.

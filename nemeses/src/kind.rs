@@ -1,14 +1,11 @@
 //! The description of a kind of fault: its name, its properties and its constructor.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use deposed_core::{FaultFamily, InputError, Nemesis, Node, System, TriggerSpec};
-use deposed_history::{Build, FaultImpact};
+use deposed_history::FaultImpact;
 
-use crate::agents::Agents;
-use crate::disk::damage::DamageLog;
-use crate::membership::Removed;
-use crate::process::tried::TriedPoints;
+use crate::shared::SharedState;
 use crate::syntax::Keyword;
 use crate::target::Target;
 
@@ -164,23 +161,6 @@ impl Exclusion {
     pub(crate) const fn is_on_links(self) -> bool {
         matches!(self, Self::Cluster(_))
     }
-}
-
-/// State that all nemeses of a run share.
-#[derive(Clone, Default)]
-pub struct SharedState {
-    /// The node agents.
-    pub agents: Agents,
-    /// The nodes that a change of membership has taken out of the cluster.
-    pub removed: Removed,
-    /// The damage that has been done to the store's data.
-    pub damage: DamageLog,
-    /// The steps of the run's upgrade so far: each node, and the build that it moved to.
-    pub upgrade: Arc<Mutex<Vec<(String, Build)>>>,
-    /// The crash points that have been tried and seen.
-    pub tried: TriedPoints,
-    /// Whether the faults are those of a walk.
-    pub is_walk: bool,
 }
 
 /// The input to a nemesis constructor: a specification `FAULT[:ARGUMENT][@QUALIFIER] [TRIGGER]` in

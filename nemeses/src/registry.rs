@@ -13,12 +13,12 @@ use rand::SeedableRng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 
-use crate::kind::{Exclusion, FaultArgs, NemesisKind, SharedState};
-use crate::process::tried::TriedPoints;
+use crate::kind::{Exclusion, FaultArgs, NemesisKind};
 use crate::schedule::lane::{Coordinator, Fault, FaultLane};
 use crate::schedule::preset::Preset;
 use crate::schedule::scenario::{self, ScenarioLane};
 use crate::schedule::timing::Timing;
+use crate::shared::{SharedState, TriedPoints};
 use crate::syntax::{split, unknown};
 use crate::{Result, clock, command, disk, machine, membership, network, process};
 

@@ -43,8 +43,6 @@ mod txns;
 mod verify;
 mod witness;
 
-pub(crate) use levels::anomaly_named;
-pub use levels::{Boundary, Consistency, UnknownLevel, boundary};
 pub use list_append::ListAppend;
 pub use long_fork::LongFork;
 pub use rw_register::RwRegister;

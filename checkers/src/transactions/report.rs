@@ -6,12 +6,12 @@ use std::fmt::Display;
 use deposed_history::{History, Outcome, Position};
 use serde_json::json;
 
-use super::levels::{self, Consistency};
 use super::txns::{InputProblems, Txns};
 use super::verify::{Rejection, Workload, verify};
 use super::witness::certificate::{Certificate, FoundAnomalies};
 use super::witness::explain;
 use crate::analysis::{CHECKER_BUG, counted};
+use crate::consistency::{self, Consistency};
 use crate::graph::Stop;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{Analysis, Anomaly, Budget, Figures, Occurrences, Undecided};
@@ -118,7 +118,7 @@ impl Report {
         self.note_input_problems(txns);
         let FoundAnomalies { shown, counts } = found;
         let mut certificates: Vec<Certificate<'_>> = shown.into_values().flatten().collect();
-        certificates.sort_by_key(|certificate| levels::severity(certificate.name));
+        certificates.sort_by_key(|certificate| consistency::severity(certificate.name));
         let dirty_reads = self.consistency.allows_dirty_reads();
         // The search may have used all the time, so verification gets the grace period.
         let verified = verify(history, self.workload, dirty_reads, &certificates, &budget.late());
@@ -202,15 +202,15 @@ impl Report {
         counts: &BTreeMap<&str, u64>,
         proven: BTreeMap<&'static str, Vec<Anomaly>>,
     ) -> Analysis {
-        let boundary = levels::boundary(counts.keys().copied());
+        let boundary = consistency::boundary(counts.keys().copied());
         let is_violation = |name: &&str| self.consistency.is_ruled_out_by(name);
         let mut violated: Vec<&str> = counts.keys().copied().filter(is_violation).collect();
-        violated.sort_by_key(|name| levels::severity(name));
+        violated.sort_by_key(|name| consistency::severity(name));
         let count: u64 = violated.iter().map(|name| counts[name]).sum();
         let mut anomalies = Vec::new();
         let mut others = Vec::new();
         let mut proven: Vec<(&str, Vec<Anomaly>)> = proven.into_iter().collect();
-        proven.sort_by_key(|(name, _)| levels::severity(name));
+        proven.sort_by_key(|(name, _)| consistency::severity(name));
         for (name, examples) in proven {
             if violated.contains(&name) {
                 anomalies.extend(examples)

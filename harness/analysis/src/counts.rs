@@ -110,5 +110,8 @@ fn concurrency(history: &History) -> (f64, u64) {
         pending = if op.kind() == OpType::Invoke { pending + 1 } else { pending.saturating_sub(1) };
         max = max.max(pending);
     }
-    (if busy_ns > 0.0 { crate::metrics::round(pending_ns / busy_ns, 3) } else { max as f64 }, max)
+    (
+        if busy_ns > 0.0 { crate::statistics::round(pending_ns / busy_ns, 3) } else { max as f64 },
+        max,
+    )
 }

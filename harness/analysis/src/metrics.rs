@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::findings::{Finding, Status};
 use crate::run::Run;
 use crate::service::Service;
+use crate::statistics::{percentile, round};
 use crate::timeline::Timeline;
 
 /// The summary figures of a run. `None` means that the run did not measure the figure.
@@ -101,14 +102,4 @@ impl Metrics {
         }
         metrics
     }
-}
-
-/// Returns a percentile of ascending values, by the nearest-rank method.
-pub fn percentile(ascending: &[u64], percent: usize) -> Option<u64> {
-    ascending.get((ascending.len() * percent).div_ceil(100).saturating_sub(1)).copied()
-}
-
-/// Rounds to a number of decimals, so that the result prints without trailing zeros.
-pub fn round(value: f64, decimals: i32) -> f64 {
-    (value * 10f64.powi(decimals)).round() / 10f64.powi(decimals)
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use deposed_core::{CollectedLog, Death};
+use deposed_history::History;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::run::Ending;
 
 /// The runner's account of a run, written after the logs are collected.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -35,6 +35,54 @@ pub struct RunRecord {
     /// The load of the busiest machine in the last minute of the run, if every node told its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<MachineLoad>,
+}
+
+impl RunRecord {
+    /// Returns whether the run failed or was stopped before a client invoked anything, as after a
+    /// failed setup. The cause is then the only thing to report.
+    pub fn ended_before_load(&self, history: &History) -> bool {
+        history.calls().is_empty() && (self.ending != Ending::Normal || !self.missing.is_empty())
+    }
+}
+
+/// The way in which a run ended. A failed run cannot be `valid`, but its violations stand.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "how", rename_all = "kebab-case")]
+pub enum Ending {
+    /// The run completed its plan.
+    #[default]
+    Normal,
+    /// The run was stopped early. Its faults were healed and its history was checked.
+    Interrupted {
+        /// The cause, such as `SIGINT`.
+        by: String,
+    },
+    /// The store crashed when it was first started, so no operation was performed.
+    CrashedInSetup,
+    /// The lab, a node or a package failed. A retry may succeed.
+    Infrastructure {
+        /// The error.
+        reason: String,
+    },
+    /// A client could not start, or violated the client protocol.
+    Client {
+        /// The node and the error.
+        reason: String,
+    },
+    /// A bug in deposed.
+    Bug {
+        /// The error.
+        reason: String,
+    },
+    /// No ending was recorded, for example because the controller was killed.
+    Unknown,
+}
+
+impl Ending {
+    /// Returns whether the lab, a client or deposed itself failed.
+    pub const fn is_failure(&self) -> bool {
+        matches!(self, Self::Infrastructure { .. } | Self::Client { .. } | Self::Bug { .. })
+    }
 }
 
 /// The demand for a machine's processors.

@@ -24,46 +24,6 @@ pub struct Run<'a> {
     pub checks: &'a [Check],
 }
 
-/// The way in which a run ended. A failed run cannot be `valid`, but its violations stand.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(tag = "how", rename_all = "kebab-case")]
-pub enum Ending {
-    /// The run completed its plan.
-    #[default]
-    Normal,
-    /// The run was stopped early. Its faults were healed and its history was checked.
-    Interrupted {
-        /// The cause, such as `SIGINT`.
-        by: String,
-    },
-    /// The store crashed when it was first started, so no operation was performed.
-    CrashedInSetup,
-    /// The lab, a node or a package failed. A retry may succeed.
-    Infrastructure {
-        /// The error.
-        reason: String,
-    },
-    /// A client could not start, or violated the client protocol.
-    Client {
-        /// The node and the error.
-        reason: String,
-    },
-    /// A bug in deposed.
-    Bug {
-        /// The error.
-        reason: String,
-    },
-    /// No ending was recorded, for example because the controller was killed.
-    Unknown,
-}
-
-impl Ending {
-    /// Returns whether the lab, a client or deposed itself failed.
-    pub const fn is_failure(&self) -> bool {
-        matches!(self, Self::Infrastructure { .. } | Self::Client { .. } | Self::Bug { .. })
-    }
-}
-
 /// One checker's result and running time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Check {

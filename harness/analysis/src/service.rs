@@ -10,8 +10,8 @@ use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, Outcome, Position, stalls};
 
 use crate::interval::{Interval, SECOND};
-use crate::metrics::percentile;
 use crate::run::Run;
+use crate::statistics::percentile;
 
 /// The shortest wait for a write that is an outage.
 const OUTAGE_MIN: u64 = SECOND / 4;

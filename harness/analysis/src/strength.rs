@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::counts::Counts;
-use crate::metrics::round;
+use crate::statistics::round;
 
 /// The weight of the evidence that a run without violations provides.
 #[derive(

@@ -8,6 +8,10 @@ use deposed_history::{Call, History, Op, OpType, PRECONDITION, Value};
 /// The `error` of an `acquire` that failed because another client holds the lock.
 pub const LOCKED: &str = "locked";
 
+/// The error of an operation that was never invoked, because a scenario allowed no such operation at
+/// the time. Its generator sees it fail, and the history does not have it.
+pub const WITHHELD: &str = "withheld";
+
 /// The workload option that says how rarely a lock holder is suspended. At 0 none is, so the plan
 /// does not call for a stale token.
 pub const SUSPENSION_OPTION: &str = "suspend-one-in";

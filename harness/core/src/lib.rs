@@ -7,6 +7,7 @@ mod clock_error;
 mod cluster;
 mod damage;
 mod endpoint;
+mod event_sender;
 mod excerpt;
 mod fault_family;
 mod function;
@@ -14,10 +15,12 @@ pub mod generator;
 mod input_error;
 mod lane;
 mod leadership;
+mod limits;
 mod load_control;
 mod machine;
 mod membership;
 mod nemesis;
+mod node;
 mod observed;
 pub mod plan;
 mod records;
@@ -30,6 +33,7 @@ mod service;
 mod shell;
 mod spelling;
 mod state;
+mod store_build;
 mod system;
 pub mod text_value;
 mod upgrade;
@@ -38,19 +42,20 @@ mod workload;
 pub use activity::{AcknowledgedWrite, Activity, Prolongation};
 pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use clock_error::wrong_times;
-pub use cluster::{Cluster, Node};
+pub use cluster::Cluster;
 pub use damage::{DamageOutcome, corruption_of, damages_data};
 pub use deposed_history::{Build, CrashPoint, PointCall, Trigger, TriggerSpec, When};
 pub use endpoint::{
     ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, ReadRecords,
     SettingError,
 };
+pub use event_sender::{EventSender, NemesisEvent, NotRecorded};
 pub use excerpt::{TRUNCATED, excerpt};
 pub use fault_family::FaultFamily;
-pub use function::{Answer, DAMAGED, Function, GARBLED, LOCKED, SUSPENSION_OPTION};
+pub use function::{Answer, DAMAGED, Function, GARBLED, LOCKED, SUSPENSION_OPTION, WITHHELD};
 pub use generator::{Context, Generator, Next, Thread};
 pub use input_error::InputError;
-pub use lane::{EventSender, FirstStart, Lane, NemesisEvent, NotRecorded, Stop, StopSender};
+pub use lane::{FirstStart, Lane, Stop, StopSender};
 pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
 pub use load_control::{LoadControl, LoadOrder, ScenarioProgress};
 pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};
@@ -58,6 +63,7 @@ pub use membership::{MEMBERSHIP_FAULT, Membership, MembershipScripts};
 pub use nemesis::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, Series, TargetBias,
 };
+pub use node::Node;
 pub use observed::{Batch, CollectedLog, Death, Span};
 pub use rand_chacha::ChaCha8Rng;
 pub use records::{NodeClock, Records, RecordsError, WrongTime};
@@ -72,9 +78,10 @@ pub use service::{ImageMount, ServiceImage};
 pub use shell::quote;
 pub use spelling::{check_anomaly_name, closest};
 pub use state::{StateDetail, StateProbe, sample_states};
+pub use store_build::{BuildChoice, StoreBuild};
 pub use system::{
-    Configuration, CustomFault, FaultScripts, OpSet, Operation, RunDefaults, StoreBuild, System,
-    SystemInfo, SystemSource,
+    Configuration, CustomFault, FaultScripts, OpSet, Operation, RunDefaults, System, SystemInfo,
+    SystemSource,
 };
-pub use upgrade::{BuildChoice, Upgradable, UpgradePlan};
+pub use upgrade::{Upgradable, UpgradePlan};
 pub use workload::{Generators, MixedWorkload, Workload, WorkloadOption, WorkloadOptions};

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use deposed_history::{Op, OpType, Value};
 
-use crate::generator::WITHHELD;
-use crate::{Answer, Function};
+use crate::{Answer, Function, WITHHELD};
 
 /// The number of identical answers, besides enough time, that show a replica to be at rest.
 pub const STABLE_READS: usize = 3;

@@ -345,26 +345,6 @@ pub struct SystemSource {
     pub dir: Option<PathBuf>,
 }
 
-/// A build of the store that is tested instead of the distribution's package.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoreBuild {
-    /// The version of the fetched package, or an image's tag. The user's own build has none.
-    pub version: Option<String>,
-    /// The origin, such as `conda-forge`, `Debian trixie` or the user's directory.
-    pub origin: String,
-    /// The reference or the archive, if the build is a container image.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub image: Option<String>,
-    /// SHA-256 over the names and contents of all files, or an image's digest, in hexadecimal.
-    pub sha256: String,
-    /// The directory on the controller.
-    pub dir: PathBuf,
-    /// The directory on the nodes.
-    pub node_dir: String,
-    /// The directory of the executables on the nodes.
-    pub node_bin: String,
-}
-
 /// A fault that a system defines by shell commands, such as a compaction or a switchover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CustomFault {

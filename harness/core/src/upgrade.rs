@@ -1,52 +1,10 @@
 //! A second build of the store, and the switch of a node from one build to the other.
 
-use std::fmt;
-use std::path::{Path, PathBuf};
-
 use async_trait::async_trait;
 use deposed_history::Build;
 use serde::{Deserialize, Serialize};
 
-use crate::{Remote, StoreBuild, SystemError};
-
-/// A build of a store, as the user names it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum BuildChoice {
-    /// A packaged version, as for `--store-version`.
-    Version(String),
-    /// An absolute directory, as for `--store-path`.
-    Path(PathBuf),
-    /// A container image, as for `--store-image`.
-    Image(String),
-}
-
-impl BuildChoice {
-    /// Returns the directory, if the build is one of the user's own.
-    pub fn path(&self) -> Option<&Path> {
-        match self {
-            Self::Path(path) => Some(path),
-            Self::Version(_) | Self::Image(_) => None,
-        }
-    }
-
-    /// Returns the reference or the archive, if the build is an image.
-    pub fn image(&self) -> Option<&str> {
-        match self {
-            Self::Image(name) => Some(name),
-            Self::Version(_) | Self::Path(_) => None,
-        }
-    }
-}
-
-impl fmt::Display for BuildChoice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Version(name) | Self::Image(name) => f.write_str(name),
-            Self::Path(path) => path.display().fmt(f),
-        }
-    }
-}
+use crate::{BuildChoice, Remote, StoreBuild, SystemError};
 
 /// The build to which a run upgrades the store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

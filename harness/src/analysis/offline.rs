@@ -112,6 +112,9 @@ pub fn analyze(
             Err(error) => record.missing.push(format!("this binary cannot check the run: {error}")),
         }
     }
+    if record.ended_before_load(&history) {
+        selected.clear();
+    }
     let checks: Vec<Check> = (checkers(&plan, &record, &history, &crashes).iter().chain(&selected))
         .filter(|checker| only.is_empty() || only.iter().any(|name| name == checker.name()))
         .map(|checker| run_checker(&history, &**checker, &plan.limits, events))

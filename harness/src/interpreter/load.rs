@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use deposed_core::generator::{Stagger, WITHHELD};
+use deposed_core::generator::Stagger;
 use deposed_core::scenario::Load;
 use deposed_core::text_value::WRITE_TEXT;
 use deposed_core::{
     Answer, ChaCha8Rng, Context, Function, Generator, Invocation, LoadControl, LoadOrder, Next,
-    Thread,
+    Thread, WITHHELD,
 };
 use deposed_history::{Op, OpType, Process, Value};
 use rand::RngExt;

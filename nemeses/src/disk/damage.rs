@@ -9,15 +9,13 @@
 //!   The same holds before it gets its original data back, which makes it forget too.
 //! - It counts against the limit of a minority until its [`DamageOutcome`] ends the damage.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use deposed_agent::disk::{self, Corruption, FileChoice, Remedy};
 use deposed_agent::{Observation, Spec};
 use deposed_core::scenario::Role;
-use deposed_core::{Activity, DamageOutcome, FaultError, Service, StateDetail, quote};
+use deposed_core::{DamageOutcome, FaultError, Service, StateDetail, quote};
 use futures_util::future::join_all;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -30,6 +28,7 @@ use crate::Result;
 use crate::evidence::ensure;
 use crate::kind::{Built, FaultArgs};
 use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
+use crate::shared::DamageLog;
 use crate::syntax::{Keyword, option_index, split};
 use crate::target::{Target, majority, minority};
 
@@ -43,60 +42,6 @@ pub(super) const WIPE_OPTIONS: [Keyword; 1] =
 /// The time that a store gets for an election and some writes, in failovers and at least.
 const PATIENCE: (u32, Duration) = (3, Duration::from_secs(10));
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// A run's memory of the damage that it has done. Clones share it.
-#[derive(Clone, Default)]
-pub struct DamageLog(Arc<Mutex<Log>>);
-
-#[derive(Default)]
-struct Log {
-    /// The nodes that count as damaged.
-    nodes: BTreeSet<String>,
-    /// Those among them that were [`DamageOutcome::Kept`]. Undoing a later fault does not help them.
-    kept: BTreeSet<String>,
-    /// As [`FaultPlan::corruptions`](deposed_core::FaultPlan::corruptions), with those of this run.
-    corruptions: BTreeMap<String, u32>,
-    activity: Activity,
-}
-
-impl DamageLog {
-    /// The writes that the other nodes must acknowledge before a damaged one is started.
-    pub const WRITES_WITHOUT_NODE: usize = 3;
-
-    pub(crate) fn new(corruptions: BTreeMap<String, u32>) -> Self {
-        Self(Arc::new(Mutex::new(Log { corruptions, ..Log::default() })))
-    }
-
-    /// Lets the faults see the writes of the run's clients. Until then, they wait for none.
-    pub(crate) fn watch(&self, activity: &Activity) {
-        self.log().activity = activity.clone();
-    }
-
-    fn log(&self) -> MutexGuard<'_, Log> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn note_outcome(&self, node: &str, outcome: DamageOutcome) {
-        let mut log = self.log();
-        match outcome {
-            DamageOutcome::Kept => _ = log.kept.insert(node.to_owned()),
-            DamageOutcome::CaughtUp => _ = log.kept.remove(node),
-            _ => {}
-        }
-        if !log.kept.contains(node) {
-            log.nodes.remove(node);
-        }
-    }
-
-    /// Begins to wait for writes without a node that is down. The task tells if they came in time.
-    fn await_writes(&self, node: &TargetNode) -> JoinHandle<bool> {
-        let (activity, limit) = (self.log().activity.clone(), patience(node));
-        tokio::spawn(async move {
-            let writes = activity.writes_through(None, &[], Self::WRITES_WITHOUT_NODE);
-            timeout(limit, writes).await.is_ok()
-        })
-    }
-}
 
 pub(super) fn corrupt(args: &FaultArgs<'_>) -> Built {
     let (option, target) = args.option_and_target(&OPTIONS);
@@ -276,7 +221,7 @@ impl Damage {
         node.sh(node.script(Service::stop_script)).await?;
         // If the others cannot do without the node, only its return can help them.
         if node.parameter("waits").unwrap_or(false) {
-            let _ = self.log.await_writes(node).await;
+            let _ = self.log.await_writes(patience(node)).await;
         }
         Ok(false)
     }
@@ -340,7 +285,7 @@ impl NodeFault for Damage {
         node.apply(Spec::Damage(damage)).await?;
         state.evidence = Some(self.inspect(node).await);
         if node.parameter("waits").unwrap_or(false) {
-            state.waiting = Some(self.log.await_writes(node));
+            state.waiting = Some(self.log.await_writes(patience(node)));
         }
         Ok(())
     }

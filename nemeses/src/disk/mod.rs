@@ -1,6 +1,6 @@
 //! Disk faults. They act only on a data directory that deposed created or was handed.
 
-pub(crate) mod damage;
+mod damage;
 mod full;
 mod io;
 mod power_loss;

@@ -13,10 +13,10 @@ use deposed_core::{Command, FaultContext, FaultError, Membership, Service};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Removed;
 use super::poll::{self, Poll};
 use crate::Result;
 use crate::evidence::sh;
+use crate::shared::Removed;
 
 /// The time for which a removal is tried, besides two failovers.
 const REMOVAL_TIME: Duration = Duration::from_secs(20);

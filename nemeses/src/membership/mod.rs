@@ -8,8 +8,8 @@
 mod change;
 mod poll;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -28,8 +28,9 @@ use self::change::{Change, WayBack};
 use crate::Result;
 use crate::evidence::on_nodes;
 use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind, Usage};
+use crate::shared::Removed;
 use crate::syntax::{Keyword, log_uniform, option_index};
-use crate::target::{Target, minority};
+use crate::target::Target;
 
 const OPTIONS: [Keyword; 3] = [
     ("running", "remove the node while it runs"),
@@ -54,28 +55,6 @@ pub(crate) fn kind() -> NemesisKind {
         .used_as(FaultFamily::Membership, Usage::Minority)
         .excluding(Exclusion::NodesAndTracer)
         .destructive()
-}
-
-/// The nodes of a run that are leaving the cluster, out of it, or not yet ready after their return.
-#[derive(Clone, Default)]
-pub struct Removed(Arc<Mutex<BTreeSet<String>>>);
-
-impl Removed {
-    /// Returns the nodes, sorted by name.
-    pub(crate) fn nodes(&self) -> Vec<String> {
-        self.lock().iter().cloned().collect()
-    }
-
-    /// Adds a node, unless those that remain would be no majority of all `replicas`. They can then
-    /// finish any change alone, whichever of the others count as members.
-    fn reserve(&self, node: &str, replicas: usize) -> bool {
-        let mut nodes = self.lock();
-        nodes.len() < minority(replicas) && nodes.insert(node.to_owned())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 fn build(args: &FaultArgs<'_>) -> Built {
@@ -289,7 +268,7 @@ impl Nemesis for RemoveMember {
             }
             other => other?,
         };
-        self.removed.lock().retain(|node| !choice.nodes.contains(node));
+        self.removed.release(&choice.nodes);
         self.active = None;
         Ok(Evidence::new(Effect::Proven, summary))
     }
@@ -297,19 +276,4 @@ impl Nemesis for RemoveMember {
 
 fn nothing_changed(effect: Effect) -> Evidence {
     Evidence::new(effect, "no node is out")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_minority_is_out_at_a_time() {
-        for (replicas, expected) in [(2, 0), (3, 1), (4, 1), (5, 2)] {
-            let removed = Removed::default();
-            let reserved = ["n1", "n1", "n2", "n3"].map(|node| removed.reserve(node, replicas));
-            assert_eq!(reserved.into_iter().filter(|&it| it).count(), expected);
-            assert_eq!(removed.nodes().len(), expected);
-        }
-    }
 }

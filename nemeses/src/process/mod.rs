@@ -8,7 +8,6 @@ mod status;
 mod stop;
 mod supervisor;
 pub(crate) mod trace;
-pub(crate) mod tried;
 mod upgrade;
 
 use deposed_core::FaultFamily::{Crash, Other, Pause, Upgrade};

@@ -20,12 +20,12 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::tried::TriedPoints;
 use crate::Result;
 use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
 use crate::kind::{Built, FaultArgs};
 use crate::network::sockets::require_ss;
 use crate::node_fault::{NodeFault, TargetNode, TargetService, adapt};
+use crate::shared::TriedPoints;
 use crate::syntax::{Keyword, option_index};
 
 pub(crate) const FAILURES: [Keyword; 3] = [

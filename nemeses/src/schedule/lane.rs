@@ -30,9 +30,9 @@ use super::rotation::Rotation;
 use super::timing::{QUICK_RESTART, Timing};
 use crate::Result;
 use crate::agents::Agents;
-use crate::disk::damage::DamageLog;
-use crate::kind::{AT_CRASH_POINTS, NemesisKind, SharedState};
-use crate::membership::{Removed, has_failed_to_join};
+use crate::kind::{AT_CRASH_POINTS, NemesisKind};
+use crate::membership::has_failed_to_join;
+use crate::shared::{DamageLog, Removed, SharedState};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 pub(super) const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::generator::WITHHELD;
-use deposed_core::{Context, Generator, Invocation, Next, Thread};
+use deposed_core::{Context, Generator, Invocation, Next, Thread, WITHHELD};
 use deposed_history::{Op, OpType};
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;

@@ -25,9 +25,9 @@ use super::events::{ConcurrentWriters, Events};
 use super::timing::{OrderKind, add_order};
 use crate::Exhausted;
 use crate::budget::ReservedVec;
+use crate::consistency;
 use crate::graph::{Edge, Graph, GraphBuilder, Node, Path, Relation, Relations, Stop};
 use crate::id::{Id, ReservedIdVec};
-use crate::transactions::levels;
 use crate::transactions::txns::{Spans, TxnId};
 
 /// The number of cycles kept per kind.
@@ -76,7 +76,7 @@ pub(crate) fn find_cycles(graph: &Graph, order: OrderKind, spans: &Spans) -> Res
         }
     }
     let mut shown: Vec<Cycle> = shown.into_values().flatten().collect();
-    shown.sort_by_key(|cycle| levels::severity(cycle.name));
+    shown.sort_by_key(|cycle| consistency::severity(cycle.name));
     Ok(Cycles { shown, counts })
 }
 
@@ -126,7 +126,7 @@ fn cycles_in_component(
 }
 
 fn is_implied(anomaly: &str, found: &[Cycle]) -> bool {
-    found.iter().any(|cycle| levels::implies(cycle.name, anomaly))
+    found.iter().any(|cycle| consistency::implies(cycle.name, anomaly))
 }
 
 /// A search for each kind of cycle over the data dependencies and one kind of order.

@@ -24,8 +24,8 @@
 use deposed_history::ClientId;
 use rustc_hash::FxHashMap;
 
-use super::Consistency;
 use super::sessions::VISIBILITY;
+use crate::Consistency;
 use crate::graph::{Graph, GraphBuilder, Node, NodeRange, Relation};
 use crate::id::ReservedIdVec;
 use crate::transactions::txns::{Mop, MopId, Read, TxnId, Txns, ValueId};

@@ -9,7 +9,7 @@ use std::cell::LazyCell;
 
 use deposed_history::History;
 
-use super::Consistency;
+use crate::Consistency;
 use crate::budget::Budget;
 use crate::graph::{Relation, Stop};
 use crate::transactions::dependencies::facts::{Facts, KeyFacts};
@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_level_can_be_decided_or_implied() -> Result<(), crate::transactions::UnknownLevel> {
+    fn every_level_can_be_decided_or_implied() -> Result<(), crate::UnknownLevel> {
         for name in Consistency::names() {
             assert!(ExactLevel::at_least(Consistency::parse(name)?).next().is_some(), "{name}");
         }

@@ -11,7 +11,7 @@
 //! visible to T1. Monotonic reads adds one from there to those visible to T2. So W is visible to
 //! T2, and the guarantee fails if T2 misses a write of W.
 
-use super::Consistency;
+use crate::Consistency;
 use crate::budget::ReservedVec;
 use crate::graph::{Graph, GraphBuilder, Node, NodeRange, Relation, Relations};
 use crate::transactions::txns::{TxnId, Txns};

@@ -19,7 +19,6 @@ use self::versions::Lists;
 use super::dependencies::cycles::find_cycles;
 use super::dependencies::events::{ConcurrentWriters, Events};
 use super::dependencies::timing::OrderKind;
-use super::levels::Consistency;
 use super::levels::causal_past::CausalLevel;
 use super::levels::decision::{Decider, ExactLevel, LazyFacts, is_refuted, required_order};
 use super::levels::sessions::SessionGuarantee;
@@ -27,6 +26,7 @@ use super::order::Isolation;
 use super::report::{Decision, OpenQuestion, Report, check_with_prefixes};
 use super::verify::Workload;
 use super::witness::certificate::FoundAnomalies;
+use crate::Consistency;
 use crate::graph::{Graph, Relation, Relations, Stop};
 use crate::{Analysis, Budget, Checker};
 

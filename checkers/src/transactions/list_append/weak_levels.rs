@@ -10,6 +10,7 @@
 
 use super::version_nodes::Tail;
 use super::versions::{Append, Lists};
+use crate::Consistency;
 use crate::Exhausted;
 use crate::budget::ReservedVec;
 use crate::graph::{Edge, Graph, GraphBuilder, Node, Path, Relation, Relations, Stop};
@@ -18,7 +19,6 @@ use crate::transactions::dependencies::cycles::{
 };
 use crate::transactions::dependencies::events::{ConcurrentWriters, Events};
 use crate::transactions::dependencies::timing::OrderKind;
-use crate::transactions::levels::Consistency;
 use crate::transactions::txns::{KeyMap, TxnId};
 use crate::transactions::witness::certificate::{FoundAnomalies, Proof};
 

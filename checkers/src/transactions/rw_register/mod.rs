@@ -15,7 +15,6 @@ use deposed_history::History;
 
 use super::dependencies::cycles::find_cycles;
 use super::dependencies::facts::{ExternalRead, Facts};
-use super::levels::Consistency;
 use super::levels::causal_past::CausalLevel;
 use super::levels::decision::{Decider, LazyFacts, is_refuted, required_order};
 use super::levels::sessions::SessionGuarantee;
@@ -23,6 +22,7 @@ use super::report::{Decision, Report, check_with_prefixes};
 use super::txns::{Decoder, KeyId, Read, TxnId, Txns, ValueId};
 use super::verify::Workload;
 use super::witness::certificate::{EdgeReason, FoundAnomalies};
+use crate::Consistency;
 use crate::budget::ReservedVec;
 use crate::graph::{Relation, Stop};
 use crate::id::ReservedIdVec;

@@ -6,8 +6,8 @@
 
 use super::saturation::{Saturated, Saturation};
 use super::{RegisterRead, Registers};
+use crate::Consistency;
 use crate::graph::Stop;
-use crate::transactions::levels::Consistency;
 use crate::transactions::levels::decision::{Decider, ExactLevel};
 use crate::transactions::levels::sessions::SessionGuarantee;
 use crate::transactions::order::{Isolation, exists_in_real_time};

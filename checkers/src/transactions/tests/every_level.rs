@@ -11,9 +11,9 @@ use super::oracle::sessions::SessionGuarantee;
 use super::oracle::{self, KEYS, Sees, SmallHistory, written};
 use super::simulator::{self, Simulation};
 use super::{check, fuzz, level};
+use crate::Consistency;
 use crate::random::Random;
 use crate::transactions::dependencies::timing::OrderKind;
-use crate::transactions::levels::Consistency;
 use crate::transactions::order::Isolation;
 use crate::{Analysis, Verdict};
 

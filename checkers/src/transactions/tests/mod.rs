@@ -22,10 +22,10 @@ use deposed_history::History;
 use self::oracle::SmallHistory;
 use self::simulator::Simulation;
 use super::dependencies::timing::OrderKind;
-use super::levels::Consistency;
 use super::list_append::ListAppend;
 use super::order::Isolation;
 use super::rw_register::RwRegister;
+use crate::Consistency;
 use crate::random::{Random, rounds};
 use crate::{Analysis, Budget, Checker, Verdict};
 

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use deposed_history::{History, Position, ValueRef};
 use rustc_hash::FxHashSet;
 
+use crate::Consistency;
 use crate::transactions::dependencies::timing::OrderKind;
-use crate::transactions::levels::Consistency;
 use crate::transactions::order::Isolation;
 
 /// The number of certificates kept per anomaly name. All occurrences are counted.

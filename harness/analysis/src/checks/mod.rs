@@ -14,7 +14,7 @@ pub(crate) use convergence::compared_reads;
 pub(crate) use positions::compared_digests;
 
 use crate::crashes::Crashes;
-use crate::exposure::refused_actions;
+use crate::faults::refused_actions;
 use crate::record::RunRecord;
 use crate::recovery::Recovery;
 use deposed_core::plan::Plan;
@@ -37,6 +37,9 @@ pub fn checkers<'a>(
         Box::new(crashes),
         Box::new(convergence::Convergence { limit, guarantees, nodes: plan.cluster.nodes.len() }),
     ];
+    if record.ended_before_load(history) {
+        checkers = vec![Box::new(crashes)];
+    }
     let recovery = Recovery::new(plan, record, history, crashes);
     if recovery.lapses().any(|(_, lapse)| lapse.excuse.is_none()) {
         let (recovery, bound) = (recovery.clone(), plan.progress_bound().unwrap_or_default());

@@ -59,10 +59,6 @@ pub use simulator::{Reply, Simulation, simulate};
 pub use source::{FromFn, from_fn, from_iter, once};
 pub use threads::Threads;
 
-/// The error of an operation that was never invoked, because a scenario allowed no such operation at
-/// the time. Its generator sees it fail, and the history does not have it.
-pub const WITHHELD: &str = "withheld";
-
 /// The index of a worker thread. A thread runs one logical process at a time.
 pub type Thread = usize;
 
@@ -114,7 +110,7 @@ pub enum Next {
 
 /// A source of operations.
 pub trait Generator: Send {
-    /// Polls for the next operation. A returned [`Next::Op`] is performed or [withheld](WITHHELD), so
+    /// Polls for the next operation. A returned [`Next::Op`] is performed or [withheld](crate::WITHHELD), so
     /// a combinator must not discard one.
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use deposed_checkers::{Checker, Guarantee, Guarantees};
 
 pub use self::mixed::MixedWorkload;
-use crate::plan::Limits;
+use crate::limits::Limits;
 use crate::{Generator, InputError, OpSet};
 
 /// A kind of test: generators of client operations, and checkers for the resulting history.

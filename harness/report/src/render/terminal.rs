@@ -55,7 +55,7 @@ impl fmt::Display for Line {
 
 /// Formats a checker's name, verdict, summary and, if it took a second or more, its running time.
 pub fn check_line(Check { analysis, elapsed_ms }: &Check) -> Line {
-    let verdict = label(analysis.verdict);
+    let verdict = text::verdict(analysis.verdict);
     let columns = format!("{:<12} {verdict:<7} ", analysis.checker);
     let mut text = analysis.summary.clone();
     if *elapsed_ms >= 1000 {
@@ -85,7 +85,7 @@ impl Report<'_> {
     /// violation, and all missing evidence.
     pub fn verdict_lines(&self) -> Vec<Line> {
         let (verdict, headline) = (self.verdict(), self.headline());
-        let line = |text: String| Line::new(label(verdict), text, Some(verdict));
+        let line = |text: String| Line::new(text::verdict(verdict), text, Some(verdict));
         let mut lines = Vec::new();
         let findings = self.findings.iter().enumerate();
         for (index, finding) in findings.filter(|(_, f)| f.status == Status::Violation) {
@@ -161,11 +161,4 @@ fn details_below(row: &[String]) -> Vec<Vec<String>> {
     let (main, details): (Vec<String>, Vec<String>) =
         parts.map(|(main, detail)| (main.into(), detail.trim_start().into())).unzip();
     if details.iter().all(String::is_empty) { vec![main] } else { vec![main, details] }
-}
-
-pub(crate) const fn label(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::Invalid => "INVALID",
-        other => other.as_str(),
-    }
 }

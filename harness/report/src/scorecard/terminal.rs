@@ -34,7 +34,7 @@ impl Scorecard {
             text += &paragraph(label, &line.1);
         }
         let sentences = [vec![with_full_stop(&self.title())], self.caveats()].concat();
-        text + &paragraph(crate::render::terminal::label(self.verdict()), &sentences.join(" "))
+        text + &paragraph(crate::text::verdict(self.verdict()), &sentences.join(" "))
     }
 
     /// Draws one mark for each cell. The names of the columns form a staircase above them.

@@ -5,6 +5,15 @@ pub(crate) mod operation;
 
 use chrono::{DateTime, Utc};
 use deposed_analysis::round;
+use deposed_checkers::Verdict;
+
+/// Formats a verdict for a terminal, on which a violation must stand out.
+pub(crate) const fn verdict(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Invalid => "INVALID",
+        other => other.as_str(),
+    }
+}
 
 /// Formats `21877` as `21,877`.
 pub(crate) fn count(n: u64) -> String {

@@ -17,7 +17,7 @@ use super::edn::EdnParser;
 use super::event::ParsedBlock;
 use super::json::JsonParser;
 use super::{log, stream};
-use crate::{Diagnostic, Diagnostics, Header, History, ReadError};
+use crate::{Diagnostic, Diagnostics, History, ReadError};
 use assembly::Assembly;
 
 /// The size of a block, chosen to fit in a core's cache.

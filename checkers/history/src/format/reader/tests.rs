@@ -6,7 +6,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::format::stream::NESTING_MAX;
-use crate::{Call, Op, OpRef, OpType, Outcome, PRECONDITION, Position, Process, Value, edn, jsonl};
+use crate::{
+    Call, Header, Op, OpRef, OpType, Outcome, PRECONDITION, Position, Process, Value, edn, jsonl,
+};
 
 /// Reads with tiny blocks, and checks that the default block size gives the same events.
 fn read(bytes: &[u8], options: &ReadOptions) -> Result<Loaded, ReadError> {

@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use self::periods::Period;
 use super::calls::Calls;
 use super::{RecoveryResult, RecoveryState, Subject};
-use crate::exposure::family;
+use crate::faults::family;
 use crate::{Interval, MachineLoad, SECOND};
 
 /// The number of separate lapses of one subject that are more than bad luck.

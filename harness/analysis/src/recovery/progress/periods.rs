@@ -11,7 +11,7 @@ use deposed_history::{Effect, FaultImpact, Injection, injections};
 
 use super::ends_with_healing;
 use crate::Interval;
-use crate::exposure::family;
+use crate::faults::family;
 use crate::recovery::calls::Calls;
 
 /// A part of the load phase in which no fault began or ended, and a majority was healthy.

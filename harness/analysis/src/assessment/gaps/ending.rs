@@ -26,8 +26,30 @@ fn early_end(ending: &Ending) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use crate::script::{assert_gap_in, plan};
-    use crate::{Ending, RunRecord};
+    use deposed_checkers::{Budget, Checker, Verdict};
+
+    use crate::script::{assert_gap_in, history, plan};
+    use crate::{Assessment, Check, Crashes, Ending, Run, RunRecord, checkers};
+
+    #[test]
+    fn a_failed_setup_is_the_only_gap() {
+        let (plan, history, crashes) = (&plan(), &history(""), &Crashes::default());
+        for record in &[
+            RunRecord { ending: Ending::CrashedInSetup, ..RunRecord::default() },
+            RunRecord { missing: vec!["the setup failed".into()], ..RunRecord::default() },
+        ] {
+            let check = |checker: &dyn Checker| Check {
+                analysis: checker.check(history, &Budget::unlimited()),
+                elapsed_ms: 0,
+            };
+            let checkers = checkers(plan, record, history, crashes);
+            let checks = &Vec::from_iter(checkers.iter().map(|checker| check(&**checker)));
+            let assessment = Assessment::new(Run { plan, record, history, crashes, checks });
+            let [gap] = &assessment.gaps[..] else { panic!("{:?}", assessment.gaps) };
+            assert!(gap.reason.contains("setup"), "{gap}");
+            assert_eq!(assessment.verdict(), Verdict::Unknown);
+        }
+    }
 
     #[test]
     fn an_incomplete_run_is_not_valid() {

@@ -1,4 +1,10 @@
-//! The result of the analysis of one run.
+//! The result of the analysis of one run: its measurements, the gaps that they leave, and from both
+//! the result for each guarantee and the verdict.
+
+mod evidence;
+mod exposure;
+mod gaps;
+mod guarantees;
 
 use std::collections::BTreeMap;
 
@@ -8,8 +14,7 @@ use deposed_history::{Coverage, Effect, Injection, coverage, injections};
 
 use crate::counts::Counts;
 use crate::findings::{self, Finding, Status};
-use crate::gaps::{self, Gap};
-use crate::guarantees::{self, GuaranteeResult};
+use crate::gap::Gap;
 use crate::interval::Interval;
 use crate::metrics::Metrics;
 use crate::recovery::Recovery;
@@ -18,6 +23,8 @@ use crate::service::Service;
 use crate::strength::Strength;
 use crate::timeline::Timeline;
 use crate::upgrade::Upgrade;
+pub use exposure::{FailedInjections, Untried};
+pub use guarantees::{GuaranteeResult, Standing};
 
 /// The time before and after a finding from which logs are shown.
 const MARGIN_NS: i64 = 1_500_000_000;

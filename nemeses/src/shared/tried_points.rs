@@ -29,21 +29,21 @@ impl TriedPoints {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn list(&self, name: &str) -> BTreeSet<CrashPoint> {
+    pub(crate) fn list(&self, name: &str) -> BTreeSet<CrashPoint> {
         self.state().lists.get(name).cloned().unwrap_or_default()
     }
 
     /// Returns the points that the store is known to have: those of all lists, and those seen.
-    pub(super) fn known(&self) -> BTreeSet<CrashPoint> {
+    pub(crate) fn known(&self) -> BTreeSet<CrashPoint> {
         let state = self.state();
         state.lists.values().flatten().chain(&state.seen).cloned().collect()
     }
 
-    pub(super) fn add_tried(&self, list: &str, point: CrashPoint) {
+    pub(crate) fn add_tried(&self, list: &str, point: CrashPoint) {
         self.state().lists.entry(list.to_owned()).or_default().insert(point);
     }
 
-    pub(super) fn add_seen(&self, points: BTreeSet<CrashPoint>) {
+    pub(crate) fn add_seen(&self, points: BTreeSet<CrashPoint>) {
         let seen = &mut self.state().seen;
         seen.retain(|point| !points.contains(point));
         seen.splice(..0, points);

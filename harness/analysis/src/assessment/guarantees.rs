@@ -9,7 +9,8 @@ use deposed_checkers::{Analysis, AnomalyKind, Guarantee, Verdict};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Assessment, Finding, Gap, Status, evidence};
+use super::evidence;
+use crate::{Assessment, Finding, Gap, Status};
 
 /// One row of a run's table of guarantees. A guarantee that the run does not concern has no row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -7,12 +7,14 @@ use super::Gap;
 use crate::Assessment;
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
+    let incomplete = unfinished_upgrade(assessment).into_iter().chain(too_short(assessment));
+    unhealed(assessment).into_iter().chain(incomplete).collect()
+}
+
+/// Reports the faults that may still be active.
+pub(super) fn unhealed(assessment: &Assessment<'_>) -> Vec<Gap> {
     let unhealed = assessment.faults.iter().filter(|injection| !injection.is_healed());
-    unhealed
-        .map(not_healed)
-        .chain(unfinished_upgrade(assessment))
-        .chain(too_short(assessment))
-        .collect()
+    unhealed.map(not_healed).collect()
 }
 
 /// Reports a fault that may still be active. Only the store can end a removal.
@@ -103,7 +105,7 @@ mod tests {
     fn an_action_may_fail_under_a_fault() {
         let mut plan = plan();
         plan.system.actions = vec!["stop".into()];
-        let refused = |script| crate::exposure::refused_actions(&plan, &history(script)).len();
+        let refused = |script| crate::faults::refused_actions(&plan, &history(script)).len();
         assert_eq!(refused("disk-full:n1 stop:n1 heal:n1"), 1);
         assert_eq!(refused("disk-full:n1 heal:n1 stop:n1 heal:n1"), 0);
         assert_eq!(refused("disk-full:n1 kill:n1 heal:n1"), 0);

@@ -1,24 +1,10 @@
-//! Finds the reasons why the absence of anomalies in a run may mean nothing.
-//!
-//! Each module looks at one kind of evidence. Every gap prevents `valid`.
-
-mod crashes;
-mod disks;
-mod ending;
-mod faults;
-mod leadership;
-mod load;
-mod recovery;
-mod stalls;
+//! Evidence that a run lacks.
 
 use std::fmt;
 
 use deposed_checkers::Guarantee;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::Assessment;
-pub(crate) use disks::full_disk;
 
 /// A reason why a run did not test enough.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -76,28 +62,6 @@ impl fmt::Display for Gap {
         f.write_str(&self.reason)?;
         self.advice.iter().try_for_each(|advice| write!(f, "; {advice}"))
     }
-}
-
-/// Returns the gaps of a run, likely causes before their consequences.
-pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let sources = [
-        disks::gaps,
-        ending::gaps,
-        stalls::gaps,
-        crashes::gaps,
-        recovery::gaps,
-        load::gaps,
-        faults::gaps,
-        leadership::gaps,
-        vacuous_checks,
-    ];
-    sources.iter().flat_map(|gaps| gaps(assessment)).collect()
-}
-
-/// Reports the checkers that had nothing to check.
-fn vacuous_checks(assessment: &Assessment<'_>) -> Vec<Gap> {
-    let undecided = assessment.analyses().flat_map(|analysis| &analysis.undecided);
-    undecided.filter(|part| part.is_vacuous()).map(|part| Gap::new(&part.reason)).collect()
 }
 
 /// Shortens a message that quotes a log or a traceback to its first line and the start of its last.

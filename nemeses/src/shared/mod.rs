@@ -1,0 +1,31 @@
+//! What the faults of one run know about each other.
+
+mod damage_log;
+mod removed;
+mod tried_points;
+
+use std::sync::{Arc, Mutex};
+
+use deposed_history::Build;
+
+use crate::agents::Agents;
+pub use damage_log::DamageLog;
+pub use removed::Removed;
+pub use tried_points::TriedPoints;
+
+/// State that all nemeses of a run share.
+#[derive(Clone, Default)]
+pub struct SharedState {
+    /// The node agents.
+    pub agents: Agents,
+    /// The nodes that a change of membership has taken out of the cluster.
+    pub removed: Removed,
+    /// The damage that has been done to the store's data.
+    pub damage: DamageLog,
+    /// The steps of the run's upgrade so far: each node, and the build that it moved to.
+    pub upgrade: Arc<Mutex<Vec<(String, Build)>>>,
+    /// The crash points that have been tried and seen.
+    pub tried: TriedPoints,
+    /// Whether the faults are those of a walk.
+    pub is_walk: bool,
+}
