@@ -261,11 +261,6 @@ impl History {
         self.arena.strings.find(text)
     }
 
-    /// The number of distinct strings, for sizing tables indexed by symbol.
-    pub fn symbol_count(&self) -> usize {
-        self.arena.strings.len()
-    }
-
     /// Whether any event came with a time. If none did, all times are 0.
     pub fn is_timed(&self) -> bool {
         self.columns.timed

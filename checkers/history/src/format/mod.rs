@@ -11,4 +11,4 @@ mod reader;
 mod stream;
 
 pub use detect::{Format, UnknownFormat};
-pub use reader::{Loaded, ReadOptions, read, read_header, read_str};
+pub use reader::{Loaded, ReadOptions, read, read_str};

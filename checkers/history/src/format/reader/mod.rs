@@ -134,14 +134,5 @@ pub fn read_str(text: &str) -> Result<Loaded, ReadError> {
     read(text.as_bytes(), &ReadOptions::default())
 }
 
-/// Reads only the header of a file, if it has one.
-///
-/// # Errors
-/// [`ReadError::Io`] if reading fails; [`ReadError::Malformed`] if the header is invalid or its
-/// schema too new.
-pub fn read_header(input: impl Read + Send) -> Result<Option<Header>, ReadError> {
-    Ok(parse_preamble(&mut preamble(decompress(input)?)?, None)?.1)
-}
-
 #[cfg(test)]
 mod tests;
