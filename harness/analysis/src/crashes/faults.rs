@@ -74,9 +74,14 @@ impl Faults {
         overlapping.any(|injection| match death.status {
             None => true,
             Some(status @ ExitStatus::Signal(_)) => status.is_kill(),
-            Some(ExitStatus::Code(_)) => {
+            Some(ExitStatus::Code(code)) => {
+                // A death is dated loosely, so one at the restart may seem to precede it.
+                let failed_to_start = code != 0
+                    && failed_on(injection, &death.node)
+                    && death.at.to_ns >= time(injection.heal);
                 let stopped = injection.impact == FaultImpact::Stops
-                    && death.at.from_ns <= time(injection.heal);
+                    && death.at.from_ns <= time(injection.heal)
+                    && !failed_to_start;
                 // A node may well be unable to start while it is cut off or its peers are down.
                 let disturbed = self.0.iter().any(|other| {
                     // A node that joins needs peers that serve, and not only peers that run.
