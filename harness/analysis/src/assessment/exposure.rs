@@ -74,11 +74,14 @@ impl Assessment<'_> {
     /// missed some of its traffic.
     pub fn writes_while_isolated(&self) -> BTreeMap<&str, u64> {
         let (history, mut writes) = (self.run.history, BTreeMap::new());
-        // A client on the controller is not cut off, and may have moved to the new leader.
-        let is_redirected = |call: &Call, node: &str| {
-            let server = call.completion().and_then(|end| Server::of(history.op(end)));
-            !self.run.plan.load.on_nodes && server.is_some_and(|server| server.node != node)
+        let is_served_by_own_node = |call: &Call| {
+            let server = Server::of(history.op(call.completion()?))?;
+            Some(server.node == history.op(call.invocation()).node()?)
         };
+        // A client on the controller is not cut off, and may have moved to the new leader. If some
+        // did, a reply that names no server may come from any node.
+        let clients_move = !self.run.plan.load.on_nodes
+            && history.calls().iter().any(|call| is_served_by_own_node(call) == Some(false));
         for injection in self.proven_faults() {
             let (isolated, calls) = (isolated_nodes(injection), history.calls());
             let Some((from, to)) =
@@ -93,7 +96,7 @@ impl Assessment<'_> {
                     && call.completion().is_some_and(|end| end < to.position)
                     && is_write(history, call)
                     && is_progress(history, call)
-                    && !is_redirected(call, node)
+                    && (!clients_move || is_served_by_own_node(call) == Some(true))
                     // A lost write is explained: its node did acknowledge it alone.
                     && !self.timeline.lost.contains_key(&call.invocation())
                 {

@@ -128,6 +128,8 @@ fn only_unexplained_writes_through_an_isolated_node_cast_doubt_on_a_partition() 
         script.fault("partition", 1_000, 3_000, "n1", &json!({ "isolated": true }));
         let reply = json!(["log", { "id": "a1", "node": server, "epoch": 1 }]);
         script.operation(2_000, 0, "n1", "append", [json!(["log", { "id": "a1" }]), reply]);
+        let names_no_server = json!(["log", { "id": "a2" }]);
+        script.operation(2_500, 0, "n1", "append", [names_no_server.clone(), names_no_server]);
         let page = script.check("failover-log", 4, &Stats::default()).file("report.md");
         assert_eq!(page.contains("went on committing"), is_doubted, "{page}");
     }
