@@ -102,9 +102,13 @@ impl<'a> FindingGroup<'a> {
         // Until its reduction is complete, a finding seems to need more than it does.
         let has_any =
             |needs: BTreeSet<Column>| needs.is_empty() || !needs.is_disjoint(&record.columns());
+        // A load alone rarely explains what first showed under faults, and as another anomaly.
+        let is_unrelated = record.trial.purpose == Purpose::FullLoad
+            && violation.signature.anomaly != self.main.signature.anomaly
+            && !has_any(self.suspects());
         let could_be_cause = violation.signature.message.is_some()
             || self.is_followed_up_by(record)
-            || self.needs().is_none_or(has_any);
+            || self.needs().map_or(!is_unrelated, has_any);
         could_be_cause && self.main.signature.accounts_for(&violation.signature)
             || self.is_same_failure(violation, record)
     }

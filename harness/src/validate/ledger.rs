@@ -130,6 +130,11 @@ impl Ledger {
         }
     }
 
+    /// The number of the excursions of a kind that have been played.
+    pub(super) fn played(&self, kind: &str) -> usize {
+        self.excursions.get(kind).map_or(0, |&(count, _)| count as usize)
+    }
+
     /// The mean time of the excursions of a kind, if any has been played.
     pub(super) fn usual_time(&self, kind: &str) -> Option<Duration> {
         self.excursions

@@ -321,6 +321,17 @@ fn one_symptom_under_unrelated_faults_is_two_findings() {
 }
 
 #[test]
+fn an_anomaly_under_a_load_alone_is_not_put_down_to_another_that_needs_faults() {
+    let records = simulate(|trial, outcome| match trial.purpose {
+        Purpose::FullLoad => violate(outcome, "G-nonadjacent-item", |it| it.fault == "vacuum"),
+        Purpose::Walk => violate(outcome, "G2-item", |it| it.family == FaultFamily::Partition),
+        Purpose::FollowUp { .. } => {}
+    });
+    let names = BTreeSet::from_iter(group(&records).iter().map(|it| &*it.main.signature.anomaly));
+    assert!(names.contains("G-nonadjacent-item"), "{names:?}");
+}
+
+#[test]
 fn a_finding_is_reduced_to_the_fault_and_the_settings_that_it_needs() {
     let records = simulate(|trial, outcome| {
         if trial.recipe.settings.contains_key("segment") {

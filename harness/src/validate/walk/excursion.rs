@@ -12,14 +12,14 @@ use super::moves::Relation;
 use super::{Fault, Planner, Target};
 use crate::validate::ledger::Entry;
 
-/// The factor by which a kind of excursion is preferred until one has been played or planned.
-const UNPLAYED: f64 = 8.0;
+/// The greatest factor by which a kind of excursion is preferred for having fallen behind.
+const BEHIND_MAX: f64 = 8.0;
 
 /// The factor for crash points in a walk that sweeps them.
 const SWEEP: f64 = 20.0;
 
 /// The factor for operations until each has met every family of faults.
-const UNMET: f64 = 3.0;
+const UNMET: f64 = 2.5;
 
 /// A kind of excursion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,25 +62,7 @@ impl Excursion {
 impl Planner<'_> {
     /// Makes one excursion, and returns whether any was possible.
     pub(super) fn excursion(&mut self) -> bool {
-        let mut kinds = Vec::from_iter(Excursion::ALL.map(|(kind, name, share)| {
-            let share = match kind {
-                Excursion::CrashPoint if self.request.sweeps && self.has_untried_crash_points() => {
-                    share * SWEEP
-                }
-                Excursion::Operation if self.has_untried_meetings() => share * UNMET,
-                _ => share,
-            };
-            let weight = match self.ledger.usual_time(name) {
-                Some(time) => share / time.as_secs_f64(),
-                None => share / (self.request.failover_time * 3).as_secs_f64(),
-            };
-            let is_planned =
-                |entry: &Entry| matches!(entry, Entry::Excursion { kind } if kind == name);
-            let is_new =
-                self.ledger.usual_time(name).is_none() && !self.entries.values().any(is_planned);
-            let weight = if is_new { weight * UNPLAYED } else { weight };
-            (kind, name, weight)
-        }));
+        let mut kinds = self.excursion_weights();
         while let Ok(&(kind, name, _)) = kinds.choose_weighted(self.rng, |it| it.2) {
             let start = self.steps.len();
             match kind {
@@ -103,6 +85,36 @@ impl Planner<'_> {
             kinds.retain(|it| it.0 != kind);
         }
         false
+    }
+
+    /// Weighs the kinds so that each gets its share of the time. A validation has too few excursions
+    /// to leave that to chance, so a kind that has fallen behind the others is preferred.
+    fn excursion_weights(&self) -> Vec<(Excursion, &'static str, f64)> {
+        let guess = self.request.failover_time * 3;
+        let usual = |name| self.ledger.usual_time(name).unwrap_or(guess).as_secs_f64();
+        let share = |kind, share| match kind {
+            Excursion::Operation if self.has_untried_meetings() => share * UNMET,
+            _ => share,
+        };
+        // The seconds that a kind has had for each part of its share, the planned ones included.
+        let had = Excursion::ALL.map(|(kind, name, own)| {
+            let is_own =
+                |entry: &&Entry| matches!(entry, Entry::Excursion { kind } if kind == name);
+            let count = self.ledger.played(name) + self.entries.values().filter(is_own).count();
+            (count as f64 + 0.5) * usual(name) / share(kind, own)
+        });
+        let mut sorted = had;
+        sorted.sort_by(f64::total_cmp);
+        let median = sorted[sorted.len() / 2];
+        let is_sweeping = self.request.sweeps && self.has_untried_crash_points();
+        let weigh = |((kind, name, own), had): ((Excursion, &'static str, f64), f64)| {
+            let factor = match kind {
+                Excursion::CrashPoint if is_sweeping => SWEEP,
+                _ => (median / had).powi(2).clamp(1.0, BEHIND_MAX),
+            };
+            (kind, name, share(kind, own) * factor / usual(name))
+        };
+        Excursion::ALL.into_iter().zip(had).map(weigh).collect()
     }
 
     fn mix(&mut self) {

@@ -53,8 +53,8 @@ pub(in crate::validate) fn only_operations(
 }
 
 impl<'a> Planner<'a> {
-    /// Lets one operation meet one fault on its node. A fault that leaves the store running comes
-    /// first, so that the operation runs into it. Any other interrupts the operation.
+    /// Lets an operation meet a fault on its node. A fault that leaves the store running comes first,
+    /// so that this operation and then the others run into it. Any other interrupts the operation.
     pub(super) fn operation_under_fault(&mut self) {
         let Some((operation, fault)) = self.draw_meeting() else { return };
         let victim = match operation.targets[..] {
@@ -68,9 +68,23 @@ impl<'a> Planner<'a> {
         let (name, pair) = meeting_names(operation, fault);
         let entry = Some(Entry::Move { name, pair: Some(pair) });
         if !fault.family.is_disruptive() || fault.holds_network() && self.chance(0.5) {
+            // Under load, the clients' writes run into the fault first, and may end the process.
+            if self.chance(0.6) {
+                self.set_load(Load::Idle);
+                self.wait([Condition::Drained], self.failovers(1));
+            }
             self.inject(fault, target, "", entry);
-            let running = self.inject(operation, target, "", None);
-            self.wait([Condition::Done(running.name)], self.failovers(1));
+            let mut others = self.request.faults.clone();
+            others.retain(|it| {
+                it.operation.is_some() && it.name != operation.name && it.targets.contains(&target)
+            });
+            others.shuffle(self.rng);
+            // A node that is cut off would only keep each of them waiting.
+            others.retain(|_| !fault.family.is_disruptive());
+            for operation in [operation].into_iter().chain(others) {
+                let running = self.inject(operation, target, "", None);
+                self.wait([Condition::Done(running.name)], self.failovers(1));
+            }
         } else {
             self.inject(operation, target, "", None);
             let time = self.time(0.001, 0.1);
