@@ -103,7 +103,7 @@ impl Registry {
     ///
     /// use deposed::core::*;
     /// use deposed::history::Value;
-    /// use deposed::workloads::client::Operation;
+    /// use deposed::workloads::client::ClientOperation;
     /// use deposed::workloads::client::driver::*;
     /// use deposed::{Registry, async_trait};
     /// use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -155,8 +155,8 @@ impl Registry {
     ///         op: &Invocation,
     ///         attempt: &mut Attempt,
     ///     ) -> Result<Value, ClientError> {
-    ///         let Operation::CounterAdd(amount) = Operation::parse(op)? else {
-    ///             return Err(Operation::unsupported(op));
+    ///         let ClientOperation::CounterAdd(amount) = ClientOperation::parse(op)? else {
+    ///             return Err(ClientOperation::unsupported(op));
     ///         };
     ///         let request = async {
     ///             let (line, mut reply) = (format!("INCR {amount}\n"), String::new());

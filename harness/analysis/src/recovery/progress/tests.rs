@@ -156,7 +156,10 @@ impl Story {
     fn assess<T>(self, read: impl Fn(&Assessment<'_>) -> T) -> T {
         let mut story = self.heal().serve();
         story.push(LogEvent::FinalPhase.to_op());
-        let story = story.serve();
+        let mut story = story.serve();
+        if story.ops.iter().any(|op| &*op.f == "read") {
+            story = story.read(OpType::Ok, 1);
+        }
         let history = &History::from_ops(Header::default(), &story.ops);
         let (plan, record, crashes) = (&story.plan, &story.record, &NO_CRASHES);
         let checkers = crate::checkers(plan, record, history, crashes).into_iter();
