@@ -26,7 +26,7 @@ pub(super) struct Tally {
     pub(super) examples: Vec<Anomaly>,
 }
 
-/// What one or more sweeps found and measured.
+/// The findings and measurements of one or more sweeps.
 #[derive(Default)]
 pub(super) struct SweepResults {
     /// Anomalies that break a guarantee.

@@ -1,4 +1,4 @@
-//! What the faults of one run know about each other.
+//! The state that the faults of one run share.
 
 mod damage_log;
 mod removed;

@@ -1,6 +1,6 @@
 //! The excursion in which nodes that lag have to learn from one that has just been through a fault.
 //!
-//! What a fault does to one follower rarely shows, because the leader has the same data and repairs
+//! The harm of a fault to one follower rarely shows, because the leader has the same data and repairs
 //! it. Here the leader goes before it can, and those that remain have missed what the victim took:
 //!
 //! ```text
