@@ -40,7 +40,7 @@ use crate::run_dir::{RunDir, RunRecord, RunStatus};
 use crate::{Failure, exit};
 
 /// The cause of a run's early end when the online checker has found a violation.
-pub(crate) const FAIL_FAST: &str = "--fail-fast";
+pub(crate) const FAIL_FAST: &str = "a violation";
 
 /// The condition under which the system is left running after a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -505,7 +505,7 @@ impl Runner<'_> {
                 let guarantees = &plan.system.guarantees;
                 if let Some(found) = online::first_violation(ops, &header, &workload, guarantees) {
                     let Anomaly { kind, summary, .. } = found;
-                    events.warn(format!("{FAIL_FAST}: stopping at {kind}: {summary}"));
+                    events.warn(format!("stopping at {kind}: {summary}"));
                     violated.store(true, Ordering::Relaxed);
                 }
             });

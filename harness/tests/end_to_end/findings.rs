@@ -32,7 +32,7 @@ fn stale_reads_stop_a_run_with_fail_fast() {
     sandbox
         .run("run etcd --set read=serializable --faults partition --time 2m --fail-fast")
         .exits(1)
-        .prints(&["INVALID", "linearizable", "interrupted by --fail-fast"]);
+        .prints(&["INVALID", "linearizable", "interrupted by a violation"]);
     let results = sandbox.json("results.json");
     assert_eq!(results["verdict"], "invalid");
     let checks = results["checks"].as_array().unwrap();
