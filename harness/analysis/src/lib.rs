@@ -27,6 +27,7 @@ mod record;
 mod recovery;
 mod reply;
 mod results;
+mod rollback;
 mod run;
 #[cfg(test)]
 mod script;
@@ -59,6 +60,7 @@ pub use recovery::{
 };
 pub use reply::{reply_field, split};
 pub use results::{RESULTS_SCHEMA, Results, RunName};
+pub use rollback::can_follow_from_rollback;
 pub use run::{Check, Run};
 pub use service::{is_progress, is_served, is_write};
 pub use signature::Signature;

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use deposed_analysis::can_follow_from_rollback;
 use deposed_checkers::{Anomaly, Guarantee, Guarantees};
 use deposed_core::Workload;
 use deposed_core::plan::Limits;
@@ -61,7 +62,11 @@ fn violation(history: &History, workload: &dyn Workload, settings: &Guarantees) 
     let checkers = workload.checkers(settings);
     let checks = checkers.iter().map(|it| run_checker(history, &**it, &limits, &Events::new(drop)));
     let mut anomalies = checks.flat_map(|check| check.analysis.anomalies);
-    anomalies.find(|anomaly| reads_are_fresh || !anomaly.kind.is_loss())
+    anomalies.find(|Anomaly { kind, .. }| {
+        // Whether a rollback explains it is left to the offline analysis.
+        let may_be_waived = !settings.durability && can_follow_from_rollback(kind);
+        !may_be_waived && (reads_are_fresh || !kind.is_loss())
+    })
 }
 
 #[cfg(test)]

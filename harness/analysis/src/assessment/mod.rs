@@ -78,8 +78,11 @@ impl<'a> Assessment<'a> {
         if gaps::full_disk(run, &faults).is_some() {
             findings.clear();
         }
-        findings.iter_mut().for_each(|finding| finding.narrow(run.plan));
-        findings.iter_mut().for_each(|finding| crate::damage::attribute(finding, &run, &faults));
+        for finding in &mut findings {
+            finding.narrow(run.plan);
+            crate::damage::attribute(finding, &run, &faults);
+            crate::rollback::attribute(finding, run.plan, &faults);
+        }
         // That may have waived some, and violations come first.
         findings.sort_by_key(|finding| finding.status != Status::Violation);
         let service = Service::new(&run);
@@ -120,10 +123,10 @@ impl<'a> Assessment<'a> {
         guarantees.chain(checks).chain(gaps).max().unwrap_or(Verdict::Unknown)
     }
 
-    /// Returns a checker's verdict without the violations that are waived as the effects of damage.
+    /// Returns a checker's verdict without the violations that are waived for what has caused them.
     fn verdict_of(&self, analysis: &Analysis) -> Verdict {
         let own = || self.findings.iter().filter(|it| std::ptr::eq(it.analysis, analysis));
-        let is_waived = own().any(|finding| finding.damage.is_some())
+        let is_waived = !analysis.anomalies.is_empty()
             && own().all(|finding| finding.status != Status::Violation);
         match (is_waived, analysis.undecided.is_empty()) {
             (false, _) => analysis.verdict,
