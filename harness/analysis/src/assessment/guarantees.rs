@@ -151,10 +151,22 @@ fn obstacle(assessment: &Assessment<'_>, guarantee: Guarantee) -> Option<Gap> {
     if checks.is_empty() && assessment.run.plan.workload.guarantees.contains(&guarantee) {
         checks.extend(assessment.analyses().filter(|check| check.guarantee.is_none()));
     }
+    // In a mix, a check that has stopped says nothing about the guarantees of the other workloads.
+    let is_cut_short = |check: &Analysis| {
+        let mut own = assessment.findings.iter().filter(|it| std::ptr::eq(it.analysis, check));
+        let workloads = &assessment.run.plan.workload;
+        check.verdict == Verdict::Invalid
+            && check.figures.one_per_key
+            && own.any(|it| {
+                check.guarantee.is_some()
+                    || workloads.guarantees_of(it.workload).contains(&guarantee)
+            })
+    };
     checks.into_iter().find_map(|check| match check.undecided.first() {
         Some(part) => Some(Gap::new(format!("not decided by {}: {}", check.checker, part.reason))),
-        None => (check.verdict == Verdict::Invalid && check.figures.one_per_key)
-            .then(|| Gap::new("the check of a key stops at its first violation")),
+        None => {
+            is_cut_short(check).then(|| Gap::new("the check of a key stops at its first violation"))
+        }
     })
 }
 
