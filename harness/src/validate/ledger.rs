@@ -50,6 +50,9 @@ pub(crate) struct Site {
 pub(super) struct Sweep {
     pub(super) site: Site,
     pub(super) round: u32,
+    /// How often the situation has been brought about for this fault.
+    #[serde(default)]
+    pub(super) visits: u32,
     /// The points at which the fault has struck, once for each time.
     pub(super) hits: Vec<CrashPoint>,
 }
@@ -95,7 +98,11 @@ impl Ledger {
                 if let Some(option) = &injection.corruption {
                     *self.corruptions.entry(option.clone()).or_default() += 1;
                 }
-                match (record.trial.entries.get(&injection.step), injection.point()) {
+                let entry = record.trial.entries.get(&injection.step);
+                if let Some(Entry::CrashPoint { site, is_first: true, .. }) = entry {
+                    self.sweep_mut(site).visits += 1;
+                }
+                match (entry, injection.point()) {
                     (Some(Entry::CrashPoint { site, .. }), Some(point)) => {
                         self.sweep_mut(site).hits.push(point);
                     }
@@ -107,7 +114,7 @@ impl Ledger {
                         let sweep = self.sweep_mut(site);
                         sweep.round = sweep.round.max(round + 1);
                     }
-                    (Some(entry), _)
+                    (Some(entry @ Entry::Move { .. }), _)
                         if injection.effect == Effect::Proven && verdict != Verdict::Unknown =>
                     {
                         self.expect(entry);
@@ -144,9 +151,13 @@ impl Ledger {
 
     /// Counts a move as tried. At which crash point a trigger will fire cannot be expected.
     pub(super) fn expect(&mut self, entry: &Entry) {
-        if let Entry::Move { name, pair } = entry {
-            self.moves.insert(name.clone());
-            self.pairs.extend(pair.clone());
+        match entry {
+            Entry::Move { name, pair } => {
+                self.moves.insert(name.clone());
+                self.pairs.extend(pair.clone());
+            }
+            Entry::CrashPoint { site, is_first: true, .. } => self.sweep_mut(site).visits += 1,
+            _ => {}
         }
     }
 
@@ -168,6 +179,10 @@ impl Ledger {
         self.sweeps.iter().find(|sweep| sweep.site == *site).map_or(0, |sweep| sweep.round)
     }
 
+    pub(super) fn visits(&self, site: &Site) -> u32 {
+        self.sweeps.iter().find(|sweep| sweep.site == *site).map_or(0, |sweep| sweep.visits)
+    }
+
     /// Returns the name and the contents of the list of points that a trigger passes over.
     pub(super) fn list(&self, site: &Site, round: u32) -> (String, BTreeSet<CrashPoint>) {
         let Site { fault, situation } = site;
@@ -185,7 +200,7 @@ impl Ledger {
     fn sweep_mut(&mut self, site: &Site) -> &mut Sweep {
         let known = self.sweeps.iter().position(|sweep| sweep.site == *site);
         let position = known.unwrap_or_else(|| {
-            self.sweeps.push(Sweep { site: site.clone(), round: 0, hits: Vec::new() });
+            self.sweeps.push(Sweep { site: site.clone(), round: 0, visits: 0, hits: Vec::new() });
             self.sweeps.len() - 1
         });
         &mut self.sweeps[position]

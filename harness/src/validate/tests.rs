@@ -13,7 +13,7 @@ use deposed_report::scorecard::Scorecard;
 use super::dir::Manifest;
 use super::findings::group;
 use super::follow_up::investigate;
-use super::ledger::Ledger;
+use super::ledger::{Ledger, Site};
 use super::scorecard::Validation;
 use super::search::Search;
 use super::store::Store;
@@ -250,6 +250,25 @@ fn every_action_is_tried_at_crash_points_and_the_first_start_is_swept() {
         assert!(sites.iter().any(|site| site.fault == action), "{action}");
     }
     assert!(sites.iter().any(|site| site.situation == "first-start"));
+}
+
+#[test]
+fn a_sweep_gets_to_every_situation_although_none_runs_out_of_points() {
+    let mut store = store_of("toy");
+    store.layouts.truncate(1);
+    let records = simulate_with(&store, 60 * MINUTE, &Ledger::default(), |trial, outcome| {
+        for injection in outcome.injections.iter_mut().filter(|it| it.effect == Effect::Skipped) {
+            let subject = format!("{:?} {}", trial.estimate, injection.step);
+            injection.hit =
+                Some(CrashPoint { call: PointCall::Log, subject }.trigger(When::After, 1));
+            injection.effect = Effect::Proven;
+        }
+    });
+    let ledger = Ledger::default().with(&records);
+    for situation in super::walk::situations(&store.layouts[0]) {
+        let site = Site { fault: "kill".into(), situation: situation.name() };
+        assert!(ledger.visits(&site) > 0, "{site:?}");
+    }
 }
 
 #[test]

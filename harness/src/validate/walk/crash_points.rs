@@ -111,7 +111,8 @@ impl<'a> Planner<'a> {
         let mut options = Vec::new();
         for action in self.actions() {
             for situation in situations(self.request.layout) {
-                let round = self.ledger.round(&action.site(situation));
+                let site = action.site(situation);
+                let round = self.ledger.round(&site);
                 // A plain crash at every point comes before anything else at any.
                 let is_swept = self.request.sweeps && action.fault.family == FaultFamily::Crash;
                 let mut urgency = if is_swept { 30.0 } else { 1.0 };
@@ -119,6 +120,9 @@ impl<'a> Planner<'a> {
                 if round == 0 && matches!(situation, Situation::Serving(_)) {
                     urgency *= 4.0;
                 }
+                // A store has some new log line to offer in almost any situation, so few rounds end.
+                // Without this, a validation may never get to some situations.
+                urgency /= f64::from(self.ledger.visits(&site) + 1).powi(2);
                 options.push((action, situation, round, urgency / f64::from(round + 1).powi(3)));
             }
         }
@@ -142,13 +146,16 @@ impl<'a> Planner<'a> {
             }
         }
         // Recovery has crash points too, and each costs only one more start.
-        let is_start = matches!(situation, Situation::Restart | Situation::CatchUp);
+        let needs_snapshot = matches!(situation, Situation::CatchUp | Situation::Reconnect);
+        let is_start = needs_snapshot || matches!(situation, Situation::Restart);
         if family == FaultFamily::Crash && (is_start || self.chance(0.2)) {
-            for _ in 1..if round == 0 && self.request.sweeps {
-                self.count(3, 16)
-            } else {
-                self.count(1, 5)
-            } {
+            let links = match round {
+                // That absence was costly, and the node still needs the snapshot after each crash.
+                0 if needs_snapshot => self.count(16, 40),
+                0 if self.request.sweeps => self.count(3, 16),
+                _ => self.count(1, 5),
+            };
+            for _ in 1..links {
                 let next = self.arm(action, Situation::Restart, false);
                 self.bring_back(&made, &next);
                 made = next;
