@@ -122,9 +122,11 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "The store acknowledged a delete, and ended with the value that it had removed.",
             QUORUM,
         ),
-        Kind::DualLeader => {
-            ("split-brain period{s}", "Two nodes acted as leader at the same time.", SINGLE_LEADER)
-        }
+        Kind::DualLeader => (
+            "split-brain period{s}",
+            "Two nodes led at the same time, or in the same epoch.",
+            SINGLE_LEADER,
+        ),
         Kind::DualLeaderEffect => (
             "operation{s} served by a deposed leader",
             "The old leader kept serving clients after its successor had taken over.",
