@@ -45,7 +45,7 @@ async fn faults_outlive_a_killed_agent_and_end_with_the_lease() {
     // A slow disk is proven by a delayed sync, and the store itself never syncs.
     net.node(4).sh(&format!("echo x | dd of={DATA}/mine conv=fsync 2>&1"));
     for fault in &mut faults {
-        fault.verify().await.unwrap();
+        fault.until_proven().await;
     }
     drop((faults, shared));
     net.on_all(KILL_AGENTS);
@@ -75,7 +75,10 @@ async fn a_false_claim_of_injection_is_detected() {
     install_fake_agent(&net);
     join_all(faults.iter_mut().map(async |(fault, expected)| {
         fault.inject().await.unwrap();
-        assert_fails(fault.verify().await, expected);
+        // On a busy machine, a sync can be slow without any fault.
+        let is_expected = |summary: &String| summary.contains(*expected);
+        let result = fault.verify_until(|result| result.as_ref().err().is_none_or(is_expected));
+        assert_fails(result.await, expected);
     }))
     .await;
 }

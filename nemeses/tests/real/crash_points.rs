@@ -55,8 +55,11 @@ async fn a_point_of_a_restart_is_listed_and_then_hit() {
 #[tokio::test]
 async fn untried_points_are_chained_through_a_start() {
     let (net, cx) = cluster(1).await;
-    let (shared, mut hits) = (lease(15), Vec::new());
-    let mut previous = Fault::proven("kill", &cx).await;
+    // A node serves one connection at a time, so concurrent faults must share it, as in a run.
+    let (shared, mut hits) = (lease(300), Vec::new());
+    let mut previous = Fault::prepare("kill", &cx, &shared).await.unwrap();
+    previous.inject().await.unwrap();
+    previous.until_proven().await;
     net.node(1).sh(&format!("touch {DATA}/other; rm {DATA}/beats"));
     for _ in 0..2 {
         let mut armed = Fault::prepare("kill after untried all", &cx, &shared).await.unwrap();

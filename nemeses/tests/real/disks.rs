@@ -11,12 +11,13 @@ async fn only_the_requested_io_fails() {
     assert!(write().contains("Input/output error"));
     assert_eq!(net.node(1).sh(&format!("tail -n 1 {DATA}/beats")), "beat");
     errors.heal().await.unwrap();
+    until_clean(&net).await;
     assert!(!write().contains("error"));
     // The store itself never syncs.
     let mut slow = Fault::injected("slow-disk:300ms", &cx).await;
     assert_fails(slow.verify().await, "0 syncs of the store were delayed");
     write();
-    slow.verify().await.unwrap();
+    slow.until_proven().await;
     slow.heal().await.unwrap();
     until_clean(&net).await;
 }

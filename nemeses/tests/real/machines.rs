@@ -50,7 +50,7 @@ async fn every_part_of_the_evidence_is_required() {
     let mut freeze = Fault::prepare("node-freeze", &cx, &lease(1)).await.unwrap();
     freeze.inject().await.unwrap();
     until("the hold is renewed", || *control.renewals.lock().unwrap() > 1).await;
-    assert_fails(off.verify().await, "SSH still answers");
+    off.until_disproven("SSH still answers").await;
 
     net.node(1).set_unreachable(true);
     assert_fails(off.verify().await, "released early");

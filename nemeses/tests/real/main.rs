@@ -22,6 +22,22 @@ use deposed_nemeses::{Agents, Nemeses, SharedState};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
+/// The longest wait for a condition.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Parts of the summaries which say only that the store has not run into the fault yet. A store that
+/// is short of CPU time may take longer to do so than a verification waits.
+const NOT_YET: [&str; 8] = [
+    "no packet of the store",
+    "no connection over",
+    ": 0 requests of the store",
+    ": 0 syncs of the store",
+    "in 0 periods",
+    "reached 0 times",
+    "stopped in only",
+    "does not run at all",
+];
+
 /// One injection that a test drives step by step. Failures to verify or heal become `Err(summary)`.
 struct Fault {
     nemesis: Box<dyn Nemesis>,
@@ -67,7 +83,7 @@ impl Fault {
 
     async fn proven(spec: &str, cx: &FaultContext) -> Self {
         let mut fault = Self::injected(spec, cx).await;
-        fault.verify().await.unwrap_or_else(|summary| panic!("{spec}: {summary}"));
+        fault.until_proven().await;
         fault
     }
 
@@ -77,6 +93,35 @@ impl Fault {
 
     async fn verify(&mut self) -> Result<Evidence, String> {
         proven(self.nemesis.verify(&self.cx, &self.choice, &self.name).await)
+    }
+
+    /// Verifies until a result `is_final`, or else returns the last one.
+    async fn verify_until(
+        &mut self,
+        is_final: impl Fn(&Result<Evidence, String>) -> bool,
+    ) -> Result<Evidence, String> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let result = self.verify().await;
+            if is_final(&result) || Instant::now() > deadline {
+                return result;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Waits for the store to run into the fault. Any other reason for doubt fails at once.
+    async fn until_proven(&mut self) -> Evidence {
+        let is_early = |summary: &String| NOT_YET.iter().any(|part| summary.contains(part));
+        let result = self.verify_until(|result| !result.as_ref().is_err_and(is_early)).await;
+        result.unwrap_or_else(|summary| panic!("{:?}: {summary}", self.choice))
+    }
+
+    /// Waits for a contradiction that a single sample or measurement can miss.
+    async fn until_disproven(&mut self, expected: &str) {
+        let is_expected = |summary: &String| summary.contains(expected);
+        let result = self.verify_until(|result| result.as_ref().is_err_and(is_expected)).await;
+        assert_fails(result, expected);
     }
 
     async fn heal(&mut self) -> Result<Evidence, String> {
@@ -97,7 +142,7 @@ fn assert_fails<T>(result: Result<T, impl ToString>, expected: &str) {
 }
 
 async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + PATIENCE;
     while !condition() {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(100)).await;

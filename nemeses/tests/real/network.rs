@@ -1,6 +1,6 @@
 //! Network faults: which traffic they affect, and what proves or disproves them.
 
-use std::time::Duration;
+use deposed_core::Evidence;
 
 use crate::namespaces::Namespaces;
 use crate::store::{Store, cluster, until_clean};
@@ -15,12 +15,33 @@ fn disable(tool: &str) -> String {
     format!("mount --bind /dev/null $(readlink -f /usr/sbin/{tool})")
 }
 
-/// Connects over TCP and returns `open`, `refused` or `timeout`.
-fn connect(net: &Namespaces, from: usize, to: usize, port: u16) -> String {
-    net.node(from).sh(&format!(
-        "timeout 1 bash -c ': </dev/tcp/10.99.0.{to}/{port}'
+/// Connects over TCP, and asserts that the outcome is `open`, `refused` or `timeout`.
+#[track_caller]
+fn assert_connection(net: &Namespaces, from: usize, to: usize, port: u16, expected: &str) {
+    let limit = if expected == "timeout" { 1 } else { 10 };
+    let outcome = net.node(from).sh(&format!(
+        "timeout {limit} bash -c ': </dev/tcp/10.99.0.{to}/{port}'
         case $? in 0) echo open;; 124) echo timeout;; *) echo refused;; esac"
-    ))
+    ));
+    assert_eq!(outcome, expected, "from n{from} to n{to}:{port}");
+}
+
+/// Returns the number of datagrams that each node has accepted on port 777.
+fn arrived(net: &Namespaces) -> Vec<String> {
+    net.on_all(r"iptables -vS INPUT | sed -n 's/.*777 -c \([0-9]*\) .*/\1/p'")
+}
+
+/// Waits until packets of the store were dropped on every `(receiver, sender)` link. The first link
+/// already proves a partition.
+async fn until_dropped(partition: &mut Fault, links: [(&str, &str); 2]) -> Evidence {
+    let on_all_links = |evidence: &Evidence| {
+        links.iter().all(|&(to, from)| evidence.figures[to]["dropped"][from].as_u64() > Some(0))
+    };
+    partition.until_proven().await;
+    let result = partition.verify_until(|result| result.as_ref().ok().is_none_or(on_all_links));
+    let evidence = result.await.unwrap();
+    assert!(on_all_links(&evidence), "{}", evidence.figures);
+    evidence
 }
 
 #[tokio::test]
@@ -39,12 +60,12 @@ async fn both_backends_cut_both_families_and_preserve_the_hosts_rules() {
     let cut =
         [(1, "10.99.0.2"), (1, "fd99::3"), (2, "fd99::1"), (3, "10.99.0.1"), (1, "10.98.0.2")];
     let intact = [(2, "10.99.0.3"), (3, "fd99::2")];
-    assert_eq!(net.pingable(&[&cut[..], &intact].concat()), intact);
-    let figures = partition.verify().await.unwrap().figures;
+    until("the other links work", || net.pingable(&intact) == intact).await;
+    assert_eq!(net.pingable(&cut), []);
+    let figures = until_dropped(&mut partition, [("n2", "n1"), ("n3", "n1")]).await.figures;
     assert!(figures["n1"]["isolated"] == true && figures["n2"]["isolated"].is_null(), "{figures}");
     for (node, backend) in [("n2", "iptables"), ("n3", "nft")] {
         assert_eq!(figures[node]["backend"], backend);
-        assert!(figures[node]["dropped"]["n1"].as_u64().unwrap() > 0, "{figures}");
     }
     net.node(1).sh("nft delete table inet deposed");
     assert_fails(partition.verify().await, "n1 ");
@@ -68,7 +89,7 @@ async fn a_cut_follows_addresses_that_move_across_it() {
         address(to, "add", host);
     }
     let reachable = [2, 3, 4].map(|node| (node, "10.99.0.100"));
-    assert_eq!(net.pingable(&reachable), reachable);
+    until("the address is reachable", || net.pingable(&reachable) == reachable).await;
     // Replies would be dropped in any case, so count what arrives.
     net.on_all("iptables -A INPUT -p udp --dport 777 -j ACCEPT");
     for (node, source) in [(1, 200), (2, 100)] {
@@ -77,8 +98,8 @@ async fn a_cut_follows_addresses_that_move_across_it() {
                 LocalAddr => "10.99.0.{source}", PeerAddr => "10.99.0.$_:777")->send("x") for 3, 4'"#
         ));
     }
-    let arrived = net.on_all(r"iptables -vS INPUT | sed -n 's/.*777 -c \([0-9]*\) .*/\1/p'");
-    assert_eq!(arrived[2..], ["1", "1"]);
+    until("datagrams arrive", || arrived(&net)[2..].iter().all(|count| count != "0")).await;
+    assert_eq!(arrived(&net)[2..], ["1", "1"]);
     partition.verify().await.unwrap();
     partition.heal().await.unwrap();
 }
@@ -89,10 +110,8 @@ async fn the_stores_own_ip_protocol_proves_a_partition() {
     net.on_all("touch /run/vrrp");
     net.node(2).sh(&disable("nft"));
     let cx = Store::new(0).deploy(&net).await;
-    let figures = Fault::proven("partition:n1", &cx).await.verify().await.unwrap().figures;
-    for (receiver, sender) in [("n1", "n2"), ("n2", "n1")] {
-        assert!(figures[receiver]["dropped"][sender].as_u64().unwrap() > 0, "{figures}");
-    }
+    let mut partition = Fault::injected("partition:n1", &cx).await;
+    until_dropped(&mut partition, [("n1", "n2"), ("n2", "n1")]).await;
 }
 
 #[tokio::test]
@@ -100,7 +119,7 @@ async fn traffic_other_than_the_stores_proves_nothing() {
     let net = Namespaces::new(2);
     let cx = Store::new(0).deploy(&net).await;
     let mut partition = Fault::injected("partition:n1", &cx).await;
-    assert_eq!(connect(&net, 1, 2, 9999), "timeout");
+    assert_connection(&net, 1, 2, 9999, "timeout");
     assert_fails(partition.verify().await, "no packet of the store was blocked");
     partition.heal().await.unwrap();
     assert_fails(Fault::injected("packets:delay=5ms", &cx).await.verify().await, "no connection");
@@ -122,11 +141,7 @@ async fn store_traffic_that_crosses_through_nat_disproves_a_partition() {
     let cx = Store::new(2).deploy(&net).await;
     let mut partition = Fault::injected("partition:n1", &cx).await;
     // A snapshot can fall between two of the store's short connections.
-    for _ in 0..3 {
-        tokio::time::sleep(Duration::from_millis(400)).await;
-        let _ = partition.verify().await;
-    }
-    assert_fails(partition.verify().await, "n2 still receives the store's traffic from n1");
+    partition.until_disproven("n2 still receives the store's traffic from n1").await;
 }
 
 #[tokio::test]
@@ -139,10 +154,8 @@ async fn a_one_way_partition_passes_the_other_direction() {
     }
     let expected =
         if partition.choice.parameters["cut"] == "n1 -x-> n2" { ["1", "0"] } else { ["0", "1"] };
-    assert_eq!(
-        net.on_all(r"iptables -vS INPUT | sed -n 's/.*777 -c \([0-9]*\) .*/\1/p'"),
-        expected
-    );
+    until("a datagram arrives", || arrived(&net) != ["0", "0"]).await;
+    assert_eq!(arrived(&net), expected);
 }
 
 #[tokio::test]
@@ -152,7 +165,8 @@ async fn ssh_survives_when_the_controller_runs_on_an_isolated_node() {
     net.node(2).set_ssh("10.99.0.2 50001 10.99.0.2 22");
     let _partition = Fault::proven("partition:halves", &cx).await;
     // No sshd listens, so a refusal shows a round trip.
-    assert_eq!([connect(&net, 2, 1, 22), connect(&net, 1, 2, 22)], ["refused", "timeout"]);
+    assert_connection(&net, 2, 1, 22, "refused");
+    assert_connection(&net, 1, 2, 22, "timeout");
 }
 
 #[tokio::test]
@@ -160,14 +174,16 @@ async fn reject_flap_and_single_ports_behave_as_described() {
     let (net, cx) = cluster(2).await;
     for (spec, store_port) in [("reject:n1", "refused"), ("partition:n1@tcp/7000", "timeout")] {
         let mut fault = Fault::proven(spec, &cx).await;
-        assert_eq!([connect(&net, 1, 2, 7000), connect(&net, 2, 1, 7001)], [store_port, "refused"]);
+        assert_connection(&net, 1, 2, 7000, store_port);
+        assert_connection(&net, 2, 1, 7001, "refused");
         fault.heal().await.unwrap();
-        assert_eq!(connect(&net, 1, 2, 7000), "open");
+        assert_connection(&net, 1, 2, 7000, "open");
     }
     let mut flap = Fault::injected("flap:n1", &cx).await;
-    let replies = net.node(1).sh("ping -n -c 30 -i 0.05 -W 1 10.99.0.2 | grep -c 'bytes from'");
-    assert!((1..30).contains(&replies.parse().unwrap()), "{replies} replies");
-    flap.verify().await.unwrap();
+    let replies = || net.node(1).sh("ping -n -c 1 -W 0.2 10.99.0.2 | grep -c 'bytes from'");
+    until("the link passes", || replies() == "1").await;
+    until("the link is cut again", || replies() == "0").await;
+    flap.until_proven().await;
     flap.heal().await.unwrap();
     until_clean(&net).await;
 }
@@ -177,7 +193,8 @@ async fn delayed_packets_arrive_in_order_when_the_fault_is_healed() {
     let (net, cx) = cluster(3).await;
     let mut delay = Fault::proven("delay:n1/n2", &cx).await;
     let intact = [(1, "10.99.0.3")];
-    assert_eq!(net.pingable(&[(2, "10.99.0.1"), (1, "fd99::2"), intact[0]]), intact);
+    until("the other link works", || net.pingable(&intact) == intact).await;
+    assert_eq!(net.pingable(&[(2, "10.99.0.1"), (1, "fd99::2")]), []);
     // Nothing sends a datagram again, and its sender is gone by the time that it arrives.
     let receive = "my $s = IO::Socket::INET->new(Proto => q(udp), LocalPort => 7005); $| = 1; \
         print q(up); for (1..5) { $s->recv(my $data, 9); print $data }";
@@ -221,7 +238,7 @@ async fn a_delay_affects_only_its_link_and_its_removal_is_detected() {
     let mut packets = Fault::proven("packets:delay=200ms:n1..n2", &cx).await;
     assert!(min_rtt(2) >= 199.0 && min_rtt(3) < 199.0);
     net.on_all("iptables -t mangle -F DEPOSED-QUEUE; tc qdisc del dev eth0 root");
-    assert_fails(packets.verify().await, "a ping took only");
+    packets.until_disproven("a ping took only").await;
     packets.heal().await.unwrap();
     until_clean(&net).await;
 }

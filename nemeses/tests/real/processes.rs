@@ -16,6 +16,7 @@ async fn faults_reach_all_processes_of_the_targeted_services_and_no_others() {
     let net = Namespaces::new(1);
     let cx = Store { sidecar: true, ..Store::new(1) }.deploy(&net).await;
     net.node(1).sh("setsid -f sleep 333333 >/dev/null 2>&1");
+    until("everything runs", || net.node(1).sh(STATES) == "run run run run").await;
     for (spec, states, same_server) in [
         ("kill", "gone gone run run", false),
         ("kill@sidecar", "run run gone run", true),
@@ -60,7 +61,7 @@ async fn an_interrupted_pause_is_disproven() {
     ] {
         let mut fault = Fault::proven(spec, &cx).await;
         net.node(1).sh(&interruption);
-        assert_fails(fault.verify().await, "ran during the pause");
+        fault.until_disproven("ran during the pause").await;
         fault.heal().await.unwrap();
     }
 }
@@ -104,10 +105,10 @@ async fn throttling_and_restarts_are_proven_and_leave_a_running_store() {
         let pid = net.node(1).sh(PID);
         let mut fault = Fault::proven(spec, &cx).await;
         if spec.starts_with("memory") {
-            until("the OOM kill ends the service", || {
-                net.node(1).sh(STATES).starts_with("gone gone")
-            })
-            .await;
+            // Healing does not start a service whose supervisor has yet to exit.
+            let main = cx.system.services(cx.cluster.nodes().next().unwrap()).remove(0);
+            let script = format!("{} || echo ended", main.running_script());
+            until("the OOM kill ends the service", || net.node(1).sh(&script) == "ended").await;
         }
         fault.heal().await.unwrap();
         until_clean(&net).await;

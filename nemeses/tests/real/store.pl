@@ -10,10 +10,13 @@ my $size = -e "/run/hungry" ? 30e6 : 0;
 my $ballast = "x" x $size;
 my $vrrp;
 socket $vrrp, AF_INET, SOCK_RAW, 112 or die if -e "/run/vrrp";
+sub beat { if (open my $file, ">>", "beats") { syswrite $file, "beat\n" } }
+# A store that is ready has data.
+beat();
 my $listener = IO::Socket::INET->new(LocalPort => 7000, Listen => 99, ReuseAddr => 1, Blocking => 0) or die;
 my (%outgoing, @incoming);
 for (my $round = 0; ; $round++) {
-    if (open my $file, ">>", "beats") { syswrite $file, "beat\n" }
+    beat();
     while (my $peer = $listener->accept) { $peer->blocking(0); push @incoming, $peer }
     @incoming = grep { (sysread($_, my $buffer, 4096) // 1) > 0 } @incoming;
     # Reconnecting avoids long TCP backoffs after a partition.

@@ -94,7 +94,7 @@ mod tests {
     fn config(flags: &[&str]) -> Config {
         let fixed = [
             "standbyd --name n1 --listen [::1]:1 --data /d --role node --nodes n1=[::1]:1",
-            "--observer [::1]:2 --volume [::1]:3 --external-at [::1]:4 --term-ms 1000",
+            "--observer [::1]:2 --volume [::1]:3 --external-at [::1]:4 --term-ms 10000",
         ];
         let words = fixed.iter().flat_map(|part| part.split(' ')).chain(flags.iter().copied());
         Config::parse_from(words)
@@ -107,13 +107,13 @@ mod tests {
         for (flags, has_bug) in [(&[][..], false), (&["--mistake", "renew-from-reply"][..], true)] {
             let mut lease = Lease::new(&config(flags));
             assert!(!lease.valid());
-            let asked = lease.request_time() - Duration::from_secs(1);
+            let asked = lease.request_time() - Duration::from_secs(10);
             lease.renew(asked, 0);
             assert_eq!(lease.valid(), has_bug);
             lease.renew(lease.request_time(), 0);
             assert!(lease.valid());
             assert_eq!(lease.expired_for(), Some(Duration::ZERO));
-            lease.renew(lease.request_time() - Duration::from_secs(5), 0);
+            lease.renew(lease.request_time() - Duration::from_secs(14), 0);
             assert_eq!(lease.expired_for() > Some(Duration::from_secs(4)), !has_bug);
             lease.end();
             assert!(!lease.valid());
@@ -124,7 +124,7 @@ mod tests {
     /// Both sides use the same deadline, but the holder subtracts its margin.
     #[test]
     fn a_deadline_by_the_wall_clock() {
-        let config = config(&["--clock", "wall", "--margin-ms", "999"]);
+        let config = config(&["--clock", "wall", "--margin-ms", "9999"]);
         let mut lease = Lease::new(&config);
         lease.renew(lease.request_time(), granted_until_ms(&config));
         std::thread::sleep(Duration::from_millis(3));

@@ -55,7 +55,7 @@ impl Etcd {
         let endpoint = etcd.spec(&[]).endpoint().unwrap();
         for attempt in 0.. {
             let Err(error) = endpoint.probe().unwrap().ready().await else { break };
-            assert!(attempt < 200, "{error}");
+            assert!(attempt < 600, "{error}");
             sleep(Duration::from_millis(100)).await;
         }
         assert_eq!(endpoint.probe().unwrap().primaries().await.unwrap().len(), 1);
@@ -136,9 +136,12 @@ async fn workloads_are_valid() {
     assert!((0..50).any(|_| invoke(&mut *client, &watch) == skipped));
 }
 
-/// Tries to acquire the lock for about five seconds, which is longer than a lease.
-async fn acquire(client: &mut dyn Client) -> Option<i64> {
-    for _ in 0..25 {
+/// The attempts to acquire a lock that take longer than a lease, and those that take a minute.
+const OUTLAST_LEASE: u32 = 25;
+const PATIENTLY: u32 = 300;
+
+async fn acquire(client: &mut dyn Client, attempts: u32) -> Option<i64> {
+    for _ in 0..attempts {
         if let Ok(grant) = client.invoke(&op("acquire", json!(["lock", null]))).await {
             return grant.as_list()?[1].get("token")?.as_int();
         }
@@ -153,17 +156,17 @@ async fn suspend_a_holder(etcd: &Etcd, session: &str, token: &str) -> Result<(),
     let (mut first, mut second) = (etcd.client(&settings).await, etcd.client(&settings).await);
     let with =
         |name, token: i64| op(name, json!(["lock", { "token": token, "id": "a", "value": 1 }]));
-    let old = acquire(&mut *first).await.unwrap();
+    let old = acquire(&mut *first, PATIENTLY).await.unwrap();
     if session == "true" {
-        assert_eq!(acquire(&mut *second).await, None, "heartbeats keep the lock");
+        assert_eq!(acquire(&mut *second, OUTLAST_LEASE).await, None, "heartbeats keep the lock");
     }
     first.invoke(&Invocation { then_suspend: true, ..with("renew", old) }).await.unwrap();
-    let new = acquire(&mut *second).await.unwrap();
+    let new = acquire(&mut *second, PATIENTLY).await.unwrap();
     second.invoke(&with("fenced-write", new)).await.unwrap();
     let stale_write = first.invoke(&with("fenced-write", old)).await;
     assert!(matches!(first.invoke(&with("renew", old)).await, Err(ClientError::Definite(_))));
     second.invoke(&with("release", new)).await.unwrap();
-    assert!(old < new && Some(new) < acquire(&mut *first).await);
+    assert!(old < new && Some(new) < acquire(&mut *first, PATIENTLY).await);
     stale_write.map(drop)
 }
 

@@ -35,7 +35,6 @@ impl Fixture {
         std::fs::write(dir.path().join("client.sh"), format!("cd {path}\n{script}")).unwrap();
         let (argv, log) = (vec!["sh".into(), format!("{path}/client.sh")], format!("{path}/log"));
         let mut spec = spec(ClientSource::Program { on_node: argv.clone(), argv, dir: None, log });
-        spec.op_timeout = Duration::from_secs(2);
         spec.settings.insert("tls".into(), "no".into());
         Self { dir, spec }
     }
@@ -110,7 +109,10 @@ async fn a_failed_exchange_is_explained_and_kills_the_process_tree() {
         (write("id=7; reply ok"), true, "its id must be 1"),
         (op("read", json!(["reply ok", null])), true, r#"a `value` like ["k0",3]"#),
     ] {
-        let fixture = Fixture::new(CLIENT);
+        let mut fixture = Fixture::new(CLIENT);
+        if message == "no reply within 2s" {
+            fixture.spec.op_timeout = Duration::from_secs(2);
+        }
         let mut client = fixture.connect(false).await.unwrap();
         match (client.invoke(&request).await, is_protocol_error) {
             (Err(ClientError::Protocol(why)), true)

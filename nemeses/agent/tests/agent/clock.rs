@@ -38,12 +38,18 @@ impl Store {
         Process::of(self.child.id()).unwrap()
     }
 
-    /// Returns the clock's offset in whole seconds.
+    /// Returns the clock's offset in whole seconds, from a reading that was quick enough to tell.
     fn offset_s(&mut self) -> i64 {
-        writeln!(self.child.stdin.as_ref().unwrap()).unwrap();
-        let reported: i64 = self.lines.next().unwrap().unwrap().parse().unwrap();
-        let off = (reported - now_ns()) as f64 / SECOND as f64;
-        off.round() as i64
+        let mut offset_ns = 0;
+        until("a reading is quick", || {
+            let before = now_ns();
+            writeln!(self.child.stdin.as_ref().unwrap()).unwrap();
+            let reported: i64 = self.lines.next().unwrap().unwrap().parse().unwrap();
+            let after = now_ns();
+            offset_ns = reported - before.midpoint(after);
+            after - before < SECOND / 2
+        });
+        (offset_ns as f64 / SECOND as f64).round() as i64
     }
 
     fn moved(&self, change: ClockChange) -> Spec {
@@ -56,6 +62,12 @@ impl Drop for Store {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Applies a change that can be verified only by a reading that falls within one of its periods.
+fn apply_periodic(node: &mut Node, spec: Spec) {
+    node.try_apply(spec).unwrap();
+    until("it is verified", || node.prove().holds);
 }
 
 #[test]
@@ -103,7 +115,10 @@ fn java_and_erlang_are_affected() {
 #[test]
 fn strobe_drift_and_scramble_take_effect() {
     let (mut node, mut store) = (Node::new(), Store::perl());
-    node.apply(store.moved(ClockChange::Strobe { offset_ms: 100_000, period_ms: 30 }));
+    apply_periodic(
+        &mut node,
+        store.moved(ClockChange::Strobe { offset_ms: 100_000, period_ms: 30 }),
+    );
     for wanted in [100, 0, 100] {
         until("the strobe is there", || store.offset_s() == wanted);
     }
@@ -112,17 +127,19 @@ fn strobe_drift_and_scramble_take_effect() {
 
     let first = node.apply(store.moved(ClockChange::Drift { rate_ppm: 900_000.0 }));
     until("a drift has gained", || store.offset_s() >= 1);
-    let then = node.prove();
-    assert!(then.holds, "{}", then.summary);
     let offset = |observation: &deposed_agent::Observation| {
         observation.figures["processes"][0]["offset_ns"].as_i64()
     };
-    assert!(offset(&then) > offset(&first));
+    until("the agent sees the gain", || {
+        let then = node.prove();
+        assert!(then.holds, "{}", then.summary);
+        offset(&then) > offset(&first)
+    });
     node.undo();
     assert_eq!(store.offset_s(), 0);
 
     let scramble = ClockChange::Scramble { max_ms: 100_000, period_ms: 50, seed: 1 };
-    node.apply(store.moved(scramble));
+    apply_periodic(&mut node, store.moved(scramble));
     until("the clock is ahead", || store.offset_s() > 5);
     until("the clock is behind", || store.offset_s() < -5);
     node.undo();
@@ -150,7 +167,10 @@ fn new_processes_are_patched() {
 #[test]
 fn watchdog_restores_the_clock() {
     let (mut node, mut store) = (Node::new(), Store::perl());
-    node.apply(store.moved(ClockChange::Strobe { offset_ms: 70_000, period_ms: 20 }));
+    apply_periodic(
+        &mut node,
+        store.moved(ClockChange::Strobe { offset_ms: 70_000, period_ms: 20 }),
+    );
     node.renew(Duration::from_secs(1));
     node.kill_agent();
     until("it is undone", || node.is_clean());

@@ -214,7 +214,7 @@ fn full_disk_stays_full_until_undone() {
     assert!(machine.sh(write).contains("No space left"));
     machine.sh("rm data/old; sync data");
     until("what was freed is taken", || machine.sh(write).contains("No space left"));
-    assert!(node.prove().holds);
+    until("the agent sees that too", || node.prove().holds);
     assert_eq!(machine.sh("cat log 2>/dev/null"), "");
     node.undo();
     assert!(!machine.sh(write).contains("No space left"));

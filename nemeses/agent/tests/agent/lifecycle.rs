@@ -177,7 +177,9 @@ fn watchdog_heals_only_after_the_lease_expires() {
     }
     for (node, target, renewed) in running {
         until("it runs again", || !stopped(&target));
-        assert!(renewed.elapsed() >= ttl, "too early: {:?}", renewed.elapsed());
+        // The expiry is stored in whole milliseconds.
+        let elapsed = renewed.elapsed();
+        assert!(elapsed + Duration::from_millis(1) >= ttl, "too early: {elapsed:?}");
         until("it is forgotten", || node.records() == 0);
     }
 }

@@ -66,6 +66,24 @@ impl Link {
         }
     }
 
+    /// Pings, and asserts that there is one reply to each request. The kernel counts them, because
+    /// ping waits only two round trips for the last.
+    #[track_caller]
+    fn ping_without_loss(&self, to: &str, count: u32) -> Ping {
+        let replies = || -> u32 {
+            let counters = self.here.sh("nstat -asz IcmpInEchoReps Icmp6InEchoReplies");
+            counters
+                .lines()
+                .filter_map(|line| line.split_whitespace().nth(1)?.parse::<u32>().ok())
+                .sum()
+        };
+        let before = replies();
+        let ping = self.ping(to, count);
+        until("every request is answered", || replies() >= before + count);
+        assert_eq!((ping.sent, replies() - before), (count, count), "{ping:?}");
+        ping
+    }
+
     /// Measures TCP throughput towards `here`, in MB/s.
     fn bulk(&self, megabytes: u32) -> f64 {
         let receive = "$| = 1; my $s = IO::Socket::INET->new(Listen => 1, LocalAddr => q(10.98.0.1), \
@@ -111,8 +129,7 @@ fn packets_are_delayed() {
     assert!(link.ping(PEER[0], 20).least_ms < 20.0);
     node.try_apply(bad(Shape { delay_ms: 50.0, jitter_ms: 20.0, ..Shape::default() })).unwrap();
     for peer in PEER {
-        let slow = link.ping(peer, 50);
-        assert_eq!(slow.answered, slow.sent, "{slow:?} {:?}", node.prove());
+        let slow = link.ping_without_loss(peer, 50);
         assert!(slow.least_ms >= 29.0, "{slow:?}");
     }
     let seen = node.prove();
@@ -137,8 +154,7 @@ fn packets_are_lost_and_duplicated() {
     }
     assert!(node.prove().holds);
     node.undo();
-    let good = link.ping(PEER[0], 100);
-    assert_eq!((good.answered, good.duplicates), (100, 0));
+    link.ping_without_loss(PEER[0], 100);
 }
 
 #[test]
@@ -182,5 +198,5 @@ fn watchdog_restores_the_link() {
     node.renew(Duration::from_secs(1));
     node.kill_agent();
     until("it is undone", || node.is_clean());
-    assert_eq!(link.ping(PEER[0], 20).answered, 20);
+    link.ping_without_loss(PEER[0], 20);
 }

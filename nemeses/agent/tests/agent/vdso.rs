@@ -6,6 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use deposed_agent::clock::{Cell, Setting, now_ns};
 use deposed_agent::vdso;
+use nix::time::{ClockId, clock_gettime};
 
 const SECOND: i64 = 1_000_000_000;
 
@@ -59,9 +60,13 @@ impl Watch {
     /// Asserts that every clock is ahead by `by` nanoseconds.
     #[track_caller]
     fn assert_ahead(&mut self, by: i64) {
+        // The last two clocks stand still while the CPU that keeps the time is not scheduled.
+        let coarse = clock_gettime(ClockId::CLOCK_REALTIME_COARSE).unwrap();
+        let coarse = std::time::Duration::from(coarse).as_nanos() as i64;
         let (before, reported, after) = self.ask();
-        for (reported, rounded) in reported.iter().zip(RESOLUTION) {
-            let possible = before + by - rounded..=after + by;
+        let earliest = [before, before, coarse, coarse];
+        for ((reported, rounded), earliest) in reported.iter().zip(RESOLUTION).zip(earliest) {
+            let possible = earliest + by - rounded..=after + by;
             assert!(possible.contains(reported), "{reported} is not in {possible:?}");
         }
     }

@@ -18,6 +18,9 @@ use super::client::KIND;
 use super::connection::RECONNECT_DELAY;
 use super::messages::{KeyValue, RangeResponse};
 
+/// The timeout of requests that are not meant to time out.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The server's response to every request.
 #[derive(Debug, Clone)]
 enum Script {
@@ -42,7 +45,8 @@ enum Script {
 /// A server that plays one script for every request, and counts them.
 async fn server(script: Script) -> (Arc<dyn Endpoint>, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let endpoint = endpoint(&listener);
+    let timeout = if matches!(script, Script::Silence) { Duration::from_secs(1) } else { TIMEOUT };
+    let endpoint = endpoint(&listener, timeout);
     let seen = Arc::new(AtomicUsize::new(0));
     let count = seen.clone();
     tokio::spawn(async move {
@@ -53,8 +57,8 @@ async fn server(script: Script) -> (Arc<dyn Endpoint>, Arc<AtomicUsize>) {
     (endpoint, seen)
 }
 
-fn endpoint(listener: &TcpListener) -> Arc<dyn Endpoint> {
-    let (addr, timeout) = (listener.local_addr().unwrap(), Duration::from_millis(1000));
+fn endpoint(listener: &TcpListener, timeout: Duration) -> Arc<dyn Endpoint> {
+    let addr = listener.local_addr().unwrap();
     (KIND.endpoint)(EndpointConfig { addr, settings: BTreeMap::new(), timeout }).unwrap()
 }
 
@@ -181,7 +185,7 @@ async fn refusals_are_definite() {
 #[tokio::test]
 async fn a_refused_connection_is_definite() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let endpoint = endpoint(&listener);
+    let endpoint = endpoint(&listener, TIMEOUT);
     drop(listener);
     let refused = endpoint.connect(0).await.err();
     let Some(ClientError::Definite(why)) = refused else { panic!("{refused:?}") };
@@ -191,7 +195,7 @@ async fn a_refused_connection_is_definite() {
 #[tokio::test]
 async fn a_failure_to_reconnect_is_definite_and_delayed() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let mut client = client(&endpoint(&listener)).await;
+    let mut client = client(&endpoint(&listener, TIMEOUT)).await;
     drop(listener);
     assert!(client.invoke(&read()).await.is_err());
     let start = Instant::now();

@@ -97,7 +97,7 @@ fn endpoint(sentinels: &[SocketAddr]) -> Arc<dyn Endpoint> {
         ("master", "main".into()),
     ];
     let settings = BTreeMap::from(settings.map(|(name, value)| (name.into(), value)));
-    let timeout = Duration::from_secs(2);
+    let timeout = Duration::from_secs(30);
     (KIND.endpoint)(EndpointConfig { addr: sentinels[0], settings, timeout }).unwrap()
 }
 

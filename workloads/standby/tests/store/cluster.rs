@@ -4,6 +4,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use deposed_standby::{Link, Reply, Request};
@@ -12,8 +13,8 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// The timeout of a client request.
-pub(crate) const LIMIT: Duration = Duration::from_secs(3);
+/// The timeout of a client request, which is longer than the store's own.
+pub(crate) const LIMIT: Duration = Duration::from_secs(15);
 /// The timeout when waiting for a condition.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -27,35 +28,52 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster with these flags; the term is half a second unless they say otherwise.
+    /// Starts a cluster with these flags; the term is half a second unless they say otherwise. With
+    /// such a term, a busy machine can cause a failover at any moment.
     pub(crate) fn start(flags: &str) -> Self {
-        let (mut cluster, held) = Self::new(flags);
-        drop(held);
+        let mut cluster = Self::new(flags);
         cluster.processes = (0..5).map(|i| Some(cluster.spawn(i, cluster.role(i)))).collect();
+        cluster
+    }
+
+    /// Starts a cluster whose term is so long that its first leader stays.
+    pub(crate) async fn start_steady(failover: &str, flags: &str) -> Self {
+        let cluster = Self::start(&format!("--failover {failover} --term-ms 10000 {flags}"));
+        for i in 0..5 {
+            cluster.started(i).await;
+        }
+        // The first election would take a whole term.
+        if failover == "quorum" {
+            cluster.ask(0, Request::Prepare { token: 1 }).await;
+            cluster.ask(0, Request::Promote { token: 1 }).await;
+        }
         cluster
     }
 
     /// Starts the first node alone: the test is its observer, and listens where one would be.
     pub(crate) fn start_one(flags: &str) -> (Self, TcpListener) {
-        let (mut cluster, mut held) = Self::new(flags);
-        let observer = held.swap_remove(3);
-        drop(held);
+        let mut cluster = Self::new(flags);
+        let observer = TcpListener::bind(cluster.addrs[3]).unwrap();
         cluster.processes = vec![Some(cluster.spawn(0, "node"))];
         (cluster, observer)
     }
 
-    /// Returns an unstarted cluster, and the listeners that reserve its addresses.
-    fn new(flags: &str) -> (Self, Vec<TcpListener>) {
+    /// Returns an unstarted cluster.
+    fn new(flags: &str) -> Self {
+        // Nothing else can take these addresses: the hosts belong to this process, and the ports to
+        // this cluster and lie below the ephemeral range.
+        static NEXT_PORT: AtomicU16 = AtomicU16::new(17_400);
+        let port = NEXT_PORT.fetch_add(2, Ordering::Relaxed);
+        let [.., high, low] = std::process::id().to_be_bytes();
         // All power switches use the same port, so each node needs its own address.
-        let hosts = ["127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5", "127.0.0.1"];
-        let held = hosts.map(|host| TcpListener::bind((host, 0)).unwrap());
-        let mut addrs: Vec<_> = held.iter().map(|held| held.local_addr().unwrap()).collect();
-        let power = addrs.pop().unwrap().port();
+        let addrs =
+            (1..=5).map(|i| SocketAddr::from(([127, 1 + high % 63, low, i], port))).collect();
+        let power = port + 1;
         let term = if flags.contains("--term-ms") { "" } else { "--term-ms 500" };
         let flags = format!("{term} --margin-ms 100 --outage-ms 300 {flags}");
         let flags = flags.split_whitespace().map(str::to_owned).collect();
         let dir = tempfile::tempdir().unwrap();
-        (Self { dir, addrs, power, flags, processes: Vec::new() }, held.into())
+        Self { dir, addrs, power, flags, processes: Vec::new() }
     }
 
     fn role(&self, i: usize) -> &'static str {
@@ -89,12 +107,19 @@ impl Cluster {
         command.spawn().unwrap()
     }
 
+    /// Sends a signal, and waits until a SIGSTOP has taken effect.
     pub(crate) fn signal(&self, i: usize, signal: Signal) {
         let pid = self.processes[i].as_ref().unwrap().id();
         kill(Pid::from_raw(i32::try_from(pid).unwrap()), signal).unwrap();
         if let Some(store) = self.supervised(i) {
             // The power switch may already have killed it.
             let _ = kill(store, signal);
+        }
+        let (start, status) = (Instant::now(), format!("/proc/{pid}/status"));
+        let is_stopped = || std::fs::read_to_string(&status).unwrap().contains("State:\tT");
+        while signal == Signal::SIGSTOP && !is_stopped() {
+            assert!(start.elapsed() < PATIENCE, "{} does not stop", name(i));
+            std::thread::sleep(Duration::from_millis(1));
         }
     }
 
@@ -132,18 +157,14 @@ impl Cluster {
 
     /// Waits until a process accepts connections.
     pub(crate) async fn started(&self, i: usize) {
-        let start = Instant::now();
-        while self.client(i).open(LIMIT).await.is_err() {
-            assert!(start.elapsed() < PATIENCE, "n{} does not start", i + 1);
-            pause(20).await;
-        }
+        until("it accepts connections", async || self.client(i).open(LIMIT).await.is_ok()).await;
     }
 
-    /// Waits for a leader other than `not` that can serve requests.
-    pub(crate) async fn leader(&self, not: Option<usize>) -> usize {
+    /// Waits for a leader that can serve requests.
+    pub(crate) async fn leader(&self) -> usize {
         let start = Instant::now();
         while start.elapsed() < PATIENCE {
-            for i in (0..3).filter(|i| Some(*i) != not && self.processes[*i].is_some()) {
+            for i in (0..3).filter(|i| self.processes[*i].is_some()) {
                 let limit = Duration::from_millis(100);
                 let status = self.client(i).call(&Request::Status, limit).await;
                 if matches!(status, Ok(Reply::Status { leads: true, .. })) {
@@ -158,12 +179,18 @@ impl Cluster {
     /// Retries a request on the leader until it succeeds. Returns the result and the leader's
     /// token.
     pub(crate) async fn done(&self, request: Request) -> (Value, u64) {
+        let (_, value, token) = self.served(request).await;
+        (value, token)
+    }
+
+    /// Like [`Self::done`], but first returns the node that served the request.
+    pub(crate) async fn served(&self, request: Request) -> (usize, Value, u64) {
         let start = Instant::now();
         let mut last = None;
         while start.elapsed() < PATIENCE {
-            let leader = self.leader(None).await;
+            let leader = self.leader().await;
             match self.ask(leader, request.clone()).await {
-                Reply::Ok { value, token, .. } => return (value, token),
+                Reply::Ok { value, token, .. } => return (leader, value, token),
                 reply => last = Some(reply),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -171,11 +198,24 @@ impl Cluster {
         panic!("{request:?}: {last:?}");
     }
 
-    /// Reads one of a component's JSON Lines logs.
+    /// Reads the list. A request that was retried after a failover may have been appended twice.
+    pub(crate) async fn appended(&self) -> Vec<i64> {
+        let mut values: Vec<i64> = serde_json::from_value(self.done(list()).await.0).unwrap();
+        values.dedup();
+        values
+    }
+
+    /// Reads the lines that a component has written so far to one of its JSON Lines logs.
     pub(crate) fn record(&self, i: usize, name: &str) -> Vec<Value> {
         let path = self.dir.path().join(format!("n{}", i + 1)).join(name);
-        let text = std::fs::read_to_string(path).unwrap();
-        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        let text = std::fs::read_to_string(path).unwrap_or_default();
+        let complete = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        complete.map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    /// Returns whether the volume has accepted a token after a greater one.
+    pub(crate) fn has_regressed(&self) -> bool {
+        !self.accepted().is_sorted()
     }
 
     /// Tokens of the accepted attempts to write to the volume, in its order.
@@ -196,6 +236,18 @@ impl Drop for Cluster {
             let _ = kill(store, Signal::SIGKILL);
         }
     }
+}
+
+pub(crate) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let start = Instant::now();
+    while !condition().await {
+        assert!(start.elapsed() < PATIENCE, "timed out waiting until {what}");
+        pause(20).await;
+    }
+}
+
+pub(crate) fn name(i: usize) -> String {
+    format!("n{}", i + 1)
 }
 
 pub(crate) async fn pause(ms: u64) {

@@ -1,11 +1,9 @@
 //! Failover tests.
 
-use std::collections::BTreeSet;
-
 use deposed_standby::Reply;
 use nix::sys::signal::Signal;
 
-use crate::cluster::{Cluster, LIMIT, append, list, pause, put};
+use crate::cluster::{Cluster, LIMIT, append, name, pause, put, until};
 
 /// When the leader is killed another takes over with everything that was acknowledged, by a greater
 /// token, and the old one comes back as a follower.
@@ -13,30 +11,26 @@ use crate::cluster::{Cluster, LIMIT, append, list, pause, put};
 async fn a_killed_leader_is_replaced() {
     for failover in ["timeout", "lease", "quorum"] {
         let mut cluster = Cluster::start(&format!("--failover {failover}"));
-        let mut tokens = BTreeSet::new();
-        for n in 1..=20 {
-            tokens.insert(cluster.done(append(n)).await.1);
+        for n in 1..20 {
+            cluster.done(append(n)).await;
         }
-        let old = cluster.leader(None).await;
+        let (old, _, old_token) = cluster.served(append(20)).await;
         cluster.kill(old);
-        let next = cluster.leader(Some(old)).await;
         let token = cluster.done(append(21)).await.1;
-        assert!(tokens.last() < Some(&token), "{failover}: {tokens:?}, then {token}");
-        let all = cluster.done(list()).await.0;
-        let list: Vec<i64> = all.as_array().unwrap().iter().filter_map(|v| v.as_i64()).collect();
-        assert_eq!(list, (1..=21).collect::<Vec<_>>(), "{failover}");
+        assert!(old_token < token, "{failover}: {old_token}, then {token}");
+        assert_eq!(cluster.appended().await, Vec::from_iter(1..=21), "{failover}");
         cluster.restart(old);
         cluster.started(old).await;
         // It refuses from the start, and learns later who leads.
-        let mut refusal = cluster.ask(old, append(22)).await;
-        for _ in 0..500 {
-            if refusal != (Reply::NotLeader { leader: None }) {
-                break;
+        until("it names the leader", async || match cluster.ask(old, append(22)).await {
+            Reply::NotLeader { leader } => leader == Some(name(cluster.leader().await)),
+            Reply::Ok { token: newer, .. } => {
+                assert!(newer > token, "{failover}: only another failover may let it serve");
+                true
             }
-            pause(20).await;
-            refusal = cluster.ask(old, append(22)).await;
-        }
-        assert_eq!(refusal, Reply::NotLeader { leader: Some(format!("n{}", next + 1)) });
+            _ => false,
+        })
+        .await;
     }
 }
 
@@ -45,13 +39,11 @@ async fn a_killed_leader_is_replaced() {
 async fn a_paused_leader_is_deposed() {
     for failover in ["timeout", "lease", "quorum"] {
         let cluster = Cluster::start(&format!("--failover {failover}"));
-        cluster.done(append(1)).await;
-        let old = cluster.leader(None).await;
+        let (old, ..) = cluster.served(append(1)).await;
         let mut client = cluster.client(old);
         client.open(LIMIT).await.unwrap();
         cluster.signal(old, Signal::SIGSTOP);
-        let next = cluster.leader(Some(old)).await;
-        assert!(matches!(cluster.ask(next, append(2)).await, Reply::Ok { .. }));
+        cluster.done(append(2)).await;
         let asked = append(3);
         let asked = client.call(&asked, LIMIT);
         let wake = async {
@@ -60,7 +52,7 @@ async fn a_paused_leader_is_deposed() {
         };
         let (reply, ()) = tokio::join!(asked, wake);
         assert!(!matches!(reply, Ok(Reply::Ok { .. })), "{failover}: {reply:?}");
-        assert_eq!(cluster.done(list()).await.0, serde_json::json!([1, 2]), "{failover}");
+        assert_eq!(cluster.appended().await, [1, 2], "{failover}");
     }
 }
 
@@ -72,32 +64,38 @@ async fn two_quick_grants_to_one_node() {
         let cluster = Cluster::start(&format!(
             "--failover timeout --fencing {fencing} --acks local --on-stale silent --work-ms 150"
         ));
-        let token = cluster.done(put(1)).await.1;
-        let old = cluster.leader(None).await;
-        for id in 2..=6 {
-            assert!(matches!(cluster.ask(old, put(id)).await, Reply::Ok { .. }));
+        // One leader acknowledges writes that take it several seconds to deliver.
+        let (mut id, mut old, mut token, mut backlog) = (0, 0, 0, 0);
+        while backlog < 30 {
+            id += 1;
+            let (node, _, current) = cluster.served(put(id)).await;
+            backlog = if current == token { backlog + 1 } else { 1 };
+            (old, token) = (node, current);
         }
         cluster.signal(old, Signal::SIGSTOP);
-        let next = cluster.leader(Some(old)).await;
-        assert!(matches!(cluster.ask(next, put(7)).await, Reply::Ok { .. }));
-        pause(200).await;
+        let (mut next, mut newer) = (old, token);
+        until("its successor has written to the volume", async || {
+            id += 1;
+            (next, _, newer) = cluster.served(put(id)).await;
+            cluster.accepted().last() > Some(&token)
+        })
+        .await;
         cluster.signal(next, Signal::SIGSTOP);
         cluster.signal(old, Signal::SIGCONT);
-        // The observer breaks ties between equal logs by node name.
-        let third = cluster.leader(Some(next)).await;
-        if third != old {
-            cluster.signal(third, Signal::SIGSTOP);
-            cluster.signal(next, Signal::SIGCONT);
-        }
-        pause(1500).await;
-        let tokens = cluster.accepted();
-        let regressed = tokens.iter().skip_while(|t| **t == token).any(|t| *t == token);
-        assert!(stale || !regressed, "{fencing}: {tokens:?}");
-        if third == old {
-            assert_eq!(regressed, stale, "{fencing}: {tokens:?}");
-        }
-        for i in 0..3 {
-            cluster.signal(i, Signal::SIGCONT);
+        let mut is_late = false;
+        until("a late write reaches the volume", async || {
+            let attempts = cluster.record(4, "volume.jsonl");
+            let tokens = attempts.iter().map(|attempt| attempt["token"].as_u64());
+            is_late = tokens.skip_while(|it| *it <= Some(token)).any(|it| it == Some(token));
+            // The observer breaks ties between equal logs by name, but the logs may differ.
+            let prefers_another = cluster.record(3, "grants.jsonl").last().is_some_and(|grant| {
+                grant["token"].as_u64() > Some(newer) && grant["node"] != name(old)
+            });
+            is_late || prefers_another
+        })
+        .await;
+        if is_late || !stale {
+            assert_eq!(cluster.has_regressed(), stale, "{fencing}: {:?}", cluster.accepted());
         }
     }
 }

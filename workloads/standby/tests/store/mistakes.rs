@@ -1,12 +1,10 @@
 //! Tests that each deliberate mistake has an observable effect.
 
-use std::time::Instant;
-
 use deposed_standby::{Reply, Request};
 use nix::sys::signal::Signal;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
-use crate::cluster::{Cluster, LIMIT, acquire, pause, put};
+use crate::cluster::{Cluster, acquire, pause, put, until};
 
 /// Writes directly to the volume with a token.
 async fn write(cluster: &Cluster, token: u64, id: u64) -> Reply {
@@ -33,7 +31,7 @@ async fn last_token() {
 /// Two holders of a lock in one term get one token.
 #[tokio::test]
 async fn shared_token() {
-    let cluster = Cluster::start("--mistake shared-token");
+    let cluster = Cluster::start_steady("quorum", "--mistake shared-token").await;
     let (first, _) = cluster.done(acquire("p", 100)).await;
     pause(150).await;
     assert_eq!(cluster.done(acquire("q", 100)).await.0, first);
@@ -43,14 +41,13 @@ async fn shared_token() {
 #[tokio::test]
 async fn tokens_restart() {
     let mut cluster = Cluster::start("--mistake tokens-restart");
-    for owner in ["p", "q", "r"] {
+    for owner in ["p", "q"] {
         cluster.done(acquire(owner, 1)).await;
         pause(20).await;
     }
-    let leader = cluster.leader(None).await;
+    let (leader, ..) = cluster.served(acquire("r", 1)).await;
     cluster.kill(leader);
-    cluster.leader(Some(leader)).await;
-    assert!(cluster.done(acquire("s", 100)).await.0.as_u64() < Some(3));
+    assert!(cluster.done(acquire("s", 1)).await.0.as_u64() < Some(3));
 }
 
 /// A write interrupted by a pause reaches the volume only if the lease is not checked again.
@@ -59,20 +56,31 @@ async fn check_before_pause() {
     for (flags, has_bug) in [("", false), ("--mistake check-before-pause", true)] {
         let cluster =
             Cluster::start(&format!("--failover lease --fencing none --work-ms 200 {flags}"));
-        cluster.done(put(1)).await;
-        let old = cluster.leader(None).await;
-        let mut client = cluster.client(old);
-        let request = put(2);
-        let meanwhile = async {
-            pause(100).await;
-            cluster.signal(old, Signal::SIGSTOP);
-            cluster.done(put(3)).await;
-            cluster.signal(old, Signal::SIGCONT);
-            pause(300).await;
-        };
-        let (_, ()) = tokio::join!(client.call(&request, LIMIT), meanwhile);
-        let tokens = cluster.accepted();
-        assert_eq!(tokens.windows(2).any(|pair| pair[1] < pair[0]), has_bug, "{tokens:?}");
+        // Nothing shows when the work begins, so a pause can come too early or too late.
+        let mut id = 0;
+        until("a pause interrupts a write", async || {
+            id += 3;
+            let (old, ..) = cluster.served(put(id)).await;
+            let meanwhile = async {
+                pause(100).await;
+                cluster.signal(old, Signal::SIGSTOP);
+                cluster.done(put(id + 2)).await;
+                cluster.signal(old, Signal::SIGCONT);
+                pause(300).await;
+            };
+            let (reply, ()) = tokio::join!(cluster.ask(old, put(id + 1)), meanwhile);
+            cluster.has_regressed() || !has_bug && !matches!(reply, Reply::Ok { .. })
+        })
+        .await;
+        assert_eq!(cluster.has_regressed(), has_bug, "{:?}", cluster.accepted());
+    }
+}
+
+/// Waits until a node asks its observer to renew the lease.
+async fn next_renewal(stream: &mut BufReader<tokio::net::TcpStream>) {
+    let mut asked = String::new();
+    while !asked.contains("\"renewal\"") {
+        assert_ne!(stream.read_line(&mut asked).await.expect("a line"), 0, "it hung up");
     }
 }
 
@@ -82,32 +90,22 @@ async fn renew_from_reply() {
     for (flags, has_bug) in [("", false), ("--mistake renew-from-reply", true)] {
         let flags = format!("--failover lease --term-ms 2000 {flags}");
         let (cluster, observer) = Cluster::start_one(&flags);
-        let start = Instant::now();
-        while !matches!(cluster.ask(0, Request::Prepare { token: 1 }).await, Reply::Status { .. }) {
-            assert!(start.elapsed() < LIMIT * 4, "it does not start");
-            pause(20).await;
-        }
+        cluster.started(0).await;
+        cluster.ask(0, Request::Prepare { token: 1 }).await;
         cluster.ask(0, Request::Promote { token: 1 }).await;
         // The test acts as the observer and delays its reply beyond the term.
         observer.set_nonblocking(true).unwrap();
         let observer = tokio::net::TcpListener::from_std(observer).unwrap();
         let (stream, _) = observer.accept().await.unwrap();
         let mut stream = BufReader::new(stream);
-        let mut asked = String::new();
-        while !asked.contains("\"renewal\"") {
-            asked.clear();
-            assert_ne!(stream.read_line(&mut asked).await.unwrap(), 0, "it hung up");
-        }
+        next_renewal(&mut stream).await;
         pause(2100).await;
         let granted = serde_json::to_string(&Reply::Granted { until_ms: 0 }).unwrap();
         stream.write_all(format!("{granted}\n").as_bytes()).await.unwrap();
-        let answered = Instant::now();
-        let mut led = false;
-        while answered.elapsed().as_millis() < 1000 && !led {
-            let status = cluster.ask(0, Request::Status).await;
-            led = matches!(status, Reply::Status { leads: true, .. });
-            pause(10).await;
-        }
+        // The next request shows that the node has taken in the reply.
+        next_renewal(&mut stream).await;
+        let led =
+            matches!(cluster.ask(0, Request::Status).await, Reply::Status { leads: true, .. });
         assert_eq!(led, has_bug, "{flags}");
     }
 }

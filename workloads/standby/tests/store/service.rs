@@ -1,20 +1,22 @@
 //! Tests of client requests.
 
+use std::time::{Duration, Instant};
+
 use deposed_standby::{Reply, Request};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, acquire, append, list, pause, put};
+use crate::cluster::{Cluster, acquire, append, list, name, pause, put, until};
 
 /// In every failover mode, the leader serves requests and followers redirect to it.
 #[tokio::test]
 async fn the_leader_serves() {
     for failover in ["timeout", "lease", "quorum"] {
-        let cluster = Cluster::start(&format!("--failover {failover}"));
+        let cluster = Cluster::start_steady(failover, "").await;
         let key = || "k".to_owned();
         cluster.done(Request::Write { key: key(), value: 1.into() }).await;
         cluster.done(Request::Cas { key: key(), old: 1.into(), new: 2.into() }).await;
-        let leader = cluster.leader(None).await;
+        let leader = cluster.leader().await;
         let cas = Request::Cas { key: key(), old: 1.into(), new: 3.into() };
         assert_eq!(cluster.ask(leader, cas).await, Reply::Precondition);
         assert_eq!(cluster.done(Request::Read { key: key() }).await.0, 2);
@@ -25,26 +27,28 @@ async fn the_leader_serves() {
         cluster.done(Request::Call { id: "1".into(), value: "x".into() }).await;
         assert_eq!(cluster.record(4, "external.jsonl")[0]["performed"], true);
         let follower = (leader + 1) % 3;
+        // The majority that has heard from the leader need not include this follower.
+        let unaware = Reply::NotLeader { leader: None };
+        until("it knows the leader", async || cluster.ask(follower, append(8)).await != unaware)
+            .await;
         let refused = cluster.ask(follower, append(8)).await;
-        let name = format!("n{}", leader + 1);
-        assert_eq!(refused, Reply::NotLeader { leader: Some(name) }, "{failover}");
+        assert_eq!(refused, Reply::NotLeader { leader: Some(name(leader)) }, "{failover}");
     }
 }
 
 /// A lock has one holder until it is released or its time is over, and tokens only rise.
 #[tokio::test]
 async fn locks_expire_and_tokens_rise() {
-    let cluster = Cluster::start("--failover quorum");
-    let (first, _) = cluster.done(acquire("p", 1500)).await;
-    let leader = cluster.leader(None).await;
+    let cluster = Cluster::start_steady("quorum", "").await;
+    let (leader, first, _) = cluster.served(acquire("p", 1500)).await;
     let lock = || "a".to_owned();
-    assert!(matches!(cluster.ask(leader, acquire("q", 300)).await, Reply::Fail { .. }));
     let token = first.as_u64().unwrap();
     pause(800).await;
+    let renewed = Instant::now();
     cluster.done(Request::Renew { lock: lock(), token }).await;
-    pause(800).await;
-    assert!(matches!(cluster.ask(leader, acquire("q", 300)).await, Reply::Fail { .. }));
-    let (second, _) = cluster.done(acquire("q", 10_000)).await;
+    let (second, _) = cluster.done(acquire("q", 600_000)).await;
+    assert!(renewed.elapsed() >= Duration::from_millis(1500), "{:?}", renewed.elapsed());
+    assert!(matches!(cluster.ask(leader, acquire("r", 300)).await, Reply::Fail { .. }));
     assert!(second.as_u64() > first.as_u64(), "{second} {first}");
     let renewal = cluster.ask(leader, Request::Renew { lock: lock(), token }).await;
     assert!(matches!(renewal, Reply::Fail { .. }), "{renewal:?}");
@@ -59,41 +63,37 @@ async fn followers_read_under_a_lease() {
     let cluster = Cluster::start("--failover quorum --reads follower-lease");
     let key = || "k".to_owned();
     let write = |value: i64| Request::Write { key: key(), value: value.into() };
-    cluster.done(write(1)).await;
-    let leader = cluster.leader(None).await;
-    let (reader, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    let mut served = 0;
-    for value in 2..40 {
-        cluster.done(write(value)).await;
+    let (mut value, mut served) = (0, 0);
+    until("followers have served many reads", async || {
+        value += 1;
+        let (leader, ..) = cluster.served(write(value)).await;
         if let Reply::Ok { value: read, .. } =
-            cluster.ask(reader, Request::Read { key: key() }).await
+            cluster.ask((leader + 1) % 3, Request::Read { key: key() }).await
         {
             assert_eq!(read, value);
             served += 1;
         }
-        pause(10).await;
-    }
-    assert!(served > 10, "{served}");
+        served == 30
+    })
+    .await;
+    let other = (cluster.leader().await + 2) % 3;
     cluster.signal(other, Signal::SIGSTOP);
-    cluster.done(write(100)).await;
-    cluster.signal(other, Signal::SIGCONT);
+    let (leader, ..) = cluster.served(write(0)).await;
+    // The remaining node can elect no leader that would renew its lease.
+    let reader = 3 - other - leader;
     cluster.signal(leader, Signal::SIGSTOP);
     pause(600).await;
     let late = cluster.ask(reader, Request::Read { key: key() }).await;
-    let led = matches!(&late, Reply::Ok { token, .. } if *token > 0);
-    assert!(led || matches!(late, Reply::NotLeader { .. }), "{late:?}");
-    cluster.signal(leader, Signal::SIGCONT);
+    assert!(matches!(late, Reply::NotLeader { .. }), "{late:?}");
 }
 
 /// With `--reads any`, an isolated follower serves stale data.
 #[tokio::test]
 async fn any_node_reads_old_data() {
     let cluster = Cluster::start("--failover quorum --reads any");
-    cluster.done(append(1)).await;
-    let leader = cluster.leader(None).await;
+    let (leader, ..) = cluster.served(append(1)).await;
     cluster.signal(leader, Signal::SIGSTOP);
-    let next = cluster.leader(Some(leader)).await;
-    assert!(matches!(cluster.ask(next, append(2)).await, Reply::Ok { .. }));
+    cluster.done(append(2)).await;
     let mut old = cluster.client(leader);
     cluster.signal(leader, Signal::SIGCONT);
     let read = old.call(&list(), crate::cluster::LIMIT).await.unwrap();
