@@ -1,9 +1,12 @@
 //! Tests of the interpreter with scripted in-memory clients.
+//!
+//! Any thread may be late. So a limit is short only where it is bound to run out, and events are
+//! ordered by handshakes.
 
 use std::fs;
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -13,12 +16,32 @@ use deposed_core::{
     Stop,
 };
 use deposed_history::{FaultAction, FaultEvent, Header, Leader, Leadership, OpType, Value};
+use tokio::sync::{Notify, Semaphore};
 
 use super::*;
 use crate::run_dir::HISTORY;
 
+/// A time limit that only a failing test reaches.
+const LONG: Duration = Duration::from_secs(60);
+/// A time limit for something that never ends.
+const SHORT: Duration = Duration::from_millis(300);
+
 /// A client whose behaviour is selected by the operation's name.
-struct Scripted;
+struct Scripted(Arc<Handshakes>);
+
+/// The state that a test shares with its clients.
+struct Handshakes {
+    /// Gains a permit whenever a `hang` has reached its client.
+    hanging: Semaphore,
+    /// Ends every `block`.
+    unblocked: AtomicBool,
+}
+
+impl Handshakes {
+    async fn until_hanging(&self, operations: u32) {
+        self.hanging.acquire_many(operations).await.unwrap().forget();
+    }
+}
 
 #[async_trait]
 impl Client for Scripted {
@@ -36,9 +59,15 @@ impl Client for Scripted {
             "compare" => Err(ClientError::Precondition),
             "lose" => Err(ClientError::Indefinite("reset".into())),
             "panic" => panic!("boom"),
-            "hang" => std::future::pending().await,
+            "hang" => {
+                self.0.hanging.add_permits(1);
+                std::future::pending().await
+            }
             "block" => {
-                std::thread::sleep(Duration::from_millis(700));
+                let end = Instant::now() + LONG;
+                while !self.0.unblocked.load(Ordering::Relaxed) && Instant::now() < end {
+                    std::thread::sleep(Duration::from_millis(5));
+                }
                 Ok(op.value.clone())
             }
             other => unreachable!("no such behaviour: {other}"),
@@ -59,11 +88,13 @@ enum Connect {
 struct Factory {
     connect: Connect,
     connects: AtomicUsize,
+    handshakes: Arc<Handshakes>,
 }
 
 impl Factory {
     fn new(connect: Connect) -> Arc<Self> {
-        Arc::new(Self { connect, connects: AtomicUsize::new(0) })
+        let handshakes = Handshakes { hanging: Semaphore::new(0), unblocked: false.into() };
+        Arc::new(Self { connect, connects: AtomicUsize::new(0), handshakes: handshakes.into() })
     }
 }
 
@@ -72,12 +103,12 @@ impl ClientFactory for Factory {
     async fn connect(&self, _node: &Node, _process: u32) -> Result<Box<dyn Client>, ClientError> {
         self.connects.fetch_add(1, Ordering::Relaxed);
         match self.connect {
-            Connect::Works => Ok(Box::new(Scripted)),
+            Connect::Works => Ok(Box::new(Scripted(Arc::clone(&self.handshakes)))),
             Connect::Refused => Err(ClientError::Indefinite("refused".into())),
             Connect::Hangs => std::future::pending().await,
             Connect::Slow => {
                 tokio::time::sleep(Duration::from_millis(1200)).await;
-                Ok(Box::new(Scripted))
+                Ok(Box::new(Scripted(Arc::clone(&self.handshakes))))
             }
             Connect::Panics => panic!("no route"),
         }
@@ -95,7 +126,12 @@ struct Line {
     node: String,
 }
 
+/// The recorded events without the stalls, which a busy machine can add to any run.
 fn lines(dir: &Path) -> Vec<Line> {
+    lines_with_stalls(dir).into_iter().filter(|line| line.f != "stall").collect()
+}
+
+fn lines_with_stalls(dir: &Path) -> Vec<Line> {
     let text = fs::read_to_string(dir.join(HISTORY)).unwrap();
     let mut lines = text.lines();
     let header: Header = serde_json::from_str(lines.next().unwrap()).unwrap();
@@ -150,14 +186,14 @@ fn spec(generator: Box<dyn Generator>, clients: Arc<dyn ClientFactory>) -> RunSp
         nodes: (1..=3).map(node).collect(),
         concurrency: 1,
         rate: None,
-        op_timeout: Duration::from_millis(300),
-        start_limit: Duration::from_millis(400),
+        op_timeout: LONG,
+        start_limit: LONG,
         start_time: Duration::ZERO,
-        time_limit: Duration::from_secs(10),
-        heal_limit: Duration::from_secs(2),
-        resume_limit: Duration::from_secs(2),
+        time_limit: LONG,
+        heal_limit: LONG,
+        resume_limit: LONG,
         cut_short: Default::default(),
-        final_limit: Duration::from_secs(2),
+        final_limit: LONG,
         seed: 1,
     }
 }
@@ -172,16 +208,39 @@ struct Run {
 }
 
 async fn perform(spec: RunSpec, lanes: Vec<Box<dyn Lane>>, interrupt: Interrupt) -> Run {
+    observed(spec, lanes, interrupt, |_| {}).await
+}
+
+/// Performs a run, and calls `observe` with each event on the interpreter's thread.
+async fn observed(
+    spec: RunSpec,
+    lanes: Vec<Box<dyn Lane>>,
+    interrupt: Interrupt,
+    observe: impl Fn(&RunEvent) + Send + 'static,
+) -> Run {
     let dir = tempfile::tempdir().unwrap();
     let recorder = Recorder::create(dir.path(), Header::default()).unwrap();
     let events = Events::default();
-    let sink = Arc::clone(&events);
+    let seen = Arc::clone(&events);
+    let sink = move |event: RunEvent| {
+        observe(&event);
+        seen.lock().unwrap().push(event);
+    };
     let start = Instant::now();
-    let outcome =
-        run(spec, lanes, recorder, Box::new(move |e| sink.lock().unwrap().push(e)), interrupt)
-            .await;
+    let outcome = run(spec, lanes, recorder, Box::new(sink), interrupt).await;
     let events = events.lock().unwrap().clone();
     Run { dir, outcome, events, took: start.elapsed() }
+}
+
+impl Run {
+    /// The time at which a phase began.
+    fn start_of(&self, wanted: Phase) -> Duration {
+        let start = |event: &RunEvent| match event {
+            RunEvent::Phase { phase, time } if *phase == wanted => Some(*time),
+            _ => None,
+        };
+        Duration::from_nanos(self.events.iter().find_map(start).unwrap())
+    }
 }
 
 async fn plain(spec: RunSpec) -> Run {
@@ -266,30 +325,32 @@ async fn threads_talk_to_the_nodes_in_turn_and_every_event_says_to_which() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operation_past_its_deadline_is_indeterminate_and_its_process_is_not_used_again() {
-    let spec =
-        RunSpec { concurrency: 3, ..spec(ops(&["hang", "hang"]), Factory::new(Connect::Works)) };
-    let run = plain(spec).await;
+    let with = |concurrency| RunSpec {
+        concurrency,
+        op_timeout: SHORT,
+        ..spec(ops(&["hang", "hang"]), Factory::new(Connect::Works))
+    };
+    let run = plain(with(3)).await;
     let lines = lines(run.dir.path());
     let ends: Vec<&Line> = lines.iter().filter(|line| line.kind == "info").collect();
     assert_eq!(ends.len(), 2);
     assert!(ends.iter().all(|line| line.error == "no answer within 300ms"), "{ends:?}");
     assert!(ends[0].time >= 300_000_000);
 
-    let one = plain(self::spec(ops(&["hang", "ok"]), Factory::new(Connect::Works))).await;
-    assert_eq!(
-        completions(one.dir.path()),
-        [completion("0", "info", "no answer within 300ms"), completion("1", "ok", "")]
-    );
+    let one = plain(with(1)).await;
+    let timed_out = |process| completion(process, "info", "no answer within 300ms");
+    assert_eq!(completions(one.dir.path()), ["0", "1"].map(timed_out));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_connection_an_operation_has_definitely_not_happened() {
-    for (connect, error) in [
-        (Connect::Refused, "no client: refused"),
-        (Connect::Hangs, "no client: not connected and ready within 400ms"),
-        (Connect::Panics, "no client: panicked: no route"),
+    for (connect, start_limit, error) in [
+        (Connect::Refused, LONG, "no client: refused"),
+        (Connect::Hangs, SHORT, "no client: not connected and ready within 300ms"),
+        (Connect::Panics, LONG, "no client: panicked: no route"),
     ] {
-        let run = plain(spec(ops(&["ok", "ok"]), Factory::new(connect))).await;
+        let spec = RunSpec { start_limit, ..spec(ops(&["ok", "ok"]), Factory::new(connect)) };
+        let run = plain(spec).await;
         let expected = completion("0", "fail", error);
         assert_eq!(completions(run.dir.path()), [expected.clone(), expected]);
     }
@@ -298,33 +359,35 @@ async fn without_a_connection_an_operation_has_definitely_not_happened() {
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_connections_are_spaced_out() {
     let factory = Factory::new(Connect::Refused);
-    let spec =
-        RunSpec { time_limit: Duration::from_millis(450), ..spec(endless("ok"), factory.clone()) };
-    plain(spec).await;
-    let connects = factory.connects.load(Ordering::Relaxed);
-    assert!((2..=6).contains(&connects), "{connects} attempts in 450 ms");
+    let run = plain(spec(ops(&["ok"; 5]), factory.clone())).await;
+    assert_eq!(factory.connects.load(Ordering::Relaxed), 5);
+    assert!(run.outcome.time >= 400_000_000, "five attempts in {} ns", run.outcome.time);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_client_that_blocks_the_runtime_does_not_keep_the_run_from_ending() {
+    let factory = Factory::new(Connect::Works);
     let spec = RunSpec {
         concurrency: 2,
-        op_timeout: Duration::from_millis(100),
-        time_limit: Duration::from_millis(200),
-        ..spec(endless("block"), Factory::new(Connect::Works))
+        op_timeout: SHORT,
+        start_limit: SHORT,
+        time_limit: SHORT,
+        ..spec(endless("block"), factory.clone())
     };
-    let run = plain(spec).await;
+    // The runtime is free again only once the loop is done.
+    let unblock = move |event: &RunEvent| {
+        factory.handshakes.unblocked.store(matches!(event, RunEvent::Ended(_)), Ordering::Relaxed);
+    };
+    let run = observed(spec, Vec::new(), Interrupt::new(), unblock).await;
     assert_eq!(run.outcome.ended, Ended::TimeLimit);
-    // The loop itself was done at 200 + 100 ms; the rest is the runtime coming round.
-    assert!(run.outcome.time < 600_000_000, "{}", run.outcome.time);
-    assert!(run.took < Duration::from_secs(5), "{:?}", run.took);
+    assert!(run.took < LONG, "{:?}", run.took);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_time_limit_ends_the_main_phase_and_final_operations_follow() {
     let spec = RunSpec {
         concurrency: 4,
-        time_limit: Duration::from_millis(300),
+        time_limit: SHORT,
         rate: Some(200.0),
         final_generator: Some(once(op("nap")).boxed()),
         ..spec(endless("nap"), Factory::new(Connect::Works))
@@ -333,7 +396,8 @@ async fn the_time_limit_ends_the_main_phase_and_final_operations_follow() {
     assert_eq!(run.outcome.ended, Ended::TimeLimit);
     assert_eq!(run.outcome.finals, Finals::Complete);
     let main = lines(run.dir.path()).iter().filter(|line| line.kind == "invoke").count() - 1;
-    assert!((2..=100).contains(&main), "{main} operations in 300 ms at 200 a second");
+    assert!(main <= 100, "{main} operations in 300 ms at 200 a second");
+    assert!(run.start_of(Phase::Heal) >= SHORT);
     let phase = |event: &RunEvent| match event {
         RunEvent::Phase { phase, .. } => Some(*phase),
         _ => None,
@@ -373,7 +437,6 @@ async fn final_operations_leave_out_nodes_that_are_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_client_may_start_slowly_and_that_time_is_marked() {
     let spec = RunSpec {
-        start_limit: RunSpec::START_LIMIT,
         start_time: Duration::from_millis(1200),
         ..spec(ops(&["lose", "ok"]), Factory::new(Connect::Slow))
     };
@@ -385,34 +448,38 @@ async fn a_replacement_client_may_start_slowly_and_that_time_is_marked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stalled_controller_is_marked_and_times_no_operation_out() {
+    let limit = Duration::from_millis(2500);
     // The generator runs on the interpreter's thread.
-    let stalling = once(op("nap")).inspect(|event| {
+    let stalling = once(op("nap")).inspect(move |event| {
         if event.kind == OpType::Invoke {
-            std::thread::sleep(Duration::from_millis(1100));
+            std::thread::sleep(limit);
         }
     });
-    let run = plain(spec(stalling.boxed(), Factory::new(Connect::Works))).await;
-    let events: Vec<_> = lines(run.dir.path()).into_iter().map(|l| l.f + " " + &l.kind).collect();
-    assert_eq!(events, ["nap invoke", "stall info", "nap ok"]);
+    let spec = spec(stalling.boxed(), Factory::new(Connect::Works));
+    let run = plain(RunSpec { start_limit: limit, ..spec }).await;
+    let lines = lines_with_stalls(run.dir.path()).into_iter();
+    let mut events = Vec::from_iter(lines.map(|line| line.f + " " + &line.kind));
+    events.dedup();
+    assert!(events.join(", ").contains("nap invoke, stall info, nap ok"), "{events:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn final_operations_wait_until_the_system_has_recovered() {
-    let with = |recovery: RecoveryWait| RunSpec {
-        heal_limit: Duration::from_millis(300),
+    let with = |heal_limit, recovery: RecoveryWait| RunSpec {
+        heal_limit,
         recovery: Some(recovery),
         final_generator: Some(once(op("ok")).boxed()),
         ..spec(ops(&["ok"]), Factory::new(Connect::Works))
     };
-    let run = plain(with(Box::pin(async {
+    let slow = async {
         tokio::time::sleep(Duration::from_millis(200)).await;
         Vec::new()
-    })))
-    .await;
+    };
+    let run = plain(with(LONG, Box::pin(slow))).await;
     assert_eq!(run.outcome.recovered, Recovered::Yes);
     assert!(lines(run.dir.path()).last().unwrap().time >= 200_000_000);
 
-    let run = plain(with(Box::pin(std::future::pending()))).await;
+    let run = plain(with(SHORT, Box::pin(std::future::pending()))).await;
     let reason = "not within 300ms".to_owned();
     assert_eq!(run.outcome.recovered, Recovered::No { reason });
     assert_eq!(run.outcome.finals, Finals::Complete);
@@ -462,8 +529,8 @@ impl Lane for OneFault {
     }
 }
 
-/// A monitor that sees n2 take over from n1.
-struct Takeover;
+/// A monitor that sees n2 take over from n1, once two operations hang.
+struct Takeover(Arc<Handshakes>);
 
 #[async_trait]
 impl Lane for Takeover {
@@ -472,6 +539,7 @@ impl Lane for Takeover {
     }
 
     async fn drive(self: Box<Self>, events: EventSender, _: Stop) -> Result<(), FaultError> {
+        self.0.until_hanging(2).await;
         for node in ["n1", "n2"] {
             let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
             let op = Leadership { leaders, ..Leadership::default() }.to_op();
@@ -483,41 +551,52 @@ impl Lane for Takeover {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_takeover_frees_the_waiting_clients_except_those_of_the_old_leader() {
-    let run = plain(RunSpec {
+    let (factory, interrupt) = (Factory::new(Connect::Works), Interrupt::new());
+    let switch = interrupt.clone();
+    // The first operation that is given up ends the run, and with it the other.
+    let generator = ops(&["hang", "hang"]).inspect(move |event| {
+        if event.kind == OpType::Info {
+            switch.raise("SIGINT");
+            switch.raise("SIGINT");
+        }
+    });
+    let spec = RunSpec {
         concurrency: 2,
-        monitor: Some(Box::new(Takeover)),
-        op_timeout: Duration::from_secs(3),
-        ..spec(ops(&["hang", "hang"]), Factory::new(Connect::Works))
-    })
-    .await;
+        monitor: Some(Box::new(Takeover(Arc::clone(&factory.handshakes)))),
+        ..spec(generator.boxed(), factory)
+    };
+    let run = perform(spec, Vec::new(), interrupt).await;
     let ends = lines(run.dir.path()).into_iter().filter(|l| l.f == "hang" && l.kind == "info");
     assert_eq!(
         Vec::from_iter(ends.map(|line| format!("{}: {}", line.node, line.error))),
-        ["n2: no answer when n2 had taken over", "n1: no answer within 3s"]
+        ["n2: no answer when n2 had taken over", "n1: no answer before the run was interrupted"]
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_recorded_result_is_acknowledged() {
     let held = |f: &str| Invocation { then_ack: true, ..Invocation::new(f, Value::Int(7)) };
-    let script = vec![held("hang"), held("lose"), op("ok"), held("ok"), op("ok"), op("ok")];
-    let run = plain(spec(from_iter(script).boxed(), Factory::new(Connect::Works))).await;
-    let ends = completions(run.dir.path()).into_iter();
+    let ends = async |script: Vec<Invocation>, op_timeout| {
+        let spec = spec(from_iter(script).boxed(), Factory::new(Connect::Works));
+        let run = plain(RunSpec { op_timeout, ..spec }).await;
+        let ends = completions(run.dir.path()).into_iter();
+        Vec::from_iter(ends.map(|(_, kind, error)| format!("{kind} {error}")))
+    };
     assert_eq!(
-        Vec::from_iter(ends.map(|(_, kind, error)| format!("{kind} {error}"))),
-        [
-            "fail unacknowledged: no answer within 300ms",
-            "fail unacknowledged: reset",
-            "ok ",
-            "ok ",
-            "info ack 7",
-            "ok "
-        ]
+        ends(vec![held("hang"), held("hang")], SHORT).await,
+        ["fail unacknowledged: no answer within 300ms"; 2]
+    );
+    assert_eq!(
+        ends(vec![held("lose"), op("ok"), held("ok"), op("ok"), op("ok")], LONG).await,
+        ["fail unacknowledged: reset", "ok ", "ok ", "info ack 7", "ok "]
     );
 }
 
-/// A lane that prolongs the run for two seconds.
-struct Prolongs;
+/// A lane that prolongs the run until it is released.
+struct Prolongs {
+    has_begun: mpsc::Sender<()>,
+    release: Arc<Notify>,
+}
 
 #[async_trait]
 impl Lane for Prolongs {
@@ -526,34 +605,51 @@ impl Lane for Prolongs {
     }
 
     async fn drive(self: Box<Self>, events: EventSender, _: Stop) -> Result<(), FaultError> {
-        let _held = events.activity().prolong(Instant::now() + Duration::from_secs(600));
-        tokio::time::sleep(Duration::from_secs(2)).await;
+        let _held = events.activity().prolong(Instant::now() + LONG);
+        self.has_begun.send(()).unwrap();
+        self.release.notified().await;
         Ok(())
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lane_keeps_the_clients_working_beyond_the_time_limit() {
-    let time_limit = Duration::from_secs(1);
-    let spec = RunSpec { time_limit, ..spec(endless("nap"), Factory::new(Connect::Works)) };
-    let run = perform(spec, vec![Box::new(Prolongs)], Interrupt::new()).await;
+    let ((has_begun, begun), release) = (mpsc::channel(), Arc::new(Notify::new()));
+    let lane = Prolongs { has_begun, release: Arc::clone(&release) };
+    let generator = endless("nap").inspect(move |event| {
+        if event.kind == OpType::Invoke && Duration::from_nanos(event.time) >= 2 * SHORT {
+            release.notify_one();
+        }
+    });
+    let await_lane = move |event: &RunEvent| {
+        if matches!(event, RunEvent::Phase { phase: Phase::Main, .. }) {
+            begun.recv().unwrap();
+        }
+    };
+    let spec =
+        RunSpec { time_limit: SHORT, ..spec(generator.boxed(), Factory::new(Connect::Works)) };
+    let run = observed(spec, vec![Box::new(lane)], Interrupt::new(), await_lane).await;
     assert_eq!(run.outcome.ended, Ended::TimeLimit);
-    assert!(lines(run.dir.path()).iter().any(|l| l.kind == "invoke" && l.time > 1_200_000_000));
+    assert!((2 * SHORT..LONG).contains(&run.start_of(Phase::Heal)), "{:?}", run.events);
 }
 
-/// A lane with one fault, which begins when the lane is stopped and takes 300 ms to heal.
-struct HealsSlowly;
+/// A lane with one fault, which begins and heals once the lane is stopped and a write is refused.
+#[derive(Clone, Default)]
+struct LateFault {
+    refused: Arc<Notify>,
+    healed: Arc<AtomicBool>,
+}
 
 #[async_trait]
-impl Lane for HealsSlowly {
+impl Lane for LateFault {
     fn name(&self) -> String {
-        "slow".into()
+        "late".into()
     }
 
     async fn drive(self: Box<Self>, events: EventSender, mut stop: Stop) -> Result<(), FaultError> {
         stop.wait().await;
-        for (action, pause_ms) in [(FaultAction::Inject, 0), (FaultAction::Heal, 300)] {
-            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        self.refused.notified().await;
+        for action in [FaultAction::Inject, FaultAction::Heal] {
             let event = FaultEvent {
                 fault: "kill".into(),
                 id: 1,
@@ -567,27 +663,36 @@ impl Lane for HealsSlowly {
             let op = event.to_op();
             events.record_nemesis(&op.f, op.kind, op.value).await.unwrap();
         }
+        self.healed.store(true, Ordering::Relaxed);
         Ok(())
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_load_goes_on_after_the_time_limit_until_writes_have_resumed() {
-    const MS: u64 = 1_000_000;
-    for (refused_until, resume_limit, last) in [(1500 * MS, 60, "ok"), (u64::MAX, 1, "fail")] {
-        let writes = from_fn(move |cx, _| {
-            let is_refused = (500 * MS..refused_until).contains(&cx.time);
-            Some(Invocation::new("write", if is_refused { Value::Int(1) } else { Value::Nil }))
+    for (refusals, resume_limit, last) in [(20, LONG, "ok"), (u64::MAX, SHORT, "fail")] {
+        let lane = LateFault::default();
+        let (fault, mut count, mut since_healing) = (lane.clone(), 0, 0);
+        // The first write is served, and the next only some time after the fault has healed.
+        let writes = from_fn(move |_, _| {
+            count += 1;
+            since_healing += u64::from(fault.healed.load(Ordering::Relaxed));
+            if count == 1 || since_healing > refusals {
+                return Some(Invocation::new("write", Value::Nil));
+            }
+            fault.refused.notify_one();
+            Some(Invocation::new("write", Value::Int(1)))
         });
         let spec = RunSpec {
             rate: Some(200.0),
-            time_limit: Duration::from_millis(600),
-            resume_limit: Duration::from_secs(resume_limit),
+            time_limit: Duration::ZERO,
+            resume_limit,
             ..spec(writes.boxed(), Factory::new(Connect::Works))
         };
-        let run = perform(spec, vec![Box::new(HealsSlowly)], Interrupt::new()).await;
+        let run = perform(spec, vec![Box::new(lane)], Interrupt::new()).await;
         let end = lines(run.dir.path()).into_iter().rfind(|line| line.f == "write").unwrap();
-        assert!(end.kind == last && (1500 * MS..60_000 * MS).contains(&end.time), "{end:?}");
+        assert_eq!(end.kind, last);
+        assert!(run.took < LONG && (last == "ok" || run.took >= resume_limit), "{:?}", run.took);
     }
 }
 
@@ -622,41 +727,46 @@ impl Lane for Broken {
 #[tokio::test(flavor = "multi_thread")]
 async fn lanes_report_into_the_history_and_heal_before_the_run_ends() {
     let healed = Arc::new(AtomicUsize::new(0));
-    let lanes: Vec<Box<dyn Lane>> =
-        vec![Box::new(OneFault::new(&healed)), Box::new(Broken), Box::new(NeverStops)];
-    let spec = RunSpec {
-        time_limit: Duration::from_millis(200),
-        heal_limit: Duration::from_millis(200),
-        ..spec(endless("nap"), Factory::new(Connect::Works))
-    };
+    let lanes: Vec<Box<dyn Lane>> = vec![Box::new(OneFault::new(&healed)), Box::new(Broken)];
+    let spec = RunSpec { time_limit: SHORT, ..spec(endless("nap"), Factory::new(Connect::Works)) };
     let run = perform(spec, lanes, Interrupt::new()).await;
     let ends: Vec<LaneEnd> = run.outcome.lanes.into_iter().map(|lane| lane.end).collect();
-    let reason = "panicked: lost".to_owned();
-    assert_eq!(ends, [LaneEnd::Healed, LaneEnd::Failed { reason }, LaneEnd::Abandoned]);
+    assert_eq!(ends, [LaneEnd::Healed, LaneEnd::Failed { reason: "panicked: lost".into() }]);
     assert_eq!(healed.load(Ordering::Relaxed), 1);
     let lines = lines(run.dir.path());
     let faults: Vec<&Line> = lines.iter().filter(|line| line.process == "\"nemesis\"").collect();
     assert_eq!(faults.iter().map(|line| &*line.kind).collect::<Vec<_>>(), ["invoke", "info"]);
-    assert!(faults[1].time >= 200_000_000);
+    assert!(faults[1].time >= 300_000_000);
     let shown = run.events.iter().filter(|event| matches!(event, RunEvent::Fault { .. })).count();
     assert_eq!(shown, 2);
 }
 
-async fn interrupted(times: usize, fs: &'static str) -> (Run, usize) {
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_lanes_that_do_not_stop_are_abandoned() {
+    let spec = RunSpec { heal_limit: SHORT, ..spec(endless("nap"), Factory::new(Connect::Works)) };
+    let cut_short = Arc::clone(&spec.cut_short);
+    let stop_after_a_lane = move |event: &RunEvent| {
+        cut_short.fetch_or(matches!(event, RunEvent::LaneEnded { .. }), Ordering::Relaxed);
+    };
+    let lanes: Vec<Box<dyn Lane>> = vec![Box::new(Broken), Box::new(NeverStops)];
+    let run = observed(spec, lanes, Interrupt::new(), stop_after_a_lane).await;
+    let ends: Vec<LaneEnd> = run.outcome.lanes.into_iter().map(|lane| lane.end).collect();
+    assert_eq!(ends, [LaneEnd::Failed { reason: "panicked: lost".into() }, LaneEnd::Abandoned]);
+}
+
+/// Interrupts a run while an operation hangs. Also returns the number of faults that were healed.
+async fn interrupted(times: usize, op_timeout: Duration) -> (Run, usize) {
     let healed = Arc::new(AtomicUsize::new(0));
     let lanes: Vec<Box<dyn Lane>> = vec![Box::new(OneFault::new(&healed))];
-    let (interrupt, invoked) = (Interrupt::new(), Arc::new(tokio::sync::Notify::new()));
-    let notifier = Arc::clone(&invoked);
-    let generator = endless(fs).inspect(move |_| notifier.notify_one());
+    let (factory, interrupt) = (Factory::new(Connect::Works), Interrupt::new());
     let spec = RunSpec {
-        op_timeout: Duration::from_secs(2),
+        op_timeout,
         final_generator: Some(once(op("ok")).boxed()),
-        ..spec(generator.boxed(), Factory::new(Connect::Works))
+        ..spec(endless("hang"), factory.clone())
     };
     let switch = interrupt.clone();
     tokio::spawn(async move {
-        invoked.notified().await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        factory.handshakes.until_hanging(1).await;
         for _ in 0..times {
             switch.raise("SIGINT");
         }
@@ -667,7 +777,7 @@ async fn interrupted(times: usize, fs: &'static str) -> (Run, usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_once_it_waits_for_operations_in_flight_and_heals() {
-    let (run, healed) = interrupted(1, "hang").await;
+    let (run, healed) = interrupted(1, Duration::from_secs(2)).await;
     assert_eq!(run.outcome.ended, Ended::Interrupted);
     assert_eq!(run.outcome.finals, Finals::Skipped);
     assert_eq!(healed, 1);
@@ -679,11 +789,11 @@ async fn interrupted_once_it_waits_for_operations_in_flight_and_heals() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_twice_it_only_heals() {
-    let (run, healed) = interrupted(2, "hang").await;
+    let (run, healed) = interrupted(2, LONG).await;
     assert_eq!(run.outcome.ended, Ended::Interrupted);
     assert_eq!(run.outcome.interrupts, 2);
     assert_eq!(healed, 1);
-    assert!(run.took < Duration::from_secs(2), "{:?}", run.took);
+    assert!(run.took < LONG, "{:?}", run.took);
     assert!(completions(run.dir.path()).contains(&completion(
         "0",
         "info",

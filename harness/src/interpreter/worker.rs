@@ -156,12 +156,20 @@ impl WorkerTask {
 
     /// Performs a request. Returns `None` if it timed out while connecting.
     async fn perform(&mut self, request: &Request) -> Option<Reply> {
+        let is_new = self.client.is_none();
         if let Err(reason) = self.connect(request).await {
             return Some(Reply::NoClient(reason));
         }
         let client = self.client.as_mut().expect("it is connected");
         if !self.gate.try_move(Gate::PASSED) {
             return None;
+        }
+        // This starts the operation's time limit, which must not run out before the gate is passed.
+        if is_new {
+            // If the run is over, sending the completion notices it.
+            let _ = self
+                .inbox
+                .send(Message::ClientStarted { thread: self.thread, ticket: request.ticket });
         }
         let held = self.unacknowledged.take();
         let result = catch_async_panic(async {
@@ -193,10 +201,6 @@ impl WorkerTask {
             let client = catch_async_panic(self.clients.connect(&self.node, request.process)).await;
             self.client = Some(client.map_err(ClientError::Definite)??);
             self.failed_at = None;
-            // If the run is over, sending the completion notices it.
-            let _ = self
-                .inbox
-                .send(Message::ClientStarted { thread: self.thread, ticket: request.ticket });
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Commands and files on a real SSH server.
 
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use deposed::cluster::ssh::SshRemote;
 use deposed_core::{Command, Remote, RemoteError};
 
 use crate::sshd::{self, Sshd};
+use crate::support::{TIMEOUT, eventually, runs};
 
 async fn connect(spec: &NodeSpec) -> SshRemote {
     SshRemote::connect(spec).await.unwrap()
@@ -79,22 +81,12 @@ async fn deadline_kills_the_command() {
     let script = format!("sleep 60 & echo $! >{}; wait", pid.display());
 
     let error =
-        remote.exec(Command::new(script).deadline(Duration::from_secs(1))).await.unwrap_err();
+        remote.exec(Command::new(script).deadline(Duration::from_secs(3))).await.unwrap_err();
     assert!(matches!(error, RemoteError::Deadline { .. }), "{error}");
 
-    let pid = std::fs::read_to_string(pid).unwrap();
-    let end = Instant::now() + Duration::from_secs(10);
-    while is_running(pid.trim()) {
-        assert!(Instant::now() < end, "the child lives");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let pid = std::fs::read_to_string(pid).unwrap().trim().parse().unwrap();
+    eventually("the child ends", || !runs(pid));
     assert_eq!(remote.run(Command::new("echo on")).await.unwrap(), "on");
-}
-
-/// Returns whether a process exists and is not a zombie.
-fn is_running(pid: &str) -> bool {
-    std::fs::read_to_string(format!("/proc/{pid}/stat"))
-        .is_ok_and(|stat| !stat.rsplit(')').next().unwrap().trim_start().starts_with('Z'))
 }
 
 #[tokio::test]
@@ -125,8 +117,8 @@ async fn only_idempotent_commands_are_retried() {
             let remote = remote.clone();
             async move { remote.run(command).await }
         });
-        let end = Instant::now() + Duration::from_secs(10);
-        while !runs.exists() {
+        let end = Instant::now() + TIMEOUT;
+        while !runs.metadata().is_ok_and(|file| file.len() > 0) {
             assert!(Instant::now() < end);
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -147,10 +139,9 @@ async fn dead_idle_connection_is_replaced() {
     let remote = connect(&sshd.spec()).await;
     for pause in [0, 100, 1100] {
         tokio::time::sleep(Duration::from_millis(pause)).await;
-        sshd.signal_sessions("-KILL");
-        while !sshd.sessions().is_empty() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        // The pool may be opening another connection meanwhile.
+        let killed = sshd.signal_sessions("-KILL");
+        eventually("the sessions end", || !killed.iter().any(|&pid| runs(pid as i32)));
         assert_eq!(remote.run(Command::new("echo once")).await.unwrap(), "once");
     }
 }
@@ -323,11 +314,7 @@ impl Agent {
             .spawn()
             .unwrap();
         let agent = Self(agent, socket);
-        let end = Instant::now() + Duration::from_secs(10);
-        while !agent.1.exists() {
-            assert!(Instant::now() < end);
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        eventually("the agent listens", || UnixStream::connect(&agent.1).is_ok());
         for key in keys {
             let status = std::process::Command::new("ssh-add")
                 .arg("-q")
@@ -403,11 +390,7 @@ async fn dropping_the_remote_cleans_up() {
     let dir = Path::new(&dir).parent().unwrap().to_owned();
     assert!(dir.to_str().unwrap().contains("/deposed-shell.") && dir.exists());
     drop(remote);
-    let end = Instant::now() + Duration::from_secs(5);
-    while dir.exists() {
-        assert!(Instant::now() < end, "{dir:?} is left");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    eventually("its directory is removed", || !dir.exists());
 }
 
 fn behind(bastion: NodeSpec, mut target: NodeSpec) -> NodeSpec {
@@ -430,9 +413,7 @@ async fn two_bastions_carry_bulk_data_and_each_host_key_is_checked() {
         assert!(matches!(error, RemoteError::HostKeyChanged { .. }), "{error}");
         assert_eq!(error.to_string().contains("bastion"), hop < 2, "{error}");
     }
-    crate::support::eventually("the tunnels close", || {
-        servers.iter().all(|server| server.sessions().is_empty())
-    });
+    eventually("the tunnels close", || servers.iter().all(|server| server.sessions().is_empty()));
 }
 
 #[tokio::test]

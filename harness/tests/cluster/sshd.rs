@@ -1,6 +1,6 @@
 //! A real sshd on loopback. A private mount namespace gives it extra users and sudoers.
 
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Once;
@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use deposed::cluster::inventory::{HostKeyPolicy, NodeSpec};
 use deposed_lab::packages::{self, Install, Requirement};
+
+use crate::support::TIMEOUT;
 
 /// The password of [`Sshd::USER`].
 pub(crate) const PASSWORD: &str = "correct horse";
@@ -87,15 +89,17 @@ impl Sshd {
         found
     }
 
-    /// Sends a signal to every process that serves a login.
-    pub(crate) fn signal_sessions(&self, signal: &str) {
-        for pid in self.sessions() {
+    /// Sends a signal to every process that serves a login, and returns those.
+    pub(crate) fn signal_sessions(&self, signal: &str) -> Vec<u32> {
+        let sessions = self.sessions();
+        for pid in &sessions {
             // It may have ended meanwhile.
             let _ = Command::new("kill")
                 .args([signal, &pid.to_string()])
                 .stderr(Stdio::null())
                 .status();
         }
+        sessions
     }
 
     /// Sends a signal to the listener and every session.
@@ -105,8 +109,10 @@ impl Sshd {
     }
 
     fn wait_until_it_answers(&mut self) {
-        let end = Instant::now() + Duration::from_secs(10);
-        while TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_err() {
+        let end = Instant::now() + TIMEOUT;
+        while TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_err()
+            || TcpStream::connect((Ipv6Addr::LOCALHOST, self.port)).is_err()
+        {
             let log = || std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
             if let Some(status) = self.server.try_wait().unwrap() {
                 panic!("sshd ended with {status}: {}", log());

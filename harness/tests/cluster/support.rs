@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 /// The program under test.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_deposed");
 
-/// The timeout of [`eventually`], generous enough for a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// The time limit for something that must happen, generous enough for a busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs `deposed lab …`.
 pub(crate) fn program(arguments: &[&str]) -> Output {

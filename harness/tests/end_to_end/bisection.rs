@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, until_writes};
 
 /// Logs a crash if the second operation is a write, which the seed decides.
 const DEFECT: &str = r#"
@@ -31,7 +31,7 @@ fn a_defect_that_shows_in_half_the_runs_is_traced_to_its_build() {
         let program = sandbox.write(&format!("b{number}/mystore-server"), &text);
         fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
     }
-    let flags = "--lab-nodes 1 --faults none --concurrency 1 --rate 200 --time 500ms --seed 1";
+    let flags = format!("--lab-nodes 1 --concurrency 1 --rate 200 --seed 1 {}", until_writes(40));
     sandbox.run(&format!("run toy/system.toml --store-path b4 {flags}")).exits(1);
 
     sandbox.run("bisect latest b1 b2 b3 b4").exits(0).prints(&["b2 and first in ", "% confidence"]);

@@ -11,6 +11,13 @@ use crate::processes::signal;
 use crate::sandbox::{Finished, Sandbox};
 use crate::waiting::within;
 
+/// Whether a finding has recurred, at the crash point in the gap that the tutorial describes.
+fn is_the_tutorials(finding: &Value) -> bool {
+    let faults = finding["faults"].to_string();
+    let is_in_gap = ["after unlink journal", "before rename journal"].map(|it| faults.contains(it));
+    is_in_gap.contains(&true) && finding["repeats"]["hits"].as_u64() > Some(0)
+}
+
 /// The store removes its journal just before it renames the new one. Only a crash in the
 /// microseconds between the two calls loses data.
 #[test]
@@ -26,21 +33,35 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
         let text = std::fs::read(dir.join("scorecard.json")).unwrap_or_default();
         serde_json::from_slice(&text).unwrap_or_default()
     };
+    // A walk may come upon another defect first.
+    let finding =
+        || scorecard()["findings"].as_array()?.iter().find(|it| is_the_tutorials(it)).cloned();
     let mut validate = sandbox.deposed("validate journalkv --budget 10m --jobs 1 --seed 1");
     let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    within(Duration::from_secs(630), "a finding that recurs", || {
-        scorecard()["findings"][0]["repeats"]["hits"].as_u64() > Some(0)
-    });
+    within(Duration::from_secs(630), "a finding that recurs", || finding().is_some());
     signal(&child, "INT");
     Finished::of(child.wait_with_output().unwrap()).exits(1).prints(&["FOUND", "scorecard.html"]);
 
     let first = scorecard();
-    let finding = &first["findings"][0];
-    assert!(finding["faults"].to_string().contains("after unlink journal"), "{first:#}");
+    let finding = finding().unwrap_or_else(|| panic!("{first:#}"));
     assert_eq!(first["interrupted"], "SIGINT");
     assert!(dir.join(finding["report"].as_str().unwrap()).is_file());
     let command = finding["command"].as_str().unwrap().replace('\'', "");
-    sandbox.run(command.strip_prefix("deposed ").unwrap()).exits(1).prints(&["removing journal"]);
+    // The plan has recurred in a trial. But its steps come from a walk, which may wait only a moment
+    // for the crash, so these wait until it has come. No later write hides the loss of an old key.
+    let steps = r#"steps = [
+        { load = "full" },
+        { wait = "writes:400" },
+        { load = "normal" },
+        { inject = "kill:victim after unlink journal", name = "crash" },
+        { wait = "fired:crash" },
+    ]"#;
+    sandbox.write("crash.toml", steps);
+    let replay = command.strip_prefix("deposed ").unwrap();
+    sandbox
+        .run(&format!("{replay} --scenario crash.toml --time 5m"))
+        .exits(1)
+        .prints(&["removing journal"]);
 
     let budget = first["elapsed_seconds"].as_u64().unwrap() + 30;
     sandbox.run(&format!("validate journalkv --resume --jobs 1 --budget {budget}s")).exits(1);
@@ -72,7 +93,9 @@ fn a_store_survives_a_torn_first_start_but_not_a_torn_log() {
     ]"#;
     sandbox.write("tears.toml", steps);
     let store = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv/system.toml");
-    let flags = "--lab-nodes 1 --set bug=torn-tail --scenario tears.toml --recovery-time 2s";
+    // With one client a write has one record, so a tear cannot fall between two.
+    let flags = "--lab-nodes 1 --concurrency 1 --set bug=torn-tail --scenario tears.toml --time 5m \
+                 --recovery-time 2s";
     sandbox.run(&format!("run {store} {flags}")).exits(1).prints(&["1 failed restart"]);
     let report = std::fs::read_to_string(sandbox.results().join("latest/report.md")).unwrap();
     for file in ["log.tmp", "log"] {

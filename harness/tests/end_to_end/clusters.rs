@@ -3,14 +3,17 @@
 use std::process::Stdio;
 
 use crate::lab::DetachedLab;
-use crate::sandbox::{Finished, Sandbox};
+use crate::sandbox::{Finished, Sandbox, until_writes};
 use crate::waiting::until;
 
 #[test]
 fn clients_run_on_the_nodes_they_connect_to() {
     let sandbox = Sandbox::new();
-    let words = "run etcd --lab-nodes 3 --clients on-nodes --time 6s --faults partition:one --fault-duration 1s";
-    let mut run = sandbox.deposed(words).stdout(Stdio::null()).spawn().unwrap();
+    let turns = sandbox.one_turn_each("6s");
+    let words = format!(
+        "run etcd {turns} --lab-nodes 3 --clients on-nodes --faults partition:one --fault-duration 1s"
+    );
+    let mut run = sandbox.deposed(&words).stdout(Stdio::null()).spawn().unwrap();
     let network = |pid: u32| std::fs::read_link(format!("/proc/{pid}/ns/net")).ok();
     let is_client = |pid: &u32| {
         let words = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -33,9 +36,9 @@ fn a_taken_port_is_reported() {
     let sandbox = Sandbox::new();
     let lab = DetachedLab::new(&sandbox, "used", 3);
 
-    // A foreign process that holds a port is reported, not killed.
+    // A foreign process that holds a port is reported, not killed. It forks once it listens.
     let take = "perl -MIO::Socket::INET -e 'our $s = IO::Socket::INET->new(Listen=>1,ReuseAddr=>1,LocalPort=>2379) \
-                or die; sleep 60' >/dev/null 2>&1 </dev/null & sleep 0.5";
+                or die; fork or sleep 600' >/dev/null 2>&1 </dev/null";
     lab.on("n2", take).exits(0);
     lab.run("run etcd").exits(3).prints(&["2379", "n2"]);
 }
@@ -44,7 +47,8 @@ fn a_taken_port_is_reported() {
 fn a_live_run_excludes_other_runs_and_heal() {
     let sandbox = Sandbox::new();
     let lab = DetachedLab::new(&sandbox, "claimed", 3);
-    let first = sandbox.start_recording(lab.deposed("run etcd --time 2m --rate 100 --faults none"));
+    let first =
+        sandbox.start_recording(lab.deposed("run etcd --time 10m --rate 100 --faults none"));
     lab.run("heal").exits(3).prints(&["is still using this cluster", "--force"]);
     lab.run("run etcd --time 3s --faults none")
         .exits(3)
@@ -54,5 +58,5 @@ fn a_live_run_excludes_other_runs_and_heal() {
     Finished::of(first.wait_with_output().unwrap())
         .exits(3)
         .prints(&["was taken over by deposed-heal", "kept"]);
-    lab.run("run etcd --time 3s --faults none").exits(0);
+    lab.run(&format!("run etcd {}", until_writes(100))).exits(0);
 }

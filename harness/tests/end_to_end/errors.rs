@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::lab::DetachedLab;
-use crate::sandbox::{Finished, Sandbox};
+use crate::sandbox::{Finished, Sandbox, until_writes};
 
 #[test]
 fn bad_input_is_reported_with_advice() {
@@ -101,7 +101,11 @@ fn a_missing_package_is_installed_on_the_nodes_that_miss_it() {
         lab.on(node, ONLY_IN_AN_ARCHIVE).exits(0);
     }
     lab.run("run etcd --no-install").exits(3).prints(&["n1", "etcd-server", "apt-get install"]);
-    lab.run("run etcd --time 2s --faults none").exits(0).prints(&["n1", "n3", "etcd-server"]);
+    lab.run(&format!("run etcd {}", until_writes(100))).exits(0).prints(&[
+        "n1",
+        "n3",
+        "etcd-server",
+    ]);
     for node in ["n1", "n3"] {
         lab.on(node, "dpkg-query -W etcd-server").exits(0);
     }
@@ -115,7 +119,7 @@ fn a_full_disk_ends_the_run_and_keeps_what_was_recorded() {
     // The mount disappears with its namespace.
     let binary = env!("CARGO_BIN_EXE_deposed");
     let script = format!(
-        "mount -t tmpfs -o size=600k tmpfs {small} && {binary} run etcd --time 60s --faults none \
+        "mount -t tmpfs -o size=600k tmpfs {small} && {binary} run etcd --time 5m --faults none \
          --lab-nodes 3 --rate max --results {small}; code=$?; \
          {binary} check {small}/latest/history.jsonl; echo \"check $?\"; exit $code",
         small = small.display()

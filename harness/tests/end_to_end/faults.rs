@@ -101,12 +101,14 @@ fn an_empty_disk_loses_writes_only_beside_a_node_that_is_behind() {
 #[test]
 fn a_paused_leader_has_its_power_cut() {
     let sandbox = Sandbox::new();
-    let steps =
-        r#"steps = [{ wait = "writes:10" }, { inject = "pause:leader" }, { wait = "failover" }]"#;
+    let steps = r#"steps = [
+        { wait = "writes:10" }, { victim = "leader" }, { inject = "pause:victim" }, { wait = "failover" },
+    ]"#;
     sandbox.write("pause.toml", steps);
+    // The pause has to be proven within a term, after which the leader is gone.
     let finished = sandbox.run(
         "run standby --workload fenced-register --set failover=timeout --set fencing=power-off \
-         --scenario pause.toml --time 5m",
+         --set term_ms=3000 --scenario pause.toml --time 5m",
     );
     let results = sandbox.json("results.json");
     let counts = &results["faults"]["pause"];

@@ -6,10 +6,12 @@ use crate::sandbox::Sandbox;
 #[test]
 fn a_lease_outlives_a_clock_that_is_set_back() {
     let sandbox = Sandbox::new();
-    let faults = "clock:jump=-600s:primaries --fault-duration 15s";
-    let turns = sandbox.one_turn_each("18s");
+    let steps = r#"steps = [
+        { wait = "writes:3" }, { inject = "clock:jump=-600s:leader" }, { wait = "1m" },
+    ]"#;
+    sandbox.write("jump.toml", steps);
     let run = "run etcd --store-version 3.4.23 --lab-nodes 3 --workload lease-expiry";
-    sandbox.run(&format!("{run} {turns} --faults {faults}")).exits(1).prints(&[
+    sandbox.run(&format!("{run} --scenario jump.toml --time 5m --fail-fast")).exits(1).prints(&[
         "INVALID",
         "lease-expiry",
         "after the end of the lease of 3.0 s",
@@ -30,7 +32,7 @@ fn a_lease_outlives_a_clock_that_is_set_back() {
 fn stale_reads_stop_a_run_with_fail_fast() {
     let sandbox = Sandbox::new();
     sandbox
-        .run("run etcd --set read=serializable --faults partition --time 2m --fail-fast")
+        .run("run etcd --set read=serializable --faults partition --time 10m --fail-fast")
         .exits(1)
         .prints(&["INVALID", "linearizable", "interrupted by a violation"]);
     let results = sandbox.json("results.json");
@@ -49,7 +51,8 @@ fn stale_reads_stop_a_run_with_fail_fast() {
 fn acknowledged_writes_are_lost_over_a_partition_of_a_master() {
     let sandbox = Sandbox::new();
     let steps = r#"steps = [
-        { wait = "writes:20" }, { inject = "partition:leader" }, { wait = "failover" }, { wait = "3s" },
+        { wait = "writes:20" }, { victim = "leader" }, { inject = "partition:victim" },
+        { wait = "failover" }, { wait = "3s" },
     ]"#;
     sandbox.write("partition.toml", steps);
     sandbox

@@ -146,7 +146,8 @@ fn a_thread_that_is_held_when_its_controller_is_killed_runs_on_untraced() {
     let fault = lines.by_ref().skip_while(|line| !line.contains(" fault ")).take(3);
     let line = Vec::from_iter(fault.map(|line| line.trim().to_owned())).join(" ");
     assert!(line.contains("one thread held before syncing member/wal/0"), "{line}");
-    let pid = || lab.on("n1", "grep -lx etcd /proc/[0-9]*/comm").exits(0).text.clone();
+    // The first grep fails if any process exits while it reads.
+    let pid = || lab.on("n1", "grep -slx etcd /proc/[0-9]*/comm | grep .").exits(0).text.clone();
     let traced =
         || lab.on("n1", "grep -sq '^TracerPid:.[1-9]' /proc/*/task/*/status").code == Some(0);
     let before = pid();

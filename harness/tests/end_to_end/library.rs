@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::sandbox::{Finished, Sandbox};
+use crate::sandbox::{Finished, Sandbox, seeded};
 
 #[test]
 fn a_binary_with_its_own_store_gets_the_whole_command_line() {
@@ -12,13 +12,16 @@ fn a_binary_with_its_own_store_gets_the_whole_command_line() {
         example.is_file(),
         "`cargo test` builds the example, but with --test add --example own_store to a `cargo build` first"
     );
-    let run = |words| Finished::of(sandbox.command(&example, words).output().unwrap());
+    let run =
+        |words: &str| Finished::of(sandbox.command(&example, &seeded(words)).output().unwrap());
     run("list").exits(0).prints(&["cell", "read-write", "stall", "etcd"]);
     run("run cell --time 2s --lab-nodes 2 --faults none").exits(1).prints(&["linearizable"]);
-    run("run cell --time 6s --lab-nodes 1 --faults kill --fault-duration 1s").exits(0);
-    sandbox.assert_proven_and_healed(&["kill"]);
-    run("run cell --time 4s --lab-nodes 1 --faults stall --fault-duration 1s").exits(0);
-    sandbox.assert_proven_and_healed(&["stall"]);
+    let turns = sandbox.one_turn_each("4s");
+    for fault in ["kill", "stall"] {
+        run(&format!("run cell {turns} --lab-nodes 1 --faults {fault} --fault-duration 1s"))
+            .exits(0);
+        sandbox.assert_proven_and_healed(&[fault]);
+    }
     run("check latest").exits(0);
     sandbox.run("check latest").exits(2).prints(&["unknown workload `read-write`"]);
 }

@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use crate::interruptions::HEALED_WITHIN;
 use crate::lab::DetachedLab;
 use crate::processes::process_tree;
-use crate::sandbox::Sandbox;
-use crate::waiting::within;
+use crate::sandbox::{Sandbox, until_writes};
+use crate::waiting::{until, within};
 
 #[test]
 fn whole_nodes_freeze_and_lose_their_power() {
@@ -23,10 +23,11 @@ fn whole_nodes_freeze_and_lose_their_power() {
 #[test]
 fn faults_on_a_frozen_or_powered_off_node_do_not_fail_the_run() {
     let sandbox = Sandbox::new();
-    let finished = sandbox.run(
-        "run etcd --lab-nodes 3 --time 20s --fault-interval 6s --fault-duration 5s \
+    let turns = sandbox.one_turn_each("20s");
+    let finished = sandbox.run(&format!(
+        "run etcd {turns} --lab-nodes 3 --fault-interval 6s --fault-duration 5s \
          --faults node-freeze:n1,power-off:n2,partition:n1/n2,packets,kill:n3",
-    );
+    ));
     // A fault that was skipped every time makes the verdict unknown.
     assert!(matches!(finished.code, Some(0 | 2)), "{}", finished.text);
     sandbox.assert_proven_and_healed(&["node-freeze", "power-off"]);
@@ -70,11 +71,11 @@ fn frozen_and_powered_off_nodes_recover_without_their_controller() {
         }
         within(3 * HEALED_WITHIN, "etcd on every node", || stores() == 3);
 
-        let status = sandbox.run("lab status");
-        assert!(status.text.contains(&format!("{}  up  ", lab.name)), "{}", status.text);
+        let up = format!("{}  up  ", lab.name);
+        until("the status `up`", || sandbox.run("lab status").text.contains(&up));
         lab.run("heal").exits(0);
     }
-    lab.run("run etcd --time 2s --faults none").exits(0);
+    lab.run(&format!("run etcd {}", until_writes(100))).exits(0);
 }
 
 #[test]

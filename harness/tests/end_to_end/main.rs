@@ -5,6 +5,7 @@
 //!
 //! No test may depend on the speed of the machine. If a fault must have happened, use a scenario or
 //! `Sandbox::one_turn_each`: a run with `--time` ends whether or not its faults have had their turns.
+//! If some work must have been done, use `until_writes`. A time limit should cost time only on failure.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop where it stands")]
 

@@ -21,6 +21,7 @@ use deposed_core::{
     Stop,
 };
 use deposed_history::{Header, History, OpType, Process, ReadOptions, Value, read};
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 
 /// The variable that marks the child process and tells it where to record.
 const DIR: &str = "DEPOSED_TEST_DIR";
@@ -36,17 +37,24 @@ impl Client for LoggingClient {
     }
 }
 
-struct LoggingClients(Arc<Mutex<File>>);
+/// The clients start once nobody holds the lock.
+struct LoggingClients(Arc<Mutex<File>>, Arc<RwLock<()>>);
 
 #[async_trait]
 impl ClientFactory for LoggingClients {
     async fn connect(&self, _node: &Node, _process: u32) -> Result<Box<dyn Client>, ClientError> {
+        drop(self.1.read().await);
         Ok(Box::new(LoggingClient(Arc::clone(&self.0))))
     }
 }
 
-/// Records unique writes in `dir`, while the clients log them to `seen`.
-async fn record(dir: &Path, seen: &Path, lanes: Vec<Box<dyn Lane>>) -> WorkloadSummary {
+/// Records unique writes in `dir`, while the clients log them to `seen`. They wait for `start`.
+async fn record(
+    dir: &Path,
+    seen: &Path,
+    lanes: Vec<Box<dyn Lane>>,
+    start: Arc<RwLock<()>>,
+) -> WorkloadSummary {
     let seen = OpenOptions::new().create(true).append(true).open(seen).unwrap();
     let mut n = 0;
     let generator = from_fn(move |_, _| {
@@ -58,14 +66,14 @@ async fn record(dir: &Path, seen: &Path, lanes: Vec<Box<dyn Lane>>) -> WorkloadS
         recovery: None,
         monitor: None,
         final_generator: Some(once(Invocation::new("read", Value::Nil)).boxed()),
-        clients: Arc::new(LoggingClients(Arc::new(Mutex::new(seen)))),
+        clients: Arc::new(LoggingClients(Arc::new(Mutex::new(seen)), start)),
         nodes: vec![Node::new("n1", [127, 0, 0, 1].into())],
         concurrency: 20,
         rate: None,
         op_timeout: RunSpec::OP_TIMEOUT,
         start_limit: RunSpec::START_LIMIT,
         start_time: Duration::ZERO,
-        time_limit: Duration::from_secs(20),
+        time_limit: Duration::from_secs(120),
         heal_limit: RunSpec::HEAL_LIMIT,
         resume_limit: Duration::ZERO,
         cut_short: Default::default(),
@@ -132,11 +140,14 @@ fn a_killed_controller_leaves_the_invocation_of_all_that_happened() {
 
 fn record_until_killed(dir: &Path) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(record(dir, &dir.join("seen"), Vec::new()));
+    runtime.block_on(record(dir, &dir.join("seen"), Vec::new(), Arc::default()));
 }
 
-/// A lane with one active fault.
-struct OneFault(Arc<Mutex<bool>>);
+/// A lane with one active fault. It holds the clients back until that is recorded.
+struct OneFault {
+    healed: Arc<Mutex<bool>>,
+    start: OwnedRwLockWriteGuard<()>,
+}
 
 #[async_trait]
 impl Lane for OneFault {
@@ -146,8 +157,9 @@ impl Lane for OneFault {
 
     async fn drive(self: Box<Self>, events: EventSender, mut stop: Stop) -> Result<(), FaultError> {
         events.record_nemesis("fault", OpType::Invoke, Value::Nil).await.unwrap();
+        drop(self.start);
         stop.wait().await;
-        *self.0.lock().unwrap() = true;
+        *self.healed.lock().unwrap() = true;
         let refused = events.record_nemesis("fault", OpType::Info, Value::Nil).await.unwrap_err();
         assert!(refused.reason.contains("the disk is full"), "{refused}");
         Ok(())
@@ -180,9 +192,11 @@ fn record_on_a_full_disk(dir: &Path) {
     let elsewhere = tempfile::tempdir().unwrap();
     let seen_path = elsewhere.path().join("seen");
     let healed = Arc::new(Mutex::new(false));
-    let lanes: Vec<Box<dyn Lane>> = vec![Box::new(OneFault(Arc::clone(&healed)))];
+    let start = Arc::new(RwLock::new(()));
+    let held = Arc::clone(&start).try_write_owned().unwrap();
+    let lane = OneFault { healed: Arc::clone(&healed), start: held };
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let outcome = runtime.block_on(record(dir, &seen_path, lanes));
+    let outcome = runtime.block_on(record(dir, &seen_path, vec![Box::new(lane)], start));
 
     let Ended::NotRecorded { reason } = outcome.ended else { panic!("{:?}", outcome.ended) };
     assert!(reason.contains("history.jsonl") && reason.contains("the disk is full"), "{reason}");

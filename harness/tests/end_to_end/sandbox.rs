@@ -101,6 +101,11 @@ impl Sandbox {
     }
 }
 
+/// Returns the flags of a run without faults that lasts until `count` writes are acknowledged.
+pub(crate) fn until_writes(count: usize) -> String {
+    format!("--time 5m --scenario {}", json!({ "steps": [{ "wait": format!("writes:{count}") }] }))
+}
+
 /// Gives a `run` that has no seed a fixed one, so that a test makes the same choices every time.
 pub(crate) fn seeded(words: &str) -> String {
     match words.strip_prefix("run ") {

@@ -82,7 +82,10 @@ fn a_cluster_that_shrinks_and_grows_again_exposes_a_wrong_majority() {
     sandbox.run(&run).exits(0).prints(&["removed while running", "joined without its data"]);
     sandbox.assert_proven_and_healed(&["remove-member", "kill"]);
     assert_eq!(targets(&sandbox)["kill:all"].as_array().unwrap().len(), 3);
-    sandbox.run(&format!("{run} --set bug=majority-not-raised --recovery-time 3s")).exits(1);
+    // The partition lasts until the defect has shown.
+    sandbox.write("shrink.toml", &scenario.replace(r#""4s""#, r#""2m""#));
+    let flags = "--set bug=majority-not-raised --recovery-time 3s --fail-fast";
+    sandbox.run(&format!("{run} {flags}")).exits(1);
 }
 
 #[test]
@@ -113,7 +116,7 @@ fn several_workloads_share_a_history_and_each_is_checked_on_its_own() {
         { "heal": "partition:victim" },
     ]);
     let run = format!("run etcd --workload register,set --scenario {}", json!({ "steps": steps }));
-    let run = format!("{run} --lab-nodes 3 --op-timeout 1s");
+    let run = format!("{run} --lab-nodes 3 --time 5m --op-timeout 1s");
     sandbox.run(&run).exits(0).prints(&["register: ", "set: "]);
     sandbox.run(&format!("{run} --set read=serializable")).exits(1);
     let findings = sandbox.json("results.json")["findings"].clone();

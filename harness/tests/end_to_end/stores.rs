@@ -2,14 +2,13 @@
 
 use std::process::Command;
 
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, until_writes};
 
 #[test]
 fn postgres_has_snapshot_isolation_at_repeatable_read() {
     let sandbox = Sandbox::new();
-    sandbox
-        .run("run postgres --set isolation=repeatable-read --faults none --time 8s --rate max")
-        .exits(0);
+    let run = "run postgres --set isolation=repeatable-read --rate max";
+    sandbox.run(&format!("{run} {}", until_writes(2000))).exits(0);
     sandbox.run("check latest --consistency serializable").exits(1).prints(&["G2-item"]);
 }
 
@@ -49,7 +48,8 @@ fn the_postgres_client_works_with_tls_and_a_password() {
 #[test]
 fn patroni_keeps_its_commits_in_a_switchover() {
     let sandbox = Sandbox::new();
-    sandbox.run("run patroni --set synchronous_mode_strict=true --faults switchover --time 20s --rate 20").exits(0);
+    let run = "run patroni --set synchronous_mode_strict=true --faults switchover --rate 20";
+    sandbox.run(&format!("{run} {}", sandbox.one_turn_each("20s"))).exits(0);
     sandbox.assert_proven_and_healed(&["switchover"]);
 }
 
@@ -65,24 +65,23 @@ fn zookeeper_fences_a_suspended_lock_holder() {
 
 #[test]
 fn nats_returns_what_was_published() {
-    Sandbox::new().run("run nats --faults none --time 2s").exits(0);
+    Sandbox::new().run(&format!("run nats {}", until_writes(200))).exits(0);
 }
 
 #[test]
 fn galera_loses_updates_at_repeatable_read() {
-    Sandbox::new()
-        .run("run galera --lab-nodes 2 --workload rw-register --set isolation=repeatable-read \
-             --set innodb_snapshot_isolation=OFF \
-             -o keys=2 -o keys-per-txn=1 -o writes-per-key=32 --concurrency 12 --faults none --time 10s --rate max")
-        .exits(1)
-        .prints(&["lost-update"]);
+    let run = "run galera --lab-nodes 2 --workload rw-register --set isolation=repeatable-read \
+               --set innodb_snapshot_isolation=OFF \
+               -o keys=2 -o keys-per-txn=1 -o writes-per-key=32 --concurrency 12 --rate max";
+    Sandbox::new().run(&format!("{run} {}", until_writes(1000))).exits(1).prints(&["lost-update"]);
 }
 
 #[test]
 fn a_shard_of_valkey_cluster_keeps_its_writes_in_a_switchover() {
     let sandbox = Sandbox::new();
+    let run = "run valkey-cluster --guarantee durability=true --faults switchover";
     sandbox
-        .run("run valkey-cluster --guarantee durability=true --faults switchover --time 6s --rate 60 --concurrency 6")
+        .run(&format!("{run} {} --rate 60 --concurrency 6", sandbox.one_turn_each("6s")))
         .exits(0)
         .prints(&["(slots-0-5460)"]);
     sandbox.assert_proven_and_healed(&["switchover"]);

@@ -4,10 +4,11 @@
 //! service does nothing, so each test can introduce exactly one defect.
 
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::lab::DetachedLab;
-use crate::sandbox::{Finished, Sandbox};
+use crate::sandbox::{Finished, Sandbox, until_writes};
+use crate::waiting::until;
 
 const CLIENT: &str = r#"
 use JSON::PP; use Fcntl ':flock'; $| = 1;
@@ -27,6 +28,7 @@ while (<STDIN>) {
     print encode_json($reply), "\n";
 }"#;
 
+/// The service is ready only once it has got past its defect, so one that exits there never is.
 const SYSTEM: &str = r#"schema = 2
 name = "toy"
 supports = ["read", "write", "cas"]
@@ -34,8 +36,8 @@ options.password = { about = "password", default = "" }
 version = "echo 1.0 {{ options.password }}"
 logs.crash = ["^panic:"]
 [service]
-start = '''DEFECT; exec sleep 600'''
-ready = { run = "true", within = "5s" }
+start = '''ready() { echo $$ >/run/toy.pid; }; DEFECT; ready; exec sleep 600'''
+ready = { run = "test -e /proc/$(cat /run/toy.pid)/exe", within = "60s" }
 data = "/var/lib/deposed/toy"
 [client]
 run = ["perl", "client.pl"]
@@ -112,12 +114,17 @@ fn a_broken_client_stops_the_run_and_is_not_blamed_on_the_store() {
 #[test]
 fn a_store_that_dies_or_fails_to_restart_is_not_valid() {
     let sandbox = Sandbox::new();
-    let dies = "until [ -e /run/die ]; do sleep 0.1; done; exit";
-    write_store(&sandbox, dies, "");
+    let dies = "ready; until [ -e /run/die ]; do sleep 0.1; done; exit";
+    // The clients keep the run going until the store has died.
+    write_store(&sandbox, dies, "select undef, undef, undef, 0.05 until -e '../died'");
     let lab = DetachedLab::new(&sandbox, "dies", 1);
-    let run = sandbox
-        .start_recording(lab.deposed(&format!("{RUN} --faults none --time 5s --min-failovers 1")));
-    lab.on("n1", "touch /run/die").exits(0);
+    let flags = format!("{} --op-timeout 5m --min-failovers 1", until_writes(20));
+    let mut run = lab.deposed(&format!("{RUN} {flags}"));
+    let run = run.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    until("recording", || sandbox.results().join("latest/history.jsonl").exists());
+    lab.on("n1", "touch /run/die; while [ -e /proc/$(cat /run/toy.pid) ]; do sleep 0.1; done")
+        .exits(0);
+    sandbox.write("died", "");
     Finished::of(run.wait_with_output().unwrap())
         .exits(1)
         .prints(&["on n1 ended with exit code 0", "no leader was ever observed"]);
@@ -125,7 +132,8 @@ fn a_store_that_dies_or_fails_to_restart_is_not_valid() {
     assert_in_every_report(&sandbox, "no leader was ever observed");
 
     let once = "[ ! -e started ] || { echo cannot replay my log; exit 1; }; touch started";
-    run_store(&sandbox, once, "", "--faults kill --fault-duration 1s --time 5s")
+    let turns = sandbox.one_turn_each("5s");
+    run_store(&sandbox, once, "", &format!("{turns} --faults kill --fault-duration 1s"))
         .exits(1)
         .prints(&["restarted after kill", "cannot replay my log"]);
     sandbox.run("logs latest").exits(0).prints(&["kill n1 begins", "cannot replay my log"]);
@@ -139,7 +147,7 @@ fn writes_that_fail_in_part_after_the_last_fault_are_not_valid() {
     let sandbox = Sandbox::new();
     write_store(&sandbox, ":", "");
     // Like a Go program, the store answers SIGQUIT with what looks like a crash, and exits.
-    let dumps = "trap 'echo panic: goroutine 1; exit 2' QUIT; sleep 600 & wait";
+    let dumps = "trap 'echo panic: goroutine 1; exit 2' QUIT; ready; sleep 600 & wait";
     let service = "[service]\nstop = 'true'\nstacks = 'kill -QUIT $MAINPID'";
     sandbox
         .write("toy/system.toml", &SYSTEM.replace("DEFECT", dumps).replace("[service]", service));
@@ -152,9 +160,13 @@ fn writes_that_fail_in_part_after_the_last_fault_are_not_valid() {
         }
         open my $file"#;
     sandbox.write("toy/client.pl", &CLIENT.replace("DEFECT", "").replace("open my $file", refusal));
+    // The writes before the fault show that none has to fail.
+    sandbox.write("kill.toml", r#"steps = [{ wait = "writes:50" }, { inject = "kill:n1" }]"#);
     sandbox
-        .run("run toy/system.toml --lab-nodes 1 --rate 400 --seed 1 --faults kill --fault-duration 1s \
-             --time 5s --recovery-time 2s")
+        .run(
+            "run toy/system.toml --lab-nodes 1 --rate 400 --seed 1 --scenario kill.toml --time 5m \
+             --recovery-time 2s",
+        )
         .exits(2)
         .prints(&["writes kept failing", "read-only shard"]);
     let stacks = fs::read_to_string(sandbox.latest().join("evidence/n1/toy-stacks.txt")).unwrap();
@@ -204,9 +216,9 @@ fn secrets_appear_nowhere_in_the_run_directory() {
     let sandbox = Sandbox::new();
     let leak = r#"$reply = {id => $op->{id}, type => 'fail', error => "denied: $hello->{settings}{password}"}
         if $op->{f} eq 'read' && $reads++ % 2; warn $hello->{settings}{password}"#;
-    let flags = "--faults none --time 2s --set password=hunter2's";
+    let flags = format!("{} --set password=hunter2's", until_writes(50));
     let output =
-        run_store(&sandbox, "echo login {{ options.password }}", leak, flags).exits(0).text;
+        run_store(&sandbox, "echo login {{ options.password }}", leak, &flags).exits(0).text;
     let history = sandbox
         .run("convert --to jsonl results/latest/history.jsonl.zst")
         .prints(&["denied: [redacted]"])
@@ -229,7 +241,7 @@ fn foreign_data_is_deleted_only_with_consent() {
     write_store(&sandbox, ":", "");
     let lab = DetachedLab::new(&sandbox, "foreign", 2);
     lab.on("n2", "mkdir /var/lib/deposed/toy && touch /var/lib/deposed/toy/theirs").exits(0);
-    let run = format!("{RUN} --faults none --time 2s");
+    let run = format!("{RUN} {}", until_writes(50));
     lab.run(&format!("{RUN} --allow-data-loss --dry-run")).exits(0).prints(&[
         "n2",
         "/var/lib/deposed/toy",

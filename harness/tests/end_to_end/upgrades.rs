@@ -36,7 +36,8 @@ database.execute("create table if not exists entries (key primary key, value)")"
         fs::set_permissions(program, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    let flags = "--lab-nodes 2 --faults none --rate 100 --time 4s --recovery-time 3s";
+    let turns = sandbox.one_turn_each("4s");
+    let flags = format!("{turns} --lab-nodes 2 --faults none --rate 100 --recovery-time 3s");
     sandbox
         .run(&format!("run toy/system.toml --store-path v0.1 --upgrade-to v0.2 {flags}"))
         .exits(1)
@@ -51,7 +52,7 @@ database.execute("create table if not exists entries (key primary key, value)")"
 
     // As in a run of the default length, the load goes on until the upgrade is over.
     let mut plan = sandbox.json("plan.json");
-    (plan["limits"]["time"], plan["faults"]["overtime"]) = ("1s".into(), "2m".into());
+    plan["limits"]["time"] = "1s".into();
     plan["limits"]["recovery_time"] = "15s".into();
     sandbox.write("control.json", &plan.to_string());
     sandbox

@@ -2,17 +2,21 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::Once;
 
 use serde_json::{Value, json};
 
-/// Chromium reads commands from descriptor 3 and answers on 4. No host name resolves.
-const START: &str = r#"
+const INSTALL: &str = r#"
     command -v chromium >/dev/null || {
         [ "$(id -u)" = 0 ] || sudo="sudo -n"
         $sudo apt-get update -qq
         $sudo apt-get -o DPkg::Lock::Timeout=600 install -qy --no-install-recommends \
             chromium fonts-dejavu-core
     } </dev/null >&2
+"#;
+
+/// Chromium reads commands from descriptor 3 and answers on 4. No host name resolves.
+const START: &str = r#"
     exec timeout 900 chromium --headless --no-sandbox --disable-gpu --disable-dev-shm-usage \
         --no-first-run --disable-background-networking --disable-component-update \
         --host-resolver-rules='MAP * ~NOTFOUND' --window-size=1200,1000 --remote-debugging-pipe \
@@ -25,6 +29,8 @@ pub(crate) struct Chromium {
     replies: BufReader<ChildStdout>,
     dir: tempfile::TempDir,
     session: Option<Value>,
+    /// Whether the tab has left its blank page, which may report its own load at any time.
+    navigated: bool,
     loaded: bool,
     /// The network requests, script errors and policy violations so far.
     pub(crate) incidents: Vec<String>,
@@ -33,6 +39,11 @@ pub(crate) struct Chromium {
 impl Chromium {
     /// Starts the browser, after installing it if necessary.
     pub(crate) fn start() -> Self {
+        // The program exists before its installation is complete, so other tests have to wait.
+        static INSTALLED: Once = Once::new();
+        INSTALLED.call_once(|| {
+            assert!(Command::new("sh").args(["-c", INSTALL]).status().unwrap().success());
+        });
         let dir = tempfile::tempdir().unwrap();
         let mut process = Command::new("sh")
             .args(["-c", START])
@@ -42,8 +53,15 @@ impl Chromium {
             .spawn()
             .unwrap();
         let replies = BufReader::new(process.stdout.take().unwrap());
-        let mut browser =
-            Self { process, replies, dir, session: None, loaded: false, incidents: vec![] };
+        let mut browser = Self {
+            process,
+            replies,
+            dir,
+            session: None,
+            navigated: false,
+            loaded: false,
+            incidents: vec![],
+        };
         let mut target = browser.call("Target.createTarget", json!({ "url": "about:blank" }));
         target["flatten"] = true.into();
         browser.session = Some(browser.call("Target.attachToTarget", target)["sessionId"].take());
@@ -78,7 +96,10 @@ impl Chromium {
         let url = message["params"]["request"]["url"].as_str().unwrap_or_default();
         let is_page = url.starts_with("file:") && message["params"]["type"] == "Document";
         match message["method"].as_str().unwrap_or_default() {
-            "Page.loadEventFired" => self.loaded = true,
+            "Page.frameNavigated" => {
+                self.navigated |= message["params"]["frame"]["url"] != "about:blank"
+            }
+            "Page.loadEventFired" => self.loaded = self.navigated,
             "Network.requestWillBeSent" if !is_page && !url.starts_with("data:") => {
                 self.incidents.push(url.into())
             }

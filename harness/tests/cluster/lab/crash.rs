@@ -17,8 +17,9 @@ use crate::support::{PROGRAM, eventually, kill_9, runs, succeeded};
 /// Children of a process, of all its threads.
 fn children(pid: u32) -> Vec<i32> {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
+    // A thread may end meanwhile.
     let lists =
-        threads.map(|thread| fs::read_to_string(thread.unwrap().path().join("children")).unwrap());
+        threads.flatten().flat_map(|thread| fs::read_to_string(thread.path().join("children")));
     lists
         .flat_map(|list| {
             list.split_whitespace().map(|pid| pid.parse().unwrap()).collect::<Vec<i32>>()

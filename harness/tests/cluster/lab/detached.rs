@@ -49,7 +49,7 @@ fn crashed_lab_is_reported_and_cleared() {
         kill_9(hub(&lab));
         let took = eventually("nodes die with their hub", || !pids.iter().any(|pid| runs(*pid)));
         println!("nodes died {took:?} after their hub");
-        assert!(lab.status().contains("  crashed: "), "{}", lab.status());
+        eventually("the crash shows", || lab.status().contains("  crashed: "));
         let error = failed(lab.exec(&["true"]), 3);
         assert!(error.contains("has crashed: `lab down`"), "{error}");
         if attempt == 0 {

@@ -94,7 +94,7 @@ fn host_wide_capabilities_are_dropped() {
 fn nodes_reach_each_other_and_nothing_else() {
     let lab = TestLab::up("network", 2);
     // Any port that listens will do, and every node has sshd.
-    let reach = |host: &str| format!("timeout 2 bash -c '</dev/tcp/{host}/22'");
+    let reach = |host: &str| format!("bash -c '</dev/tcp/{host}/22'");
     succeeded(lab.ssh("n1", &reach("n2")));
     succeeded(lab.ssh("n1", &reach("n2-v6")));
     succeeded(lab.exec(&["bash", "-c", &reach("10.73.0.2")]));
@@ -109,8 +109,9 @@ fn nodes_reach_each_other_and_nothing_else() {
         "n1",
         "iptables -w -A INPUT -s n2 -j DROP && ip6tables -w -A INPUT -s fd73::2 -j DROP",
     ));
-    assert!(!lab.ssh("n2", &reach("n1")).status.success());
-    assert!(!lab.ssh("n2", &reach("n1-v6")).status.success());
+    for host in ["n1", "n1-v6"] {
+        assert!(!lab.ssh("n2", &format!("timeout 2 {}", reach(host))).status.success());
+    }
 }
 
 /// Orphans are reaped, and an sshd that dies is started again.

@@ -10,9 +10,11 @@ use std::time::Duration;
 use deposed_lab::control::ControlClient;
 use deposed_lab::{DATA_DIR, Hold, Hub, Lab, LabNode, LabSpec};
 
-use crate::support::{PROGRAM, eventually, kill_9, runs};
+use crate::support::{PROGRAM, TIMEOUT, eventually, kill_9, runs};
 
 const LONG: Duration = Duration::from_secs(300);
+/// The wait for an answer that must not come.
+const SILENCE: Duration = Duration::from_secs(1);
 
 fn lab(hub: &Hub, nodes: u8) -> Lab {
     Lab::up(hub, &LabSpec { nodes, program: PROGRAM.into(), ..LabSpec::default() }).unwrap()
@@ -23,17 +25,23 @@ fn control(lab: &Lab, node: &str) -> ControlClient {
 }
 
 fn pings(node: LabNode) -> bool {
+    pings_within(node, TIMEOUT)
+}
+
+fn pings_within(node: LabNode, limit: Duration) -> bool {
     let mut ping = Command::new("ping");
-    ping.args(["-c", "1", "-W", "1", &node.v4().to_string()]).stdout(Stdio::null());
-    ping.status().unwrap().success()
+    ping.args(["-c", "1", "-W", &limit.as_secs().to_string(), &node.v4().to_string()]);
+    ping.stdout(Stdio::null()).status().unwrap().success()
 }
 
 fn sshd_responds(node: LabNode) -> bool {
+    sshd_responds_within(node, TIMEOUT)
+}
+
+fn sshd_responds_within(node: LabNode, limit: Duration) -> bool {
     let address = SocketAddr::from((node.v4(), 22));
-    let Ok(mut stream) = TcpStream::connect_timeout(&address, Duration::from_secs(1)) else {
-        return false;
-    };
-    stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+    let Ok(mut stream) = TcpStream::connect_timeout(&address, limit) else { return false };
+    stream.set_read_timeout(Some(limit)).unwrap();
     matches!(stream.read(&mut [0]), Ok(1))
 }
 
@@ -54,7 +62,7 @@ fn frozen_node_only_answers_pings_until_released() {
     held.hold(Hold::Frozen, LONG, None).unwrap();
     let first = held.status().unwrap();
     assert_eq!(first.held, Some(Hold::Frozen));
-    assert!(pings(one) && !sshd_responds(one));
+    assert!(pings(one) && !sshd_responds_within(one, SILENCE));
     assert!(pings(two) && sshd_responds(two));
     assert_eq!(held.status().unwrap(), first, "something ran");
     let error = held.hold(Hold::Off, LONG, None).unwrap_err().to_string();
@@ -62,11 +70,12 @@ fn frozen_node_only_answers_pings_until_released() {
 
     held.release().unwrap();
     assert!(sshd_responds(one));
-    let after = held.status().unwrap();
-    assert_eq!(after.held, None);
-    for (pid, switches) in &first.processes {
-        assert!(after.processes[pid] > *switches, "pid {pid} has not run");
-    }
+    assert_eq!(held.status().unwrap().held, None);
+    // A child of sshd that was frozen as it served the check for readiness has exited by now.
+    eventually("every process has run", || {
+        let now = held.status().unwrap().processes;
+        first.processes.iter().all(|(pid, before)| now.get(pid).is_none_or(|now| now > before))
+    });
     assert_eq!(lab.nodes(), [one, two], "nobody was booted");
     held.release().unwrap();
 }
@@ -95,7 +104,7 @@ fn power_cycle_keeps_only_synced_data() {
     assert!(view.processes.is_empty(), "{view:?}");
     let loss = view.loss.unwrap();
     assert!(loss.synced && loss.lost > 0, "{loss:?}");
-    assert!(!runs(one.pid()) && !pings(one) && !sshd_responds(one));
+    assert!(!runs(one.pid()) && !pings_within(one, SILENCE) && !sshd_responds_within(one, SILENCE));
     assert!(sshd_responds(two));
     assert_eq!(lab.nodes()[0].pid(), 0);
 

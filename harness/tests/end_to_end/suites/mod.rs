@@ -19,8 +19,7 @@ const CANARY: &str = "{ name = 'canary', workload = 'lock', set.mistake = 'share
 impl Sandbox {
     /// Writes `s.toml`, whose cells default to the shortest useful run.
     fn write_suite(&self, text: &str) {
-        let defaults =
-            "system = 'standby', lab-nodes = 1, faults = 'none', time = '2s', rate = 100";
+        let defaults = "system = 'standby', lab-nodes = 1, faults = 'none', time = '2s', rate = 100, seeds = [1]";
         self.write("s.toml", &format!("defaults = {{ {defaults} }}\n{text}"));
     }
 
