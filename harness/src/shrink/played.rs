@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::time::Duration;
 
 use deposed_analysis::FindingRecord;
 use deposed_analysis::validation::Injected;
 use deposed_checkers::AnomalyKind;
 use deposed_core::Effect;
-use deposed_core::scenario::{Scenario, Step};
+use deposed_core::scenario::{Condition, Scenario, Step};
+
+/// The least time for which a replay waits for its last crash point.
+const CRASH_POINT_WAIT: Duration = Duration::from_secs(10);
 
 /// A scenario together with what came of its steps.
 #[derive(Clone, Copy)]
@@ -60,6 +64,10 @@ impl Played<'_> {
                 *fault = format!("{}:{option}:{target}", injection.fault);
             }
         }
+        let hits = self.applied().filter(|it| it.hit.is_some() && positions.contains(&it.step));
+        if let Some(step) = hits.map(|injection| injection.step).max() {
+            await_crash_point(&mut scenario.steps[step..]);
+        }
         let applied = BTreeSet::from_iter(self.applied().map(|injection| injection.step));
         let was_taken = |at: usize| match scenario.steps[at] {
             Step::Inject { .. } => applied.contains(&at),
@@ -67,5 +75,17 @@ impl Played<'_> {
         };
         let played = scenario.keeping(|at| positions.contains(&at) && was_taken(at));
         (!played.steps.is_empty()).then_some(played)
+    }
+}
+
+/// Has the last wait for the trigger of the first step wait until that fires. A walk soon moves on,
+/// since it does not know whether a point is to come, but a replay does.
+fn await_crash_point(steps: &mut [Step]) {
+    let Some(Step::Inject { name, .. }) = steps.first() else { return };
+    let fired = Condition::Fired(name.clone());
+    let waits_for_it =
+        |step: &&mut Step| matches!(step, Step::Wait { any, .. } if any.contains(&fired));
+    if let Some(Step::Wait { any, within: Some(within) }) = steps.iter_mut().rfind(waits_for_it) {
+        (*any, *within) = (vec![fired], CRASH_POINT_WAIT.max(*within));
     }
 }
