@@ -53,6 +53,17 @@ impl<'a> FindingGroup<'a> {
             && own == only_fault(record)
     }
 
+    /// The other trials of the search that had its main symptom, each with that violation.
+    pub(super) fn later_sightings(&self) -> impl Iterator<Item = (&'a Record, &'a FindingRecord)> {
+        let is_later = |it: &&'a Record| {
+            it.number != self.key() && !matches!(it.trial.purpose, Purpose::FollowUp { .. })
+        };
+        self.sightings.iter().copied().filter(is_later).filter_map(|record| {
+            let is_same = |it: &&FindingRecord| self.main.signature.has_symptom_of(&it.signature);
+            Some((record, record.violations().find(is_same)?))
+        })
+    }
+
     pub(super) fn was_seen_in(&self, record: &Record) -> bool {
         self.sightings.iter().any(|sighting| sighting.number == record.number)
     }

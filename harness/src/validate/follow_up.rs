@@ -37,14 +37,31 @@ pub(super) fn investigate<'a>(
     }));
     let mut sizes = Vec::from_iter(store.layouts.iter().map(|layout| layout.nodes));
     sizes.sort_unstable();
-    let (recipe, violation) = (&first.trial.recipe, finding.main);
-    let origin = Origin { recipe, violation, played: first.played(), sizes, repeats: REPEATS };
-    let reduction = origin.reduce(&attempts);
     let is_idle = own.iter().all(|record| record.outcome.is_some());
-    let [next, confirmation] = [&reduction.next, &reduction.confirmation].map(|recipe| {
-        let recipe = recipe.as_ref().filter(|_| is_idle)?;
-        Some(Trial::new(purpose, recipe.clone(), origin.estimate(recipe, first.cost())))
-    });
-    let simplest = reduction.simplest.map_or(first, |position| ended[position]);
-    Investigation { simplest, reduction, trials: own.len(), next, confirmation }
+    let from = |sighting: &'a Record, violation| {
+        let (recipe, played) = (&sighting.trial.recipe, sighting.played());
+        let origin = Origin { recipe, violation, played, sizes: sizes.clone(), repeats: REPEATS };
+        let reduction = origin.reduce(&attempts);
+        let [next, confirmation] = [&reduction.next, &reduction.confirmation].map(|recipe| {
+            let recipe = recipe.as_ref().filter(|_| is_idle)?;
+            Some(Trial::new(purpose, recipe.clone(), origin.estimate(recipe, sighting.cost())))
+        });
+        let simplest = reduction.simplest.map_or(sighting, |position| ended[position]);
+        Investigation { simplest, reduction, trials: own.len(), next, confirmation }
+    };
+    let known = from(first, finding.main);
+    if known.reduction.repeats.hits > 0 || known.reduction.next.is_some() {
+        return known;
+    }
+    // The first sighting was luck. A later one may have a trigger that is easier to repeat.
+    for (sighting, violation) in finding.later_sightings() {
+        let other = from(sighting, violation);
+        if other.reduction.repeats.hits > 0 {
+            return other;
+        }
+        if other.reduction.next.is_some() {
+            return Investigation { next: other.next, confirmation: other.confirmation, ..known };
+        }
+    }
+    known
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use deposed_analysis::validation::{Cell, Column, Injected};
 use deposed_analysis::{FindingRecord, GuaranteeResult, Severity, Signature, Standing};
 use deposed_checkers::{Guarantee, Verdict};
-use deposed_core::scenario::Step;
+use deposed_core::scenario::{Condition, Step};
 use deposed_core::{CrashPoint, Effect, FaultFamily, PointCall, When};
 use deposed_report::scorecard::Scorecard;
 
@@ -379,6 +379,28 @@ fn a_cause_takes_over_its_consequence_whichever_was_found_first() {
     let title = &finding.title;
     assert!(title.starts_with("toy loses acknowledged writes when"), "{title}");
     assert!(title.ends_with("power, on 1 node"), "{title}");
+}
+
+#[test]
+fn a_finding_whose_first_sighting_was_luck_is_reduced_from_a_later_one() {
+    let is_first = std::cell::Cell::new(true);
+    let records = simulate(|trial, outcome| {
+        if trial.purpose == Purpose::Walk && is_first.take() {
+            outcome.injections.truncate(3);
+            violate(outcome, "lost-element", |_| true);
+        } else {
+            violate(outcome, "lost-element", |it| it.point().is_some_and(|it| it.subject == "f9"));
+        }
+    });
+    let known = investigate(&group(&records)[0], &records, &store_of("toy"));
+    assert!(known.reduction.repeats.hits > 0);
+    let steps = &known.simplest.trial.recipe.faults.scenario.as_ref().unwrap().steps;
+    assert!(steps.iter().any(|step| step.to_string().contains("sync f9")), "{steps:?}");
+    let is_patient = |step: &Step| {
+        matches!(step, Step::Wait { any, within: Some(time) }
+            if matches!(any[..], [Condition::Fired(_)]) && time.as_secs() >= 10)
+    };
+    assert!(steps.iter().any(is_patient), "{steps:?}");
 }
 
 #[test]

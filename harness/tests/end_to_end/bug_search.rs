@@ -47,8 +47,8 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
     assert_eq!(first["interrupted"], "SIGINT");
     assert!(dir.join(finding["report"].as_str().unwrap()).is_file());
     let command = finding["command"].as_str().unwrap().replace('\'', "");
-    // The plan has recurred in a trial. But its steps come from a walk, which may wait only a moment
-    // for the crash, so these wait until it has come. No later write hides the loss of an old key.
+    // The plan has recurred in a trial. But it may crash so early that later writes hide the loss,
+    // so these steps first leave some old keys behind.
     let steps = r#"steps = [
         { load = "full" },
         { wait = "writes:400" },
