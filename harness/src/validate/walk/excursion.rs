@@ -18,7 +18,7 @@ const BEHIND_MAX: f64 = 8.0;
 /// The factor for crash points in a walk that sweeps them.
 const SWEEP: f64 = 20.0;
 
-/// The factor for operations until each has met every family of faults.
+/// The factor for operations until each has met every kind of fault.
 const UNMET: f64 = 2.5;
 
 /// A kind of excursion.

@@ -12,9 +12,9 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use super::{Fault, Planner, Target};
 use crate::validate::ledger::Entry;
 
-/// The factors by which a fault is preferred until it, and any of its family, has met an operation.
+/// The factors by which a fault is preferred until it, and any of its kind, has met an operation.
 const NEW_FAULT: f64 = 8.0;
-const NEW_FAMILY: f64 = 8.0;
+const NEW_KIND: f64 = 8.0;
 /// The least time from one operation to the next, in a walk that has nothing else.
 const OPERATION_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -54,7 +54,7 @@ pub(in crate::validate) fn only_operations(
 
 impl<'a> Planner<'a> {
     /// Lets an operation meet a fault on its node. A fault that leaves the store running comes first,
-    /// so that this operation and then the others run into it. Any other interrupts the operation.
+    /// and is shown to the other operations too. Any other may interrupt the operation.
     pub(super) fn operation_under_fault(&mut self) {
         let Some((operation, fault)) = self.draw_meeting() else { return };
         let victim = match operation.targets[..] {
@@ -65,37 +65,45 @@ impl<'a> Planner<'a> {
         self.steps.push(Step::Victim(victim));
         self.prepare_for(operation);
         let target = Target::Node(victim);
-        let (name, pair) = meeting_names(operation, fault);
-        let entry = Some(Entry::Move { name, pair: Some(pair) });
-        if !fault.family.is_disruptive() || fault.holds_network() && self.chance(0.5) {
-            // Under load, the clients' writes run into the fault first, and may end the process.
-            if self.chance(0.6) {
-                self.set_load(Load::Idle);
-                self.wait([Condition::Drained], self.failovers(1));
-            }
-            self.inject(fault, target, "", entry);
+        if !fault.family.is_disruptive() {
             let mut others = self.request.faults.clone();
-            others.retain(|it| {
-                it.operation.is_some() && it.name != operation.name && it.targets.contains(&target)
-            });
+            others.retain(|it| it.operation.is_some() && it.name != operation.name);
+            others.retain(|it| it.targets.contains(&Target::Node(Victim::Follower)));
+            others.retain(|it| !self.ledger.has_move(&meeting_names(it, fault).0));
             others.shuffle(self.rng);
-            // A node that is cut off would only keep each of them waiting.
-            others.retain(|_| !fault.family.is_disruptive());
-            for operation in [operation].into_iter().chain(others) {
-                let running = self.inject(operation, target, "", None);
-                self.wait([Condition::Done(running.name)], self.failovers(1));
+            self.run_into(operation, fault, target);
+            // A store may rightly exit when its disk fails, so each operation gets a fresh start.
+            for other in others {
+                self.heal_where(|_| true);
+                self.wait([Condition::Ready(Role::Victim)], self.patience());
+                self.run_into(other, fault, target);
             }
+        } else if fault.holds_network() && self.chance(0.5) {
+            self.run_into(operation, fault, target);
         } else {
             self.inject(operation, target, "", None);
             let time = self.time(0.001, 0.1);
             self.steps.push(Step::wait(Condition::Time(time)));
-            self.inject(fault, target, "", entry);
+            self.inject(fault, target, "", Some(meeting(operation, fault)));
+            self.pause_briefly();
         }
-        self.pause_briefly();
         self.use_again();
     }
 
-    /// Whether some operation has yet to meet some family of this walk's faults.
+    /// Injects a fault, and runs an operation while it lasts.
+    fn run_into(&mut self, operation: &'a Fault, fault: &'a Fault, target: Target) {
+        // Under load, the clients' writes run into the fault first, and may end the process.
+        if !self.ledger.has_move(&meeting_names(operation, fault).0) || self.chance(0.3) {
+            self.set_load(Load::Idle);
+            self.wait([Condition::Drained], self.failovers(1));
+        }
+        self.inject(fault, target, "", Some(meeting(operation, fault)));
+        let running = self.inject(operation, target, "", None);
+        self.wait([Condition::Done(running.name)], self.failovers(1));
+        self.pause_briefly();
+    }
+
+    /// Whether some operation has yet to meet some kind of this walk's faults.
     pub(super) fn has_untried_meetings(&self) -> bool {
         let pair = |&(operation, fault): &(&Fault, &Fault)| meeting_names(operation, fault).1;
         self.meetings().iter().any(|meeting| !self.ledger.has_pair(&pair(meeting)))
@@ -117,12 +125,17 @@ impl<'a> Planner<'a> {
         let mut weights = Vec::new();
         for (operation, fault) in self.meetings() {
             let (name, pair) = meeting_names(operation, fault);
-            let mut weight = self.ledger.overhead(&fault.name).as_secs_f64().recip();
+            let time = self.ledger.overhead(&fault.name) + self.request.failover_time;
+            let mut weight = time.as_secs_f64().recip();
+            // Crash points and mixes interrupt operations too, but only here do they meet other faults.
+            if fault.family.is_disruptive() {
+                weight /= 4.0;
+            }
             if !self.ledger.has_move(&name) {
                 weight *= NEW_FAULT;
             }
             if !self.ledger.has_pair(&pair) {
-                weight *= NEW_FAMILY;
+                weight *= NEW_KIND;
             }
             weights.push(((operation, fault), weight));
         }
@@ -175,8 +188,15 @@ impl Fault {
     }
 }
 
-/// The names in the ledger of an operation under a fault, and under any of that fault's family.
+fn meeting(operation: &Fault, fault: &Fault) -> Entry {
+    let (name, pair) = meeting_names(operation, fault);
+    Entry::Move { name, pair: Some(pair) }
+}
+
+/// The names in the ledger of an operation under a fault, and under that kind of fault. All ways to
+/// take a node away are alike within a family, but a full disk and a slow one reach different code.
 fn meeting_names(operation: &Fault, fault: &Fault) -> (String, String) {
     let name = |under: &str| format!("{} under {under}", operation.name);
-    (name(&fault.name), name(fault.family.title()))
+    let kind = if fault.family.is_disruptive() { fault.family.title() } else { &fault.name };
+    (name(&fault.name), name(kind))
 }
