@@ -195,16 +195,27 @@ fn used(file: &File) -> io::Result<u64> {
     Ok(0)
 }
 
-/// Draws the offset of a byte that holds data, given a file's [`used`] length. Pages are padded with
-/// zeroes too, so a zero is taken only if the draws find nothing else.
-fn draw_offset(file: &Path, used: u64, rng: &mut Rng) -> io::Result<u64> {
+/// Draws the offset of a byte that holds data and a bit of it, given a file's [`used`] length.
+///
+/// Most flips break the format of a record, which any parser notices. Only a checksum notices a
+/// number that has become another, so half of the flips look for a digit, and keep it a digit.
+/// Pages are padded with zeroes, so a zero is taken only if the draws find nothing else.
+fn draw_flip(file: &File, used: u64, rng: &mut Rng) -> io::Result<(u64, u8)> {
+    let (wants_digit, mut found) = (rng.bool(), used - 1);
     for _ in 0..1000 {
-        let offset = rng.u64(..used);
-        if byte_at(file, offset)? != 0 {
-            return Ok(offset);
+        let (offset, mut byte) = (rng.u64(..used), [0]);
+        file.read_exact_at(&mut byte, offset)?;
+        if wants_digit && byte[0].is_ascii_digit() {
+            return Ok((offset, 1));
+        }
+        if byte[0] != 0 {
+            found = offset;
+            if !wants_digit {
+                break;
+            }
         }
     }
-    Ok(used - 1)
+    Ok((found, 1 << rng.u8(..8)))
 }
 
 /// Returns whether a file is its original with one byte changed, in the page around that byte. Data
@@ -298,9 +309,9 @@ impl DamageUndo {
         self.copy_directory(&all)?;
         let (used, written) = (used(&open)?, open.metadata()?.modified()?);
         if let Corruption::Flip { .. } = corruption {
-            let offset = draw_offset(&file, used, rng)?;
+            let (offset, bit) = draw_flip(&open, used, rng)?;
             let was = byte_at(&file, offset)?;
-            let is = was ^ (1 << rng.u64(..8));
+            let is = was ^ bit;
             self.record(&Change::Byte { file, kind, offset, was, is })?;
             open.write_all_at(&[is], offset)?;
         } else {
@@ -516,5 +527,21 @@ mod tests {
         assert_eq!(drawn("*", &["vote"]), files[..3]);
         assert_eq!(drawn("wal/#.log", &["wal/#.log"]), files[..3]);
         assert_eq!(drawn("*", &["vote", "wal/#.log"]).len(), 4);
+    }
+
+    #[test]
+    fn about_half_of_the_flips_change_a_number_and_none_hits_the_padding() {
+        let record = format!("{}7{}", "name=value;".repeat(9), "\0".repeat(100)).repeat(2);
+        let mut file = tempfile::tempfile().unwrap();
+        io::Write::write_all(&mut file, record.as_bytes()).unwrap();
+        let mut numbers = 0;
+        for seed in 0..200 {
+            let rng = &mut Rng::with_seed(seed);
+            let (offset, bit) = draw_flip(&file, used(&file).unwrap(), rng).unwrap();
+            let was = record.as_bytes()[offset as usize];
+            assert_ne!(was, 0);
+            numbers += usize::from(was.is_ascii_digit() && (was ^ bit).is_ascii_digit());
+        }
+        assert!((70..130).contains(&numbers), "{numbers}");
     }
 }
