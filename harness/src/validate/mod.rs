@@ -14,6 +14,7 @@ mod ledger;
 pub(crate) mod scorecard;
 pub(crate) mod search;
 pub(crate) mod store;
+mod symptom;
 #[cfg(test)]
 mod tests;
 pub(crate) mod trial;

@@ -34,7 +34,7 @@ pub(crate) struct Validation<'a> {
 impl Validation<'_> {
     /// Builds the scorecard. `interrupted` is the reason why the validation has not run to its end.
     pub(crate) fn scorecard(&self, elapsed: Duration, interrupted: Option<String>) -> Scorecard {
-        let (plan, groups) = (&self.manifest.plan, group(self.records));
+        let (plan, groups) = (&self.manifest.plan, group(self.records, self.store));
         let findings = Vec::from_iter(groups.iter().map(|finding| self.describe(finding)));
         let trials =
             Vec::from_iter(self.records.iter().filter_map(|it| result(it, &groups, &findings)));
@@ -257,10 +257,8 @@ fn result<'a>(
 ) -> Option<TrialResult<'a>> {
     let (verdict, outcome) = (record.verdict()?, record.outcome.as_ref()?);
     let id = |found: &FindingRecord| {
-        let seen = groups.iter().zip(findings).filter(|(group, _)| group.was_seen_in(record));
-        let closest =
-            seen.min_by_key(|(group, _)| !group.main.signature.accounts_for(&found.signature));
-        closest.map_or_else(|| found.signature.id(), |(_, finding)| finding.id())
+        let own = groups.iter().zip(findings).find(|(group, _)| group.has(found));
+        own.map_or_else(|| found.signature.id(), |(_, finding)| finding.id())
     };
     Some(TrialResult {
         number: record.number,

@@ -67,7 +67,7 @@ pub(crate) struct Search<'a> {
 impl<'a> Search<'a> {
     /// Returns the next trial, or `None` if none fits into the remaining time.
     pub(crate) fn next(&self) -> Option<Trial> {
-        let mut findings = group(self.records);
+        let mut findings = group(self.records, self.store);
         if let Some(key) = self.focus {
             findings.retain(|finding| finding.key() == key);
             return self.follow_up(&findings);
@@ -180,7 +180,13 @@ impl<'a> Search<'a> {
         let is_walk = |trial: &Trial| trial.purpose == Purpose::Walk;
         let is_first = self.records.iter().filter(|it| is_walk(&it.trial)).count() < 2;
 
-        let columns = self.columns(layout, findings, is_first, rng);
+        // Two sweeps at once would try the same points.
+        let sweeps = !self.records.iter().any(|it| it.trial.sweeps && it.outcome.is_none())
+            && self.spent(|trial| trial.sweeps) <= self.spent(is_walk).mul_f64(SWEEP_SHARE);
+        let mut columns = self.columns(layout, findings, is_first, rng);
+        if sweeps {
+            columns.insert(Column::CrashPoints);
+        }
         let with_crash_points = columns.contains(&Column::CrashPoints);
         let faults = self.usable(layout);
         let mut faults = Vec::from_iter(faults.iter().cloned());
@@ -208,10 +214,6 @@ impl<'a> Search<'a> {
         };
         let layout = &Layout { faults: self.usable(layout), ..layout.clone() };
         let faults = faults.iter().collect();
-        // Two sweeps at once would try the same points.
-        let sweeps = with_crash_points
-            && !self.records.iter().any(|it| it.trial.sweeps && it.outcome.is_none())
-            && self.spent(|trial| trial.sweeps) <= self.spent(is_walk).mul_f64(SWEEP_SHARE);
         let request = Request { layout, faults, with_crash_points, sweeps, failover_time, moves };
         let walk = walk::plan(&request, &self.earlier.clone().with(self.records), rng);
 

@@ -37,6 +37,9 @@ pub(crate) struct Store {
     pub(super) left_out: Vec<Omission>,
 }
 
+/// The operations of the client protocol that add a value to a collection.
+const ADDING_OPS: [&str; 4] = ["append", "set-add", "enqueue", "list-txn"];
+
 /// A workload that a store supports.
 #[derive(Debug, Clone)]
 pub(super) struct StoreWorkload {
@@ -48,6 +51,8 @@ pub(super) struct StoreWorkload {
     /// Whether it can be `valid` under faults. A dequeue that times out may have taken any element,
     /// unless dequeues are acknowledged.
     pub(super) is_conclusive: bool,
+    /// Whether its writes add values, and never replace one.
+    pub(super) keeps_values: bool,
 }
 
 /// The store on a cluster of one size.
@@ -190,6 +195,7 @@ impl Store {
                     mixes: workload.mixes(),
                     is_conclusive: !workload.requires().contains("dequeue")
                         || info.supports.contains("ack"),
+                    keeps_values: ADDING_OPS.iter().any(|&op| workload.requires().contains(op)),
                 });
                 continue;
             };

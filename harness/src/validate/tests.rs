@@ -11,7 +11,7 @@ use deposed_core::{CrashPoint, Effect, FaultFamily, PointCall, When};
 use deposed_report::scorecard::Scorecard;
 
 use super::dir::Manifest;
-use super::findings::group;
+use super::findings::{FindingGroup, group};
 use super::follow_up::investigate;
 use super::ledger::{Ledger, Site};
 use super::scorecard::Validation;
@@ -146,6 +146,10 @@ fn scorecard(records: &[Record]) -> Scorecard {
         &Manifest { plan, budget: MINUTE, deadline, earlier, target: Vec::new(), focus: None };
     Validation { store, manifest, records, path: "".as_ref(), run_flags: &[] }
         .scorecard(MINUTE, None)
+}
+
+fn findings_of(records: &[Record]) -> Vec<FindingGroup<'_>> {
+    group(records, &store_of("toy"))
 }
 
 fn is_follow_up(record: &&Record) -> bool {
@@ -309,7 +313,7 @@ fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
             it.point().is_some_and(|it| it.subject == "f9")
         });
     });
-    let findings = group(&records);
+    let findings = findings_of(&records);
     let names = BTreeSet::from_iter(findings.iter().map(|it| &*it.main.signature.anomaly));
     assert_eq!(names, ["lost-element", "replica-divergence"].into());
     let spent: Duration = records.iter().filter(is_follow_up).map(Record::cost).sum();
@@ -339,6 +343,66 @@ fn one_symptom_under_unrelated_faults_is_two_findings() {
     assert_eq!(BTreeSet::from(blamed), BTreeSet::from_iter(ids));
 }
 
+/// Gives a trial a violation in one workload, if it runs that workload and has had no violation.
+fn violate_in(
+    (trial, outcome): (&Trial, &mut Outcome),
+    workload: &str,
+    anomaly: &str,
+    is_cause: impl Fn(&Injected) -> bool,
+) {
+    if outcome.findings.is_empty() && trial.recipe.workloads.iter().any(|it| it == workload) {
+        violate(outcome, anomaly, is_cause);
+        outcome.findings.iter_mut().for_each(|it| it.workload = Some(workload.into()));
+    }
+}
+
+/// The main anomaly and the needs of each finding.
+fn causes(records: &[Record]) -> BTreeSet<String> {
+    let findings = findings_of(records).into_iter().map(|it| it.signature());
+    findings
+        .map(|it| format!("{}: {}", it.anomaly, it.needs.unwrap_or_default().join(", ")))
+        .collect()
+}
+
+#[test]
+fn a_duplicate_under_any_absence_is_one_finding_and_a_loss_is_one_for_each_cause() {
+    let under_any_absence = |anomaly| {
+        causes(&simulate(|trial, outcome| {
+            violate_in((trial, outcome), "failover-log", anomaly, |it| {
+                use FaultFamily::{Partition, Pause, PowerLoss};
+                it.hit.is_none() && matches!(it.family, Partition | Pause | PowerLoss)
+            });
+        }))
+    };
+    assert_eq!(under_any_absence("duplicate-apply").len(), 1);
+    let losses = under_any_absence("lost-acked-write");
+    assert!(losses.len() == 2 && losses.contains("lost-acked-write: power loss"), "{losses:?}");
+}
+
+#[test]
+fn a_log_tells_apart_the_defects_that_look_alike_in_a_register() {
+    let mut symptoms = [
+        ("register", "lost-acked-write"),
+        ("register", "stale-read"),
+        ("failover-log", "duplicate-apply"),
+        ("lease-reads", "stale-read"),
+    ];
+    let walk =
+        simulate(|_, _| {}).into_iter().find(|it| it.trial.purpose == Purpose::Walk).unwrap();
+    for _ in 0..symptoms.len() {
+        symptoms.rotate_left(1);
+        let mut records = Vec::new();
+        for (workload, anomaly) in symptoms {
+            let mut record = Record { number: records.len() + 1, ..walk.clone() };
+            let outcome = record.outcome.as_mut().unwrap();
+            violate_in((&record.trial, outcome), workload, anomaly, |_| true);
+            records.push(record);
+        }
+        let expected = ["duplicate-apply: ", "stale-read: "];
+        assert_eq!(causes(&records), expected.map(String::from).into(), "{symptoms:?}");
+    }
+}
+
 #[test]
 fn an_anomaly_under_a_load_alone_is_not_put_down_to_another_that_needs_faults() {
     let records = simulate(|trial, outcome| match trial.purpose {
@@ -346,7 +410,8 @@ fn an_anomaly_under_a_load_alone_is_not_put_down_to_another_that_needs_faults() 
         Purpose::Walk => violate(outcome, "G2-item", |it| it.family == FaultFamily::Partition),
         Purpose::FollowUp { .. } => {}
     });
-    let names = BTreeSet::from_iter(group(&records).iter().map(|it| &*it.main.signature.anomaly));
+    let names =
+        BTreeSet::from_iter(findings_of(&records).iter().map(|it| &*it.main.signature.anomaly));
     assert!(names.contains("G-nonadjacent-item"), "{names:?}");
 }
 
@@ -357,7 +422,7 @@ fn a_finding_is_reduced_to_the_fault_and_the_settings_that_it_needs() {
             violate(outcome, "lost-element", |it| it.fault == "vacuum");
         }
     });
-    let [finding] = &group(&records)[..] else { panic!("expected one finding") };
+    let [finding] = &findings_of(&records)[..] else { panic!("expected one finding") };
     let known = investigate(finding, &records, &store_of("toy"));
     assert!(known.reduction.is_complete && known.next.is_none());
     assert_eq!(Vec::from_iter(known.simplest.trial.recipe.settings.keys()), ["segment"]);
@@ -392,7 +457,7 @@ fn a_finding_whose_first_sighting_was_luck_is_reduced_from_a_later_one() {
             violate(outcome, "lost-element", |it| it.point().is_some_and(|it| it.subject == "f9"));
         }
     });
-    let known = investigate(&group(&records)[0], &records, &store_of("toy"));
+    let known = investigate(&findings_of(&records)[0], &records, &store_of("toy"));
     assert!(known.reduction.repeats.hits > 0);
     let steps = &known.simplest.trial.recipe.faults.scenario.as_ref().unwrap().steps;
     assert!(steps.iter().any(|step| step.to_string().contains("sync f9")), "{steps:?}");
@@ -411,7 +476,7 @@ fn a_simplification_that_recurred_only_once_is_not_offered() {
             violate(outcome, "lost-element", |it| it.family == FaultFamily::Partition);
         }
     });
-    let known = investigate(&group(&records)[0], &records, &store_of("toy"));
+    let known = investigate(&findings_of(&records)[0], &records, &store_of("toy"));
     assert!(!known.simplest.trial.recipe.settings.is_empty() && known.reduction.repeats.hits > 0);
 }
 

@@ -102,7 +102,13 @@ impl Record {
         injections.filter(|injection| injection.effect != Effect::Skipped)
     }
 
-    /// The families of those.
+    /// Those of the moves around a violation, if the trial played a scenario.
+    pub(super) fn applied_around(&self, violation: &FindingRecord) -> Vec<&Injected> {
+        let steps = self.played().map_or(0..0, |it| it.steps_around(violation, 0));
+        self.applied().filter(|injection| steps.contains(&injection.step)).collect()
+    }
+
+    /// The families of all applied injections.
     pub(super) fn columns(&self) -> BTreeSet<Column> {
         self.applied().map(Injected::column).collect()
     }

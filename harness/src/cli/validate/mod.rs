@@ -149,6 +149,7 @@ fn execute(
     let worker = Worker { dir: workers, settings, interrupt, warn: &|line| progress.note(line) };
     let executed = progress.show_while(
         &mut dir,
+        store,
         // If this process is killed, the last scorecard must not pass for a complete one.
         |dir| {
             let card = publish(dir, Some("an unknown cause, unless it is still running".into()))?;

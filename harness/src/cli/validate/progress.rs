@@ -13,6 +13,7 @@ use crate::Failure;
 use crate::cli::note;
 use crate::validate::dir::ValidationDir;
 use crate::validate::findings::{FindingGroup, group};
+use crate::validate::store::Store;
 use crate::validate::trial::{FindingKey, Purpose, Trial};
 
 /// The time between updates of the scorecard, and between status lines if there is no terminal.
@@ -44,11 +45,12 @@ impl Progress {
     pub(super) fn show_while<T: Send>(
         &self,
         dir: &mut ValidationDir,
+        store: &Store,
         publish: impl Fn(&ValidationDir) -> Result<Scorecard, Failure>,
         work: impl FnOnce() -> T + Send,
     ) -> T {
         let keys = |dir: &ValidationDir| {
-            BTreeSet::from_iter(group(&dir.records).iter().map(FindingGroup::key))
+            BTreeSet::from_iter(group(&dir.records, store).iter().map(FindingGroup::key))
         };
         let (mut announced, mut updated) = (keys(dir), Instant::now());
         thread::scope(|scope| {

@@ -1,0 +1,112 @@
+//! What a violation says about its cause, which decides how [findings](super::findings) are grouped.
+//!
+//! A register that returns an old value may have lost a write, applied an old one again, or served a
+//! stale read. A log or a set keeps every value, so its checker tells those three apart. A store with
+//! two of these defects gets two findings, and one whose registers merely reflect a defect gets one.
+
+use std::collections::BTreeSet;
+
+use deposed_analysis::FindingRecord;
+use deposed_analysis::validation::Column;
+use deposed_checkers::Guarantee::{self, Durability, LinearizableReads, WritesOnce};
+use deposed_core::FaultFamily;
+
+use super::store::Store;
+use super::trial::Record;
+
+/// A violation, with the precision of the workload that showed it.
+#[derive(Clone, Copy)]
+pub(super) struct Symptom<'a> {
+    pub(super) violation: &'a FindingRecord,
+    /// Whether it is a loss, a duplicate or a stale read that cannot be one of the other two.
+    pub(super) is_exact: bool,
+}
+
+impl<'a> Symptom<'a> {
+    /// Returns the violations of a trial.
+    pub(super) fn all_in(record: &'a Record, store: &Store) -> Vec<Self> {
+        let symptom = |violation: &'a FindingRecord| {
+            let name = match &record.trial.recipe.workloads[..] {
+                [only] => Some(only),
+                _ => violation.workload.as_ref(),
+            };
+            let is_exact = match violation.signature.guarantee() {
+                WritesOnce => true,
+                Durability | LinearizableReads => {
+                    store.workloads.iter().any(|it| Some(&it.name) == name && it.keeps_values)
+                }
+                _ => false,
+            };
+            Self { violation, is_exact }
+        };
+        record.violations().map(symptom).collect()
+    }
+
+    /// Returns the worst of a trial's symptoms that does not follow from a duplicate beside it.
+    pub(super) fn main(symptoms: &[Self]) -> Option<Self> {
+        let duplicate = symptoms.iter().find(|it| it.guarantee() == WritesOnce);
+        let follows = |other: &Self| duplicate.is_some_and(|it| it.reverts(*other));
+        symptoms.iter().copied().min_by_key(|it| (follows(it), it.violation.signature.rank()))
+    }
+
+    /// Whether another is the same symptom, or may follow from this one. `is_beside` says whether the
+    /// other's trial has this symptom too.
+    pub(super) fn accounts_for(self, other: Symptom<'_>, is_beside: bool) -> bool {
+        let (own, others) = (&self.violation.signature, &other.violation.signature);
+        // The other's checker would have named this symptom, had it been the cause.
+        let is_ruled_out = other.is_exact && !(self.is_exact && is_beside);
+        own.has_symptom_of(others)
+            || own.accounts_for(others) && !is_ruled_out
+            || self.reverts(other)
+    }
+
+    /// Whether this is a duplicate, and the other an old value that a duplicate may have put back.
+    pub(super) fn reverts(self, other: Symptom<'_>) -> bool {
+        self.guarantee() == WritesOnce
+            && matches!(other.guarantee(), Durability | LinearizableReads)
+            && !other.is_exact
+    }
+
+    /// Whether some faults do to a store whatever a family does that this symptom needs.
+    ///
+    /// A pause delays a node's messages as a partition does, and so does a crash. So it is no news if
+    /// a write that is repeated under partitions is repeated after a crash too. But a crash also
+    /// destroys state, which is a cause of its own for anything that may be a loss.
+    pub(super) fn is_met_by(self, need: Column, faults: &BTreeSet<Column>) -> bool {
+        let may_be_loss = !self.is_exact || self.guarantee() == Durability;
+        let includes = |fault: Column| match (Harshness::of(fault), Harshness::of(need)) {
+            (Some(fault), Some(need)) => fault > need && (fault < Harshness::Crash || !may_be_loss),
+            _ => false,
+        };
+        faults.iter().any(|&fault| fault == need || includes(fault))
+    }
+
+    fn guarantee(self) -> Guarantee {
+        self.violation.signature.guarantee()
+    }
+}
+
+/// What a fault does to a node. Each has the effects of those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Harshness {
+    LateMessages,
+    NoMessages,
+    Stall,
+    Crash,
+    CrashAndMore,
+}
+
+impl Harshness {
+    fn of(column: Column) -> Option<Self> {
+        use FaultFamily::*;
+        match column {
+            Column::Family(Packets) => Some(Self::LateMessages),
+            Column::Family(Partition) => Some(Self::NoMessages),
+            Column::Family(Pause) => Some(Self::Stall),
+            Column::Family(Crash) => Some(Self::Crash),
+            Column::Family(PowerLoss | Disk | Damage | Membership | Upgrade)
+            | Column::CrashPoints => Some(Self::CrashAndMore),
+            Column::Family(Clock | Operation | Other) | Column::NoFaults | Column::Mixes => None,
+        }
+    }
+}
