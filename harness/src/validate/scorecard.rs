@@ -216,7 +216,10 @@ impl Validation<'_> {
         omit("workload", unrun, "in no valid trial");
         let mut spoiled = BTreeMap::<String, BTreeSet<String>>::new();
         for record in self.records {
+            let is_follow_up = matches!(record.trial.purpose, Purpose::FollowUp { .. });
             let reason = match (record.end(), &record.outcome) {
+                // A reduction tries what may be too little, such as a partition of one node.
+                (Some(End::Unsupported { .. }), _) if is_follow_up => continue,
                 (Some(End::Unsupported { reason } | End::Failed { reason }), _) => reason.clone(),
                 (Some(End::Checked { verdict: Verdict::Unknown }), Some(outcome))
                     if outcome
