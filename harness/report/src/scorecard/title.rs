@@ -69,6 +69,7 @@ fn failure(signature: &Signature) -> String {
         Guarantee::Integrity => "returns data that no successful write explains",
         Guarantee::ChangeEvents => "sends watchers a wrong series of changes",
         Guarantee::MutualExclusion => "lets two clients hold one lock",
+        Guarantee::LeaseExpiry => "does not end leases on time",
         Guarantee::Fencing => "breaks fencing",
         Guarantee::OneLeader => "has two leaders at once",
         Guarantee::Convergence => "has replicas that disagree",
