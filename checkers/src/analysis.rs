@@ -93,7 +93,12 @@ impl Undecided {
 
     /// Returns whether the reason is that nothing was tested.
     pub fn is_vacuous(&self) -> bool {
-        self.reason.starts_with(VACUOUS)
+        self.missing().is_some()
+    }
+
+    /// Returns what was missing, if the reason is that nothing was tested.
+    pub fn missing(&self) -> Option<&str> {
+        self.reason.strip_prefix(VACUOUS)
     }
 
     /// Reports `missing` evidence, or a vacuous history if no operation succeeded at all.

@@ -37,5 +37,5 @@ pub(crate) fn find(assessment: &Assessment<'_>) -> Vec<Gap> {
 /// Reports the checkers that had nothing to check.
 fn vacuous_checks(assessment: &Assessment<'_>) -> Vec<Gap> {
     let undecided = assessment.analyses().flat_map(|analysis| &analysis.undecided);
-    undecided.filter(|part| part.is_vacuous()).map(|part| Gap::new(&part.reason)).collect()
+    undecided.filter_map(|part| part.missing()).map(Gap::new).collect()
 }
