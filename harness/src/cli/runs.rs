@@ -117,8 +117,8 @@ fn list(args: &Args) -> Result<u8, Failure> {
             &started,
             verdict(run),
             &system,
-            &run.subject.workload,
-            &run.faults,
+            &first_few(&run.subject.workload),
+            &first_few(&run.faults),
             &violations(run),
         ]
         .map(String::from)
@@ -225,6 +225,16 @@ pub(super) fn size(text: &str) -> Result<u64, &'static str> {
     };
     let bytes = "KMGT".chars().zip(1..).find_map(parse).filter(|bytes| *bytes >= 0.0);
     bytes.map(|bytes| bytes as u64).ok_or("expected a size such as 500M or 20G")
+}
+
+/// Shortens a list with commas. A walk has dozens of faults, which would make every row that wide.
+fn first_few(list: &str) -> String {
+    const SHOWN: usize = 3;
+    let items = Vec::from_iter(list.split(','));
+    if items.len() <= SHOWN {
+        return list.into();
+    }
+    format!("{} and {} more", items[0], items.len() - 1)
 }
 
 /// Lists the names of the anomalies that broke a guarantee in a run.

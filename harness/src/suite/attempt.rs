@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use deposed_analysis::nightly::RunSummary;
-use deposed_analysis::{Ending, FindingRecord, RunName, Severity, Signature, UpgradeRecord};
+use deposed_analysis::{Ending, FindingRecord, Gap, RunName, Severity, Signature, UpgradeRecord};
 use deposed_checkers::{Undecided, Verdict};
 use deposed_report::scorecard::{self, SCORECARD_FILE, Scorecard};
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ struct Results {
     reason: String,
     ending: Ending,
     #[serde(default)]
-    gaps: Vec<String>,
+    gaps: Vec<Gap>,
     checks: Vec<Check>,
     #[serde(default)]
     findings: Vec<FindingRecord>,
@@ -116,7 +116,7 @@ pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
         serde_json::from_slice(&std::fs::read(run_dir.join("results.json")).ok()?).ok()?;
     let mut summary = RunSummary {
         seed: run.seed,
-        gap: gaps.into_iter().next(),
+        gap: gaps.first().map(Gap::to_string),
         version: run.version,
         upgraded_to: upgrade.map(|upgrade| upgrade.to),
         build: run.build,

@@ -39,6 +39,14 @@ fn a_suite_without_time_or_space_is_not_green() {
 }
 
 #[test]
+fn a_run_that_tested_too_little_is_listed_with_its_reason() {
+    let sandbox = Sandbox::new();
+    sandbox.write_suite("cells = [{ name = 'short', faults = 'kill,pause', time = '1s' }]");
+    sandbox.run("suite run s.toml").exits(2).prints(&["was never injected"]);
+    sandbox.run("runs").exits(0).prints(&["unknown"]);
+}
+
+#[test]
 fn a_hung_cell_does_not_stop_the_others_and_a_passing_canary_fails_the_suite() {
     let sandbox = Sandbox::new();
     sandbox.write_suite(
