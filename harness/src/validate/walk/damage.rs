@@ -31,6 +31,15 @@ impl<'a> Planner<'a> {
         let Ok(&(fault, target, _)) = options.choose_weighted(self.rng, |it| it.2) else {
             return;
         };
+        // A store refuses most corruptions within seconds, and each tries only one place in one file.
+        let rounds = if is_wipe(fault) { 1 } else { self.count(2, 10) };
+        for _ in 0..rounds {
+            self.damage_and_rely(fault, target);
+            self.recover();
+        }
+    }
+
+    fn damage_and_rely(&mut self, fault: &'a Fault, target: Target) {
         self.steps.extend(target.victim().map(Step::Victim));
         let kill = self.request.layout.plain(FaultFamily::Crash);
         let may_forget = self.request.layout.survives_amnesia
