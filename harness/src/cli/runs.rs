@@ -117,8 +117,8 @@ fn list(args: &Args) -> Result<u8, Failure> {
             &started,
             verdict(run),
             &system,
-            &first_few(&run.subject.workload),
-            &first_few(&run.faults),
+            &shortened_list(&run.subject.workload),
+            &shortened_list(&run.faults),
             &violations(run),
         ]
         .map(String::from)
@@ -228,10 +228,10 @@ pub(super) fn size(text: &str) -> Result<u64, &'static str> {
 }
 
 /// Shortens a list with commas. A walk has dozens of faults, which would make every row that wide.
-fn first_few(list: &str) -> String {
-    const SHOWN: usize = 3;
+fn shortened_list(list: &str) -> String {
+    const ITEMS_MAX: usize = 3;
     let items = Vec::from_iter(list.split(','));
-    if items.len() <= SHOWN {
+    if items.len() <= ITEMS_MAX {
         return list.into();
     }
     format!("{} and {} more", items[0], items.len() - 1)

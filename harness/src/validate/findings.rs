@@ -203,7 +203,7 @@ pub(crate) fn group<'a>(records: &'a [Record], store: &Store) -> Vec<FindingGrou
     merge(findings)
 }
 
-/// Of two findings that cover each other, the earlier stays.
+/// Merges each finding into one that covers it. Of two that cover each other, the earlier stays.
 fn merge(mut findings: Vec<FindingGroup<'_>>) -> Vec<FindingGroup<'_>> {
     for position in (0..findings.len()).rev() {
         let finding = findings.remove(position);

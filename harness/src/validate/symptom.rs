@@ -1,4 +1,4 @@
-//! What a violation says about its cause, which decides how [findings](super::findings) are grouped.
+//! The symptoms by which [findings](super::findings) are grouped, and which may follow from which.
 //!
 //! A register that returns an old value may have lost a write, applied an old one again, or served a
 //! stale read. A log or a set keeps every value, so its checker tells those three apart. A store with
@@ -67,7 +67,7 @@ impl<'a> Symptom<'a> {
             && !other.is_exact
     }
 
-    /// Whether some faults do to a store whatever a family does that this symptom needs.
+    /// Whether `faults` include the family that this symptom needs, or a harsher one with its effects.
     ///
     /// A pause delays a node's messages as a partition does, and so does a crash. So it is no news if
     /// a write that is repeated under partitions is repeated after a crash too. But a crash also
@@ -86,7 +86,7 @@ impl<'a> Symptom<'a> {
     }
 }
 
-/// What a fault does to a node. Each has the effects of those before it.
+/// The levels of a fault's effect on a node. Each includes the effects of those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Harshness {
     LateMessages,
