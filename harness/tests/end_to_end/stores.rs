@@ -2,7 +2,23 @@
 
 use std::process::Command;
 
+use serde_json::json;
+
 use crate::sandbox::{Sandbox, until_writes};
+
+/// Returns the flags of a run with a single switchover between writes.
+///
+/// Switchovers in quick succession would test the store rather than its description: Redis Cluster
+/// loses writes in them (see `workloads/FINDINGS.md`).
+fn one_switchover() -> String {
+    let steps = json!([
+        { "wait": "writes:50" },
+        { "inject": "switchover:leader", "name": "switch" },
+        { "wait": "done:switch" },
+        { "wait": "writes:50" },
+    ]);
+    format!("--time 5m --scenario {}", json!({ "steps": steps }))
+}
 
 #[test]
 fn postgres_has_snapshot_isolation_at_repeatable_read() {
@@ -48,8 +64,8 @@ fn the_postgres_client_works_with_tls_and_a_password() {
 #[test]
 fn patroni_keeps_its_commits_in_a_switchover() {
     let sandbox = Sandbox::new();
-    let run = "run patroni --set synchronous_mode_strict=true --faults switchover --rate 20";
-    sandbox.run(&format!("{run} {}", sandbox.one_turn_each("20s"))).exits(0);
+    let run = "run patroni --set synchronous_mode_strict=true --rate 20";
+    sandbox.run(&format!("{run} {}", one_switchover())).exits(0);
     sandbox.assert_proven_and_healed(&["switchover"]);
 }
 
@@ -79,10 +95,7 @@ fn galera_loses_updates_at_repeatable_read() {
 #[test]
 fn a_shard_of_valkey_cluster_keeps_its_writes_in_a_switchover() {
     let sandbox = Sandbox::new();
-    let run = "run valkey-cluster --guarantee durability=true --faults switchover";
-    sandbox
-        .run(&format!("{run} {} --rate 60 --concurrency 6", sandbox.one_turn_each("6s")))
-        .exits(0)
-        .prints(&["(slots-0-5460)"]);
+    let run = "run valkey-cluster --guarantee durability=true --rate 60 --concurrency 6";
+    sandbox.run(&format!("{run} {}", one_switchover())).exits(0).prints(&["(slots-0-5460)"]);
     sandbox.assert_proven_and_healed(&["switchover"]);
 }
