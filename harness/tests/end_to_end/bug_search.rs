@@ -37,8 +37,11 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
     let finding =
         || scorecard()["findings"].as_array()?.iter().find(|it| is_the_tutorials(it)).cloned();
     let mut validate = sandbox.deposed("validate journalkv --budget 10m --jobs 1 --seed 1");
-    let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    within(Duration::from_secs(630), "a finding that recurs", || finding().is_some());
+    let mut child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    within(Duration::from_secs(900), "a finding that recurs", || {
+        assert!(child.try_wait().unwrap().is_none(), "no finding recurred: {:#}", scorecard());
+        finding().is_some()
+    });
     signal(&child, "INT");
     Finished::of(child.wait_with_output().unwrap()).exits(1).prints(&["FOUND", "scorecard.html"]);
 

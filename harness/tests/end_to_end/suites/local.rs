@@ -13,7 +13,8 @@ fn a_killed_suite_resumes_without_repeating_finished_cells() {
     suite.kill().unwrap();
     suite.wait().unwrap();
     let dashboard = std::fs::read_to_string(sandbox.results().join("dashboard.html")).unwrap();
-    assert!(dashboard.contains("Running: ") && !dashboard.contains("2 passed"));
+    // Without the space, this would match a cell's `09:42 passed` too.
+    assert!(dashboard.contains("Running: ") && !dashboard.contains(" 2 passed"), "{dashboard}");
     sandbox
         .run("suite run s.toml --resume --label other")
         .exits(64)
