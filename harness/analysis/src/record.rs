@@ -24,6 +24,9 @@ pub struct RunRecord {
     /// The number of the scenario's steps that were begun, if the run has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps_taken: Option<usize>,
+    /// The positions of the steps that a walk skipped or gave up, from 0 and in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps_skipped: Vec<usize>,
     /// The faults that a walk left out because they cannot work on these nodes, with the reasons.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unsupported: BTreeMap<String, String>,

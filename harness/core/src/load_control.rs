@@ -27,6 +27,8 @@ pub struct LoadOrder {
 pub struct ScenarioProgress {
     /// The number of steps that were begun.
     pub steps_taken: usize,
+    /// The positions of the steps that a walk skipped or gave up, from 0 and in order.
+    pub steps_skipped: Vec<usize>,
     /// The reason why it ended before its last step, unless it is a walk whose time was up.
     pub unfinished: Option<String>,
     /// The faults that a walk left out because they cannot work on these nodes, with the reasons.

@@ -450,6 +450,7 @@ impl Runner<'_> {
         self.record.events = outcome.events;
         if let Some(progress) = load.map(|load| load.progress()) {
             self.record.steps_taken = Some(progress.steps_taken);
+            self.record.steps_skipped = progress.steps_skipped;
             let redacted = |(fault, why): (_, String)| (fault, self.test.redactor.text(&why));
             self.record.unsupported = progress.unsupported.into_iter().map(redacted).collect();
             let unfinished = progress.unfinished.filter(|_| self.record.ending == Ending::Normal);

@@ -96,6 +96,7 @@ fn summarize_scorecard(card: &Scorecard) -> RunSummary {
     };
     RunSummary {
         version: card.version.clone(),
+        build: card.build.clone(),
         upgraded_to: card.upgrade_to.clone(),
         reason: card.title(),
         complete: card.judgement.interrupted.as_ref().is_none_or(|by| by == FAIL_FAST),

@@ -305,6 +305,7 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
             .map(|lapse| lapse.from_ns / 1_000_000),
         injections: Injected::all(&injections, family),
         steps_taken: record.steps_taken.unwrap_or(0),
+        steps_skipped: record.steps_skipped,
         crash_points: seen.map(|seen| seen.point).collect(),
         unsupported: record.unsupported,
         ..Outcome::default()

@@ -46,6 +46,7 @@ impl Validation<'_> {
                 .find_map(|o| o.upgrade_version.clone())
                 .or(plan.upgrade_version()),
             version: outcomes().find_map(|o| o.version.clone()).or(plan.system.version.clone()),
+            build: outcomes().find_map(|o| o.build.clone()),
             set: plan.system.set.clone(),
             deposed: plan.deposed.clone(),
             started: plan.created,
@@ -237,6 +238,13 @@ impl Validation<'_> {
         if self.shows_no_crash_points() {
             let why = "the store showed none; writes through mmap or io_uring are invisible";
             omissions.push(Omission { what: "crash points".into(), why: why.into() });
+        }
+        let waits = Vec::from_iter(self.records.iter().flat_map(Record::snapshot_waits));
+        if !waits.is_empty() && !waits.contains(&true) {
+            let why = "every wait for the writes that force one was given up, so no node may have \
+                       needed one; lower `snapshot_after` together with the store's `stress` values";
+            omissions
+                .push(Omission { what: "catching up from a snapshot".into(), why: why.into() });
         }
         omissions
     }

@@ -287,6 +287,22 @@ fn a_crash_point_whose_trials_were_inconclusive_does_not_count_as_tried() {
 }
 
 #[test]
+fn the_scorecard_says_so_if_no_walk_could_force_a_snapshot() {
+    let is_left_out = |records: &[Record]| {
+        scorecard(records).left_out.iter().any(|it| it.what == "catching up from a snapshot")
+    };
+    assert!(!is_left_out(&simulate(|_, _| {})));
+    let give_up = |_: &Trial, it: &mut Outcome| it.steps_skipped.extend(0..it.steps_taken);
+    assert!(is_left_out(&simulate(give_up)));
+}
+
+#[test]
+fn a_scorecard_names_the_build_that_its_trials_found() {
+    let records = simulate(|_, outcome| outcome.build = Some("5d41402a".into()));
+    assert_eq!(scorecard(&records).build.as_deref(), Some("5d41402a"));
+}
+
+#[test]
 fn the_steps_before_a_single_lapse_of_progress_are_played_again_and_again() {
     let is_first = std::cell::Cell::new(true);
     let records = simulate(|_, outcome| {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use deposed_analysis::validation::{Column, Injected};
 use deposed_analysis::{FindingRecord, Gap, GuaranteeResult};
 use deposed_checkers::Verdict;
+use deposed_core::scenario::{Condition, Step};
 use deposed_core::{CrashPoint, Effect};
 use serde::{Deserialize, Serialize};
 
@@ -113,6 +114,19 @@ impl Record {
         self.applied().map(Injected::column).collect()
     }
 
+    /// For each wait for a snapshot that the trial got past, whether enough writes were acknowledged.
+    pub(super) fn snapshot_waits(&self) -> Vec<bool> {
+        let (Some(played), Some(outcome)) = (self.played(), &self.outcome) else {
+            return Vec::new();
+        };
+        // The end of the trial may have cut the last step short.
+        let steps = played.scenario.steps.iter().take(played.steps_taken.saturating_sub(1));
+        let is_wait =
+            |step: &Step| matches!(step, Step::Wait { any, .. } if *any == [Condition::Snapshot]);
+        let waits = steps.enumerate().filter(|(_, step)| is_wait(step));
+        waits.map(|(position, _)| !outcome.steps_skipped.contains(&position)).collect()
+    }
+
     /// The course of the trial's scenario, if it has one and has ended.
     pub(super) fn played(&self) -> Option<Played<'_>> {
         let Outcome { injections, steps_taken, .. } = self.outcome.as_ref()?;
@@ -151,6 +165,8 @@ pub(crate) struct Outcome {
     pub(crate) injections: Vec<Injected>,
     /// The number of its scenario's steps that were begun.
     pub(crate) steps_taken: usize,
+    /// The positions of those that a walk skipped or gave up.
+    pub(crate) steps_skipped: Vec<usize>,
     /// The crash points that the store passed while it was traced.
     pub(crate) crash_points: BTreeSet<CrashPoint>,
     /// The faults that cannot work on its nodes, with the reasons.

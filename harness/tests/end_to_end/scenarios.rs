@@ -104,6 +104,22 @@ fn a_scenario_that_ends_early_is_healed_and_not_valid() {
 }
 
 #[test]
+fn a_walk_goes_on_after_a_wait_that_it_gave_up_and_records_that() {
+    let sandbox = Sandbox::new();
+    let steps = json!([
+        { "wait": "writes:20" },
+        { "load": "reads" },
+        { "wait": "snapshot", "within": "200ms" },
+        { "load": "normal" },
+        { "wait": "writes:20" },
+    ]);
+    let scenario = json!({ "walk": true, "steps": steps });
+    sandbox.run(&format!("run etcd --lab-nodes 1 --scenario {scenario} --time 5m")).exits(0);
+    let record = sandbox.json("run.json");
+    assert_eq!((&record["steps_taken"], &record["steps_skipped"]), (&json!(5), &json!([2])));
+}
+
+#[test]
 fn several_workloads_share_a_history_and_each_is_checked_on_its_own() {
     let sandbox = Sandbox::new();
     let steps = json!([

@@ -24,6 +24,9 @@ pub struct Scorecard {
     pub system: String,
     /// The version of the store, if known.
     pub version: Option<String>,
+    /// A checksum that tells builds of that version apart, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<String>,
     /// The version that some trials upgraded the store to, if a second build was given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade_to: Option<String>,

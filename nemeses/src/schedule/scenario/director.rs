@@ -91,7 +91,10 @@ impl<'a> Director<'a> {
             };
             match outcome {
                 Ok(()) => {}
-                Err(Obstacle::Skipped(reason)) if *walk => tracing::info!("skipped: {reason}"),
+                Err(Obstacle::Skipped(reason)) if *walk => {
+                    tracing::info!("skipped: {reason}");
+                    self.load.report(|progress| progress.steps_skipped.push(position));
+                }
                 Err(Obstacle::Skipped(reason) | Obstacle::Fatal(reason)) => {
                     let reason = format!(
                         "the scenario ended at step {number} of {count} ({step}): {reason}"
