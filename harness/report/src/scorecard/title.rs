@@ -95,7 +95,10 @@ fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
         ("others", _) => ("all nodes but one", true),
         ("spares", _) => ("a minority", false),
         ("victim", Victim::Leader) | ("leader" | "successor", _) => ("the leader", false),
-        ("victim", _) => ("a node", false),
+        ("partners", _) => ("the rest of a majority", false),
+        ("victim/partners", _) => ("some links", true),
+        ("former-leader", _) => ("the former leader", false),
+        ("victim" | "furthest-behind" | "returned", _) => ("a node", false),
         ("first-start", _) => ("a node in its first start", false),
         _ => return format!("{fault} strikes{trigger}"),
     };
@@ -133,4 +136,19 @@ fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
         _ => trigger.to_owned(),
     };
     format!("{subject} {predicate}{trigger}")
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_core::scenario::Role;
+
+    use super::*;
+
+    #[test]
+    fn every_role_is_put_into_words() {
+        for role in Role::ALL {
+            let clause = clause(&format!("kill:{role}"), FaultFamily::Crash, Victim::Follower);
+            assert!(clause.ends_with(" killed"), "{role}: {clause}");
+        }
+    }
 }
