@@ -4,9 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Guarantee};
+use deposed_core::FaultFamily;
 use deposed_core::plan::Plan;
 use deposed_history::{History, Injection, Position};
 
+use crate::faults::acts_as;
 use crate::interval::{Interval, SECOND};
 use crate::run::Run;
 
@@ -70,15 +72,18 @@ impl<'a> Finding<'a> {
     }
 
     /// Returns the faults that were active during each witness, or else nearest to the occurrences.
-    /// The witness of a loss lasts until the final reads, so there the nearest faults come first.
-    /// That of a register ends at the first read that shows the loss, which any fault before it may
-    /// have caused.
+    /// The witness of a loss lasts until the final reads, so there only the nearest faults and power
+    /// losses count. That of a register ends at the first read that shows the loss, which any fault
+    /// before it may have caused.
     pub fn nearby_faults<'e>(&self, faults: &'e [Injection]) -> Vec<&'e Injection> {
         let nearest = self.nearest_faults(faults);
-        if self.is_loss() && !self.counts_keys() && !nearest.is_empty() {
-            return nearest;
-        }
         let is_nearest = |fault: &Injection| nearest.iter().any(|near| near.id == fault.id);
+        if self.is_loss() && !self.counts_keys() && !nearest.is_empty() {
+            // A power loss discards a write that was never synced, however old that is.
+            let may_discard =
+                |fault: &Injection| acts_as(fault, FaultFamily::PowerLoss) && self.overlaps(fault);
+            return faults.iter().filter(|it| is_nearest(it) || may_discard(it)).collect();
+        }
         let during = faults.iter().any(|fault| self.overlaps(fault));
         faults
             .iter()
@@ -230,4 +235,35 @@ fn by_kind<'a>(analysis: &'a Analysis) -> Vec<Finding<'a>> {
         loss.is_lower_bound |= analysis.figures.may_miss_losses;
     }
     findings
+}
+
+#[cfg(test)]
+mod tests {
+    use deposed_history::injections;
+
+    use super::*;
+    use crate::script::history;
+
+    #[test]
+    fn a_loss_is_related_to_a_power_loss_however_long_after_the_write() {
+        // Each word takes two seconds, so the write ends at 3 s and the read at 15 s.
+        let script = "partition:n2 ok-write:n1 heal:n2 kill:n2 heal:n2 power-off:n1 heal:n1 ok:n1 \
+                      power-off:n2";
+        let (faults, analysis) = (injections(&history(script)), Analysis::valid("set", ""));
+        let loss = Finding {
+            kind: &AnomalyKind::LostElement,
+            guarantees: vec![Guarantee::Durability],
+            workload: None,
+            damage: None,
+            analysis: &analysis,
+            status: Status::Violation,
+            count: 1,
+            is_lower_bound: false,
+            examples: Vec::new(),
+            times: vec![3 * SECOND],
+            spans: vec![Interval { from: 2 * SECOND, to: 15 * SECOND }],
+        };
+        let nearby = loss.nearby_faults(&faults).into_iter().map(|fault| &fault.fault);
+        assert_eq!(Vec::from_iter(nearby), ["partition", "power-off"]);
+    }
 }

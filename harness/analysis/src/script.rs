@@ -27,7 +27,9 @@ pub(crate) fn history(script: &str) -> History {
         let injected = match word {
             "partition" => Some(FaultImpact::None),
             "slow-disk" => Some(FaultImpact::Restarts),
-            "kill" | "stop" | "remove-member" | "upgrade" | "roll-back" => Some(FaultImpact::Stops),
+            "kill" | "stop" | "power-off" | "remove-member" | "upgrade" | "roll-back" => {
+                Some(FaultImpact::Stops)
+            }
             "disk-full" => Some(FaultImpact::FailsDisk),
             "corrupt" => Some(FaultImpact::CorruptsData),
             _ => None,
@@ -48,6 +50,7 @@ pub(crate) fn history(script: &str) -> History {
             "roll-back" => ("upgrade", step(Build::Old)),
             "partition" => (word, json!({ "family": "partition" })),
             "kill" | "stop" => (word, json!({ "family": "crash" })),
+            "power-off" => (word, json!({ "family": "power-loss" })),
             _ => (word, json!({ "family": "disk" })),
         };
         let (effect, summary) = match word {
