@@ -241,8 +241,8 @@ impl Validation<'_> {
         }
         let waits = Vec::from_iter(self.records.iter().flat_map(Record::snapshot_waits));
         if !waits.is_empty() && !waits.contains(&true) {
-            let why = "every wait for the writes that force one was given up, so no node may have \
-                       needed one; lower `snapshot_after` together with the store's `stress` values";
+            let why = "every wait for enough writes was given up, so perhaps no node needed a \
+                       snapshot; lower `snapshot_after` together with the store's `stress` values";
             omissions
                 .push(Omission { what: "catching up from a snapshot".into(), why: why.into() });
         }
