@@ -104,7 +104,7 @@ pub(crate) fn shrink(
     let violation = results.findings.iter().find(|it| is_selected(&it.signature));
     let recipe = &recipe_of(&plan, dir.faults_for_replay()?);
     let history = load_history(&dir.history(), &ReadOptions::default(), &Events::new(drop))?;
-    let injections = &Injected::all(&injections(&history), |_| FaultFamily::default());
+    let injections = &Injected::all(&injections(&history), |_| FaultFamily::default(), &[]);
     let steps_taken = dir.record()?.steps_taken.unwrap_or(0);
     let origin = Origin {
         recipe,

@@ -296,6 +296,7 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
         build: results.run.build.filter(|_| results.upgrade.is_none()),
         upgrade_version: results.upgrade.map(|upgrade| upgrade.to),
         title: results.title,
+        injections: Injected::all(&injections, family, &results.guarantees),
         guarantees: results.guarantees,
         findings: results.findings,
         gaps: results.gaps,
@@ -303,7 +304,6 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
         single_lapse_ms: (results.recovery.excused_lapses())
             .find(|lapse| lapse.excuse == Some(Excuse::Once))
             .map(|lapse| lapse.from_ns / 1_000_000),
-        injections: Injected::all(&injections, family),
         steps_taken: record.steps_taken.unwrap_or(0),
         steps_skipped: record.steps_skipped,
         crash_points: seen.map(|seen| seen.point).collect(),

@@ -89,6 +89,7 @@ fn play(store: &Store, Recipe { faults, .. }: &Recipe) -> Outcome {
             hit,
             corruption: None,
             overlapped,
+            challenged: BTreeSet::new(),
             begin_ms,
             overhead_ms,
         });

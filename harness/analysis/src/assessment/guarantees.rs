@@ -77,6 +77,12 @@ impl Standing {
         }
     }
 
+    /// Returns whether the guarantee held, and an injection was among its challenges.
+    pub fn withstood(&self, injection: &deposed_history::Injection) -> bool {
+        injection.effect() == deposed_history::Effect::Proven
+            && matches!(self, Self::Held { faults, .. } if faults.contains_key(&injection.fault))
+    }
+
     pub(crate) fn not_tested(Gap { reason, advice, .. }: Gap, required: bool) -> Self {
         Self::NotTested { reason, advice, required }
     }

@@ -1,10 +1,14 @@
 //! The summary of one injection that a validation keeps after its trial.
 
+use std::collections::BTreeSet;
+
+use deposed_checkers::Guarantee;
 use deposed_core::FaultFamily;
 use deposed_history::{CrashPoint, Effect, Injection, Trigger};
 use serde::{Deserialize, Serialize};
 
 use super::Column;
+use crate::GuaranteeResult;
 
 const NS_PER_MS: u64 = 1_000_000;
 
@@ -27,6 +31,9 @@ pub struct Injected {
     pub corruption: Option<String>,
     /// Whether it was proven, and in effect at the same time as another that was.
     pub overlapped: bool,
+    /// The guarantees that it challenged, and that held: a store without one would have been caught.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub challenged: BTreeSet<Guarantee>,
     /// Its start, in milliseconds since the start of the trial's workload.
     pub begin_ms: u64,
     /// The time that it took to apply and to heal, in milliseconds.
@@ -34,8 +41,13 @@ pub struct Injected {
 }
 
 impl Injected {
-    /// Summarizes the injections of a scenario. `family` looks up a fault by its name.
-    pub fn all(injections: &[Injection], family: impl Fn(&str) -> FaultFamily) -> Vec<Self> {
+    /// Summarizes the injections of a scenario. `family` looks up a fault by its name, and `results`
+    /// are those of the run.
+    pub fn all(
+        injections: &[Injection],
+        family: impl Fn(&str) -> FaultFamily,
+        results: &[GuaranteeResult],
+    ) -> Vec<Self> {
         let proven = injections.iter().filter(|injection| injection.effect() == Effect::Proven);
         let spans = Vec::from_iter(proven.map(|injection| (injection.id, span(injection))));
         let summarize = |injection: &Injection| {
@@ -43,6 +55,7 @@ impl Injected {
             let overlaps = |&(id, (start, end))| id != injection.id && start < to && from < end;
             let applying = injection.applied.map_or(0, |applied| applied.time.saturating_sub(from));
             let healing = injection.heal.zip(injection.healed).map_or(0, |(a, b)| b.time - a.time);
+            let withstood = results.iter().filter(|it| it.standing.withstood(injection));
             Some(Self {
                 step: injection.step()?,
                 fault: injection.fault.clone(),
@@ -51,6 +64,7 @@ impl Injected {
                 hit: injection.hits().pop().map(|(_, hit)| hit.trigger()),
                 corruption: deposed_core::corruption_of(injection).map(String::from),
                 overlapped: effect == Effect::Proven && spans.iter().any(overlaps),
+                challenged: withstood.map(|result| result.guarantee).collect(),
                 begin_ms: injection.begin.time / NS_PER_MS,
                 overhead_ms: (applying + healing) / NS_PER_MS,
             })
@@ -69,6 +83,11 @@ impl Injected {
             Some(_) => Column::CrashPoints,
             None => Column::Family(self.family),
         }
+    }
+
+    /// Returns every column that counts its challenges: its own, and that of mixes if it overlapped.
+    pub fn columns(&self) -> impl Iterator<Item = Column> + use<> {
+        [self.column()].into_iter().chain(self.overlapped.then_some(Column::Mixes))
     }
 }
 

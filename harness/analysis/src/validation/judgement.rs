@@ -19,6 +19,18 @@ pub struct Scope {
     pub guarantees: BTreeSet<Guarantee>,
 }
 
+impl Scope {
+    /// Returns whether a column's faults can challenge a guarantee on this store.
+    pub fn applies(&self, guarantee: Guarantee, column: Column) -> bool {
+        // Without locks only a leader has a token, and only a pause makes it use one that has expired.
+        if guarantee == Guarantee::Fencing && !self.guarantees.contains(&Guarantee::MutualExclusion)
+        {
+            return column == Column::Family(FaultFamily::Pause);
+        }
+        column.can_challenge(guarantee)
+    }
+}
+
 /// The result of one trial that ran to its end or found a violation.
 #[derive(Debug, Clone)]
 pub struct TrialResult<'a> {

@@ -30,6 +30,29 @@ impl Column {
             Self::Mixes => "random mixes",
         }
     }
+
+    /// Returns whether the column's faults can challenge a guarantee. Otherwise the pair does not
+    /// apply, although a violation may still be seen in it.
+    pub const fn can_challenge(self, guarantee: Guarantee) -> bool {
+        use FaultFamily::{Clock, Crash, Damage, Partition, Pause, PowerLoss};
+        let is_outage = matches!(self, Self::Family(Partition | Crash | Pause | PowerLoss));
+        match guarantee {
+            // These are about what a fault leaves behind.
+            Guarantee::Durability | Guarantee::WritesOnce | Guarantee::Recovery => {
+                !matches!(self, Self::NoFaults)
+            }
+            // A crash point picks a moment between two file operations, not between two timers.
+            Guarantee::MutualExclusion | Guarantee::LeaseExpiry | Guarantee::Fencing => {
+                !matches!(self, Self::CrashPoints)
+            }
+            // It takes a leader that was replaced without being asked.
+            Guarantee::OneLeader => is_outage || matches!(self, Self::Family(Clock) | Self::Mixes),
+            // Under any other fault, a correct store may be stuck.
+            Guarantee::Progress => is_outage,
+            Guarantee::Damage => matches!(self, Self::Family(Damage)),
+            _ => true,
+        }
+    }
 }
 
 /// The outcome for each guarantee under each family of faults.

@@ -52,6 +52,7 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         hit: None,
         corruption: None,
         overlapped: false,
+        challenged: [guarantee, Guarantee::NoCrash].into(),
         begin_ms: 0,
         overhead_ms: 0,
     };
