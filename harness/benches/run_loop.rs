@@ -119,7 +119,7 @@ fn memory(runtime: &Runtime, time: Duration) {
     let sink = move |event| {
         let RunEvent::Progress(progress) = event else { return };
         if ticks % 10 == 0 {
-            let ops: u64 = progress.total.values().map(|counts| counts.total()).sum();
+            let ops = progress.total.total();
             let seconds = progress.time / 1_000_000_000;
             eprintln!(
                 "{seconds:>4} s {ops:>12} ops {:>9.0} a second {:>8} KiB resident",
@@ -131,7 +131,7 @@ fn memory(runtime: &Runtime, time: Duration) {
     };
     let spec = RunSpec { rate: Some(20_000.0), ..spec(register().boxed(), time) };
     let outcome = perform(runtime, spec, sink);
-    eprintln!("{:?} {:?}", outcome.totals.counts(), outcome.totals.latency);
+    eprintln!("{:?} {:?}", outcome.totals.counts, outcome.totals.latency);
 }
 
 fn resident_kib() -> u64 {

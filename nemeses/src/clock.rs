@@ -20,11 +20,10 @@ use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind, Usage};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
 
-const OPTIONS: [Keyword; 4] = [
+const OPTIONS: [Keyword; 3] = [
     ("jump", "step the clock once: jump=-600s"),
     ("strobe", "alternate between the true time and an offset: strobe=200ms"),
     ("drift", "run fast or slow: drift=-500ppm"),
-    ("scramble", "jump repeatedly to random offsets within a bound: scramble=10s"),
 ];
 const TEN_YEARS_MS: f64 = 3.2e11;
 /// The relative difference in rate that is tolerated between two healthy clocks.
@@ -82,14 +81,9 @@ impl Clock {
         match change {
             "jump" => ClockChange::Jump { offset_ms: amount as i64 },
             "drift" => ClockChange::Drift { rate_ppm: amount },
-            "strobe" => ClockChange::Strobe {
+            _ => ClockChange::Strobe {
                 offset_ms: amount as i64,
                 period_ms: log_uniform(1.0..1000.0, rng) as u64,
-            },
-            _ => ClockChange::Scramble {
-                max_ms: amount.abs() as u64,
-                period_ms: log_uniform(50.0..1000.0, rng) as u64,
-                seed: rng.random::<u32>().into(),
             },
         }
     }

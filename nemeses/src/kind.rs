@@ -134,8 +134,6 @@ pub enum Usage {
     AtCrashPoints,
     /// Once for each replica, without a target, and each time while the cluster is otherwise healthy.
     Series,
-    /// Not at all, for this reason. Scorecards list it as left out.
-    LeftOut(&'static str),
     /// Not at all, because it only observes the store.
     NoFault,
 }

@@ -14,8 +14,9 @@ use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 
 use crate::kind::{Exclusion, FaultArgs, NemesisKind};
-use crate::schedule::lane::{Coordinator, Fault, FaultLane};
-use crate::schedule::preset::Preset;
+use crate::schedule::coordinator::Coordinator;
+use crate::schedule::fault::Fault;
+use crate::schedule::lane::FaultLane;
 use crate::schedule::scenario::{self, ScenarioLane};
 use crate::schedule::timing::Timing;
 use crate::shared::{SharedState, TriedPoints};
@@ -162,20 +163,16 @@ impl Nemeses {
         shared: &SharedState,
     ) -> Result<(Vec<Fault>, Timing), InputError> {
         if let Some(scenario) = &plan.scenario {
-            let timing = Timing::new(plan, None, 1, time_limit, system.info().failover_time);
+            let timing = Timing::new(plan, 1, time_limit, system.info().failover_time);
             return Ok((self.resolve_scenario(scenario, nodes, system, shared)?, timing));
         }
         let list = plan.faults.join(",");
-        // A preset stands alone, except that an upgrade can take place under it.
-        let (upgrades, others): (Vec<&str>, Vec<&str>) =
-            list.split(',').map(str::trim).partition(|spec| FaultPlan::is_upgrade(spec));
-        let preset = Preset::named(&others.join(","));
-        let specs: Vec<&str> = match (&plan.schedule, preset) {
+        let specs: Vec<&str> = match &plan.schedule {
             _ if plan.is_empty() => Vec::new(),
-            (Some(schedule), _) => schedule.iter().map(|injection| &*injection.fault).collect(),
-            (None, Some(preset)) => [&upgrades[..], preset.faults].concat(),
-            (None, None) => list.split(',').map(str::trim).collect(),
+            Some(schedule) => schedule.iter().map(|injection| &*injection.fault).collect(),
+            None => list.split(',').map(str::trim).collect(),
         };
+        let upgrades = Vec::from_iter(specs.iter().filter(|spec| FaultPlan::is_upgrade(spec)));
         let (mut faults, mut errors) = (Vec::new(), Vec::new());
         if let [first, second, ..] = upgrades[..]
             && plan.schedule.is_none()
@@ -204,7 +201,7 @@ impl Nemeses {
         }
         let turns = |fault: &Fault| fault.nemesis.series().map_or(1, |series| series.length as u32);
         let turns = faults.iter().map(turns).sum();
-        let timing = Timing::new(plan, preset, turns, time_limit, system.info().failover_time);
+        let timing = Timing::new(plan, turns, time_limit, system.info().failover_time);
         if plan.schedule.is_none() && !faults.is_empty() {
             errors.extend(timing.validate().err());
         }
@@ -240,7 +237,7 @@ impl Nemeses {
         let (head, trigger) = split(spec, ' ');
         let (head, qualifier) = split(head, '@');
         let (name, argument) = split(head, ':');
-        if name == "none" || Preset::named(name).is_some() {
+        if name == "none" {
             return Err(
                 format!("`{name}` cannot be combined with other faults or arguments").into()
             );

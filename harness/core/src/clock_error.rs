@@ -44,7 +44,6 @@ fn offset_range(motion: &Value, for_ns: u64) -> Option<(i64, i64)> {
             let total = (number("rate_ppm")? * 1e-6 * for_ns as f64) as i64;
             (total.min(0), total.max(0))
         }
-        "scramble" => (-ms("max_ms")?, ms("max_ms")?),
         _ => (ms("offset_ms")?, ms("offset_ms")?),
     })
 }
@@ -86,11 +85,6 @@ mod tests {
         assert_eq!(bounds(injection(jump.clone(), Effect::Indeterminate)).1, 9_000);
         let drift = json!({ "motion": "drift", "rate_ppm": 500_000.0 });
         assert_eq!(bounds(injection(drift, Effect::Proven)), (1_000, 2_000, 0, 500));
-        let scramble = json!({ "motion": "scramble", "max_ms": 3 });
-        assert_eq!(
-            bounds(injection(scramble, Effect::Proven)),
-            (1_000, 2_000, -3_000_000, 3_000_000)
-        );
         let skipped =
             Injection { evidence: evidence(Effect::Skipped), ..injection(jump, Effect::Skipped) };
         assert!(wrong_times(&[skipped], 9_000).is_empty());

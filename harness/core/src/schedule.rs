@@ -15,7 +15,7 @@ pub const SCHEDULE_FILE: &str = "schedule.jsonl";
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FaultPlan {
-    /// Fault specifications such as `partition:one`, or the name of one preset such as `storm`.
+    /// Fault specifications such as `partition:one`.
     pub faults: Vec<String>,
     /// Mean time between injections of each fault. With an interval, faults run independently and
     /// may overlap; without one, they take turns and the store recovers in between.

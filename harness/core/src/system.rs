@@ -328,7 +328,7 @@ impl SystemInfo {
 pub struct RunDefaults {
     /// The default of `--workload`.
     pub workload: Option<String>,
-    /// The default of `--faults`, one fault or preset per entry. Empty means no preference.
+    /// The default of `--faults`, one fault per entry. Empty means no preference.
     pub faults: Vec<String>,
     /// The default of `--lab-nodes`.
     pub nodes: Option<usize>,

@@ -54,59 +54,13 @@ pub enum Install {
     No,
 }
 
-/// The reason why required programs are unavailable.
+/// Required programs are not installed.
 #[derive(Debug, thiserror::Error)]
-pub enum PackagesError {
-    /// Programs that the lab runs are not installed.
-    #[error("not installed: {}", listed(missing))]
-    Missing {
-        /// The missing programs.
-        missing: Vec<Requirement>,
-    },
-    /// `--no-install`.
-    #[error("not installed: {}: install them (apt-get install {}) or leave out --no-install",
-        listed(missing), packages(missing).join(" "))]
-    Refused {
-        /// The missing programs.
-        missing: Vec<Requirement>,
-    },
-    /// Not Debian.
-    #[error(
-        "not installed: {}: install them (package names are Debian's, and this system is not Debian)",
-        listed(missing)
-    )]
-    NotDebian {
-        /// The missing programs.
-        missing: Vec<Requirement>,
-    },
-    /// Not root.
-    #[error("not installed: {}: installing them needs root", listed(missing))]
-    NotRoot {
-        /// The missing programs.
-        missing: Vec<Requirement>,
-    },
-    /// apt-get failed.
-    #[error("could not install {}: {output}", packages(missing).join(", "))]
-    Apt {
-        /// The missing programs.
-        missing: Vec<Requirement>,
-        /// The end of apt-get's output.
-        output: String,
-    },
-    /// apt-get succeeded, but did not provide the program.
-    #[error("still missing after installation: {}", listed(missing))]
-    StillMissing {
-        /// The missing programs.
-        missing: Vec<Requirement>,
-    },
-    /// A system call failed.
-    #[error("failed to {attempted}: {source}")]
-    Io {
-        /// The failed action.
-        attempted: String,
-        /// The operating system's error.
-        source: std::io::Error,
-    },
+#[error("not installed: {}: {advice}", listed(missing))]
+pub struct PackagesError {
+    missing: Vec<Requirement>,
+    /// Why they were not installed, or what to do about it.
+    advice: String,
 }
 
 /// Returns the programs that the lab itself needs.
@@ -115,12 +69,20 @@ pub fn lab_requirements() -> Vec<Requirement> {
         Requirement::new("sshd", "openssh-server"),
         Requirement::new("ssh-keygen", "openssh-client"),
         Requirement::new("ip", "iproute2"),
-        Requirement::new("nft", "nftables"),
         Requirement::new("iptables", "iptables"),
         Requirement::new("mkfs.ext4", "e2fsprogs"),
         // Network faults measure links with ping.
         Requirement::new("ping", "iputils-ping"),
     ]
+}
+
+/// Fails if a program that the lab itself needs is missing.
+pub(crate) fn check_lab_requirements() -> Result<(), PackagesError> {
+    let missing = missing(&lab_requirements());
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(PackagesError { missing, advice: "a lab needs them".into() })
 }
 
 /// Installs missing packages without starting or enabling their services, and announces it through
@@ -134,27 +96,43 @@ pub fn ensure(
     install: Install,
     notice: &mut dyn FnMut(&str),
 ) -> Result<(), PackagesError> {
-    let missing_now = missing(requirements);
-    if missing_now.is_empty() {
+    let wanted = missing(requirements);
+    if wanted.is_empty() {
         return Ok(());
     }
+    let outcome = try_to_install(&packages(&wanted), install, notice);
+    let missing = missing(&wanted);
+    match outcome {
+        Ok(()) if missing.is_empty() => Ok(()),
+        Ok(()) => Err(PackagesError { missing, advice: "apt-get did not provide them".into() }),
+        Err(advice) => Err(PackagesError { missing: wanted, advice }),
+    }
+}
+
+/// Runs apt-get, or returns why that is not possible or has failed.
+fn try_to_install(
+    packages: &[&str],
+    install: Install,
+    notice: &mut dyn FnMut(&str),
+) -> Result<(), String> {
     if !is_debian() {
-        return Err(PackagesError::NotDebian { missing: missing_now });
+        return Err(
+            "install them (package names are Debian's, and this system is not Debian)".into()
+        );
     }
     if install == Install::No {
-        return Err(PackagesError::Refused { missing: missing_now });
+        let names = packages.join(" ");
+        return Err(format!("install them (apt-get install {names}) or leave out --no-install"));
     }
     if !nix::unistd::geteuid().is_root() {
-        return Err(PackagesError::NotRoot { missing: missing_now });
+        return Err("installing them needs root".into());
     }
-    notice(&format!("installing {}", packages(&missing_now).join(", ")));
-    let output = apt(&packages(&missing_now))
-        .map_err(|source| PackagesError::Io { attempted: "run apt-get".into(), source })?;
+    notice(&format!("installing {}", packages.join(", ")));
+    let output = apt(packages).map_err(|error| format!("failed to run apt-get: {error}"))?;
     if !output.status.success() {
-        return Err(PackagesError::Apt { missing: missing_now, output: output_tail(&output) });
+        return Err(format!("could not install them: {}", output_tail(&output)));
     }
-    let missing = missing(requirements);
-    if missing.is_empty() { Ok(()) } else { Err(PackagesError::StillMissing { missing }) }
+    Ok(())
 }
 
 /// Returns the requirements that are not met.
@@ -181,7 +159,8 @@ pub(crate) fn program(name: &str) -> Result<PathBuf, PackagesError> {
         let known = lab_requirements();
         let wanted =
             known.into_iter().find(|requirement| requirement.program.as_deref() == Some(name));
-        PackagesError::Missing { missing: vec![wanted.unwrap_or(Requirement::new(name, name))] }
+        let missing = vec![wanted.unwrap_or(Requirement::new(name, name))];
+        PackagesError { missing, advice: "install it".into() }
     })
 }
 

@@ -2,7 +2,6 @@
 
 use clap::ValueEnum;
 use deposed_checkers::{Guarantees, MODELS};
-use deposed_nemeses::Preset;
 use deposed_report::wrap;
 
 use super::out;
@@ -37,7 +36,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         let (heading, mut entries) = match topic {
             Topic::Systems => ("systems (deposed run SYSTEM)", systems(registry)?),
             Topic::Workloads => ("workloads (--workload NAME)", workloads(registry)),
-            Topic::Faults => ("faults (--faults FAULT[:TARGET],… or one preset)", faults(registry)),
+            Topic::Faults => ("faults (--faults FAULT[:TARGET],…)", faults(registry)),
             Topic::Models => ("models (deposed check FILE --model NAME)", models(registry)),
         };
         if let Some(name) = &args.name {
@@ -150,13 +149,7 @@ fn faults(registry: &Registry) -> Vec<Entry> {
         };
         (kind.name.to_string(), kind.about.to_string(), details)
     });
-    entries
-        .chain(
-            Preset::ALL.iter().map(|preset| {
-                (preset.name.into(), format!("preset: {}", preset.about), Vec::new())
-            }),
-        )
-        .collect()
+    entries.collect()
 }
 
 fn models(registry: &Registry) -> Vec<Entry> {

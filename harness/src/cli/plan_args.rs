@@ -65,7 +65,7 @@ pub(super) struct PlanArgs {
     #[arg(long, value_parser = seed, help_heading = "Workload")]
     seed: Option<u64>,
 
-    /// Faults to inject, a preset, or none: see `deposed list faults`
+    /// Faults to inject, or none: see `deposed list faults`
     ///
     /// The default is the system's faults. Some faults can wait for a file operation or a log
     /// line, as in 'kill:one after rename */currentEpoch'.

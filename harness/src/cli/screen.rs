@@ -189,7 +189,7 @@ impl State {
             }
             RunEvent::LaneEnded { .. } => {}
             RunEvent::Ended(outcome) => {
-                let (counts, latency) = (outcome.totals.counts(), outcome.totals.latency);
+                let (counts, latency) = (outcome.totals.counts, outcome.totals.latency);
                 let (p50, p99) = (latency.p50_us as f64 / 1e3, latency.p99_us as f64 / 1e3);
                 let (total, seconds) = (counts.total(), outcome.time as f64 / 1e9);
                 self.print("run", &format!("{total} operations in {seconds:.1} s\n{}  p50 {p50:.1} ms  p99 {p99:.0} ms", shares(counts)), None);
@@ -197,7 +197,7 @@ impl State {
         }
     }
 
-    fn show_progress(&mut self, Progress { time, rate, total, latency, .. }: &Progress) {
+    fn show_progress(&mut self, Progress { time, rate, total, latency }: &Progress) {
         let latency = match latency.p99_us {
             0 => "no successes".to_owned(),
             micros => format!("p99 {:.0} ms", micros as f64 / 1e3),
@@ -208,7 +208,7 @@ impl State {
             "{}/{}  {rate:.0} op/s  {}  {latency}",
             clock(time),
             clock(limit),
-            shares(total.values().sum())
+            shares(*total)
         );
         if let Some(bar) = &self.bar {
             text.extend(self.faults.values().map(|fault| format!("  [{fault}]")));

@@ -439,7 +439,7 @@ impl Interpreter {
     fn report_progress(&mut self) {
         let now = self.clock.now();
         self.next_progress = now + PROGRESS_NS;
-        let progress = self.stats.progress(now, self.threads.busy());
+        let progress = self.stats.progress(now);
         (self.sink)(RunEvent::Progress(progress));
     }
 
@@ -635,7 +635,7 @@ impl Interpreter {
         }
         self.threads.end(thread, kind);
         self.recorder.append(&mut op);
-        self.stats.completed(&op, op.time.saturating_sub(flight.invoked_at));
+        self.stats.completed(op.kind, op.time.saturating_sub(flight.invoked_at));
         self.update_generator(thread, &op);
     }
 

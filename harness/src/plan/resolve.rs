@@ -497,7 +497,7 @@ mod tests {
         };
         assert_eq!(faults(""), "upgrade,partition,kill,pause");
         assert_eq!(faults("none"), "upgrade");
-        assert_eq!(faults("storm"), "upgrade,storm");
+        assert_eq!(faults("kill"), "upgrade,kill");
         for specs in ["kill,upgrade:rollback", "upgrade:abort:primaries", "upgrade:n2+n3@etcd"] {
             assert_eq!(faults(specs), specs);
         }

@@ -139,7 +139,6 @@ impl Layout {
         let at_crash_points = check(&format!("{}:victim after untried any", kind.name), None);
         match kind.usage {
             Usage::NoFault => return Ok(None),
-            Usage::LeftOut(reason) => return Err(reason.into()),
             Usage::Damage if !plan.system.guarantees.damage => {
                 return Err("the guarantee `damage` is waived".into());
             }

@@ -19,7 +19,7 @@ fn doctor_explains_each_problem_on_its_own_node() {
     expect(&report, "n1  ok    reach", "SHA256:");
     expect(&report, "n1  ok    clients", "can reach");
     expect(&report, "n1  ok    faults", "partition");
-    assert_eq!(on("n1", "nft list ruleset | grep -i deposed; ls /var/lib/deposed"), "lost+found\n");
+    assert_eq!(on("n1", "iptables-save | grep -i deposed; ls /var/lib/deposed"), "lost+found\n");
 
     on("n1", "rm /usr/bin/apt-get; umount /sys/fs/cgroup; echo x >/var/lib/deposed/foreign");
     on(

@@ -35,10 +35,6 @@ impl Agent {
             Request::Undo { name } => {
                 return self.undo(name).map_or_else(Reply::Failed, Reply::Observed);
             }
-            Request::UndoAll => Journal::lock(&self.state).and_then(|journal| journal.undo_all()),
-            Request::List => {
-                return self.list().map_or_else(Reply::Failed, Reply::Faults);
-            }
         };
         done.map_or_else(Reply::Failed, |()| Reply::Done)
     }
@@ -119,11 +115,6 @@ impl Agent {
                 figures: serde_json::json!({}),
             }),
         }
-    }
-
-    fn list(&self) -> Result<Vec<String>> {
-        let records = Journal::lock(&self.state)?.records()?;
-        Ok(records.into_iter().map(|record| record.name).collect())
     }
 }
 

@@ -45,10 +45,6 @@ pub enum Request {
         /// The injection's name.
         name: String,
     },
-    /// Undoes all faults.
-    UndoAll,
-    /// Lists the active faults.
-    List,
 }
 
 /// The agent's reply to a [`Request`].
@@ -59,8 +55,6 @@ pub enum Reply {
     Done,
     /// The result of `Footprint`, `Reach`, `Prove` or `Undo`.
     Observed(Observation),
-    /// The names of the active faults.
-    Faults(Vec<String>),
     /// The request failed, possibly after taking partial effect.
     Failed(AgentError),
 }

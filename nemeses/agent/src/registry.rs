@@ -111,19 +111,13 @@ primitives! {
     /// A cut that comes and goes.
     Flap(crate::network::flap::Flap),
     /// A cut whose packets are delivered when it ends.
-    Delay(crate::network::nfqueue::Delay),
-    /// Processes are frozen by the kernel.
-    Freeze(crate::process::freeze::Freeze),
+    Delay(crate::network::queue::delay::Delay),
     /// Processes run a part of the time only.
     Slow(crate::process::slow::Slow),
     /// The process that supervises a store is killed or stopped, alone.
     Supervisor(crate::process::supervisor::Supervisor),
-    /// Processes get little memory or processor time.
-    Limit(crate::process::limit::Limit),
-    /// Degrades links with the kernel's netem.
-    Netem(crate::network::netem::Netem),
     /// Degrades links through a netfilter queue.
-    Nfqueue(crate::network::nfqueue::Nfqueue),
+    Degrade(crate::network::queue::degrade::Degrade),
     /// The power of a disk is cut, and its store is down until it is undone.
     PowerCut(crate::disk::PowerCut),
     /// A disk is full.

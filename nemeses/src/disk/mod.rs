@@ -9,8 +9,8 @@ mod triggered_power_loss;
 use deposed_core::FaultFamily;
 use deposed_history::FaultImpact;
 
-use self::power_loss::Loss;
-use crate::kind::{Exclusion, NemesisKind as Kind, Usage};
+use self::power_loss::{Loss, PowerLoss};
+use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind as Kind, Usage};
 use crate::node_fault::adapt;
 use crate::process::trace;
 
@@ -23,7 +23,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
             Kind::new(
                 "disk-power-loss",
                 "kill the store and discard its unsynced writes",
-                |args| power_loss::build(Loss::Total, args),
+                |args| power_loss(Loss::Total, args),
             )
             .causing_outage()
             .used_as(FaultFamily::PowerLoss, Usage::AnyNodes)
@@ -34,7 +34,7 @@ pub(crate) fn kinds() -> Vec<Kind> {
             Kind::new(
                 "partial-power-loss",
                 "kill the store and discard some unsynced writes",
-                |args| power_loss::build(Loss::Partial, args),
+                |args| power_loss(Loss::Partial, args),
             )
             .causing_outage()
             .used_as(FaultFamily::PowerLoss, Usage::AnyNodes)
@@ -93,4 +93,11 @@ pub(crate) fn kinds() -> Vec<Kind> {
         Kind { family, ..kind.destructive().with_impact(impact) }
     };
     kinds.map(declare).into()
+}
+
+fn power_loss(loss: Loss, args: &FaultArgs<'_>) -> Built {
+    match args.trigger {
+        Some(trigger) => triggered_power_loss::build(loss, trigger, args),
+        None => adapt(PowerLoss(loss), args, args.argument),
+    }
 }

@@ -18,11 +18,9 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
-use super::triggered_power_loss;
 use crate::Result;
-use crate::kind::{Built, FaultArgs};
 use crate::network::sockets::require_ss;
-use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
+use crate::node_fault::{FaultScope, NodeFault, TargetNode};
 use crate::process::trace::hold_syncs;
 
 /// The longest wait for the store to sync. Many stores do so rarely or never.
@@ -46,15 +44,8 @@ impl Loss {
     }
 }
 
-pub(super) fn build(loss: Loss, args: &FaultArgs<'_>) -> Built {
-    match args.trigger {
-        Some(trigger) => triggered_power_loss::build(loss, trigger, args),
-        None => adapt(PowerLoss(loss), args, args.argument),
-    }
-}
-
 /// Proven if the store is down, a synced marker file survived and an unsynced one did not.
-struct PowerLoss(Loss);
+pub(super) struct PowerLoss(pub(super) Loss);
 
 /// Describes the cut, with the parameters of [`Loss::draw`]. Its undo runs the script `start`.
 pub(super) fn power_cut(node: &TargetNode, start: Option<String>) -> Spec {

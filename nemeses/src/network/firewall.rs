@@ -22,7 +22,7 @@ pub(super) enum Mode {
 }
 
 impl Mode {
-    /// Returns the iptables chain. The nftables table has the same name in lower case.
+    /// Returns the iptables chain.
     pub(super) const fn chain(self) -> &'static str {
         match self {
             Self::Drop => "DEPOSED",
@@ -33,10 +33,9 @@ impl Mode {
     }
 }
 
-/// Returns a script that removes deposed's chains and tables, and fails if it cannot.
+/// Returns a script that removes deposed's chains that block packets, and fails if it cannot.
 pub(crate) fn cleanup_script() -> String {
     let chains = [Mode::Drop, Mode::Reject, Mode::Flap].map(Mode::chain).join(" ");
-    let tables = chains.to_lowercase();
     format!(
         r#"status=0
         for chain in {chains}; do for tool in iptables ip6tables; do
@@ -46,10 +45,6 @@ pub(crate) fn cleanup_script() -> String {
             done
             $tool -w 5 -F $chain && $tool -w 5 -X $chain || status=1
         done; done
-        for table in {tables}; do
-            nft list table inet $table >/dev/null 2>&1 || continue
-            nft delete table inet $table || status=1
-        done
         exit $status"#
     )
 }
@@ -60,12 +55,9 @@ pub(super) async fn blocked_packets(
     remote: &dyn Remote,
     mode: Mode,
 ) -> Result<BTreeMap<IpAddr, u64>> {
-    let (chain, table) = (mode.chain(), mode.chain().to_lowercase());
-    let list = format!("for tool in iptables ip6tables; do $tool -w 5 -vS {chain}");
-    let script = match mode {
-        Mode::Delay => format!("{list} -t mangle; done; true"),
-        _ => format!("nft -n list chain inet {table} cut || {list}; done; true"),
-    };
+    let (chain, table) = (mode.chain(), if mode == Mode::Delay { "mangle" } else { "filter" });
+    let script =
+        format!("for tool in iptables ip6tables; do $tool -w 5 -t {table} -vS {chain}; done; true");
     Ok(parse_counters(&sh(remote, script).await?))
 }
 
@@ -79,12 +71,11 @@ fn parse_counters(rules: &str) -> BTreeMap<IpAddr, u64> {
         let after = |names: &[&str]| {
             rule.split_whitespace().skip_while(|word| !names.contains(word)).nth(1)
         };
-        let Some(source) = after(&["-s", "saddr"]).and_then(parse_ip) else { continue };
+        let Some(source) = after(&["-s"]).and_then(parse_ip) else { continue };
         // A rule for all of TCP only chooses the way to reject.
-        let protocol =
-            after(&["-p", "l4proto", "protocol", "nexthdr"]).filter(|p| !["tcp", "6"].contains(p));
-        let port = after(&["--dport", "--sport", "dport", "sport"]);
-        let packets = port.or(protocol).and(after(&["-c", "packets"]));
+        let protocol = after(&["-p"]).filter(|p| !["tcp", "6"].contains(p));
+        let port = after(&["--dport", "--sport"]);
+        let packets = port.or(protocol).and(after(&["-c"]));
         *counters.entry(source).or_default() += packets.and_then(|n| n.parse().ok()).unwrap_or(0);
     }
     counters
@@ -100,12 +91,11 @@ mod tests {
             "-A DEPOSED-REJECT -s 10.0.0.2/32 -p tcp -m tcp --dport 22 -c 9 9 -j RETURN\n\
              -A DEPOSED -s 10.0.0.2/32 -p tcp -m tcp --dport 2380 -c 5 420 -j DROP\n\
              -A DEPOSED -s fd00::2/128 -c 7 1 -j REJECT --reject-with icmp6-port-unreachable\n\
-             ip saddr 10.0.0.3 tcp sport 2380 counter packets 11 bytes 4 drop\n\
+             -A DEPOSED-DELAY -s 10.0.0.3/32 -p tcp -m tcp --sport 2380 -c 11 4 -j NFQUEUE\n\
              -A DEPOSED -s 10.0.0.2/32 -p vrrp -c 2 80 -j DROP\n\
              -A DEPOSED-REJECT -s 10.0.0.2/32 -p tcp -c 50 80 -j REJECT --reject-with tcp-reset\n\
-             ip saddr 10.0.0.3 meta l4proto 112 counter packets 3 bytes 4 drop\n\
-             ip saddr 10.0.0.3 meta l4proto 6 counter packets 50 bytes 4 reject with tcp reset\n\
-             ip saddr 10.0.0.3 counter packets 100 bytes 4 drop",
+             -A DEPOSED -s 10.0.0.3/32 -p 112 -c 3 4 -j DROP\n\
+             -A DEPOSED -s 10.0.0.3/32 -c 100 4 -j DROP",
         );
         let expected = [("10.0.0.2", 7), ("10.0.0.3", 14), ("fd00::2", 0)];
         assert_eq!(counters, expected.map(|(ip, n)| (ip.parse().unwrap(), n)).into());

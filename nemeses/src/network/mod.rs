@@ -28,11 +28,8 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
         is_outage: mode != Mode::Flap,
         ..NemesisKind::new(name, about, move |args| partition::build(mode, args))
     };
-    let packets = NemesisKind::new(
-        "packets",
-        "lose, delay, duplicate, reorder, corrupt or throttle packets",
-        packets::build,
-    );
+    let packets =
+        NemesisKind::new("packets", "lose, delay, reorder or throttle packets", packets::build);
     vec![
         partition(
             "partition",

@@ -1,15 +1,12 @@
 //! The `packets` fault, which degrades links between nodes.
 //!
-//! It uses netem on the senders if they all support it, and otherwise NFQUEUE on the receivers. It
-//! is proven if the store uses an affected link, every link affected packets, and pings show the
-//! requested delay.
+//! The receivers queue the packets. The fault is proven if the store uses an affected link, every
+//! link affected packets, and pings show the requested delay.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use deposed_agent::netem::{Netem, Outgoing, PeerLink, Shape, Ssh};
-use deposed_agent::nfqueue::Nfqueue;
-use deposed_agent::{Protocol, Spec};
+use deposed_agent::{Degrade, Protocol, Shape, Spec};
 use deposed_core::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, TargetBias,
 };
@@ -27,13 +24,11 @@ use crate::kind::{Built, FaultArgs};
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, node_list, option_index, quantity, split};
 use crate::target::Target;
 
-pub(super) const OPTIONS: [Keyword; 7] = [
+pub(super) const OPTIONS: [Keyword; 5] = [
     ("loss", "drop packets: loss=10%"),
     ("delay", "add latency: delay=50ms"),
     ("jitter", "vary the latency: delay=50ms+jitter=20ms"),
-    ("duplicate", "deliver packets twice: duplicate=5%"),
     ("reorder", "let packets skip the delay: delay=20ms+reorder=25%"),
-    ("corrupt", "flip a bit: corrupt=1%"),
     ("rate", "limit the bandwidth: rate=1mbit"),
 ];
 const DEFAULT_DELAY_MS: f64 = 50.0;
@@ -71,7 +66,6 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
         peers,
         agents: args.shared.agents.clone(),
         topology: Topology::default(),
-        shaping_nodes: Vec::new(),
     }))
 }
 
@@ -85,9 +79,7 @@ fn setting<'a>(
         "loss" => (&mut shape.loss_pct, 20.0, PERCENT),
         "delay" => (&mut shape.delay_ms, DEFAULT_DELAY_MS, TIME_UNITS),
         "jitter" => (&mut shape.jitter_ms, 10.0, TIME_UNITS),
-        "duplicate" => (&mut shape.duplicate_pct, 20.0, PERCENT),
         "reorder" => (&mut shape.reorder_pct, 20.0, PERCENT),
-        "corrupt" => (&mut shape.corrupt_pct, 5.0, PERCENT),
         _ => (&mut shape.rate_kbit, 1000.0, &[("kbit", 1.0), ("mbit", 1e3), ("gbit", 1e6)]),
     }
 }
@@ -150,6 +142,26 @@ struct Degradation {
     seed: u64,
 }
 
+impl Degradation {
+    /// Returns the nodes that queue packets.
+    fn receivers(&self) -> Vec<String> {
+        BTreeSet::from_iter(self.links.iter().map(|(_, to)| to.clone())).into_iter().collect()
+    }
+
+    /// Returns one receiver's part of the fault.
+    fn spec(&self, receiver: &str, topology: &Topology) -> Spec {
+        let senders = || self.links.iter().filter(|(_, to)| to == receiver).map(|(from, _)| from);
+        Spec::Degrade(Degrade {
+            peers: senders().map(|from| topology.addresses(from)).collect(),
+            shape: self.shape,
+            exemptions: senders()
+                .flat_map(|from| topology.ssh_exemptions(receiver, from))
+                .collect(),
+            seed: self.seed,
+        })
+    }
+}
+
 struct Packets {
     shape: Option<Shape>,
     links: Option<Links>,
@@ -158,68 +170,12 @@ struct Packets {
     peers: Option<Target>,
     agents: Agents,
     topology: Topology,
-    /// The nodes that shape traffic for the current injection.
-    shaping_nodes: Vec<String>,
-}
-
-impl Packets {
-    /// Returns each node's part of the fault, using netem if possible.
-    async fn specs(
-        &self,
-        cx: &FaultContext,
-        fault: &Degradation,
-    ) -> Result<BTreeMap<String, Spec>> {
-        let (topology, shape) = (&self.topology, fault.shape);
-        let (mut outgoing, mut incoming) =
-            (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
-        for (from, to) in &fault.links {
-            let ssh = |client, server| {
-                topology.ssh_port(server).filter(|_| topology.is_controller(client))
-            };
-            let exempt = [ssh(from, to).map(Ssh::ToPeer), ssh(to, from).map(Ssh::FromHere)]
-                .into_iter()
-                .flatten()
-                .collect();
-            outgoing.entry(from.clone()).or_default().push(Outgoing {
-                peers: topology.addresses(to),
-                shape,
-                exempt,
-            });
-            incoming.entry(to.clone()).or_default().push(PeerLink {
-                peers: topology.addresses(from),
-                shape,
-                exempt: topology.ssh_exemptions(to, from),
-            });
-        }
-        let senders = Vec::from_iter(outgoing.keys().cloned());
-        let netem: &BTreeMap<String, Spec> = &outgoing
-            .into_iter()
-            .map(|(node, links)| (node, Spec::Netem(Netem { links })))
-            .collect();
-        let check = |node| async move {
-            self.agents.on(cx.remote(node)?).await?.check(netem[node].clone()).await
-        };
-        let reason = match on_nodes(&senders, check).await {
-            Err(FaultError::Unsupported(reason)) => reason,
-            result => return result.map(|_| netem.clone()),
-        };
-        if let Some((node, _)) = topology.hosts.iter().find(|(_, host)| !host.has_iptables) {
-            return Err(FaultError::Unsupported(format!(
-                "{node} needs iptables because netem cannot be used ({reason}); install iptables"
-            )));
-        }
-        tracing::info!(reason, "using NFQUEUE instead of netem");
-        Ok(incoming
-            .into_iter()
-            .map(|(node, links)| (node, Spec::Nfqueue(Nfqueue { links, seed: fault.seed })))
-            .collect())
-    }
 }
 
 async fn is_shaping(cx: &FaultContext, node: &str) -> Result<bool> {
-    let script = "tc qdisc show; for t in iptables ip6tables; do $t -w 5 -t mangle -S DEPOSED-QUEUE; done; true";
+    let script = "for t in iptables ip6tables; do $t -w 5 -t mangle -S DEPOSED-QUEUE; done; true";
     let output = sh(&**cx.remote(node)?, script).await?;
-    Ok(output.contains("qdisc prio de05: ") || output.contains("-j NFQUEUE"))
+    Ok(output.contains("-j NFQUEUE"))
 }
 
 /// Pings over each link from `node`, which also gives idle links packets to act on.
@@ -247,10 +203,7 @@ async fn check_delay(cx: &FaultContext, node: &str, fault: &Degradation) -> Resu
 impl Nemesis for Packets {
     async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
         self.topology = Topology::survey(cx, &self.agents).await?;
-        // A random shape may be pure duplication, which needs NFQUEUE.
-        let shape = self.shape.unwrap_or(Shape { duplicate_pct: 1.0, ..Shape::default() });
-        let links = links_of(&cx.node_names(), &cx.node_names());
-        self.specs(cx, &Degradation { shape, links, seed: 0 }).await.map(drop)
+        Ok(())
     }
 
     async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
@@ -278,13 +231,12 @@ impl Nemesis for Packets {
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
         self.topology.refresh_addresses(cx, &choice.nodes).await?;
-        let specs = &self.specs(cx, &Degradation::deserialize(&choice.parameters)?).await?;
-        self.shaping_nodes = specs.keys().cloned().collect();
-        let agents = &self.agents;
+        let (fault, this) = (&Degradation::deserialize(&choice.parameters)?, &*self);
         let apply = |node| async move {
-            agents.on(cx.remote(node)?).await?.apply(name, specs[node].clone()).await
+            let spec = fault.spec(node, &this.topology);
+            this.agents.on(cx.remote(node)?).await?.apply(name, spec).await
         };
-        on_nodes(&self.shaping_nodes, apply).await.map(drop)
+        on_nodes(&fault.receivers(), apply).await.map(drop)
     }
 
     async fn verify(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
@@ -308,20 +260,21 @@ impl Nemesis for Packets {
                 "the store has no connection over these links"
             );
         }
-        let mut observations = Vec::new();
-        for node in &self.shaping_nodes {
+        let (receivers, mut observations) = (fault.receivers(), Vec::new());
+        for node in &receivers {
             observations.push(async move {
                 ensure!(is_shaping(cx, node).await?, "the traffic shaping is gone");
                 agents.on(cx.remote(node)?).await?.verify(name).await
             });
         }
         let results = join_all(observations).await;
-        Ok(combine(self.shaping_nodes.iter().cloned().zip(results).collect()))
+        Ok(combine(receivers.into_iter().zip(results).collect()))
     }
 
-    async fn heal(&mut self, cx: &FaultContext, _: &Choice, name: &str) -> Result<Evidence> {
-        let agents = &self.agents;
-        on_nodes(&self.shaping_nodes, |node| async move {
+    async fn heal(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<Evidence> {
+        let (agents, receivers) =
+            (&self.agents, Degradation::deserialize(&choice.parameters)?.receivers());
+        on_nodes(&receivers, |node| async move {
             agents.on(cx.remote(node)?).await?.undo(name).await?;
             ensure!(!is_shaping(cx, node).await?, "traffic is still being shaped");
             Ok(())
@@ -329,7 +282,7 @@ impl Nemesis for Packets {
         .await?;
         Ok(Evidence::new(
             Effect::Proven,
-            format!("traffic shaping removed from {}", self.shaping_nodes.join(" ")),
+            format!("traffic shaping removed from {}", receivers.join(" ")),
         ))
     }
 }

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_agent::nfqueue::Delay;
-use deposed_agent::{Backend, BlockAction, Cut, Flap, Port, Protocol, Spec};
+use deposed_agent::{BlockAction, Cut, Delay, Flap, Port, Protocol, Spec};
 use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis};
 use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
@@ -77,18 +76,12 @@ impl Partitioner {
         self.port.map_or_else(|| self.topology.store_ports.clone(), |port| [port].into())
     }
 
-    fn backend(&self, node: &str) -> Backend {
-        let preferred = self.topology.hosts[node].firewall.filter(|_| self.mode != Mode::Delay);
-        preferred.unwrap_or(Backend::Iptables)
-    }
-
     fn spec(&self, receiver: &str, grudge: &Grudge) -> Spec {
         let (topology, host) = (&self.topology, &self.topology.hosts[receiver]);
         let sources = grudge.senders(receiver).flat_map(|sender| topology.addresses(sender));
         let mut roaming = topology.roaming(receiver, |sender| grudge.drops(receiver, sender));
         roaming.addresses.retain(|ip| ip.is_ipv4() || host.filters_ipv6);
         let cut = Cut {
-            backend: self.backend(receiver),
             chain: self.mode.chain().to_owned(),
             exemptions: grudge
                 .senders(receiver)
@@ -128,7 +121,6 @@ impl Partitioner {
             let packets: u64 =
                 self.topology.addresses(sender).iter().filter_map(|ip| counters.get(ip)).sum();
             total += packets;
-            figures[receiver]["backend"] = json!(self.backend(receiver));
             figures[receiver]["dropped"][sender] = packets.into();
         }
         if self.mode != Mode::Flap && self.port.is_none() {
@@ -179,22 +171,6 @@ async fn ping(cx: &FaultContext, node: &str, peers: &[String]) -> Result<Vec<Str
 impl Nemesis for Partitioner {
     async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
         self.topology = Topology::survey(cx, &self.agents).await?;
-        let has_ipv6 = |node: &str| self.topology.addresses(node).iter().any(|ip| ip.is_ipv6());
-        let ipv6_links = self.topology.hosts.keys().filter(|node| has_ipv6(node)).count() > 1;
-        for (node, host) in &self.topology.hosts {
-            if self.mode == Mode::Delay && !host.has_iptables {
-                let reason = format!("{node}: only iptables can queue packets; install iptables");
-                return Err(FaultError::Unsupported(reason));
-            }
-            let problem = match host.firewall {
-                None => "neither nft nor iptables works",
-                Some(_) if ipv6_links && has_ipv6(node) && !host.filters_ipv6 => {
-                    "ip6tables does not work, so IPv6 would cross the partition"
-                }
-                Some(_) => continue,
-            };
-            return Err(FaultError::Unsupported(format!("{node}: {problem}; install nftables")));
-        }
         Ok(())
     }
 

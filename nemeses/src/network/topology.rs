@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use deposed_agent::{Backend, Mac, Port, Protocol, Roaming, SshExemption};
+use deposed_agent::{Mac, Port, Protocol, Roaming, SshExemption};
 use deposed_core::{FaultContext, FaultError, ServicePort};
 
 use super::sockets::{self, Connection, parse_ip};
@@ -13,7 +13,6 @@ use crate::evidence::{on_nodes, sh};
 
 /// Prints one capability per line. sudo drops `SSH_CONNECTION`, but an ancestor still has it.
 const SURVEY: &str = r#"
-if nft list tables >/dev/null 2>&1; then echo nft; echo ipv6; fi
 if iptables -w 5 -S INPUT >/dev/null 2>&1 && command -v iptables-restore >/dev/null; then
     echo iptables
     ip6tables -w 5 -S INPUT >/dev/null 2>&1 && echo ipv6
@@ -35,11 +34,10 @@ const COMMON_PROTOCOLS: [u8; 6] = [1, 2, 6, 17, 58, 255];
 /// The network configuration of one node.
 #[derive(Default)]
 pub(super) struct Host {
-    pub(super) firewall: Option<Backend>,
-    pub(super) has_iptables: bool,
+    has_iptables: bool,
     pub(super) filters_ipv6: bool,
     /// The controller's address as this node sees it, with the port of this node's sshd.
-    pub(super) ssh: Option<SocketAddr>,
+    ssh: Option<SocketAddr>,
     addresses: BTreeSet<IpAddr>,
     /// The Ethernet address of every interface, and whether the interface has a global IP address.
     interfaces: BTreeMap<Mac, bool>,
@@ -58,7 +56,8 @@ pub(super) struct Topology {
 }
 
 impl Topology {
-    /// Inspects all nodes and starts their agents. Refuses nodes that share their address.
+    /// Inspects all nodes and starts their agents. Refuses nodes that share their address, or
+    /// whose packets iptables cannot filter.
     pub(super) async fn survey(cx: &FaultContext, agents: &Agents) -> Result<Self> {
         let nodes = cx.node_names();
         let hosts = on_nodes(&nodes, |node| async move {
@@ -69,13 +68,25 @@ impl Topology {
         });
         let mut topology = Self { hosts: hosts.await?, ..Self::default() };
         topology.refresh_addresses(cx, &nodes).await?;
-        match cx.cluster.nodes().find(|node| !topology.addresses(&node.name).contains(&node.addr)) {
-            Some(node) => Err(FaultError::Unsupported(format!(
-                "{} does not identify {}; give each node a unique address other than loopback",
-                node.addr, node.name
-            ))),
-            None => Ok(topology),
+        let has_ipv6 = |node: &str| topology.addresses(node).iter().any(IpAddr::is_ipv6);
+        let has_ipv6_links = nodes.iter().filter(|node| has_ipv6(node)).count() > 1;
+        for node in cx.cluster.nodes() {
+            let (name, host) = (&node.name, &topology.hosts[&*node.name]);
+            let problem = if !topology.addresses(name).contains(&node.addr) {
+                format!(
+                    "{} does not identify {name}; give each node a unique address other than loopback",
+                    node.addr
+                )
+            } else if !host.has_iptables {
+                format!("{name}: iptables does not work; install iptables")
+            } else if has_ipv6_links && has_ipv6(name) && !host.filters_ipv6 {
+                format!("{name}: ip6tables does not work, so IPv6 would get past the fault")
+            } else {
+                continue;
+            };
+            return Err(FaultError::Unsupported(problem));
         }
+        Ok(topology)
     }
 
     /// Re-reads the addresses of `nodes`, since a virtual IP may have moved.
@@ -190,14 +201,14 @@ impl Topology {
     }
 
     /// Returns whether the controller's SSH connections originate on `node`.
-    pub(super) fn is_controller(&self, node: &str) -> bool {
+    fn is_controller(&self, node: &str) -> bool {
         self.hosts
             .values()
             .filter_map(|host| host.ssh)
             .any(|ssh| self.owner(ssh.ip()) == Some(node))
     }
 
-    pub(super) fn ssh_port(&self, node: &str) -> Option<u16> {
+    fn ssh_port(&self, node: &str) -> Option<u16> {
         Some(self.hosts.get(node)?.ssh?.port())
     }
 
@@ -260,11 +271,7 @@ fn parse_host(output: &str) -> Host {
     let mut host = Host::default();
     for line in output.lines() {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
-            ["nft"] => host.firewall = Some(Backend::Nft),
-            ["iptables"] => {
-                host.has_iptables = true;
-                host.firewall.get_or_insert(Backend::Iptables);
-            }
+            ["iptables"] => host.has_iptables = true,
             ["ipv6"] => host.filters_ipv6 = true,
             ["ssh", from, _, _, port] => {
                 host.ssh = parse_ip(from).zip(port.parse::<u16>().ok()).map(Into::into)

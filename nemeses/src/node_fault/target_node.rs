@@ -21,8 +21,6 @@ pub struct TargetService {
     pub service: Service,
     /// The processes, main process first.
     pub processes: Vec<Process>,
-    /// The cgroup of the processes, if the service has one.
-    pub cgroup: Option<String>,
 }
 
 impl TargetService {
@@ -33,7 +31,7 @@ impl TargetService {
             .iter()
             .map(|p| Process { pid: p.pid, start_ticks: p.start_ticks })
             .collect();
-        Ok(Self { service, processes, cgroup: set.cgroup })
+        Ok(Self { service, processes })
     }
 
     /// Returns a start script that always succeeds. A store that does not start is a finding for

@@ -1,7 +1,6 @@
 //! Process faults. Each acts on all processes of the targeted services, however they were forked.
 
 mod kill;
-mod limit;
 mod pause;
 mod slow;
 mod status;
@@ -11,7 +10,7 @@ pub(crate) mod trace;
 mod upgrade;
 
 use deposed_core::FaultFamily::{Crash, Other, Pause, Upgrade};
-use deposed_history::{FaultImpact, UPGRADE_FAULT};
+use deposed_history::UPGRADE_FAULT;
 
 use crate::kind::{Exclusion, NemesisKind as Kind, Usage};
 use crate::node_fault::adapt;
@@ -51,15 +50,10 @@ pub(crate) fn kinds() -> Vec<Kind> {
             .restarting()
         },
         Kind::new("pause", "suspend the store with SIGSTOP", |args| {
-            adapt(pause::PauseMethod::Signal, args, args.argument)
+            adapt(pause::Pause, args, args.argument)
         })
         .causing_outage()
         .used_as(Pause, Usage::AnyNodes),
-        Kind::new("freeze", "suspend the store with the cgroup freezer", |args| {
-            adapt(pause::PauseMethod::Freezer, args, args.argument)
-        })
-        .causing_outage()
-        .used_as(Pause, Usage::OneNode),
         Kind::new("hold", "stop one thread of the store at a file operation", trace::hold)
             .used_as(Pause, Usage::AtCrashPoints)
             .taking_trigger()
@@ -81,14 +75,5 @@ pub(crate) fn kinds() -> Vec<Kind> {
         .with_options(&supervisor::OPTIONS)
         .used_as(Pause, Usage::OneNode)
         .restarting(),
-        Kind::new("memory", "limit the store's memory", limit::memory)
-            .with_options(&[("64M", "the limit; by default, half of the current usage")])
-            .used_as(Other, Usage::LeftOut("a store may rightly fail without the memory it needs"))
-            .restarting(),
-        Kind::new("cpu", "limit the store's CPU time", limit::cpu)
-            .with_options(&[("5%", "the limit, as a share of one CPU")])
-            .used_as(Other, Usage::LeftOut("`slow` has the same effect, and is quicker to prove"))
-            .restarting()
-            .with_impact(FaultImpact::None),
     ]
 }

@@ -1,78 +1,47 @@
-//! The `pause` and `freeze` faults, which suspend the store.
+//! The `pause` fault, which suspends the store with SIGSTOP.
 //!
-//! They are proven if every process is suspended, those processes own the service's ports, and the
+//! It is proven if every process is suspended, those processes own the service's ports, and the
 //! kernel counted no context switch between the first and the last verification.
 
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use deposed_agent::{Freeze, Observation, Spec, Stop};
+use deposed_agent::{Observation, Spec, Stop};
 use deposed_core::Service;
 use serde_json::json;
 
-use super::status::{Status, ensure_in_cgroup, ensure_resumed, statuses};
+use super::status::{Status, ensure_resumed, statuses};
 use crate::Result;
-use crate::evidence::{SETTLE_TIME, ensure, eventually, observed, require};
+use crate::evidence::{SETTLE_TIME, ensure, eventually, observed};
 use crate::network::sockets::require_ss;
 use crate::node_fault::{NodeFault, TargetNode};
 
-/// The mechanism that suspends the processes.
-#[derive(PartialEq, Eq)]
-pub(super) enum PauseMethod {
-    Signal,
-    Freezer,
-}
+pub(super) struct Pause;
 
 #[async_trait]
-impl NodeFault for PauseMethod {
+impl NodeFault for Pause {
     /// The statuses when all processes were first found suspended.
     type State = Option<BTreeMap<u32, Status>>;
 
     async fn check(&self, node: &TargetNode) -> Result<()> {
-        if *self == Self::Freezer {
-            require(
-                &*node.remote,
-                "grep -Eq '^0::|freezer' /proc/self/cgroup",
-                "there is no cgroup freezer; use `pause` instead",
-            )
-            .await?;
-        }
         require_ss(&*node.remote).await
     }
 
     async fn inject(&self, node: &TargetNode, _: &mut Self::State) -> Result<()> {
-        if *self == Self::Signal {
-            let list = Some(node.script(Service::list_script));
-            return node.apply(Spec::Stop(Stop { processes: node.processes(), list })).await;
-        }
-        for (name, target) in node.running_services() {
-            node.agent
-                .apply(&name, Spec::Freeze(Freeze { processes: target.processes.clone() }))
-                .await?;
-        }
-        Ok(())
+        let list = Some(node.script(Service::list_script));
+        node.apply(Spec::Stop(Stop { processes: node.processes(), list })).await
     }
 
     async fn verify(&self, node: &TargetNode, first: &mut Self::State) -> Result<Observation> {
-        let (now, state) = match self {
-            Self::Signal => {
-                let all_stopped = || async {
-                    let now = statuses(node).await?;
-                    for (pid, status) in &now {
-                        ensure!(status.stopped, "pid {pid} is not stopped");
-                    }
-                    Ok(now)
-                };
-                let now = eventually(SETTLE_TIME, all_stopped).await?;
-                node.observe().await?;
-                (now, "stopped (state T)")
+        let all_stopped = || async {
+            let now = statuses(node).await?;
+            for (pid, status) in &now {
+                ensure!(status.stopped, "pid {pid} is not stopped");
             }
-            Self::Freezer => {
-                ensure_in_cgroup(node, "freezer", true).await?;
-                node.observe_services().await?;
-                (statuses(node).await?, "frozen")
-            }
+            Ok(now)
         };
+        let now = eventually(SETTLE_TIME, all_stopped).await?;
+        node.observe().await?;
         node.ensure_ports_belong_to(&Vec::from_iter(now.keys().copied())).await?;
         // A process that was killed meanwhile, for example by fencing, never ran again.
         for (pid, before) in first.iter().flatten() {
@@ -83,16 +52,14 @@ impl NodeFault for PauseMethod {
         }
         let pids = Vec::from_iter(first.get_or_insert(now).keys());
         ensure!(!pids.is_empty(), "the store has no process left");
-        Ok(observed(format!("{} {state}", processes(pids.len())), json!({ "pids": pids })))
+        Ok(observed(
+            format!("{} stopped (state T)", processes(pids.len())),
+            json!({ "pids": pids }),
+        ))
     }
 
     async fn heal(&self, node: &TargetNode, first: &mut Self::State) -> Result<Observation> {
-        if *self == Self::Signal {
-            node.undo().await?;
-        } else {
-            node.undo_services().await?;
-            ensure_in_cgroup(node, "freezer", false).await?;
-        }
+        node.undo().await?;
         let now = ensure_resumed(node).await?;
         let exited = first.iter().flatten().filter(|(pid, _)| !now.contains_key(pid)).count();
         let mut summary = format!("{} running", processes(now.len()));

@@ -39,25 +39,3 @@ pub(super) async fn ensure_resumed(node: &TargetNode) -> Result<BTreeMap<u32, St
     })
     .await
 }
-
-/// Fails unless all processes are (if `expected`) or are not in a cgroup that the agent created
-/// for `controller`.
-pub(super) async fn ensure_in_cgroup(
-    node: &TargetNode,
-    controller: &str,
-    expected: bool,
-) -> Result<()> {
-    let suffix = format!("-fault-{controller}");
-    eventually(SETTLE_TIME, || async {
-        for (pid, cgroups) in node.grep_processes("cgroup", ".").await? {
-            let inside = cgroups.iter().any(|line| line.ends_with(&suffix));
-            ensure!(
-                inside == expected,
-                "pid {pid} is {} in the {controller} cgroup",
-                if inside { "still" } else { "not" }
-            );
-        }
-        Ok(())
-    })
-    .await
-}

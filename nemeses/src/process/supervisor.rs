@@ -38,8 +38,7 @@ impl NodeFault for Supervisor {
     }
 
     async fn inject(&self, node: &TargetNode, (): &mut ()) -> Result<()> {
-        // `blow` is the field's name in older schedules.
-        let action = node.parameter("blow").or_else(|_| node.parameter("action"))?;
+        let action = node.parameter("action")?;
         for (name, target) in node.running_services() {
             let spec = deposed_agent::Supervisor {
                 process: target.processes[0],

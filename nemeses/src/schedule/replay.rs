@@ -1,13 +1,88 @@
-//! Replay by role: mapping the nodes of a recorded injection onto the current cluster.
+//! The replay of a lane: its recorded injections at their times, on the nodes that now have the
+//! same roles.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use deposed_core::{Choice, ScheduledInjection};
-use serde_json::Value;
+use deposed_core::{Choice, ClusterView, FaultError, ScheduledInjection};
+use serde_json::{Value, json};
+
+use super::coordinator::POLL_INTERVAL;
+use super::driver::Planned;
+use super::groups::names;
+use super::timed::{Hold, Injector};
+use crate::Result;
+
+/// The delay from which a replayed injection is reported as late.
+const TOLERANCE: Duration = Duration::from_secs(1);
+
+/// Repeats a lane's part of a schedule and records every deviation from it.
+pub(super) async fn replay(lane: &mut Injector<'_>, schedule: &[ScheduledInjection]) -> Result<()> {
+    for recorded in schedule {
+        if recorded.fault != lane.driver.fault.spec {
+            continue;
+        }
+        match plan(lane, recorded).await {
+            Ok(planned) => {
+                let duration = Duration::from_millis(recorded.duration_ms);
+                lane.inject_and_heal(&planned, &Hold { duration, deposes: Vec::new() }).await?;
+            }
+            Err(reason) => {
+                let text = format!("the injection at {} ms was skipped: {reason}", recorded.at_ms);
+                lane.driver.record_skipped(json!({ "deviation": text }), text).await;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Waits until a recorded injection is due and its targets exist and are free.
+async fn plan(lane: &mut Injector<'_>, recorded: &ScheduledInjection) -> Result<Planned, String> {
+    if !lane.may_go_on() {
+        return Err("the step before it was not proven".into());
+    }
+    let due = Duration::from_millis(recorded.at_ms);
+    let mut next = due;
+    while lane.driver.sleep_until(next).await {
+        let at = lane.now();
+        let view = lane.view().await;
+        match choose_again(lane, &view, recorded).and_then(|choice| lane.lock(choice, at)) {
+            Ok(planned) => {
+                let deviation =
+                    (at > due + TOLERANCE).then(|| format!("started {:.1?} late", at - due));
+                return Ok(Planned { deviation, ..planned });
+            }
+            Err(error) if at > due + lane.driver.run.timing.failover_limit => {
+                return Err(error.to_string());
+            }
+            Err(_) => next = lane.now() + POLL_INTERVAL,
+        }
+    }
+    Err("the run ended first".into())
+}
+
+/// Returns the choice that corresponds to the recorded one in the cluster as it is now.
+fn choose_again(
+    lane: &mut Injector<'_>,
+    view: &ClusterView,
+    recorded: &ScheduledInjection,
+) -> Result<Choice> {
+    let fault = &lane.driver.fault;
+    if lane.is_series() || fault.names_nodes && fault.names_primaries {
+        return lane.driver.fault.nemesis.choose(view, &mut lane.driver.rng);
+    }
+    if fault.names_nodes {
+        return Ok(recorded.choice.clone());
+    }
+    if view.primaries.is_empty() && !recorded.primaries.is_empty() {
+        return Err(FaultError::NoTarget("there is no leader".into()));
+    }
+    Ok(by_role(recorded, &names(&lane.primaries)))
+}
 
 /// Returns the recorded choice with each former primary and its current counterpart swapped. A
 /// fault on the leader hits the leader again, and a fault on a follower hits a follower.
-pub(super) fn by_role(recorded: &ScheduledInjection, primaries: &[String]) -> Choice {
+fn by_role(recorded: &ScheduledInjection, primaries: &[String]) -> Choice {
     let former = recorded.primaries.iter().filter(|node| !primaries.contains(node));
     let current = primaries.iter().filter(|node| !recorded.primaries.contains(node));
     let swaps: BTreeMap<&str, &str> =

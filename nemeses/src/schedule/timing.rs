@@ -4,11 +4,9 @@
 
 use std::time::Duration;
 
-use deposed_core::{FaultPlan, Series, TargetBias};
+use deposed_core::{FaultPlan, Series};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-
-use super::preset::Preset;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The time reserved for choosing and applying a fault.
@@ -33,8 +31,6 @@ pub(crate) struct Timing {
     pub(crate) rest: Duration,
     /// The longest wait for a new leader.
     pub(crate) failover_limit: Duration,
-    /// The target of every injection, or `None` to rotate.
-    pub(crate) bias: Option<TargetBias>,
     lanes: u32,
     end: Duration,
     overtime: Duration,
@@ -43,28 +39,23 @@ pub(crate) struct Timing {
 impl Timing {
     pub(crate) fn new(
         plan: &FaultPlan,
-        preset: Option<&Preset>,
         lanes: u32,
         end: Duration,
         failover_time: Option<Duration>,
     ) -> Self {
         let lanes = lanes.max(1);
-        let comfortable = preset.map_or(SECOND * 10 * lanes, |preset| preset.interval * 3);
+        let comfortable = SECOND * 10 * lanes;
         let scaled =
             |default: Duration| default.mul_f64(end.div_duration_f64(comfortable).min(1.0));
         let duration = plan.duration.unwrap_or_else(|| {
-            let default = scaled(preset.map_or(SECOND * 4, |preset| preset.duration)).max(SECOND);
+            let default = scaled(SECOND * 4).max(SECOND);
             plan.interval.map_or(default, |interval| default.min(interval / 2))
         });
-        let interval = plan
-            .interval
-            .or(preset.map(|preset| duration + scaled(preset.interval - preset.duration)));
+        let interval = plan.interval;
         let turns = if interval.is_some() { 1 } else { lanes };
         let slack = end.saturating_sub((duration + OVERHEAD).saturating_mul(turns)) / (turns + 1);
-        let bias = preset.and_then(|preset| preset.bias);
-        // A storm is meant to be faster than the store.
         let detection = failover_time
-            .filter(|_| plan.duration.is_none() && bias != Some(TargetBias::Any))
+            .filter(|_| plan.duration.is_none())
             .map_or(Duration::ZERO, |time| time + time / 4);
         Self {
             interval,
@@ -74,7 +65,6 @@ impl Timing {
             warm_up: scaled(SECOND * 2).min(slack),
             rest: scaled(SECOND * 4).min(slack),
             failover_limit: failover_time.map_or(SECOND * 15, |time| (time * 2).max(SECOND * 6)),
-            bias,
             lanes,
             end,
             overtime: plan.overtime.unwrap_or_default(),
@@ -185,7 +175,7 @@ mod tests {
     fn timing(interval: Option<u32>, duration: Option<u32>, lanes: u32, end: u32) -> Timing {
         let [interval, duration] = [interval, duration].map(|value| value.map(|s| SECOND * s));
         let plan = FaultPlan { interval, duration, ..FaultPlan::default() };
-        Timing::new(&plan, None, lanes, SECOND * end, None)
+        Timing::new(&plan, lanes, SECOND * end, None)
     }
 
     #[test]
@@ -201,21 +191,20 @@ mod tests {
 
     #[test]
     fn only_default_durations_outlast_the_failover_time() {
-        let wait = |plan: &FaultPlan, preset, end| {
-            Timing::new(plan, Preset::named(preset), 2, SECOND * end, Some(SECOND * 12))
-                .detection_wait(SECOND * 2, 1)
+        let wait = |plan: &FaultPlan, end| {
+            Timing::new(plan, 2, SECOND * end, Some(SECOND * 12)).detection_wait(SECOND * 2, 1)
         };
         let default = FaultPlan::default();
-        assert_eq!([wait(&default, "", 60), wait(&default, "calm", 60)], [SECOND * 15; 2]);
-        assert!(wait(&default, "", 20) < SECOND * 12, "the other fault needs its turn");
+        assert_eq!(wait(&default, 60), SECOND * 15);
+        assert!(wait(&default, 20) < SECOND * 12, "the other fault needs its turn");
         let explicit = FaultPlan { duration: Some(SECOND), ..FaultPlan::default() };
-        assert_eq!([wait(&explicit, "", 60), wait(&default, "storm", 60)], [Duration::ZERO; 2]);
+        assert_eq!(wait(&explicit, 60), Duration::ZERO);
     }
 
     #[test]
     fn a_first_turn_is_whole_even_after_a_slow_restart() {
         let plan = FaultPlan { overtime: Some(SECOND * 300), ..FaultPlan::default() };
-        let timing = Timing::new(&plan, None, 2, SECOND * 60, Some(SECOND * 12));
+        let timing = Timing::new(&plan, 2, SECOND * 60, Some(SECOND * 12));
         for late in [SECOND * 55, SECOND * 90] {
             assert!(timing.detection_wait(late, 2) < SECOND * 12);
             assert!(timing.with_overtime().fits(late));

@@ -31,10 +31,9 @@ fn restore_agent(net: &Namespaces) {
 #[tokio::test]
 async fn faults_outlive_a_killed_agent_and_end_with_the_lease() {
     let (net, cx) = cluster(5).await;
-    net.node(5).sh("touch /run/busy");
     let (shared, mut faults) = (lease(4), Vec::new());
     for spec in
-        ["partition:n5", "slow-disk:50ms:n4", "pause:n1", "kill:n2", "corrupt:flip:n3", "cpu:2%:n5"]
+        ["partition:n5", "slow-disk:50ms:n4", "pause:n1", "kill:n2", "corrupt:flip:n3", "slow:n5"]
     {
         let mut fault = Fault::prepare(spec, &cx, &shared).await.unwrap();
         fault.inject().await.unwrap();
@@ -61,14 +60,12 @@ async fn a_false_claim_of_injection_is_detected() {
         ("partition:n1", "n1 | n2: "),
         ("kill:n1", "still alive"),
         ("pause:n1", "is not stopped"),
-        ("freeze:n1", "not in the freezer cgroup"),
         ("slow:n1", "stopped in only 0"),
         ("clock:n1", "sees the true time"),
         ("disk-error:write:n1", "write does not fail"),
         ("slow-disk:5s:n1", "an fsync takes only"),
         ("corrupt:n1", "reports no change"),
         ("supervisor:n1", "is running"),
-        ("memory:n1", "not in the memory cgroup"),
     ] {
         faults.push((Fault::ready(spec, &cx).await, expected));
     }
@@ -94,7 +91,7 @@ async fn a_false_claim_of_healing_is_detected() {
         ("disk-error:fsync:n2", "still mounted"),
         ("wipe:n3", "still exists"),
         ("supervisor:stop:n4", "still stopped"),
-        ("cpu:n5", "cgroup"),
+        ("slow:n5", "still stopped"),
     ] {
         let mut fault = Fault::prepare(spec, &cx, &shared).await.unwrap();
         fault.inject().await.unwrap();

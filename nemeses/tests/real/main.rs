@@ -27,13 +27,11 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Parts of the summaries which say only that the store has not run into the fault yet. A store that
 /// is short of CPU time may take longer to do so than a verification waits.
-const NOT_YET: [&str; 8] = [
+const NOT_YET: [&str; 6] = [
     "no packet of the store",
     "no connection over",
     ": 0 requests of the store",
     ": 0 syncs of the store",
-    "in 0 periods",
-    "reached 0 times",
     "stopped in only",
     "does not run at all",
 ];

@@ -67,7 +67,7 @@ impl Holder {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("these tests need root, setpriv, unshare, iproute2, iptables, nftables, ping");
+            .expect("these tests need root, setpriv, unshare, iproute2, iptables, ping");
         let mut line = String::new();
         std::io::BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
         assert_eq!(line, "up\n", "a namespace could not be set up: are you root?");
@@ -81,10 +81,10 @@ static INSTALLED: Once = Once::new();
 
 /// Installs any missing tools.
 fn install() {
-    let script = "for tool in ip iptables nft ping pgrep; do command -v $tool || missing=yes; done
+    let script = "for tool in ip iptables ping pgrep; do command -v $tool || missing=yes; done
         [ $missing ] || exit 0
         get() { DEBIAN_FRONTEND=noninteractive apt-get -q -y -o DPkg::Lock::Timeout=300 \"$@\"; }
-        tools='iproute2 iptables nftables iputils-ping procps'
+        tools='iproute2 iptables iputils-ping procps'
         get install --no-install-recommends $tools || {
             get update && get install --no-install-recommends $tools
         }";

@@ -6,14 +6,10 @@ use crate::namespaces::Namespaces;
 use crate::store::{Store, cluster, until_clean};
 use crate::{Fault, assert_fails, lease, until};
 
-const RULES: &str = "iptables -S; ip6tables -S; nft list tables inet";
+const RULES: &str = "iptables -S; ip6tables -S";
 const HOST_RULES: &str =
     "iptables -A INPUT -j ACCEPT; iptables -N MINE; iptables -A FORWARD -j MINE
-    ip6tables -A INPUT -j ACCEPT; nft add table inet mine";
-
-fn disable(tool: &str) -> String {
-    format!("mount --bind /dev/null $(readlink -f /usr/sbin/{tool})")
-}
+    ip6tables -A INPUT -j ACCEPT";
 
 /// Connects over TCP, and asserts that the outcome is `open`, `refused` or `timeout`.
 #[track_caller]
@@ -45,11 +41,9 @@ async fn until_dropped(partition: &mut Fault, links: [(&str, &str); 2]) -> Evide
 }
 
 #[tokio::test]
-async fn both_backends_cut_both_families_and_preserve_the_hosts_rules() {
+async fn a_partition_cuts_both_families_and_preserves_the_hosts_rules() {
     let (net, cx) = cluster(3).await;
     net.on_all(HOST_RULES);
-    net.node(2).sh(&disable("nft"));
-    net.node(3).sh(&disable("iptables"));
     let before = net.on_all(RULES);
     let mut partition = Fault::ready("partition:n1", &cx).await;
     // Addresses that appear during the run are cut too.
@@ -64,10 +58,7 @@ async fn both_backends_cut_both_families_and_preserve_the_hosts_rules() {
     assert_eq!(net.pingable(&cut), []);
     let figures = until_dropped(&mut partition, [("n2", "n1"), ("n3", "n1")]).await.figures;
     assert!(figures["n1"]["isolated"] == true && figures["n2"]["isolated"].is_null(), "{figures}");
-    for (node, backend) in [("n2", "iptables"), ("n3", "nft")] {
-        assert_eq!(figures[node]["backend"], backend);
-    }
-    net.node(1).sh("nft delete table inet deposed");
+    net.node(1).sh("iptables -F DEPOSED; ip6tables -F DEPOSED");
     assert_fails(partition.verify().await, "n1 ");
     partition.heal().await.unwrap();
     until("all links work", || net.pingable(&cut) == cut).await;
@@ -77,7 +68,6 @@ async fn both_backends_cut_both_families_and_preserve_the_hosts_rules() {
 #[tokio::test]
 async fn a_cut_follows_addresses_that_move_across_it() {
     let (net, cx) = cluster(4).await;
-    net.node(4).sh(&disable("nft"));
     let address = |node: usize, verb: &str, host: u8| {
         net.node(node).sh(&format!("ip addr {verb} 10.99.0.{host}/24 dev eth0"))
     };
@@ -108,7 +98,6 @@ async fn a_cut_follows_addresses_that_move_across_it() {
 async fn the_stores_own_ip_protocol_proves_a_partition() {
     let net = Namespaces::new(2);
     net.on_all("touch /run/vrrp");
-    net.node(2).sh(&disable("nft"));
     let cx = Store::new(0).deploy(&net).await;
     let mut partition = Fault::injected("partition:n1", &cx).await;
     until_dropped(&mut partition, [("n1", "n2"), ("n2", "n1")]).await;
@@ -215,7 +204,7 @@ async fn delayed_packets_arrive_in_order_when_the_fault_is_healed() {
 async fn unsuitable_nodes_are_refused() {
     let (net, cx) = cluster(2).await;
     for (change, expected) in [
-        (&*format!("{}; {}", disable("nft"), disable("iptables")), "n2: neither nft nor iptables"),
+        ("mount --bind /dev/null $(readlink -f /usr/sbin/iptables)", "n2: iptables does not work"),
         ("ip addr add 10.99.0.1/24 dev lo", "10.99.0.1 does not identify n1"),
         ("mount -o remount,noexec /var/lib", "without noexec"),
     ] {
@@ -237,7 +226,7 @@ async fn a_delay_affects_only_its_link_and_its_removal_is_detected() {
     };
     let mut packets = Fault::proven("packets:delay=200ms:n1..n2", &cx).await;
     assert!(min_rtt(2) >= 199.0 && min_rtt(3) < 199.0);
-    net.on_all("iptables -t mangle -F DEPOSED-QUEUE; tc qdisc del dev eth0 root");
+    net.on_all("iptables -t mangle -F DEPOSED-QUEUE");
     packets.until_disproven("a ping took only").await;
     packets.heal().await.unwrap();
     until_clean(&net).await;

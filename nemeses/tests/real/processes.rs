@@ -1,9 +1,7 @@
 //! Process faults: which processes they reach, and what disproves them.
 
-use std::time::Duration;
-
 use crate::namespaces::Namespaces;
-use crate::store::{DATA, PID, Store, cluster, until_clean};
+use crate::store::{PID, Store, cluster, until_clean};
 use crate::{Fault, assert_fails, until};
 
 /// Prints `run`, `stop` or `gone` for the server, its daemonized helper, the sidecar and a bystander.
@@ -52,18 +50,10 @@ async fn a_port_that_is_still_served_disproves_kill_and_pause() {
 #[tokio::test]
 async fn an_interrupted_pause_is_disproven() {
     let (net, cx) = cluster(1).await;
-    let freezer = format!(
-        "$(findmnt -fnt cgroup2 -o TARGET)$(sed -n 's/^0:://p' /proc/$({PID})/cgroup)/cgroup.freeze"
-    );
-    for (spec, interruption) in [
-        ("pause", format!("kill -CONT $({PID}); sleep 0.2; kill -STOP $({PID})")),
-        ("freeze", format!("echo 0 >{freezer}; sleep 0.2; echo 1 >{freezer}; sleep 0.2")),
-    ] {
-        let mut fault = Fault::proven(spec, &cx).await;
-        net.node(1).sh(&interruption);
-        fault.until_disproven("ran during the pause").await;
-        fault.heal().await.unwrap();
-    }
+    let mut pause = Fault::proven("pause", &cx).await;
+    net.node(1).sh(&format!("kill -CONT $({PID}); sleep 0.2; kill -STOP $({PID})"));
+    pause.until_disproven("ran during the pause").await;
+    pause.heal().await.unwrap();
 }
 
 #[tokio::test]
@@ -77,39 +67,11 @@ async fn a_store_that_is_fenced_while_paused_was_still_paused() {
 }
 
 #[tokio::test]
-async fn freeze_ignores_sigcont_and_works_without_a_mounted_hierarchy() {
-    let net = Namespaces::new(2);
-    net.node(2).sh("umount -l /sys/fs/cgroup");
-    let cx = Store::new(2).deploy(&net).await;
-    let cgroups = || net.on_all(&format!("{PID}; cat /proc/$({PID})/cgroup"));
-    let sizes = || net.on_all(&format!("kill -CONT $({PID}); wc -c {DATA}/beats"));
-    let before = cgroups();
-    let mut freeze = Fault::proven("freeze:all", &cx).await;
-    freeze.verify().await.unwrap();
-    let frozen = sizes();
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    assert_eq!(sizes(), frozen);
-    freeze.heal().await.unwrap();
-    until("both write again", || sizes().iter().zip(&frozen).all(|(now, then)| now != then)).await;
-    assert_eq!(cgroups(), before);
-    until_clean(&net).await;
-}
-
-#[tokio::test]
 async fn throttling_and_restarts_are_proven_and_leave_a_running_store() {
     let (net, cx) = cluster(1).await;
-    net.node(1).sh("touch /run/busy /run/hungry");
-    for (spec, same_server) in
-        [("slow", true), ("cpu:2%", true), ("restart", false), ("memory:12M", false)]
-    {
+    for (spec, same_server) in [("slow", true), ("restart", false)] {
         let pid = net.node(1).sh(PID);
         let mut fault = Fault::proven(spec, &cx).await;
-        if spec.starts_with("memory") {
-            // Healing does not start a service whose supervisor has yet to exit.
-            let main = cx.system.services(cx.cluster.nodes().next().unwrap()).remove(0);
-            let script = format!("{} || echo ended", main.running_script());
-            until("the OOM kill ends the service", || net.node(1).sh(&script) == "ended").await;
-        }
         fault.heal().await.unwrap();
         until_clean(&net).await;
         assert_eq!(net.node(1).sh(PID) == pid, same_server, "{spec}");

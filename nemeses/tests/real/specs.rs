@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use deposed_core::{FaultPlan, Node};
-use deposed_nemeses::{Nemeses, NemesisKind, Preset};
+use deposed_nemeses::{Nemeses, NemesisKind};
 
 use crate::assert_fails;
 use crate::store::Store;
@@ -23,7 +23,7 @@ fn validate(faults: &str, nodes: usize) -> Result<Vec<String>, String> {
 }
 
 #[test]
-fn every_keyword_and_preset_is_accepted() {
+fn every_keyword_is_accepted() {
     // The store has only one build. The tests of plans try `upgrade` on one that has two.
     assert_fails(validate("upgrade", 5), "--upgrade-to");
     assert_fails(validate("remove-member", 5), "add [membership]");
@@ -33,9 +33,6 @@ fn every_keyword_and_preset_is_accepted() {
         for word in kind.arguments.iter().map(|argument| argument.0).chain(["n1", "n1+n3"]) {
             validate(&format!("{}:{word}", kind.name), 5).unwrap();
         }
-    }
-    for preset in Preset::ALL {
-        assert_eq!(validate(preset.name, 3).unwrap(), ["partition", "kill", "pause"]);
     }
     assert_eq!(validate("disk-power-loss:all, flag", 3).unwrap(), ["disk-power-loss", "flag"]);
     assert!(validate("none", 3).unwrap().is_empty());
@@ -64,7 +61,7 @@ fn errors_say_what_was_expected_and_are_reported_together() {
         ("kill:n1+n1", "named twice"),
         ("kill@sidcar", "did you mean `sidecar`?"),
         ("pause,pause", "listed twice"),
-        ("freeze,none", "cannot be combined"),
+        ("slow,none", "cannot be combined"),
         ("flag:n2", "on n2, the system does not define"),
         ("power-off@main", "cannot target a service"),
         ("supervisor@sidecar", "supervised = true"),
@@ -85,12 +82,10 @@ fn errors_say_what_was_expected_and_are_reported_together() {
         ("corrupt:flip=", "file pattern"),
         ("wipe:majority", "a majority must keep"),
         ("wipe:n1+n2", "at most 1 of 3"),
-        ("memory:1M", "from 4M"),
         ("pause after sync *", "only `kill` or `hold` or `disk-power-loss` or"),
         ("torn-write after sync *", "only a write can be torn"),
         ("failed-call:short before rename *", "`rename` cannot be made to fail"),
         ("kill:one after fsync *", "expected a call, found `fsync`"),
-        ("cpu:5:n1", "such as 5%"),
     ];
     for (faults, expected) in cases {
         assert_fails(validate(faults, 3), expected);

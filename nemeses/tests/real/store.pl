@@ -6,8 +6,6 @@ $SIG{PIPE} = "IGNORE";
 open my $old, "<", "beats";
 $_ eq "beat\n" or die "damaged data\n" while <$old>;
 close $old;
-my $size = -e "/run/hungry" ? 30e6 : 0;
-my $ballast = "x" x $size;
 my $vrrp;
 socket $vrrp, AF_INET, SOCK_RAW, 112 or die if -e "/run/vrrp";
 sub beat { if (open my $file, ">>", "beats") { syswrite $file, "beat\n" } }
@@ -26,6 +24,5 @@ for (my $round = 0; ; $round++) {
         syswrite($outgoing{$_}, "x") or $!{EAGAIN} or delete $outgoing{$_};
     }
     if ($vrrp) { send $vrrp, "x", 0, sockaddr_in(0, inet_aton("10.99.0.$_")) . "" for 1, 2 }
-    if (-e "/run/busy") { sqrt for 1 .. 2e5 }
     select undef, undef, undef, 0.05;
 }

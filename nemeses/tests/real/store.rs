@@ -16,8 +16,8 @@ pub(crate) const DATA: &str = r#""/var/lib/deposed/the store's""#;
 /// Prints the pid of the serving process.
 pub(crate) const PID: &str = "pgrep -x -r R,S,D,T store";
 /// Prints everything that a fault could leave behind.
-pub(crate) const LEFTOVERS: &str = "iptables -S | grep DEPOSED; nft list tables | grep deposed
-    grep -e fuse.deposed -e deposed/cgroup /proc/mounts; pgrep -r T; grep -l fault- /proc/[0-9]*/cgroup
+pub(crate) const LEFTOVERS: &str = "iptables -S | grep DEPOSED
+    grep fuse.deposed /proc/mounts; pgrep -r T
     find /run/deposed/faults /var/lib/deposed-agent/faults -type f; ls /run/flag
     find /var/lib/deposed -name '.deposed-*'; ss -Hltn | grep -q :7000 || echo down";
 

@@ -105,16 +105,6 @@ struct Written {
     victim: Option<Victim>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lead: Option<String>,
-    /// The former spelling of two loads, which recorded plans still have.
-    #[serde(skip_serializing)]
-    clients: Option<Clients>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum Clients {
-    Pause,
-    Resume,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -128,7 +118,7 @@ impl TryFrom<Written> for Step {
     type Error = InputError;
 
     fn try_from(written: Written) -> Result<Self, InputError> {
-        let Written { inject, name, heal, wait, within, load, victim, lead, clients } = written;
+        let Written { inject, name, heal, wait, within, load, victim, lead } = written;
         if name.is_some() && inject.is_none() {
             return Err("`name` belongs to `inject`".into());
         }
@@ -156,10 +146,6 @@ impl TryFrom<Written> for Step {
         if let Some(load) = load {
             steps.push(Self::Load(load.parse()?));
         }
-        steps.extend(clients.map(|clients| match clients {
-            Clients::Pause => Self::Load(Load::Idle),
-            Clients::Resume => Self::Load(Load::Normal),
-        }));
         if let Some(role) = lead {
             steps.push(Self::Lead { role: role.parse()?, within });
         }

@@ -23,7 +23,7 @@ use crate::node::init::Boot;
 use crate::node::keys::{self, KeyPair};
 use crate::node::sshd;
 use crate::node::{BOOT_TIMEOUT, Node};
-use crate::packages::{lab_requirements, missing};
+use crate::packages::check_lab_requirements;
 use crate::spec::LabSpec;
 use crate::storage::disks::Disks;
 
@@ -73,10 +73,7 @@ impl Lab {
     /// or a node does not boot in time.
     pub fn up(hub: &Hub, spec: &LabSpec) -> Result<Lab, LabError> {
         spec.check()?;
-        let missing = missing(&lab_requirements());
-        if !missing.is_empty() {
-            return Err(crate::packages::PackagesError::Missing { missing }.into());
-        }
+        check_lab_requirements()?;
         let deadline = Instant::now() + BOOT_TIMEOUT;
         let directory = spec.directory.clone().unwrap_or_else(|| hub.private_directory());
         let sshd_config = sshd::config()?;

@@ -1,7 +1,7 @@
 //! A helper process that removes a lab's cgroups after the lab has exited or crashed.
 //!
 //! The kernel releases everything else, but empty cgroups persist. The sweeper removes each node's
-//! cgroup v2 subtree, and the v1 groups that faults name after the node's PID namespace.
+//! cgroup v2 subtree, and the v1 groups that services name after the node's PID namespace.
 
 use std::fs;
 use std::io::{self, BufRead, Write};

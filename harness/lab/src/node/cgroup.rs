@@ -115,8 +115,8 @@ pub(crate) fn hierarchies() -> Vec<Hierarchy> {
 
 /// Chooses the path of a node's cgroup, mounting cgroup v2 privately if the host has not.
 ///
-/// The parent is the nearest ancestor of this process that delegates the controllers which faults
-/// use, so that the nodes stay within the limits of an enclosing container or batch job.
+/// It is below that of this process, so that the nodes stay within the limits of an enclosing
+/// container or batch job.
 pub(crate) fn choose_path(name: &str) -> Result<PathBuf, LabError> {
     let private = Path::new(PRIVATE_DIRECTORY).join("cgroup");
     let find = || hierarchies().into_iter().find(|hierarchy| hierarchy.v2);
@@ -124,11 +124,7 @@ pub(crate) fn choose_path(name: &str) -> Result<PathBuf, LabError> {
         mount_v2(&private)?;
     }
     let current = find().map_or(private, |hierarchy| hierarchy.current);
-    let delegates = |path: &&Path| {
-        let enabled = fs::read_to_string(path.join("cgroup.subtree_control")).unwrap_or_default();
-        ["cpu", "memory"].iter().all(|wanted| enabled.split_whitespace().any(|c| c == *wanted))
-    };
-    Ok(current.ancestors().find(delegates).unwrap_or(&current).join(name))
+    Ok(current.join(name))
 }
 
 fn mount_v2(path: &Path) -> Result<(), LabError> {

@@ -117,7 +117,7 @@ fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
         (_, "failed-call") => format!("get{s} an I/O error or a short write"),
         (_, "kill") => format!("{is} killed"),
         (_, "stop") => format!("{is} stopped"),
-        (_, "pause" | "freeze" | "node-freeze") => format!("{is} paused"),
+        (_, "pause" | "node-freeze") => format!("{is} paused"),
         (_, "restart") => format!("{is} restarted again and again"),
         (_, "slow") => format!("{is} slowed down"),
         (_, "hold") => format!("stall{s} in one thread"),

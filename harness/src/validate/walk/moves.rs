@@ -71,7 +71,7 @@ impl Target {
     pub(in crate::validate) fn all_for(usage: Usage, replicas: usize) -> Vec<Self> {
         let mut targets = Vec::from(Self::NODES.map(Self::Node));
         match usage {
-            Usage::LeftOut(_) | Usage::NoFault | Usage::AtCrashPoints | Usage::Series => {
+            Usage::NoFault | Usage::AtCrashPoints | Usage::Series => {
                 return Vec::new();
             }
             Usage::Alone | Usage::Damage => targets.truncate(2),

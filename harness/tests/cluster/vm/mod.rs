@@ -18,8 +18,8 @@ const SYSTEM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../workloads/systems/
 const STATE: &str = "
     systemctl show -p ActiveState -p UnitFileState -p Restart -p DropInPaths etcd chrony
     echo stopped: $(pgrep --runstates T)
-    nft list ruleset
-    tc qdisc show
+    nft list table inet site
+    iptables-save | grep DEPOSED
     etcdctl --dial-timeout 30s --command-timeout 30s get precious";
 
 #[test]
@@ -93,11 +93,6 @@ fn faults_are_proven_on_virtual_machines_and_leave_no_trace() {
     for (name, faults, _) in runs {
         let names: Vec<_> = faults.split(',').filter_map(|fault| fault.split(':').next()).collect();
         assert_proven(&guests.dir.join(name), &names);
-    }
-    if selected("mixed") {
-        let history = std::fs::read(guests.dir.join("mixed/history.jsonl.zst")).unwrap();
-        let history = String::from_utf8(zstd::decode_all(&*history).unwrap()).unwrap();
-        assert!(history.contains("packets emulated"), "the delay did not use netem");
     }
 }
 

@@ -1,4 +1,4 @@
-//! The kinds of clock change: jump, strobe, drift and scramble.
+//! The kinds of clock change: jump, strobe and drift.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -29,15 +29,6 @@ pub enum ClockChange {
         /// The rate difference in parts per million; positive is faster.
         rate_ppm: f64,
     },
-    /// A new random offset in every period.
-    Scramble {
-        /// The maximum absolute offset, in milliseconds.
-        max_ms: u64,
-        /// The period, in milliseconds.
-        period_ms: u64,
-        /// The random seed.
-        seed: u64,
-    },
 }
 
 impl ClockChange {
@@ -45,9 +36,7 @@ impl ClockChange {
     pub fn period(&self) -> Option<Duration> {
         match self {
             Self::Jump { .. } | Self::Drift { .. } => None,
-            Self::Strobe { period_ms, .. } | Self::Scramble { period_ms, .. } => {
-                Some(Duration::from_millis((*period_ms).max(1)))
-            }
+            Self::Strobe { period_ms, .. } => Some(Duration::from_millis((*period_ms).max(1))),
         }
     }
 
@@ -60,7 +49,6 @@ impl ClockChange {
             Self::Jump { offset_ms } => ns(*offset_ms)..=ns(*offset_ms),
             Self::Strobe { offset_ms, .. } => between(ns(*offset_ms)),
             Self::Drift { rate_ppm } => between((held.as_nanos() as f64 * rate_ppm / 1e6) as i64),
-            Self::Scramble { max_ms, .. } => -ns(*max_ms as i64)..=ns(*max_ms as i64),
         }
     }
 
@@ -79,10 +67,6 @@ impl ClockChange {
             Self::Drift { rate_ppm } => {
                 Setting { offset_ns: 0, base_ns, rate: Setting::rate_of_ppm(*rate_ppm) }
             }
-            Self::Scramble { max_ms, seed, .. } => {
-                let max = *max_ms as i64;
-                constant(fastrand::Rng::with_seed(seed.wrapping_add(period)).i64(-max..=max))
-            }
         }
     }
 }
@@ -95,9 +79,6 @@ impl fmt::Display for ClockChange {
                 write!(f, "strobe of {offset_ms} ms each {period_ms} ms")
             }
             Self::Drift { rate_ppm } => write!(f, "drift of {rate_ppm} ppm"),
-            Self::Scramble { max_ms, period_ms, .. } => {
-                write!(f, "scramble within {max_ms} ms each {period_ms} ms")
-            }
         }
     }
 }
@@ -111,16 +92,5 @@ mod tests {
         let strobe = ClockChange::Strobe { offset_ms: -30, period_ms: 5 };
         let offsets: Vec<i64> = (0..4).map(|p| strobe.setting(p, 9).offset_ns).collect();
         assert_eq!(offsets, [-30_000_000, 0, -30_000_000, 0]);
-    }
-
-    #[test]
-    fn scramble_is_bounded_and_repeatable() {
-        let scramble = |seed| ClockChange::Scramble { max_ms: 100, period_ms: 1, seed };
-        let offsets: Vec<i64> =
-            (0..200).map(|p| scramble(4).setting(p, 0).offset_ns / 1_000_000).collect();
-        assert!(offsets.iter().all(|offset| offset.abs() <= 100));
-        assert!(offsets.iter().any(|o| *o > 50) && offsets.iter().any(|o| *o < -50));
-        assert_eq!(scramble(4).setting(7, 0), scramble(4).setting(7, 0));
-        assert_ne!(scramble(4).setting(7, 0), scramble(5).setting(7, 0));
     }
 }

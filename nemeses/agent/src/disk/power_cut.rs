@@ -66,13 +66,11 @@ struct Outcome {
 pub struct PowerCutUndo {
     file_system: FileSystem,
     processes: Vec<Process>,
-    #[serde(default)]
     stop: String,
     start: Option<String>,
     /// Tells the canary files from those of another cut, which may be armed before this is undone.
     canaries: String,
     /// The file that holds the [`Outcome`], once the power has been cut.
-    #[serde(default)]
     outcome: PathBuf,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::network::cut::RuleSet;
+use super::chain::Chain;
 use crate::{AgentError, Cut, Observation, Primitive, Result, StateDir};
 
 /// Alternates between blocking and passing packets.
@@ -21,19 +21,19 @@ pub struct Flap {
 }
 
 impl Primitive for Flap {
-    type Undo = RuleSet;
+    type Undo = Chain;
 
     const HELD: bool = true;
 
-    fn plan(&self, state: &StateDir) -> Result<RuleSet> {
+    fn plan(&self, state: &StateDir) -> Result<Chain> {
         self.cut.plan(state)
     }
 
-    fn apply(&self, undo: &RuleSet) -> Result<()> {
+    fn apply(&self, undo: &Chain) -> Result<()> {
         self.cut.apply(undo)
     }
 
-    fn hold(&self, undo: &RuleSet, ready: &Path) -> Result<()> {
+    fn hold(&self, undo: &Chain, ready: &Path) -> Result<()> {
         let path = ready.display();
         fs::write(ready, "").map_err(|e| AgentError::new(format!("write {path}"), e))?;
         loop {
@@ -44,15 +44,15 @@ impl Primitive for Flap {
         }
     }
 
-    fn prove(&self, undo: &RuleSet) -> Result<Observation> {
+    fn prove(&self, undo: &Chain) -> Result<Observation> {
         self.cut.prove(undo)
     }
 
-    fn undo(undo: &RuleSet) -> Result<()> {
+    fn undo(undo: &Chain) -> Result<()> {
         Cut::undo(undo)
     }
 
-    fn prove_undone(undo: &RuleSet) -> Result<Observation> {
+    fn prove_undone(undo: &Chain) -> Result<Observation> {
         Cut::prove_undone(undo)
     }
 }

@@ -1,6 +1,7 @@
-//! Network faults: partitions and degraded links.
+//! Network faults: partitions and degraded links. All of them select packets with iptables, which
+//! is a front end to nftables on current distributions.
 
+mod chain;
 pub(crate) mod cut;
 pub(crate) mod flap;
-pub mod netem;
-pub mod nfqueue;
+pub(crate) mod queue;

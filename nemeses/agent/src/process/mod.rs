@@ -1,8 +1,6 @@
-//! Process faults: kill, pause, throttling and resource limits.
+//! Process faults: kill, pause and throttling.
 
-pub(crate) mod freeze;
 pub(crate) mod kill;
-pub(crate) mod limit;
 pub(crate) mod slow;
 pub(crate) mod stop;
 pub(crate) mod supervisor;

@@ -1,4 +1,4 @@
-//! Throttling a service by alternating SIGSTOP and SIGCONT, which needs no cgroups.
+//! Throttling a service by alternating SIGSTOP and SIGCONT.
 
 use std::path::Path;
 use std::thread::sleep;

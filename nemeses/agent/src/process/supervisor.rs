@@ -57,7 +57,7 @@ impl Primitive for Supervisor {
     fn prove(&self, _: &Self) -> Result<Observation> {
         let (holds, state) = match self.process.status() {
             ProcessStatus::Gone => (self.action == SupervisorAction::Kill, "dead"),
-            ProcessStatus::Stopped { .. } => (self.action == SupervisorAction::Stop, "stopped"),
+            ProcessStatus::Stopped => (self.action == SupervisorAction::Stop, "stopped"),
             ProcessStatus::Running => (false, "running"),
         };
         let running = self.children.iter().filter(|p| p.status() == ProcessStatus::Running).count();

@@ -1,9 +1,6 @@
 //! Wrappers around the Linux interfaces that several faults use.
 
-pub(crate) mod cgroup;
 pub(crate) mod files;
-pub(crate) mod netlink;
-pub(crate) mod nftables;
 pub(crate) mod pid_file;
 pub(crate) mod process;
 pub(crate) mod process_tree;

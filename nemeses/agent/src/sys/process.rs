@@ -41,16 +41,12 @@ impl Recipient {
 }
 
 /// The scheduling state of a process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProcessStatus {
     /// The process has exited.
     Gone,
     /// Every thread is stopped.
-    Stopped {
-        /// Context switches of all threads. The count grows whenever a thread runs.
-        switches: u64,
-    },
+    Stopped,
     /// At least one thread is not stopped.
     Running,
 }
@@ -126,7 +122,7 @@ impl Process {
     }
 
     pub(crate) fn is_stopped(self) -> bool {
-        matches!(self.status(), ProcessStatus::Stopped { .. })
+        self.status() == ProcessStatus::Stopped
     }
 
     /// Returns the current scheduling state.
@@ -137,7 +133,6 @@ impl Process {
         let Ok(tasks) = fs::read_dir(format!("/proc/{}/task", self.pid)) else {
             return ProcessStatus::Gone;
         };
-        let mut switches = 0;
         for task in tasks.flatten() {
             let dir = task.path();
             // Skip threads that have just exited.
@@ -145,10 +140,7 @@ impl Process {
             if !matches!(fields[0].as_str(), "T" | "t") {
                 return ProcessStatus::Running;
             }
-            let status = fs::read_to_string(dir.join("status")).unwrap_or_default();
-            let counts = status.lines().filter_map(|line| line.split_once("ctxt_switches:"));
-            switches += counts.filter_map(|(_, n)| n.trim().parse::<u64>().ok()).sum::<u64>();
         }
-        ProcessStatus::Stopped { switches }
+        ProcessStatus::Stopped
     }
 }

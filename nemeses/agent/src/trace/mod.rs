@@ -43,7 +43,6 @@ pub struct Trace {
     pub nodes: Vec<String>,
     /// Whether to pass over the calls of shells and of the programs that they run. A script that
     /// prepares a first start is not part of the store, and rarely survives being interrupted.
-    #[serde(default)]
     pub ignores_scripts: bool,
     /// The purpose of tracing.
     pub action: Action,
@@ -65,7 +64,6 @@ pub enum Action {
         trigger: Trigger,
         /// If set, only writes in the data directory count, and the one at the trigger is torn: a
         /// part of it is written, which this seed chooses.
-        #[serde(default)]
         tear: Option<u64>,
         /// A script that keeps the service manager from restarting the services until `start` runs.
         suppress_restart: Option<String>,
@@ -204,7 +202,6 @@ pub struct Hit {
 
 /// The tracer's findings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Report {
     /// The tracer process.
     pub tracer: Option<Process>,

@@ -137,13 +137,6 @@ fn strobe_drift_and_scramble_take_effect() {
     });
     node.undo();
     assert_eq!(store.offset_s(), 0);
-
-    let scramble = ClockChange::Scramble { max_ms: 100_000, period_ms: 50, seed: 1 };
-    apply_periodic(&mut node, store.moved(scramble));
-    until("the clock is ahead", || store.offset_s() > 5);
-    until("the clock is behind", || store.offset_s() < -5);
-    node.undo();
-    assert_eq!(store.offset_s(), 0);
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! The nftables rules of a cut, as `nft` reads them back. Needs root.
+//! The rules of a cut, as iptables reads them back. Needs root.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::node::{Namespace, Node, until};
-use deposed_agent::{Backend, BlockAction, Cut, Flap, Port, Protocol, Roaming, Spec, SshExemption};
+use deposed_agent::{BlockAction, Cut, Flap, Port, Protocol, Roaming, Spec, SshExemption};
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -13,7 +13,6 @@ fn ip(text: &str) -> IpAddr {
 
 fn cut() -> Cut {
     Cut {
-        backend: Backend::Nft,
         chain: "DEPOSED".into(),
         exemptions: BTreeSet::from([
             SshExemption::ToSshd { from: ip("10.0.0.9"), port: 2222 },
@@ -28,134 +27,113 @@ fn cut() -> Cut {
     }
 }
 
-const HOST_TABLE: &str =
-    "table inet mine { chain input { type filter hook input priority 0; accept; }; }";
+const RULES: &str = "iptables -S; ip6tables -S";
+const JUMPS: [&str; 2] = ["-A INPUT -j DEPOSED", "-A FORWARD -j DEPOSED"];
 
-fn table(place: &Namespace) -> Vec<String> {
-    let text = place.sh("nft list table inet deposed");
-    text.lines().map(|line| line.trim().to_owned()).filter(|line| line.len() > 1).collect()
-}
-
-fn expected(rules: &[&str]) -> Vec<String> {
-    let mut lines = vec!["table inet deposed {", "chain cut {"];
-    lines.extend(rules);
-    lines.extend([
-        "chain input {",
-        "type filter hook input priority filter - 10; policy accept;",
-        "jump cut",
-        "chain forward {",
-        "type filter hook forward priority filter - 10; policy accept;",
-        "jump cut",
-    ]);
-    lines.into_iter().map(str::to_owned).collect()
+/// Returns the lines that add a rule to deposed's chain or a jump into it, IPv4 first.
+fn listed(place: &Namespace) -> Vec<String> {
+    let text = place.sh(RULES);
+    let own = text.lines().filter(|line| line.starts_with("-A") && line.contains("DEPOSED"));
+    own.map(|line| line.trim_start_matches("-A DEPOSED ").to_owned()).collect()
 }
 
 #[test]
-fn nft_lists_the_expected_rules() {
+fn iptables_lists_the_expected_rules() {
     let place = Namespace::new();
-    place.sh(&format!("nft '{HOST_TABLE}'"));
-    let before = place.sh("nft list ruleset");
-    assert!(before.contains("chain input"), "these tests need nft: {before}");
+    place.sh("iptables -A INPUT -j ACCEPT");
+    let before = place.sh(RULES);
+    assert!(before.contains("-A INPUT -j ACCEPT"), "these tests need iptables: {before}");
     let mut node = Node::inside(&place.enter());
-    let exemptions =
-        ["ip saddr 10.0.0.9 tcp dport 2222 return", "ip6 saddr fd00::2 tcp sport 22 return"];
-    let refused = [
-        "tcp flags & rst == rst return",
-        "icmp type destination-unreachable icmp code port-unreachable return",
-        "icmpv6 type destination-unreachable icmpv6 code port-unreachable return",
-    ];
     let port = |protocol| Some(Port { protocol, number: 2380 });
     for (action, only_port, rules) in [
-        (
-            BlockAction::Drop,
-            None,
-            vec![
-                "ip saddr 10.0.0.2 counter packets 0 bytes 0 drop",
-                "ip6 saddr fd00::2 counter packets 0 bytes 0 drop",
-            ],
-        ),
-        (
-            BlockAction::Reject,
-            None,
-            vec![
-                "ip saddr 10.0.0.2 meta l4proto tcp counter packets 0 bytes 0 reject with tcp reset",
-                "ip saddr 10.0.0.2 counter packets 0 bytes 0 reject",
-                "ip6 saddr fd00::2 meta l4proto tcp counter packets 0 bytes 0 reject with tcp reset",
-                "ip6 saddr fd00::2 counter packets 0 bytes 0 reject",
-            ],
-        ),
+        (BlockAction::Drop, None, &["-j DROP"][..]),
+        (BlockAction::Reject, None, &["-p tcp -j RESET", "-j UNREACHABLE"]),
         (
             BlockAction::Reject,
             port(Protocol::Tcp),
-            vec![
-                "ip saddr 10.0.0.2 tcp dport 2380 counter packets 0 bytes 0 reject with tcp reset",
-                "ip saddr 10.0.0.2 tcp sport 2380 counter packets 0 bytes 0 reject with tcp reset",
-                "ip6 saddr fd00::2 tcp dport 2380 counter packets 0 bytes 0 reject with tcp reset",
-                "ip6 saddr fd00::2 tcp sport 2380 counter packets 0 bytes 0 reject with tcp reset",
-            ],
+            &["-p tcp -m tcp --dport 2380 -j RESET", "-p tcp -m tcp --sport 2380 -j RESET"],
         ),
         (
             BlockAction::Reject,
             port(Protocol::Udp),
-            vec![
-                "ip saddr 10.0.0.2 udp dport 2380 counter packets 0 bytes 0 reject",
-                "ip saddr 10.0.0.2 udp sport 2380 counter packets 0 bytes 0 reject",
-                "ip6 saddr fd00::2 udp dport 2380 counter packets 0 bytes 0 reject",
-                "ip6 saddr fd00::2 udp sport 2380 counter packets 0 bytes 0 reject",
+            &[
+                "-p udp -m udp --dport 2380 -j UNREACHABLE",
+                "-p udp -m udp --sport 2380 -j UNREACHABLE",
             ],
         ),
     ] {
-        node.apply(Spec::Cut(Cut {
-            action,
-            ports: only_port.into_iter().collect(),
-            roaming: Roaming::default(),
-            ip_protocols: [].into(),
-            all_traffic: only_port.is_none(),
-            ..cut()
-        }));
-        let refused = if action == BlockAction::Reject { &refused[..] } else { &[] };
-        assert_eq!(table(&place), expected(&[&exemptions[..], refused, &rules].concat()));
+        let ports = only_port.into_iter().collect();
+        node.apply(Spec::Cut(Cut { action, ports, all_traffic: only_port.is_none(), ..cut() }));
+        let mut expected = Vec::new();
+        for (source, exemption, icmp, unreachable) in [
+            (
+                "10.0.0.2/32",
+                "-s 10.0.0.9/32 -p tcp -m tcp --dport 2222",
+                "-p icmp -m icmp --icmp-type 3/3",
+                "REJECT --reject-with icmp-port-unreachable",
+            ),
+            (
+                "fd00::2/128",
+                "-s fd00::2/128 -p tcp -m tcp --sport 22",
+                "-p ipv6-icmp -m icmp6 --icmpv6-type 1/4",
+                "REJECT --reject-with icmp6-port-unreachable",
+            ),
+        ] {
+            expected.extend(JUMPS.map(String::from));
+            expected.push(format!("{exemption} -j RETURN"));
+            if action == BlockAction::Reject {
+                expected.push("-p tcp -m tcp --tcp-flags RST RST -j RETURN".into());
+                expected.push(format!("{icmp} -j RETURN"));
+            }
+            for rule in rules {
+                let rule = rule.replace("RESET", "REJECT --reject-with tcp-reset");
+                expected.push(format!("-s {source} {}", rule.replace("UNREACHABLE", unreachable)));
+            }
+        }
+        assert_eq!(listed(&place), expected);
+        assert_eq!(place.sh("iptables -S INPUT 1").trim(), JUMPS[0], "before the host's rules");
     }
     node.undo();
-    assert_eq!(place.sh("nft list ruleset"), before);
+    assert_eq!(place.sh(RULES), before);
 }
 
 #[test]
 fn flapping_toggles_the_jumps_and_keeps_the_rules() {
     let place = Namespace::new();
-    let before = place.sh("nft list ruleset");
+    let before = place.sh(RULES);
     let mut node = Node::inside(&place.enter());
-    node.apply(Spec::Flap(Flap { cut: cut(), cut_ms: 50, pass_ms: 50 }));
-    let jumps = || table(&place).iter().filter(|line| *line == "jump cut").count();
+    node.apply(Spec::Flap(Flap { cut: cut(), cut_ms: 300, pass_ms: 300 }));
+    let jumps = || listed(&place).iter().filter(|line| line.ends_with("-j DEPOSED")).count();
     until("it is open", || jumps() == 0);
-    until("it is closed", || jumps() == 2);
+    until("it is closed", || jumps() == 4);
     until("it is open again", || jumps() == 0);
-    assert!(table(&place).iter().any(|line| line.starts_with("ip saddr 10.0.0.2 counter")));
+    assert!(listed(&place).contains(&"-s 10.0.0.2/32 -j DROP".into()));
     node.undo();
-    assert_eq!(place.sh("nft list ruleset"), before);
+    assert_eq!(place.sh(RULES), before);
 }
 
 #[test]
 fn leftovers_are_replaced() {
     let place = Namespace::new();
-    place.sh("nft 'table inet deposed { chain cut { ip saddr 10.1.1.1 drop; }; chain input { jump cut; }; }'");
-    assert_eq!(table(&place).len(), 5);
+    let before = place.sh(RULES);
+    place.sh("iptables -N DEPOSED; iptables -A DEPOSED -s 10.1.1.1 -j DROP; iptables -A INPUT -j DEPOSED");
+    assert_eq!(listed(&place).len(), 2);
     let mut node = Node::inside(&place.enter());
     node.apply(Spec::Cut(Cut { exemptions: [].into(), sources: [ip("10.0.0.2")].into(), ..cut() }));
-    assert_eq!(table(&place), expected(&["ip saddr 10.0.0.2 counter packets 0 bytes 0 drop"]));
+    assert_eq!(listed(&place), [JUMPS[0], JUMPS[0], JUMPS[1], "-s 10.0.0.2/32 -j DROP"]);
     node.undo();
-    assert_eq!(table(&place), [""; 0]);
+    assert_eq!(place.sh(RULES), before);
 }
 
 #[test]
-fn a_deleted_table_is_detected() {
+fn a_deleted_chain_is_detected() {
     let place = Namespace::new();
     let mut node = Node::inside(&place.enter());
     node.apply(Spec::Cut(cut()));
-    place.sh("nft delete table inet deposed");
+    place.sh("for tool in iptables ip6tables; do $tool -F; $tool -X DEPOSED; done");
     assert!(!node.try_prove().unwrap().holds);
     node.renew(Duration::from_secs(1));
     node.kill_agent();
     until("it is undone", || node.is_clean());
-    assert_eq!(table(&place), [""; 0]);
+    assert_eq!(listed(&place), [""; 0]);
 }

@@ -108,7 +108,7 @@ fn until(what: &str, mut is: impl FnMut() -> bool) -> Duration {
 }
 
 fn stopped(target: &Target) -> bool {
-    matches!(target.process.status(), ProcessStatus::Stopped { .. })
+    target.process.status() == ProcessStatus::Stopped
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn invalid_requests_get_an_error() {
     let mut line = String::new();
     connection.replies.read_line(&mut line).unwrap();
     assert!(line.contains("read a request"), "{line}");
-    assert_eq!(connection.ask(&Request::List), Reply::Faults(vec![]));
+    connection.renew(Duration::from_secs(60));
     let spec = Spec::Stop(Stop { processes: vec![], list: None });
     let reply = connection.ask(&Request::Apply { name: "../pause".into(), spec });
     assert!(matches!(reply, Reply::Failed(_)), "{reply:?}");
@@ -258,7 +258,7 @@ fn new_agent_discards_stale_requests() {
     before.agent.wait().unwrap();
     assert!(!stopped(&exempt), "the stale request was executed");
     assert!(stopped(&held), "the earlier fault stays active");
-    assert_eq!(connection.ask(&Request::List), Reply::Faults(vec!["pause-1".into()]));
+    assert_eq!(node.records(), 1);
     connection.renew(Duration::ZERO);
     until("nothing is left to undo", || node.records() == 0);
 }

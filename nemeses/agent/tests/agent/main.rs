@@ -2,14 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod cgroup_v2;
 mod clock;
 mod cut;
+mod degrade;
 mod disk;
 mod image;
 mod lifecycle;
-mod netem;
-mod nfqueue;
 mod node;
 mod system_clock;
 mod trace;

@@ -134,7 +134,11 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         if self.agent.try_wait().is_ok_and(|status| status.is_none()) {
-            let _ = self.ask(&Request::UndoAll);
+            // Only the agent is in the namespaces of its faults.
+            let records = Journal::lock(&self.state()).and_then(|journal| journal.records());
+            for record in records.unwrap_or_default().into_iter().rev() {
+                self.ask(&Request::Undo { name: record.name });
+            }
             let _ = self.agent.kill();
         }
         let _ = self.agent.wait();

@@ -94,8 +94,8 @@ fn system_clock_is_changed_and_always_restored() {
     assert_restored(&mut machine);
 
     // The watchdog heals after the agent is killed.
-    let scramble = ClockChange::Scramble { max_ms: 100_000, period_ms: 200, seed: 1 };
-    machine.node.apply(moved(scramble.clone()));
+    let strobe = ClockChange::Strobe { offset_ms: 100_000, period_ms: 200 };
+    machine.node.apply(moved(strobe.clone()));
     machine.node.renew(Duration::from_secs(3));
     machine.sh("kill -9 $(pgrep -f 'deposed-agent serve')");
     until("the watchdog is done", || machine.sh("ls /run/deposed/faults").is_empty());
@@ -103,7 +103,7 @@ fn system_clock_is_changed_and_always_restored() {
 
     // `heal` works after the watchdog is killed too.
     machine.node.renew(Duration::from_secs(600));
-    machine.node.apply(moved(scramble));
+    machine.node.apply(moved(strobe));
     machine.sh("kill -9 $(pidof deposed-agent)");
     assert_eq!(machine.sh(chronyd), "T");
     assert_eq!(machine.sh("deposed-agent heal && echo healed"), "healed");

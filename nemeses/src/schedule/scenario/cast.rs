@@ -11,8 +11,8 @@ use rand_chacha::ChaCha8Rng;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::replicas;
+use crate::schedule::coordinator::Coordinator;
 use crate::schedule::groups::{names, targeted};
-use crate::schedule::lane::Coordinator;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The time that a node gets to tell its position. One that is slower is starting or stuck.

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::cast::{Cast, POLL_INTERVAL, POSITION_TIMEOUT};
 use super::injection::{Handle, Stage};
 use super::progress::{Tolerance, until_caught_up, until_quiet};
-use crate::schedule::lane::Coordinator;
+use crate::schedule::coordinator::Coordinator;
 
 /// The function of the event that records a change of the load.
 const LOAD_EVENT: &str = "client-load";

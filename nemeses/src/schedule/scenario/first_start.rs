@@ -19,7 +19,9 @@ use super::injection::{choose, not_applied};
 use super::{injections, replicas};
 use crate::Result;
 use crate::evidence::sh;
-use crate::schedule::lane::{Coordinator, Driver, Fault, TRIGGER_POLL_INTERVAL, conclude};
+use crate::schedule::coordinator::Coordinator;
+use crate::schedule::driver::{Driver, TRIGGER_POLL_INTERVAL, conclude};
+use crate::schedule::fault::Fault;
 
 /// The number of the injection's lock and random numbers, which no later injection has.
 const INDEX: u32 = u32::MAX;

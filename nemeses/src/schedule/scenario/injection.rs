@@ -14,7 +14,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::Result;
 use crate::kind::Exclusion;
-use crate::schedule::lane::{Coordinator, Driver, Fault, Planned, TRIGGER_POLL_INTERVAL, conclude};
+use crate::schedule::coordinator::Coordinator;
+use crate::schedule::driver::{Driver, Planned, TRIGGER_POLL_INTERVAL, conclude};
+use crate::schedule::fault::Fault;
 
 /// The stages of an injection, in order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -237,10 +239,8 @@ pub(super) fn choose(driver: &mut Driver<'_>, view: &ClusterView) -> Result<Plan
     }
     Ok(Planned {
         at: driver.start.elapsed(),
-        duration: Duration::ZERO,
         choice,
         primaries: view.primaries.clone(),
-        deposes: Vec::new(),
         deviation: None,
     })
 }

@@ -22,7 +22,9 @@ use tokio::time::Instant;
 
 use self::director::Director;
 use self::injection::{Handle, Task};
-use super::lane::{Coordinator, Fault, stream};
+use super::coordinator::Coordinator;
+use super::driver::stream;
+use super::fault::Fault;
 use crate::Result;
 use crate::kind::Exclusion;
 use crate::memo::memoized;

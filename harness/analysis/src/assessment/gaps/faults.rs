@@ -49,18 +49,16 @@ fn unfinished_upgrade(assessment: &Assessment<'_>) -> Option<Gap> {
     })
 }
 
-/// Reports faults that were cut short to fit into the run. Timing that the user chose, directly or
-/// with a preset, is taken to be intended.
+/// Reports faults that were cut short to fit into the run. Timing that the user chose is taken
+/// to be intended.
 fn too_short(assessment: &Assessment<'_>) -> Option<Gap> {
     let (plan, time) = (assessment.run.plan, assessment.unreached_failover_time()?);
-    let FaultPlan {
-        faults, interval: None, duration: None, schedule: None, scenario: None, ..
-    } = &plan.faults
+    let FaultPlan { interval: None, duration: None, schedule: None, scenario: None, .. } =
+        &plan.faults
     else {
         return None;
     };
-    let listed = assessment.faults.iter().all(|injection| faults.contains(&injection.lane));
-    (listed && plan.required.failovers != Some(0)).then(|| {
+    (plan.required.failovers != Some(0)).then(|| {
         Gap::new(format!("no fault lasted as long as the system's failover time of {time:?}"))
             .advice("raise --time")
     })

@@ -15,7 +15,7 @@ use crate::lifecycle::lab::Lab;
 use crate::process::Process;
 
 use crate::network::hub::Hub;
-use crate::packages::{lab_requirements, missing};
+use crate::packages::check_lab_requirements;
 use crate::spec::LabSpec;
 
 /// The first argument that makes the program run as the daemon.
@@ -32,10 +32,7 @@ pub fn up(name: &str, spec: &LabSpec) -> Result<DetachedLab, LabError> {
     if !nix::unistd::geteuid().is_root() {
         return Err(LabError::NotRoot);
     }
-    let missing = missing(&lab_requirements());
-    if !missing.is_empty() {
-        return Err(crate::packages::PackagesError::Missing { missing }.into());
-    }
+    check_lab_requirements()?;
     let directory = Path::new(DIRECTORY).join(name);
     let lock = lock_labs()?;
     if directory.exists() {

@@ -260,8 +260,7 @@ impl Primitive for SystemClock {
             return Ok(Observation { holds: true, summary: summary.into(), figures: json!({}) });
         };
         let reading = undo.read(&machine)?;
-        let paused =
-            undo.daemons.iter().find(|d| matches!(d.status(), ProcessStatus::Stopped { .. }));
+        let paused = undo.daemons.iter().find(|d| d.is_stopped());
         // `undo` verified the time before it resumed the daemons, which may have corrected it since.
         let wrong = undo.daemons.is_empty()
             && reading.offset_ns.unsigned_abs() > reading.error_ns + RESTORED_TOLERANCE_NS;
@@ -364,7 +363,6 @@ mod tests {
             ClockChange::Jump { offset_ms: -600_000 },
             ClockChange::Strobe { offset_ms: 5_000, period_ms: 10 },
             ClockChange::Drift { rate_ppm: 50_000.0 },
-            ClockChange::Scramble { max_ms: 90_000, period_ms: 10, seed: 3 },
         ];
         for change in motions {
             let machine = SimulatedClock::new();

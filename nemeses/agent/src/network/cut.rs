@@ -1,31 +1,17 @@
 //! One node's part of a partition: firewall rules that block packets from given addresses.
 //!
-//! The rules live in a dedicated nftables table or iptables chain, which is entered before the
-//! host's rules from the input and forward hooks (the latter covers containers). Filtering by source
-//! on the receiver also blocks multicast, and lets each direction of a link be cut separately.
-
-mod iptables;
-mod nft;
-mod rule;
+//! The rules are entered from the input and forward hooks (the latter covers containers). Filtering
+//! by source on the receiver also blocks multicast, and lets each direction of a link be cut
+//! separately.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
+use super::chain::{Chain, Family};
 use crate::{AgentError, Observation, Primitive, Result, StateDir};
-
-/// A node's packet filter.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Backend {
-    /// nftables: one `inet` table, created in one transaction.
-    Nft,
-    /// The fallback: a chain in the `filter` table of iptables and ip6tables.
-    Iptables,
-}
 
 /// SSH traffic of the controller that must pass although its source is blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -48,12 +34,13 @@ pub enum SshExemption {
 }
 
 impl SshExemption {
-    /// Returns the source address, the iptables port option and the port.
-    pub(crate) const fn parts(self) -> (IpAddr, &'static str, u16) {
-        match self {
+    /// Returns the rule that lets this traffic pass, if it belongs to `family`.
+    pub(super) fn rule(self, family: Family) -> Option<String> {
+        let (from, side, port) = match self {
             Self::ToSshd { from, port } => (from, "dport", port),
             Self::FromSshd { from, port } => (from, "sport", port),
-        }
+        };
+        family.contains(&from).then(|| format!("-s {from} -p tcp --{side} {port} -j RETURN"))
     }
 }
 
@@ -137,9 +124,7 @@ pub struct Roaming {
 /// Blocks packets from some source addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
-    /// The packet filter to use.
-    pub backend: Backend,
-    /// The chain, `DEPOSED` or `DEPOSED-SUFFIX`. The nftables table has this name in lower case.
+    /// The chain, `DEPOSED` or `DEPOSED-SUFFIX`.
     pub chain: String,
     /// The traffic that always passes.
     pub exemptions: BTreeSet<SshExemption>,
@@ -157,48 +142,9 @@ pub struct Cut {
     pub all_traffic: bool,
 }
 
-/// The undo record of a [`Cut`]: the location of its rules.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RuleSet {
-    backend: Backend,
-    chain: String,
-    /// The netfilter queue that gets the packets which would be dropped.
-    queue: Option<u16>,
-}
-
-impl RuleSet {
-    /// Makes the rules queue packets rather than drop them, which only the iptables backend can.
-    pub(crate) fn with_queue(self, queue: u16) -> Self {
-        Self { backend: Backend::Iptables, queue: Some(queue), ..self }
-    }
-
-    fn table(&self) -> String {
-        self.chain.to_lowercase()
-    }
-
-    /// Adds or removes the jumps into the rules, which keep their counters.
-    pub(crate) fn set_enabled(&self, enabled: bool) -> Result<()> {
-        match self.backend {
-            Backend::Nft => nft::set_enabled(self, enabled),
-            Backend::Iptables => iptables::set_enabled(self, enabled),
-        }
-    }
-
-    fn observe(&self, expected: bool) -> Result<Observation> {
-        let present = match self.backend {
-            Backend::Nft => nft::exists(self)?,
-            Backend::Iptables => iptables::exists(self),
-        };
-        let summary =
-            format!("the firewall rules are {}", if present { "present" } else { "absent" });
-        Ok(Observation { holds: present == expected, summary, figures: json!({}) })
-    }
-}
-
-impl Primitive for Cut {
-    type Undo = RuleSet;
-
-    fn plan(&self, _: &StateDir) -> Result<RuleSet> {
+impl Cut {
+    /// Returns the place of the rules in an iptables table.
+    pub(super) fn chain_in(&self, table: &str) -> Result<Chain> {
         let is_suffix =
             |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_uppercase());
         if self.chain != "DEPOSED" && !self.chain.strip_prefix("DEPOSED-").is_some_and(is_suffix) {
@@ -207,31 +153,87 @@ impl Primitive for Cut {
                 format!("the chain {:?} does not belong to deposed", self.chain),
             ));
         }
-        Ok(RuleSet { backend: self.backend, chain: self.chain.clone(), queue: None })
+        Ok(Chain::new(table, &self.chain, &["INPUT", "FORWARD"]))
     }
 
-    fn apply(&self, rules: &RuleSet) -> Result<()> {
-        match rules.backend {
-            Backend::Nft => nft::apply(self, rules),
-            Backend::Iptables => iptables::apply(self, rules),
+    /// Returns the rules of one family, of which the first that matches decides: the exemptions,
+    /// then for each source the store's traffic and the rest. `drop` is the target that drops.
+    pub(super) fn rules(&self, family: Family, drop: &str) -> Vec<String> {
+        let sources = Vec::from_iter(self.sources.iter().filter(|ip| family.contains(ip)));
+        if sources.is_empty() {
+            return Vec::new();
         }
+        let mut rules = Vec::from_iter(self.exemptions.iter().filter_map(|it| it.rule(family)));
+        let (mut tcp, mut other) = (drop, drop);
+        if self.action == BlockAction::Reject {
+            (tcp, other) = ("REJECT --reject-with tcp-reset", "REJECT");
+            // When both ends reject, each must still receive the other's rejections.
+            rules.push("-p tcp --tcp-flags RST RST -j RETURN".into());
+            rules.push(match family {
+                Family::V4 => "-p icmp --icmp-type port-unreachable -j RETURN".into(),
+                Family::V6 => "-p ipv6-icmp --icmpv6-type port-unreachable -j RETURN".into(),
+            });
+        }
+
+        let mut blocked = Vec::from_iter(sources.iter().map(|ip| (format!("-s {ip}"), true)));
+        for address in self.roaming.addresses.iter().filter(|ip| family.contains(ip)) {
+            let through = |mac| format!("-s {address} -m mac --mac-source {mac}");
+            if self.sources.contains(address) {
+                rules.extend(self.roaming.open.iter().map(|mac| through(mac) + " -j RETURN"));
+                rules.push(format!("-s {address} -i lo -j RETURN"));
+            } else {
+                // Rules that only count are not repeated for every interface.
+                let by_port = !self.all_traffic;
+                blocked.extend(self.roaming.blocked.iter().map(|mac| (through(mac), by_port)));
+            }
+        }
+
+        for (source, by_port) in blocked {
+            if by_port {
+                for Port { protocol, number } in &self.ports {
+                    let target = if *protocol == Protocol::Tcp { tcp } else { other };
+                    for side in ["dport", "sport"] {
+                        let port = format!("-p {} --{side} {number}", protocol.as_str());
+                        rules.push(format!("{source} {port} -j {target}"));
+                    }
+                }
+                let by_protocol = |number| format!("{source} -p {number} -j {other}");
+                rules.extend(self.ip_protocols.iter().map(by_protocol));
+            }
+            if self.all_traffic {
+                if tcp != other {
+                    rules.push(format!("{source} -p tcp -j {tcp}"));
+                }
+                rules.push(format!("{source} -j {other}"));
+            }
+        }
+        rules
+    }
+}
+
+impl Primitive for Cut {
+    type Undo = Chain;
+
+    fn plan(&self, _: &StateDir) -> Result<Chain> {
+        self.chain_in("filter")
+    }
+
+    fn apply(&self, chain: &Chain) -> Result<()> {
+        chain.install(|family| self.rules(family, "DROP"))
     }
 
     /// The controller reads the counters itself.
-    fn prove(&self, rules: &RuleSet) -> Result<Observation> {
-        rules.observe(true)
+    fn prove(&self, chain: &Chain) -> Result<Observation> {
+        Ok(chain.observe(true))
     }
 
-    fn undo(rules: &RuleSet) -> Result<()> {
-        match rules.backend {
-            Backend::Nft => nft::undo(rules)?,
-            Backend::Iptables => iptables::undo(rules),
-        }
+    fn undo(chain: &Chain) -> Result<()> {
+        chain.remove();
         Ok(())
     }
 
-    fn prove_undone(rules: &RuleSet) -> Result<Observation> {
-        rules.observe(false)
+    fn prove_undone(chain: &Chain) -> Result<Observation> {
+        Ok(chain.observe(false))
     }
 }
 
@@ -239,10 +241,9 @@ impl Primitive for Cut {
 mod tests {
     use super::*;
 
-    pub(super) fn cut() -> Cut {
+    fn cut() -> Cut {
         let [v4, v6] = ["10.0.0.2", "fd00::2"].map(|ip| ip.parse().unwrap());
         Cut {
-            backend: Backend::Iptables,
             chain: "DEPOSED".into(),
             exemptions: [
                 SshExemption::ToSshd { from: v4, port: 2222 },
@@ -256,6 +257,24 @@ mod tests {
             ip_protocols: [].into(),
             all_traffic: true,
         }
+    }
+
+    #[test]
+    fn each_family_gets_only_its_own_addresses() {
+        assert_eq!(
+            cut().rules(Family::V4, "DROP"),
+            ["-s 10.0.0.2 -p tcp --dport 2222 -j RETURN", "-s 10.0.0.2 -j DROP"]
+        );
+        assert_eq!(
+            Cut { action: BlockAction::Reject, ..cut() }.rules(Family::V6, "DROP"),
+            [
+                "-s fd00::2 -p tcp --sport 22 -j RETURN",
+                "-p tcp --tcp-flags RST RST -j RETURN",
+                "-p ipv6-icmp --icmpv6-type port-unreachable -j RETURN",
+                "-s fd00::2 -p tcp -j REJECT --reject-with tcp-reset",
+                "-s fd00::2 -j REJECT",
+            ]
+        );
     }
 
     #[test]

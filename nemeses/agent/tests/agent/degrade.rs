@@ -5,9 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::node::{Namespace, Node, until};
-use deposed_agent::Spec;
-use deposed_agent::netem::{PeerLink, Shape};
-use deposed_agent::nfqueue::Nfqueue;
+use deposed_agent::{Degrade, Shape, Spec};
 
 const HERE: [&str; 2] = ["10.98.0.1", "fd98::1"];
 const PEER: [&str; 2] = ["10.98.0.2", "fd98::2"];
@@ -23,7 +21,6 @@ struct Link {
 struct Ping {
     sent: u32,
     answered: u32,
-    duplicates: u32,
     least_ms: f64,
 }
 
@@ -50,18 +47,13 @@ impl Link {
         let number = |before: &str| {
             let line = output.lines().find(|line| line.contains(before)).unwrap_or_default();
             let words: Vec<&str> = line.split([' ', '/']).collect();
-            (
-                line.to_owned(),
-                words.iter().filter_map(|word| word.parse::<f64>().ok()).collect::<Vec<_>>(),
-            )
+            words.iter().filter_map(|word| word.parse::<f64>().ok()).collect::<Vec<_>>()
         };
-        let (line, packets) = number("packets transmitted");
-        let duplicates = if line.contains("duplicates") { packets[2] as u32 } else { 0 };
-        let (_, times) = number("rtt min");
+        let packets = number("packets transmitted");
+        let times = number("rtt min");
         Ping {
             sent: packets.first().map_or(0, |n| *n as u32),
             answered: packets.get(1).map_or(0, |n| *n as u32),
-            duplicates,
             least_ms: times.first().copied().unwrap_or(f64::INFINITY),
         }
     }
@@ -119,7 +111,7 @@ impl Link {
 
 fn bad(shape: Shape) -> Spec {
     let peers = PEER.iter().map(|peer| peer.parse().unwrap()).collect();
-    Spec::Nfqueue(Nfqueue { links: vec![PeerLink { peers, shape, exempt: [].into() }], seed: 11 })
+    Spec::Degrade(Degrade { peers: vec![peers], shape, exemptions: [].into(), seed: 11 })
 }
 
 #[test]
@@ -143,38 +135,17 @@ fn packets_are_delayed() {
 }
 
 #[test]
-fn packets_are_lost_and_duplicated() {
+fn packets_are_lost() {
     let link = Link::new();
     let mut node = link.agent();
-    node.try_apply(bad(Shape { loss_pct: 30.0, duplicate_pct: 20.0, ..Shape::default() })).unwrap();
+    node.try_apply(bad(Shape { loss_pct: 30.0, ..Shape::default() })).unwrap();
     for peer in PEER {
         let bad = link.ping(peer, 200);
         assert!((100..180).contains(&bad.answered), "{bad:?}");
-        assert!((10..60).contains(&bad.duplicates), "{bad:?}");
     }
     assert!(node.prove().holds);
     node.undo();
     link.ping_without_loss(PEER[0], 100);
-}
-
-#[test]
-fn corruption_causes_checksum_errors() {
-    let link = Link::new();
-    let mut node = link.agent();
-    let checksum_errors = || {
-        let tcp = link.here.sh("grep ^Tcp: /proc/net/snmp");
-        tcp.trim().rsplit(' ').next().unwrap().parse::<u64>().unwrap()
-    };
-    node.try_apply(bad(Shape { corrupt_pct: 10.0, ..Shape::default() })).unwrap();
-    assert!(link.bulk(1) > 0.0);
-    let seen = node.prove();
-    assert!(seen.holds && seen.summary.contains("corrupted"), "{}", seen.summary);
-    node.undo();
-    // Counted only now, because the packets that close a connection arrive after its last byte.
-    let errors = checksum_errors();
-    assert!(errors > 0);
-    assert!(link.bulk(10) > 0.0);
-    assert_eq!(checksum_errors(), errors);
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! A minimal nfnetlink client (`linux/netfilter/nfnetlink.h`), shared by nftables and packet
-//! queues. The nfq crate covers only the latter.
+//! A minimal nfnetlink client (`linux/netfilter/nfnetlink.h`). The nfq crate hides its socket, so it
+//! can neither wait with a time limit nor enlarge the receive buffer.
 //!
 //! The kernel processes requests synchronously, so responses are available as soon as a send
 //! returns.
@@ -19,17 +19,17 @@ const ERROR: u16 = 2;
 const REQUEST: u16 = 1;
 
 /// `NLM_F_ACK`: requests a response on success too.
-pub(crate) const ACKNOWLEDGE: u16 = 4;
+pub(super) const ACKNOWLEDGE: u16 = 4;
 
 /// The sizes of `nlmsghdr` and of the `nfgenmsg` that follows it.
 const NETLINK_HEADER: usize = 16;
 const NETFILTER_HEADER: usize = 4;
 
 /// A connection to netfilter.
-pub(crate) struct Netfilter(OwnedFd);
+pub(super) struct Netfilter(OwnedFd);
 
 impl Netfilter {
-    pub(crate) fn open() -> io::Result<Self> {
+    pub(super) fn open() -> io::Result<Self> {
         let socket = socket(
             AddressFamily::Netlink,
             SockType::Raw,
@@ -40,14 +40,14 @@ impl Netfilter {
         Ok(Self(socket))
     }
 
-    pub(crate) fn send(&self, messages: &[u8]) -> io::Result<()> {
+    pub(super) fn send(&self, messages: &[u8]) -> io::Result<()> {
         let kernel = NetlinkAddr::new(0, 0);
         sendto(self.0.as_raw_fd(), messages, &kernel, MsgFlags::empty())?;
         Ok(())
     }
 
     /// Receives a message without blocking, truncated to the size of `buffer`.
-    pub(crate) fn receive<'a>(&self, buffer: &'a mut [u8]) -> nix::Result<Option<Answer<'a>>> {
+    pub(super) fn receive<'a>(&self, buffer: &'a mut [u8]) -> nix::Result<Option<Answer<'a>>> {
         match recv(self.0.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT) {
             Ok(length) => Ok(Some(Answer(&buffer[..length]))),
             Err(Errno::EAGAIN) => Ok(None),
@@ -64,16 +64,16 @@ impl AsFd for Netfilter {
 
 /// A message from the kernel.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Answer<'a>(&'a [u8]);
+pub(super) struct Answer<'a>(&'a [u8]);
 
 impl<'a> Answer<'a> {
     #[cfg(test)]
-    pub(crate) const fn new(bytes: &'a [u8]) -> Self {
+    pub(super) const fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
     /// Returns the result of a request, if this is an acknowledgement.
-    pub(crate) fn outcome(&self) -> Option<io::Result<()>> {
+    pub(super) fn outcome(&self) -> Option<io::Result<()>> {
         if self.kind()? != ERROR {
             return None;
         }
@@ -85,12 +85,12 @@ impl<'a> Answer<'a> {
         })
     }
 
-    pub(crate) fn kind(&self) -> Option<u16> {
+    pub(super) fn kind(&self) -> Option<u16> {
         Some(u16::from_ne_bytes(self.0.get(4..6)?.try_into().ok()?))
     }
 
     /// Returns the resource id and the attributes.
-    pub(crate) fn body(&self) -> Option<(u16, impl Iterator<Item = (u16, &'a [u8])>)> {
+    pub(super) fn body(&self) -> Option<(u16, impl Iterator<Item = (u16, &'a [u8])>)> {
         let length = u32::from_ne_bytes(self.0.get(..4)?.try_into().ok()?) as usize;
         let body = self.0.get(NETLINK_HEADER..length)?;
         let resource = u16::from_be_bytes(body.get(2..NETFILTER_HEADER)?.try_into().ok()?);
@@ -111,14 +111,14 @@ fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
 
 /// Attributes under construction.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Attributes(Vec<u8>);
+pub(super) struct Attributes(Vec<u8>);
 
 impl Attributes {
-    pub(crate) const fn new() -> Self {
+    pub(super) const fn new() -> Self {
         Self(Vec::new())
     }
 
-    pub(crate) fn bytes(mut self, kind: u16, payload: &[u8]) -> Self {
+    pub(super) fn bytes(mut self, kind: u16, payload: &[u8]) -> Self {
         self.0.extend((4 + payload.len() as u16).to_ne_bytes());
         self.0.extend(kind.to_ne_bytes());
         self.0.extend(payload);
@@ -127,34 +127,18 @@ impl Attributes {
     }
 
     /// Appends a big-endian integer.
-    pub(crate) fn number(self, kind: u16, number: u32) -> Self {
+    pub(super) fn number(self, kind: u16, number: u32) -> Self {
         self.bytes(kind, &number.to_be_bytes())
     }
 
-    /// Appends a NUL-terminated string.
-    pub(crate) fn text(self, kind: u16, text: &str) -> Self {
-        self.bytes(kind, &[text.as_bytes(), &[0]].concat())
-    }
-
-    pub(crate) fn nested(self, kind: u16, attributes: &Self) -> Self {
-        const NESTED: u16 = 1 << 15;
-        self.bytes(kind | NESTED, &attributes.0)
-    }
-
-    /// Appends other attributes.
-    pub(crate) fn and(mut self, attributes: &Self) -> Self {
-        self.0.extend(&attributes.0);
-        self
-    }
-
     /// Encodes a request with these attributes.
-    pub(crate) fn message(self, kind: u16, flags: u16, family: u8, resource: u16) -> Vec<u8> {
+    pub(super) fn message(self, kind: u16, flags: u16, resource: u16) -> Vec<u8> {
         let length = (NETLINK_HEADER + NETFILTER_HEADER + self.0.len()) as u32;
         let mut bytes = length.to_ne_bytes().to_vec();
         bytes.extend(kind.to_ne_bytes());
         bytes.extend((REQUEST | flags).to_ne_bytes());
         bytes.extend([0; 8]);
-        bytes.extend([family, 0]);
+        bytes.extend([libc::AF_UNSPEC as u8, 0]);
         bytes.extend(resource.to_be_bytes());
         bytes.extend(self.0);
         bytes
@@ -167,13 +151,12 @@ mod tests {
 
     #[test]
     fn attributes_round_trip_and_truncation_is_detected() {
-        let inner = Attributes::new().number(1, 258);
-        let message = Attributes::new().text(7, "abc").nested(9, &inner).message(5, 0, 2, 29_501);
+        let message = Attributes::new().bytes(7, b"abc").number(9, 258).message(5, 0, 29_501);
         let answer = Answer::new(&message);
         let (resource, read) = answer.body().unwrap();
         assert_eq!(resource, 29_501);
         let read: Vec<(u16, Vec<u8>)> = read.map(|(kind, text)| (kind, text.to_vec())).collect();
-        assert_eq!(read, [(7, b"abc\0".to_vec()), (0x8009, vec![8, 0, 1, 0, 0, 0, 1, 2])]);
+        assert_eq!(read, [(7, b"abc".to_vec()), (9, vec![0, 0, 1, 2])]);
         assert!(Answer::new(&message[..message.len() - 1]).body().is_none());
         assert_eq!(Answer::new(&message).outcome().map(|outcome| outcome.is_ok()), None);
     }

@@ -8,9 +8,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::free_queues;
-use super::queues::Queues;
-use crate::network::cut::RuleSet;
+use super::queues::{self, Queues};
+use crate::network::chain::Chain;
 use crate::sys::files::{read_json, remove, write_json};
 use crate::sys::process::wait_until;
 use crate::{AgentError, Cut, Observation, Primitive, Result, StateDir};
@@ -21,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The time that the holder gets to deliver its packets. Any that are left then are lost.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Keeps back the packets that a cut would drop. It needs iptables, whatever the cut's backend.
+/// Keeps back the packets that a cut would drop.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delay {
     /// The rules that select the packets.
@@ -31,7 +30,7 @@ pub struct Delay {
 /// The undo record of a [`Delay`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DelayUndo {
-    rules: RuleSet,
+    rules: Chain,
     queue: u16,
     /// The file whose existence tells the holder to deliver.
     order: PathBuf,
@@ -45,9 +44,9 @@ impl Primitive for Delay {
     const HELD: bool = true;
 
     fn plan(&self, state: &StateDir) -> Result<DelayUndo> {
-        let queue = free_queues(1)?;
+        let queue = queues::find_free(1)?;
         Ok(DelayUndo {
-            rules: self.cut.plan(state)?.with_queue(queue),
+            rules: self.cut.chain_in("mangle")?,
             queue,
             order: state.volatile().join(format!("queue-{queue}.order")),
             receipt: state.volatile().join(format!("queue-{queue}.receipt")),
@@ -62,8 +61,8 @@ impl Primitive for Delay {
     fn hold(&self, undo: &DelayUndo, ready: &Path) -> Result<()> {
         let failed = |error: io::Error| AgentError::new("keep packets in a queue", error);
         let queues = Queues::open().map_err(failed)?;
-        queues.bind(undo.queue, false).map_err(failed)?;
-        self.cut.apply(&undo.rules)?;
+        queues.bind(undo.queue).map_err(failed)?;
+        undo.rules.install(|family| self.cut.rules(family, &queues::target(undo.queue)))?;
         fs::write(ready, "").map_err(AgentError::at("write", ready))?;
         keep_packets(queues, undo).map_err(failed)
     }
@@ -94,15 +93,15 @@ impl Primitive for Delay {
 
 /// Keeps every packet until the order to deliver, and passes later ones on. Returns only on an error.
 fn keep_packets(mut queues: Queues, undo: &DelayUndo) -> io::Result<()> {
-    let (mut kept, mut buffer, mut has_delivered) = (Vec::new(), Vec::new(), false);
+    let (mut kept, mut has_delivered) = (Vec::new(), false);
     loop {
         for _ in 0..BATCH {
-            let Some(packet) = queues.next(&mut buffer)? else { break };
+            let Some(packet) = queues.next()? else { break };
             kept.push(packet.id);
         }
         if undo.order.exists() {
             for batch in kept.chunks(BATCH) {
-                batch.iter().for_each(|&id| queues.decide(undo.queue, id, true, None));
+                batch.iter().for_each(|&id| queues.decide(undo.queue, id, true));
                 queues.flush()?;
             }
             if !has_delivered {

@@ -1,16 +1,21 @@
 //! The netfilter queue protocol (`linux/netfilter/nfnetlink_queue.h`): the kernel sends each queued
 //! packet to the bound socket and waits for a verdict.
 
-use std::io;
+use std::ops::Range;
 use std::os::fd::AsFd;
 use std::time::Duration;
+use std::{fs, io};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::time::TimeSpec;
 
-use crate::sys::netlink::{ACKNOWLEDGE, Answer, Attributes, Netfilter};
+use super::netlink::{ACKNOWLEDGE, Answer, Attributes, Netfilter};
+use crate::{AgentError, Result};
+
+/// The queue numbers to choose from.
+const NUMBERS: Range<u16> = 29_500..29_800;
 
 /// Messages of the subsystem.
 const SUBSYSTEM: u16 = 3 << 8;
@@ -40,7 +45,7 @@ const QUEUE_MAX: u32 = 1 << 16;
 /// The size of the socket's receive buffer, in bytes.
 const BUFFER: usize = 32 << 20;
 
-/// The number of bytes copied per packet when the contents are not needed.
+/// The number of bytes copied per packet. Only its length is of interest.
 const HEAD: u32 = 64;
 
 /// Largest packet, and what surrounds it in a message.
@@ -53,8 +58,6 @@ pub(super) struct Packet {
     pub(super) id: u32,
     /// The full length in bytes.
     pub(super) length: u64,
-    /// The packet from its IP header on, possibly truncated.
-    pub(super) contents: Vec<u8>,
 }
 
 /// A connection to the kernel's queues.
@@ -62,11 +65,24 @@ pub(super) struct Queues {
     netfilter: Netfilter,
     /// Verdicts that were not sent yet.
     verdicts: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
-/// A message about a queue.
-fn message(kind: u16, flags: u16, queue: u16, attributes: Attributes) -> Vec<u8> {
-    attributes.message(kind, flags, libc::AF_UNSPEC as u8, queue)
+/// Returns the first of `wanted` consecutive queue numbers that are not in use.
+pub(super) fn find_free(wanted: u16) -> Result<u16> {
+    // The file is missing until some queue has been bound.
+    let taken = fs::read_to_string("/proc/net/netfilter/nfnetlink_queue").unwrap_or_default();
+    let taken: Vec<u16> =
+        taken.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok()).collect();
+    NUMBERS
+        .step_by(usize::from(wanted))
+        .find(|first| !taken.iter().any(|queue| (*first..first + wanted).contains(queue)))
+        .ok_or_else(|| AgentError::new("find a queue of packets", "all are in use"))
+}
+
+/// Returns the iptables target of a queue. If its holder dies, packets bypass it.
+pub(super) fn target(queue: u16) -> String {
+    format!("NFQUEUE --queue-num {queue} --queue-bypass")
 }
 
 fn number(bytes: &[u8]) -> Option<u32> {
@@ -78,17 +94,17 @@ fn parse_packet(answer: Answer<'_>) -> Option<Packet> {
         return None;
     }
     let (queue, attributes) = answer.body()?;
-    let (mut id, mut whole, mut contents) = (None, None, Vec::new());
+    let (mut id, mut whole, mut copied) = (None, None, 0);
     for (kind, payload) in attributes {
         match kind {
             PACKET_HEADER => id = number(payload),
             WHOLE_LENGTH => whole = number(payload),
-            PAYLOAD => contents = payload.to_vec(),
+            PAYLOAD => copied = payload.len() as u64,
             _ => {}
         }
     }
-    let length = whole.map_or(contents.len() as u64, u64::from);
-    Some(Packet { queue, id: id?, length, contents })
+    let length = whole.map_or(copied, u64::from);
+    Some(Packet { queue, id: id?, length })
 }
 
 impl Queues {
@@ -96,34 +112,24 @@ impl Queues {
     pub(super) fn open() -> io::Result<Self> {
         let netfilter = Netfilter::open()?;
         setsockopt(&netfilter, sockopt::RcvBufForce, &BUFFER)?;
-        Ok(Self { netfilter, verdicts: Vec::new() })
+        Ok(Self { netfilter, verdicts: Vec::new(), buffer: vec![0; MESSAGE_MAX] })
     }
 
-    /// Binds a queue. With `contents`, packets are segmented and copied whole.
-    pub(super) fn bind(&self, queue: u16, contents: bool) -> io::Result<()> {
+    /// Binds a queue, whose packets then come to this connection.
+    pub(super) fn bind(&self, queue: u16) -> io::Result<()> {
         const BIND: u8 = 1;
         const COPY_PACKET: u8 = 2;
-        let range = if contents { 0xffff } else { HEAD };
-        let mut parameters = range.to_be_bytes().to_vec();
-        parameters.push(COPY_PACKET);
-        let flags = if contents { FAIL_OPEN } else { FAIL_OPEN | GSO };
-        self.configure(queue, &[(COMMAND, &[BIND, 0, 0, 0])])?;
-        self.configure(
-            queue,
-            &[
-                (PARAMETERS, &parameters),
-                (LENGTH_MAX, &QUEUE_MAX.to_be_bytes()),
-                (FLAGS, &flags.to_be_bytes()),
-                (MASK, &(FAIL_OPEN | GSO).to_be_bytes()),
-            ],
-        )
+        self.configure(queue, Attributes::new().bytes(COMMAND, &[BIND, 0, 0, 0]))?;
+        let settings = Attributes::new()
+            .bytes(PARAMETERS, &[&HEAD.to_be_bytes()[..], &[COPY_PACKET]].concat())
+            .number(LENGTH_MAX, QUEUE_MAX)
+            .number(FLAGS, FAIL_OPEN | GSO)
+            .number(MASK, FAIL_OPEN | GSO);
+        self.configure(queue, settings)
     }
 
-    fn configure(&self, queue: u16, attributes: &[(u16, &[u8])]) -> io::Result<()> {
-        let attributes = attributes
-            .iter()
-            .fold(Attributes::new(), |all, (kind, payload)| all.bytes(*kind, payload));
-        self.netfilter.send(&message(CONFIGURE, ACKNOWLEDGE, queue, attributes))?;
+    fn configure(&self, queue: u16, attributes: Attributes) -> io::Result<()> {
+        self.netfilter.send(&attributes.message(CONFIGURE, ACKNOWLEDGE, queue))?;
         let mut buffer = vec![0; MESSAGE_MAX];
         // Skip packets from queues that are already bound.
         while let Some(answer) = self.netfilter.receive(&mut buffer)? {
@@ -135,10 +141,9 @@ impl Queues {
     }
 
     /// The next packet, if there is one.
-    pub(super) fn next(&self, buffer: &mut Vec<u8>) -> io::Result<Option<Packet>> {
-        buffer.resize(MESSAGE_MAX, 0);
+    pub(super) fn next(&mut self) -> io::Result<Option<Packet>> {
         loop {
-            match self.netfilter.receive(buffer) {
+            match self.netfilter.receive(&mut self.buffer) {
                 Ok(None) => return Ok(None),
                 Ok(Some(answer)) => {
                     if let Some(packet) = parse_packet(answer) {
@@ -161,16 +166,11 @@ impl Queues {
         }
     }
 
-    /// Buffers a verdict, optionally with replacement contents, until [`Queues::flush`].
-    pub(super) fn decide(&mut self, queue: u16, id: u32, passes: bool, contents: Option<&[u8]>) {
-        let mut header = u32::from(passes).to_be_bytes().to_vec();
-        header.extend(id.to_be_bytes());
+    /// Buffers a verdict until [`Queues::flush`].
+    pub(super) fn decide(&mut self, queue: u16, id: u32, passes: bool) {
+        let header = [u32::from(passes).to_be_bytes(), id.to_be_bytes()].concat();
         let decision = Attributes::new().bytes(VERDICT_HEADER, &header);
-        let decision = match contents {
-            Some(contents) => decision.bytes(PAYLOAD, contents),
-            None => decision,
-        };
-        self.verdicts.extend(message(VERDICT, 0, queue, decision));
+        self.verdicts.extend(decision.message(VERDICT, 0, queue));
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
@@ -193,19 +193,18 @@ mod tests {
             .bytes(PACKET_HEADER, &[0, 0, 1, 2, 8, 0, 3])
             .number(WHOLE_LENGTH, 1500)
             .bytes(PAYLOAD, &[0x45, 1, 2, 3, 4]);
-        let bytes = message(PACKET, 0, 7301, packet);
+        let bytes = packet.message(PACKET, 0, 7301);
         let packet = parse_packet(Answer::new(&bytes)).unwrap();
-        let expected =
-            Packet { queue: 7301, id: 258, length: 1500, contents: vec![0x45, 1, 2, 3, 4] };
+        let expected = Packet { queue: 7301, id: 258, length: 1500 };
         assert_eq!(packet, expected);
     }
 
     #[test]
     fn ignores_other_and_truncated_messages() {
         let verdict = Attributes::new().bytes(VERDICT_HEADER, &[0; 8]);
-        assert_eq!(parse_packet(Answer::new(&message(VERDICT, 0, 1, verdict))), None);
+        assert_eq!(parse_packet(Answer::new(&verdict.message(VERDICT, 0, 1))), None);
         let packet = Attributes::new().bytes(PACKET_HEADER, &[0; 7]);
-        let packet = message(PACKET, 0, 1, packet);
+        let packet = packet.message(PACKET, 0, 1);
         for length in 0..packet.len() - 1 {
             assert_eq!(parse_packet(Answer::new(&packet[..length])), None);
         }

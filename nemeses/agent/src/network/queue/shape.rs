@@ -10,10 +10,6 @@ use serde::{Deserialize, Serialize};
 pub struct Shape {
     /// The percentage of packets that are dropped.
     pub loss_pct: f64,
-    /// The percentage that are duplicated.
-    pub duplicate_pct: f64,
-    /// The percentage with a flipped bit, which the receiver's checksums usually detect.
-    pub corrupt_pct: f64,
     /// The percentage that skip the delay and so overtake others.
     pub reorder_pct: f64,
     /// The delay, in milliseconds.
@@ -25,12 +21,12 @@ pub struct Shape {
 }
 
 /// The longest queueing delay on a rate-limited link. Excess packets are dropped.
-pub(super) const BACKLOG_MAX: Duration = Duration::from_secs(1);
+const BACKLOG_MAX: Duration = Duration::from_secs(1);
 
 impl Shape {
     /// Returns the reason why the parameters are invalid, if they are.
     pub fn validation_error(&self) -> Option<&'static str> {
-        let percentages = [self.loss_pct, self.duplicate_pct, self.corrupt_pct, self.reorder_pct];
+        let percentages = [self.loss_pct, self.reorder_pct];
         let amounts = [self.delay_ms, self.jitter_ms, self.rate_kbit];
         if percentages.iter().any(|p| !(0.0..=100.0).contains(p)) {
             Some("a percentage is between 0 and 100")
@@ -46,32 +42,23 @@ impl Shape {
             None
         }
     }
-
-    /// Whether the contents of packets are needed, and not only their lengths.
-    pub(crate) fn needs_contents(&self) -> bool {
-        self.duplicate_pct > 0.0 || self.corrupt_pct > 0.0
-    }
 }
 
 /// The decision about one packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(super) enum Verdict {
     Lost,
     Passes {
         /// The delivery time, on the same clock as the arrival time.
         at: Duration,
         /// Whether it overtakes others.
         early: bool,
-        /// The bit to flip, counted from its beginning, if any.
-        flip: Option<u64>,
-        /// Whether it is duplicated.
-        duplicate: bool,
     },
 }
 
 /// A seeded simulation of a link.
 #[derive(Debug, Clone)]
-pub(crate) struct Link {
+pub(super) struct Link {
     shape: Shape,
     rng: fastrand::Rng,
     /// The time at which earlier packets will have been transmitted.
@@ -79,13 +66,13 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(shape: Shape, seed: u64) -> Self {
+    pub(super) fn new(shape: Shape, seed: u64) -> Self {
         Self { shape, rng: fastrand::Rng::with_seed(seed), busy_until: Duration::ZERO }
     }
 
     /// Decides on a packet that arrives at `now`.
-    pub(crate) fn verdict(&mut self, now: Duration, bytes: u64) -> Verdict {
-        let Shape { loss_pct, duplicate_pct, corrupt_pct, reorder_pct, .. } = self.shape;
+    pub(super) fn verdict(&mut self, now: Duration, bytes: u64) -> Verdict {
+        let Shape { loss_pct, reorder_pct, .. } = self.shape;
         if self.chance(loss_pct) {
             return Verdict::Lost;
         }
@@ -103,9 +90,7 @@ impl Link {
         let early = self.chance(reorder_pct);
         let varied = self.shape.jitter_ms * (2.0 * self.rng.f64() - 1.0);
         let delay = if early { 0.0 } else { (self.shape.delay_ms + varied).max(0.0) };
-        let flip = self.chance(corrupt_pct).then(|| (self.rng.f64() * bytes as f64 * 8.0) as u64);
-        let duplicate = self.chance(duplicate_pct);
-        Verdict::Passes { at: sent + Duration::from_secs_f64(delay / 1e3), early, flip, duplicate }
+        Verdict::Passes { at: sent + Duration::from_secs_f64(delay / 1e3), early }
     }
 
     fn chance(&mut self, percent: f64) -> bool {
@@ -130,32 +115,14 @@ mod tests {
 
     #[test]
     fn probabilities_match_the_shape() {
-        let shape = Shape {
-            loss_pct: 30.0,
-            duplicate_pct: 20.0,
-            corrupt_pct: 10.0,
-            reorder_pct: 5.0,
-            delay_ms: 50.0,
-            ..Shape::default()
-        };
+        let shape = Shape { loss_pct: 30.0, reorder_pct: 5.0, delay_ms: 50.0, ..Shape::default() };
         let all = verdicts(shape, 100_000, MS);
         assert!((share(&all, |f| *f == Verdict::Lost) - 30.0).abs() < 1.0);
         let passed: Vec<Verdict> = all.into_iter().filter(|f| *f != Verdict::Lost).collect();
-        let of = |is: fn(bool, bool, bool) -> bool| {
-            share(&passed, |verdict| match verdict {
-                Verdict::Passes { early, flip, duplicate, .. } => {
-                    is(*early, flip.is_some(), *duplicate)
-                }
-                Verdict::Lost => false,
-            })
-        };
-        assert!((of(|early, _, _| early) - 5.0).abs() < 1.0);
-        assert!((of(|_, flip, _| flip) - 10.0).abs() < 1.0);
-        assert!((of(|_, _, duplicate| duplicate) - 20.0).abs() < 1.0);
+        let is_early = |f: &Verdict| matches!(f, Verdict::Passes { early: true, .. });
+        assert!((share(&passed, is_early) - 5.0).abs() < 1.0);
         let quiet = verdicts(Shape { delay_ms: 1.0, ..Shape::default() }, 1000, MS);
-        let plain = |f: &Verdict| {
-            matches!(f, Verdict::Passes { early: false, flip: None, duplicate: false, .. })
-        };
+        let plain = |f: &Verdict| matches!(f, Verdict::Passes { early: false, .. });
         assert_eq!(share(&quiet, plain), 100.0);
     }
 

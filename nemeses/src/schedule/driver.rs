@@ -1,0 +1,389 @@
+//! The steps of one injection, whether a lane or a scenario takes them: announce, inject, undo and
+//! recover. Each is recorded in the history with its evidence.
+
+use std::time::Duration;
+
+use deposed_agent::{Spec, UndoScript};
+use deposed_core::{
+    Choice, Effect, EventSender, Evidence, FaultError, ScheduledInjection, StateDetail, Stop,
+    sample_states,
+};
+use deposed_history::{FaultAction, FaultEvent};
+use futures_util::future::join_all;
+use rand::SeedableRng;
+use rand_chacha::ChaCha8Rng;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::coordinator::Coordinator;
+use super::fault::Fault;
+use super::restart::{Restart, restart};
+use crate::Result;
+use crate::membership::has_failed_to_join;
+
+pub(super) const TRIGGER_POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// The number of attempts to heal after the run has ended.
+const FINAL_HEAL_ATTEMPTS: u32 = 4;
+/// The time without other faults in which a removed node has to join, besides a failover.
+const JOIN_TIME: Duration = Duration::from_secs(30);
+
+/// One fault while it is being injected and healed.
+pub(super) struct Driver<'a> {
+    pub(super) fault: &'a mut Fault,
+    pub(super) run: &'a Coordinator,
+    pub(super) index: u32,
+    pub(super) rng: ChaCha8Rng,
+    pub(super) events: EventSender,
+    stop: Stop,
+    pub(super) start: Instant,
+    /// The position of the step in a scenario that the injection belongs to.
+    pub(super) step: Option<usize>,
+    history_closed: bool,
+    /// The latest evidence for the current injection.
+    pub(super) evidence: Option<Evidence>,
+}
+
+/// An injection whose targets are locked.
+pub(super) struct Planned {
+    pub(super) at: Duration,
+    pub(super) choice: Choice,
+    /// The nodes that led when the targets were chosen.
+    pub(super) primaries: Vec<String>,
+    /// How the injection differs from the recorded one that it repeats.
+    pub(super) deviation: Option<String>,
+}
+
+impl<'a> Driver<'a> {
+    pub(super) fn new(
+        fault: &'a mut Fault,
+        run: &'a Coordinator,
+        index: u32,
+        seed: u64,
+        events: EventSender,
+        stop: Stop,
+    ) -> Self {
+        let (rng, start) = (stream(seed, index), Instant::now());
+        run.damage.watch(events.activity());
+        Self {
+            fault,
+            run,
+            index,
+            rng,
+            events,
+            stop,
+            start,
+            step: None,
+            history_closed: false,
+            evidence: None,
+        }
+    }
+
+    /// Records that the run is meant to inject this fault.
+    pub(super) async fn record_plan(&mut self) {
+        self.record(&self.event(0, &[], Value::Null), FaultAction::Plan, None).await;
+    }
+
+    /// Records that an injection begins. Returns the template for its events, and its name.
+    pub(super) async fn announce(&mut self, planned: &Planned) -> (FaultEvent, String) {
+        let choice = &planned.choice;
+        let id = self.run.allot_id();
+        let name = format!(
+            "{}-{id}",
+            self.fault.kind.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
+        );
+        let mut parameters = choice.parameters.clone();
+        if let Some(deviation) = &planned.deviation {
+            set_field(&mut parameters, "deviation", deviation.as_str());
+        }
+        if let Some(step) = self.step {
+            set_field(&mut parameters, "step", step);
+        }
+        set_field(&mut parameters, "family", json!(self.fault.kind.family));
+        let absent = self.absent_nodes(choice);
+        if !absent.is_empty() {
+            set_field(&mut parameters, "absent", absent);
+        }
+        let event = self.event(id, &choice.nodes, parameters);
+        self.sample_positions(&choice.nodes).await;
+        self.record(&event, FaultAction::Inject, None).await;
+        (event, name)
+    }
+
+    /// Returns the nodes that an injection keeps entirely out of the cluster. One that is limited to
+    /// some services or to a port leaves the rest of its nodes in.
+    pub(super) fn absent_nodes(&self, choice: &Choice) -> Vec<String> {
+        let is_limited = self.fault.spec.split(' ').next().is_some_and(|it| it.contains('@'));
+        match self.fault.kind.is_outage && !is_limited {
+            true => self.fault.nemesis.absent_nodes(choice),
+            false => Vec::new(),
+        }
+    }
+
+    /// Journals the fault's undo scripts on their nodes, and applies it.
+    pub(super) async fn inject(&mut self, choice: &Choice, name: &str) -> Result<()> {
+        if self.history_closed {
+            return Err(FaultError::NoTarget("the history is closed".into()));
+        }
+        for (node, script) in self.fault.nemesis.undo_scripts(choice) {
+            let agent = self.run.agents.on(self.run.cx.remote(&node)?).await?;
+            let name = format!("{name}-undo");
+            agent.apply(&name, Spec::UndoScript(UndoScript { name: name.clone(), script })).await?;
+        }
+        self.fault.nemesis.inject(&self.run.cx, choice, name).await
+    }
+
+    /// Appends an injection that was held for `duration` to the run's schedule.
+    pub(super) async fn save_for_replay(&self, planned: &Planned, duration: Duration) {
+        let injection = ScheduledInjection {
+            at_ms: planned.at.as_millis() as u64,
+            duration_ms: duration.as_millis() as u64,
+            fault: self.fault.spec.clone(),
+            choice: planned.choice.clone(),
+            primaries: planned.primaries.clone(),
+        };
+        self.run.save_for_replay(&injection).await;
+    }
+
+    /// Removes the fault, repeatedly until that is proven, the run is over, or the store has had a
+    /// fair chance to take a removed node back.
+    pub(super) async fn undo(
+        &mut self,
+        choice: &Choice,
+        event: &FaultEvent,
+        name: &str,
+    ) -> Evidence {
+        self.fault.nemesis.before_healing().await;
+        self.record(event, FaultAction::Heal, None).await;
+        let (locks, patience) = (&self.run.locks, JOIN_TIME + self.run.timing.failover_limit);
+        locks.begin_healing(self.index);
+        let (mut final_attempts, mut period, mut since) =
+            (0, locks.healing_period(), Instant::now());
+        loop {
+            final_attempts += u32::from(self.is_stopped());
+            let evidence = conclude(self.remove(choice, name).await);
+            if period.is_none() || period != locks.healing_period() {
+                (period, since) = (locks.healing_period(), Instant::now());
+            }
+            if evidence.effect == Effect::Proven
+                || final_attempts == FINAL_HEAL_ATTEMPTS
+                || has_failed_to_join(&evidence) && since.elapsed() > patience
+            {
+                return evidence;
+            }
+            tracing::warn!(name, "not healed yet: {}", evidence.summary);
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// Restarts services if necessary, and records the `evidence` of [`Self::undo`] with the
+    /// outcome. Returns the nodes that failed to restart.
+    pub(super) async fn recover(
+        &mut self,
+        choice: &Choice,
+        event: &FaultEvent,
+        name: &str,
+        mut evidence: Evidence,
+    ) -> Result<Vec<String>> {
+        // That is the store's doing, so the run goes on. Nothing may start a node that is no member.
+        if has_failed_to_join(&evidence) {
+            self.record(event, FaultAction::Heal, Some(evidence)).await;
+            return self.discard_undo_scripts(choice, name).await.map(|()| choice.nodes.clone());
+        }
+        let (healed, mut failed) = (evidence.effect == Effect::Proven, Vec::new());
+        if healed && self.fault.kind.restarts_services {
+            failed = self.restart_services(&choice.nodes, &mut evidence).await;
+            let seen = self.verify_restarted(choice, event, &failed).await;
+            let seen = seen.filter(|_| failed.is_empty());
+            evidence.summary.extend(seen.map(|summary| format!("; {summary}")));
+        }
+        self.record(event, FaultAction::Heal, Some(evidence)).await;
+        self.sample_positions(&choice.nodes).await;
+        healed.then_some(failed).ok_or_else(|| FaultError::NotHealed {
+            fault: name.to_owned(),
+            nodes: choice.nodes.join(" "),
+        })
+    }
+
+    /// Adds the evidence that a fault has only after the restart, if any, to that of its injection.
+    /// Returns its summary.
+    async fn verify_restarted(
+        &mut self,
+        choice: &Choice,
+        event: &FaultEvent,
+        failed: &[String],
+    ) -> Option<String> {
+        let later = match self.fault.nemesis.series() {
+            Some(_) if !failed.is_empty() => {
+                Err(FaultError::Contradicted(format!("{} failed to restart", failed.join(" "))))
+            }
+            _ => self.fault.nemesis.verify_restarted(&self.run.cx, choice).await,
+        };
+        let (later, mut evidence) = (conclude(later.transpose()?), self.evidence.clone()?);
+        if later.effect != Effect::Proven {
+            evidence.effect = Effect::Indeterminate;
+        }
+        evidence.summary += &format!("; then {}", later.summary);
+        self.record(event, FaultAction::Hold, Some(evidence)).await;
+        Some(later.summary)
+    }
+
+    /// Records the positions of nodes that this fault is about to stop, or has just restarted.
+    async fn sample_positions(&self, nodes: &[String]) {
+        let cx = &self.run.cx;
+        if let Some(probe) = cx.system.state_probe().filter(|_| self.fault.kind.restarts_services) {
+            // Asking a store that is down would only run into the time limit.
+            let up = nodes.iter().filter(|n| !self.run.locks.is_stopped_by_another(self.index, n));
+            let remotes: Vec<_> = up.filter_map(|node| Some(&**cx.remote(node).ok()?)).collect();
+            let sampling = sample_states(probe, remotes, StateDetail::Position, &self.events);
+            // A node that does not answer at once must not hold up the schedule.
+            let _ = tokio::time::timeout(Duration::from_millis(500), sampling).await;
+        }
+    }
+
+    /// Makes one attempt to remove the fault. On success, discards the journaled undo scripts.
+    pub(super) async fn remove(&mut self, choice: &Choice, name: &str) -> Result<Evidence> {
+        let evidence = self.fault.nemesis.heal(&self.run.cx, choice, name).await?;
+        if evidence.effect == Effect::Proven {
+            self.discard_undo_scripts(choice, name).await?;
+        }
+        Ok(evidence)
+    }
+
+    async fn discard_undo_scripts(&self, choice: &Choice, name: &str) -> Result<()> {
+        for (node, _) in self.fault.nemesis.undo_scripts(choice) {
+            let agent = self.run.agents.on(self.run.cx.remote(&node)?).await?;
+            agent.undo(&format!("{name}-undo")).await?;
+        }
+        Ok(())
+    }
+
+    /// Restarts the services of `nodes` and adds the outcomes to the evidence of healing. Returns
+    /// the nodes that failed.
+    pub(super) async fn restart_services(
+        &self,
+        nodes: &[String],
+        evidence: &mut Evidence,
+    ) -> Vec<String> {
+        let Coordinator { cx, locks, .. } = self.run;
+        locks.begin_recovery(self.index);
+        let (mut restarts, mut failed) = (Vec::new(), Vec::new());
+        // A step of a series is verified after the restart, and keeps its node until then.
+        let is_series = self.fault.nemesis.series().is_some();
+        for node in nodes {
+            restarts.push(async move {
+                let outcome = restart(cx, node, locks, self.stop.clone()).await;
+                if !is_series {
+                    locks.unlock_node(self.index, node);
+                }
+                (node, outcome)
+            });
+        }
+        for (node, outcome) in join_all(restarts).await {
+            let state = match outcome {
+                Restart::Ready => "is ready",
+                Restart::Undecided => "was not ready when the run ended",
+                Restart::TakenOver => "is left to the next fault",
+                Restart::Failed(reason) => {
+                    failed.push(node.clone());
+                    set_field(&mut evidence.figures, node, json!({ "failed_restart": reason }));
+                    "FAILED to restart"
+                }
+            };
+            evidence.summary += &format!("; {node} {state}");
+        }
+        failed
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.history_closed || self.stop.is_set()
+    }
+
+    /// Waits for `condition`, at most until `deadline` in run time or until the lane is stopped.
+    pub(super) async fn wait(&mut self, deadline: Duration, condition: impl Future<Output = ()>) {
+        if !self.history_closed {
+            tokio::select! {
+                _ = timeout_at(self.start + deadline, condition) => {}
+                () = self.stop.wait() => {}
+            }
+        }
+    }
+
+    /// Waits until the lane is stopped.
+    pub(super) async fn await_stop(&mut self) {
+        if !self.history_closed {
+            self.stop.wait().await;
+        }
+    }
+
+    /// Sleeps until `time` in run time. Returns false if the lane was stopped.
+    pub(super) async fn sleep_until(&mut self, time: Duration) -> bool {
+        self.wait(time, std::future::pending()).await;
+        !self.is_stopped()
+    }
+
+    /// Sleeps for `duration`. Returns false if the lane was stopped.
+    pub(super) async fn sleep(&mut self, duration: Duration) -> bool {
+        self.sleep_until(self.start.elapsed() + duration).await
+    }
+
+    /// Builds the template for the events of one injection.
+    fn event(&self, id: u64, nodes: &[String], parameters: Value) -> FaultEvent {
+        FaultEvent {
+            fault: self.fault.kind.name.clone(),
+            id,
+            lane: self.fault.spec.clone(),
+            action: FaultAction::Plan,
+            choice: parameters.into(),
+            nodes: nodes.to_vec(),
+            impact: self.fault.kind.impact,
+            evidence: None,
+        }
+    }
+
+    pub(super) async fn record(
+        &mut self,
+        template: &FaultEvent,
+        action: FaultAction,
+        evidence: Option<Evidence>,
+    ) {
+        if action != FaultAction::Heal {
+            self.evidence.clone_from(&evidence);
+        }
+        let evidence = evidence.map(|Evidence { effect, summary, figures }| {
+            tracing::info!(fault = template.fault, id = template.id, ?action, %effect, "{summary}");
+            deposed_history::Evidence { effect, summary, figures: figures.into() }
+        });
+        if !self.history_closed {
+            let op = FaultEvent { action, evidence, ..template.clone() }.to_op();
+            self.history_closed =
+                self.events.record_nemesis(&op.f, op.kind, op.value).await.is_err();
+        }
+    }
+
+    pub(super) async fn record_skipped(&mut self, parameters: Value, reason: String) {
+        let event = self.event(self.run.allot_id(), &[], parameters);
+        self.record(&event, FaultAction::Inject, None).await;
+        self.record(&event, FaultAction::Inject, Some(Evidence::new(Effect::Skipped, reason)))
+            .await;
+    }
+}
+
+/// Returns the random numbers of the lane at `index`, which are independent of all others.
+pub(super) fn stream(seed: u64, index: u32) -> ChaCha8Rng {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    rng.set_stream(u64::from(index) + 1);
+    rng
+}
+
+/// Turns a failure to collect evidence into indeterminate evidence.
+pub(super) fn conclude(result: Result<Evidence>) -> Evidence {
+    result.unwrap_or_else(|error| Evidence::new(Effect::Indeterminate, error.to_string()))
+}
+
+/// Sets a field, first wrapping any value from a custom nemesis that is not an object.
+fn set_field(object: &mut Value, key: &str, value: impl Into<Value>) {
+    if !object.is_object() && !object.is_null() {
+        *object = json!({ "value": object.take() });
+    }
+    object[key] = value.into();
+}

@@ -1,0 +1,49 @@
+//! A fault as the user specified it, with the nemesis that carries it out.
+
+use deposed_core::scenario::Role;
+use deposed_core::{FaultContext, FaultError, Nemesis};
+
+use crate::Result;
+use crate::kind::{AT_CRASH_POINTS, NemesisKind};
+
+/// A parsed fault specification with its nemesis.
+pub(crate) struct Fault {
+    pub(crate) spec: String,
+    pub(crate) kind: NemesisKind,
+    pub(crate) nemesis: Box<dyn Nemesis>,
+    /// Whether the specification names nodes. A replay does not replace those.
+    pub(crate) names_nodes: bool,
+    pub(crate) names_primaries: bool,
+    /// Whether the fault waits for an untried crash point, of which there may be none left.
+    pub(crate) is_exploring: bool,
+    /// The roles of a scenario that the specification names.
+    pub(crate) roles: Vec<Role>,
+}
+
+impl Fault {
+    /// Names what the fault needs of the nodes: its kind, and whether it traces the store.
+    pub(super) fn need(&self) -> String {
+        let suffix = if self.spec.contains(' ') { AT_CRASH_POINTS } else { "" };
+        format!("{}{suffix}", self.kind.name)
+    }
+
+    /// Checks the nodes before the system is set up.
+    pub(crate) async fn prepare(&mut self, cx: &FaultContext) -> Result<()> {
+        self.nemesis.prepare(cx).await.map_err(|error| self.qualify(error))
+    }
+
+    /// Inspects the running system before the first injection.
+    pub(super) async fn baseline(&mut self, cx: &FaultContext) -> Result<()> {
+        self.nemesis.baseline(cx).await.map_err(|error| self.qualify(error))
+    }
+
+    /// Prefixes a refusal with the specification that caused it.
+    fn qualify(&self, error: FaultError) -> FaultError {
+        match error {
+            FaultError::Unsupported(reason) => {
+                FaultError::Unsupported(format!("{}: {reason}", self.spec))
+            }
+            other => other,
+        }
+    }
+}
