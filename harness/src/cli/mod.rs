@@ -5,7 +5,6 @@ mod check;
 mod client;
 mod compare;
 mod completions;
-mod convert;
 mod doctor;
 mod doctor_system;
 mod export;
@@ -78,7 +77,6 @@ enum Command {
     Runs(runs::Args),
     Lab(lab::Args),
     Heal(heal::Args),
-    Convert(convert::Args),
     Schema(schema::Args),
     Completions(completions::Args),
     // Only packagers need it.
@@ -132,7 +130,6 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Runs(args) => runs::main(&args),
         Command::Lab(args) => lab::main(args, &registry),
         Command::Heal(args) => heal::main(&args),
-        Command::Convert(args) => convert::main(&args),
         Command::Schema(args) => schema::main(&args),
         Command::Completions(args) => completions::main(&args),
         Command::Man(args) => man::main(&args),

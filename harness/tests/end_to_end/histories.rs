@@ -1,6 +1,5 @@
-//! Converting and checking history files from other tools.
+//! Checking history files from other tools.
 
-use std::fs;
 use std::process::Command;
 
 use crate::sandbox::{Finished, Sandbox};
@@ -24,30 +23,21 @@ fn a_guarantee_that_the_model_does_not_check_is_refused() {
 }
 
 #[test]
-fn a_converted_history_is_checked_like_the_original() {
+fn a_foreign_history_is_checked_whether_or_not_it_is_compressed() {
     let sandbox = Sandbox::new();
-    let original = sandbox.write("foreign.edn", FOREIGN);
-    let check = |file: &str| sandbox.run(&format!("check {file} --model register"));
-    check(&original.display().to_string()).exits(1).prints(&["read 2, which nobody wrote"]);
-    for (format, compressed) in
-        [("jsonl", ""), ("edn", ""), ("json", ""), ("jsonl", ".zst"), ("edn", ".gz")]
-    {
-        let converted = sandbox.dir.path().join(format!("converted.{format}{compressed}"));
-        let (from, to) = (original.display(), converted.display());
-        sandbox.run(&format!("convert {from} --to {format} -o {to}")).exits(0);
-        check(&to.to_string()).exits(1).prints(&["read 2, which nobody wrote"]);
-        let is_text = fs::read_to_string(&converted).is_ok_and(|text| text.contains("write"));
-        assert_eq!(is_text, compressed.is_empty(), "{to}");
+    let plain = sandbox.write("foreign.edn", FOREIGN);
+    let compressed = plain.with_extension("edn.zst");
+    std::fs::write(&compressed, zstd::encode_all(FOREIGN.as_bytes(), 1).unwrap()).unwrap();
+    for file in [plain, compressed] {
+        let check = format!("check {} --model register", file.display());
+        sandbox.run(&check).exits(1).prints(&["read 2, which nobody wrote"]);
     }
 }
 
 #[test]
-fn a_failed_conversion_leaves_the_output_unchanged() {
+fn flags_that_do_not_suit_a_file_are_refused() {
     let sandbox = Sandbox::new();
     let original = sandbox.write("foreign.edn", FOREIGN).display().to_string();
-    sandbox.run(&format!("convert {original} --to log -o {original}")).exits(64).prints(&["jsonl"]);
-    assert_eq!(fs::read_to_string(&original).unwrap(), FOREIGN);
-    sandbox.run(&format!("convert {original} --to json -o /dev/full")).exits(3);
     let nowhere = sandbox.dir.path().join("foreign.edn/drawn");
     let draw = format!("check {original} --model register --draw {}", nowhere.display());
     sandbox.run(&draw).exits(64).prints(&["--draw"]);

@@ -74,6 +74,12 @@ impl Sandbox {
         self.results().join("latest").canonicalize().unwrap()
     }
 
+    /// Returns the text of the latest run's history.
+    pub(crate) fn history_text(&self) -> String {
+        let file = std::fs::File::open(self.latest().join("history.jsonl.zst")).unwrap();
+        String::from_utf8(zstd::decode_all(file).unwrap()).unwrap()
+    }
+
     pub(crate) fn json(&self, name: &str) -> Value {
         serde_json::from_slice(&std::fs::read(self.latest().join(name)).unwrap()).unwrap()
     }

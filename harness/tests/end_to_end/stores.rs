@@ -73,10 +73,7 @@ fn patroni_keeps_its_commits_in_a_switchover() {
 fn zookeeper_fences_a_suspended_lock_holder() {
     let sandbox = Sandbox::new();
     sandbox.run("run zookeeper --workload lock -o suspend-one-in=2 --concurrency 30 --faults none --time 15s").exits(0);
-    sandbox
-        .run("convert results/latest/history.jsonl.zst --to jsonl")
-        .exits(0)
-        .prints(&["stale-token"]);
+    assert!(sandbox.history_text().contains("stale-token"));
 }
 
 #[test]

@@ -219,10 +219,8 @@ fn secrets_appear_nowhere_in_the_run_directory() {
     let flags = format!("{} --set password=hunter2's", until_writes(50));
     let output =
         run_store(&sandbox, "echo login {{ options.password }}", leak, &flags).exits(0).text;
-    let history = sandbox
-        .run("convert --to jsonl results/latest/history.jsonl.zst")
-        .prints(&["denied: [redacted]"])
-        .text;
+    let history = sandbox.history_text();
+    assert!(history.contains("denied: [redacted]"));
     assert!(!output.contains("hunter2") && !history.contains("hunter2"));
     let grep = |text| {
         Finished::of(
