@@ -7,7 +7,7 @@ use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::Coverage;
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
 use crate::assessment::GuaranteeResult;
@@ -51,7 +51,7 @@ pub struct Results {
     #[serde(default)]
     pub failovers: Option<u64>,
     /// The reasons why the run did not test enough to be `valid`.
-    #[serde(default, deserialize_with = "gaps_of_any_schema")]
+    #[serde(default)]
     pub gaps: Vec<Gap>,
     /// The state of each node and kind of operation after all faults were healed.
     #[serde(default)]
@@ -141,21 +141,6 @@ impl Assessment<'_> {
             logs,
         }
     }
-}
-
-/// Also reads the gaps of schema 3, which are sentences.
-fn gaps_of_any_schema<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Gap>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Stored {
-        Record(Gap),
-        Sentence(String),
-    }
-    let gap = |stored| match stored {
-        Stored::Record(gap) => gap,
-        Stored::Sentence(sentence) => Gap::new(sentence),
-    };
-    Ok(Vec::deserialize(deserializer)?.into_iter().map(gap).collect())
 }
 
 /// Derives an id from the checksums of the store's files or else the versions of its packages.
