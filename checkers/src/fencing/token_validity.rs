@@ -4,15 +4,30 @@
 //! write under 35 is an `unissued-token`. One under 33 that is sent now is a
 //! `stale-token-after-newer-grant`, and also a `use-after-release` if client 1 sent it.
 
+use deposed_history::Position;
 use rustc_hash::FxHashMap;
 
 use super::explain::duration;
 use super::facts::{Facts, Resource, WriteId};
 use super::findings::SweepResults;
 use super::lookup::{MinAbove, MultiMap, last_before};
-use super::tokens::Accepted;
 use crate::AnomalyKind::{StaleTokenAfterNewerGrant, UnissuedToken, UseAfterRelease};
 use crate::EdgeKind;
+
+/// A write with a token that took effect.
+pub(super) struct Accepted {
+    /// The log entry, or the invocation if the resource has no log.
+    pub(super) position: Position,
+    pub(super) token: i64,
+    /// Whether the event itself records the token.
+    pub(super) records_token: bool,
+    pub(super) write: Option<WriteId>,
+    /// The bounds on when the write took effect.
+    pub(super) earliest_ns: Option<u64>,
+    pub(super) latest_ns: u64,
+    /// The index of a write with a greater token that was accepted earlier.
+    pub(super) superseded_by: Option<usize>,
+}
 
 pub(super) fn check(
     facts: &Facts<'_>,

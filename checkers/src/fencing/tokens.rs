@@ -14,24 +14,9 @@ use super::explain::Proof;
 use super::facts::{Attempt, Facts, Resource, WriteId};
 use super::findings::SweepResults;
 use super::lookup::MaxBelow;
-use super::token_validity;
+use super::token_validity::{self, Accepted};
 use crate::AnomalyKind::{StaleTokenAccepted, TokenRegression};
 use crate::{EdgeKind, Exhausted};
-
-/// A write with a token that took effect.
-pub(super) struct Accepted {
-    /// The log entry, or the invocation if the resource has no log.
-    pub(super) position: Position,
-    pub(super) token: i64,
-    /// Whether the event itself records the token.
-    pub(super) records_token: bool,
-    pub(super) write: Option<WriteId>,
-    /// The bounds on when the write took effect.
-    pub(super) earliest_ns: Option<u64>,
-    pub(super) latest_ns: u64,
-    /// The index of a write with a greater token that was accepted earlier.
-    pub(super) superseded_by: Option<usize>,
-}
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut SweepResults) -> Result<(), Exhausted> {
     facts.for_each_resource(|resource| {
