@@ -2,7 +2,7 @@
 
 use crate::UnknownLevel;
 use crate::by_key::ByKey;
-use crate::linearizable::models::{MultiRegister, Register};
+use crate::linearizable::models::Register;
 use crate::{
     Bank, Checker, Consistency, CounterBounds, Fencing, Guarantee, Guarantees, LeaseExpiry,
     Linearizable, ListAppend, LongFork, ModelKind, RwRegister, SetFull, Staleness, TotalQueue,
@@ -56,8 +56,8 @@ pub struct NamedModel {
 
 /// Creates the checker for a model.
 ///
-/// Besides the names in [`MODELS`], this accepts `semaphore:N` for N permits, and `register:N`,
-/// `cas-register:N` and `multi-register:N` for an initial value of N.
+/// Besides the names in [`MODELS`], this accepts `register:N` and `cas-register:N` for an initial
+/// value of N.
 ///
 /// # Errors
 /// [`ModelError::UnknownModel`] if no model has this name; another [`ModelError`] if its number or
@@ -66,22 +66,12 @@ pub fn checker(name: &str, options: &ModelOptions) -> Result<Box<dyn Checker>, M
     if let Some(model) = MODELS.iter().find(|model| model.name == name) {
         return (model.make)(options);
     }
-    let (model, number) = name.split_once(':').ok_or(ModelError::UnknownModel)?;
-    let invalid = || ModelError::InvalidNumber(model.into());
-    let number = number.parse().map_err(|_| invalid());
-    match model {
-        "semaphore" if number == Ok(0) => Err(invalid()),
-        "semaphore" => linearizable(options, ModelKind::Semaphore { permits: number? }),
-        "register" | "cas-register" => {
-            let register = Register { cas: model == "cas-register", initial: Some(number?) };
-            linearizable(options, Linearizable::register(register))
-        }
-        "multi-register" => {
-            let registers = MultiRegister { initial: Some(number?) };
-            linearizable(options, Linearizable::multi_register(registers))
-        }
-        _ => Err(ModelError::UnknownModel),
-    }
+    let Some((model @ ("register" | "cas-register"), number)) = name.split_once(':') else {
+        return Err(ModelError::UnknownModel);
+    };
+    let initial = number.parse().map_err(|_| ModelError::InvalidNumber(model.into()))?;
+    let register = Register { cas: model == "cas-register", initial: Some(initial) };
+    linearizable(options, Linearizable::register(register))
 }
 
 /// Lists the guarantees that a built-in model checks with these options, so that a request for
@@ -92,10 +82,10 @@ pub fn model_guarantees(name: &str, options: &ModelOptions) -> Vec<Guarantee> {
         MutualExclusion, WritesOnce,
     };
     match name.split(':').next().unwrap_or_default() {
-        "register" | "cas-register" | "multi-register" => vec![Linearizability],
-        "kv" | "set" | "list" | "counter" => vec![Linearizability, WritesOnce],
+        "register" | "cas-register" => vec![Linearizability],
+        "kv" | "set" | "counter" => vec![Linearizability, WritesOnce],
         "fifo-queue" => vec![Linearizability, WritesOnce, Fifo],
-        "mutex" | "lock" | "reentrant-lock" | "semaphore" => vec![MutualExclusion],
+        "mutex" | "lock" => vec![MutualExclusion],
         "set-full" if options.consistency.is_some() => vec![Linearizability, WritesOnce],
         "set-full" | "total-queue" => vec![Durability, WritesOnce],
         "counter-bounds" => vec![CounterBounds],
@@ -161,11 +151,6 @@ pub static MODELS: &[NamedModel] = &[
         make: |options| linearizable(options, ModelKind::Kv),
     },
     NamedModel {
-        name: "multi-register",
-        about: "registers read and written together by txn; initially nil, or 0 with multi-register:0; linearizable",
-        make: |options| linearizable(options, ModelKind::MultiRegister),
-    },
-    NamedModel {
         name: "mutex",
         about: "acquire, release by anyone; linearizable",
         make: |options| linearizable(options, ModelKind::Mutex),
@@ -176,16 +161,6 @@ pub static MODELS: &[NamedModel] = &[
         make: |options| linearizable(options, ModelKind::Lock),
     },
     NamedModel {
-        name: "reentrant-lock",
-        about: "a lock that its owner may acquire again; linearizable",
-        make: |options| linearizable(options, ModelKind::ReentrantLock),
-    },
-    NamedModel {
-        name: "semaphore",
-        about: "acquire, release of one permit, or of three with semaphore:3; linearizable",
-        make: |options| linearizable(options, ModelKind::Semaphore { permits: 1 }),
-    },
-    NamedModel {
         name: "fifo-queue",
         about: "enqueue, dequeue in order; linearizable",
         make: |options| linearizable(options, ModelKind::FifoQueue),
@@ -194,11 +169,6 @@ pub static MODELS: &[NamedModel] = &[
         name: "set",
         about: "add, read of all elements; linearizable",
         make: |options| linearizable(options, ModelKind::Set),
-    },
-    NamedModel {
-        name: "list",
-        about: "append, read of all elements; linearizable",
-        make: |options| linearizable(options, ModelKind::List),
     },
     NamedModel {
         name: "counter",
@@ -290,9 +260,7 @@ mod tests {
         for model in MODELS {
             assert!(checker(model.name, &ModelOptions::default()).is_ok());
         }
-        for name in
-            ["", "semaphor", "semaphore:", "semaphore:0", "semaphore:-1", "register:", "mutex:2"]
-        {
+        for name in ["", "registr", "register:-1", "register:", "mutex:2"] {
             assert!(checker(name, &ModelOptions::default()).is_err(), "{name}");
         }
     }
@@ -309,21 +277,5 @@ mod tests {
         };
         assert_eq!(verdict("bank"), Verdict::Invalid);
         assert_eq!(verdict("bank:overdraft"), Verdict::Valid);
-    }
-
-    #[test]
-    fn a_semaphore_has_as_many_permits_as_its_name_says() {
-        let acquire =
-            |process, kind| Op::new(kind, Process::Client(process), "acquire", Value::Nil);
-        let ops: Vec<Op> =
-            (0..3).flat_map(|p| [acquire(p, OpType::Invoke), acquire(p, OpType::Ok)]).collect();
-        let history = History::from_ops(Header::default(), &ops);
-        let verdict = |name| {
-            let checker = checker(name, &ModelOptions::default()).expect("a model");
-            checker.check(&history, &Budget::unlimited()).verdict
-        };
-        assert_eq!(verdict("semaphore:3"), Verdict::Valid);
-        assert_eq!(verdict("semaphore:2"), Verdict::Invalid);
-        assert_eq!(verdict("semaphore"), Verdict::Invalid);
     }
 }

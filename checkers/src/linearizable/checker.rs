@@ -3,7 +3,7 @@
 use deposed_history::{History, Outcome, Position};
 
 use super::decide::{Decision, Method, ObjectChecker};
-use super::models::{Counter, FifoQueue, Kv, List, MultiRegister, Mutex, Register, Semaphore, Set};
+use super::models::{Counter, FifoQueue, Kv, Mutex, Register, Set};
 use super::object::{Object, Objects, Scope, split, without_key};
 use super::reductions::Reductions;
 use super::register::checker::RegisterChecker;
@@ -32,27 +32,16 @@ pub enum ModelKind {
     CasRegister,
     /// `get`, `put`, `append` of strings by key: [`Kv`].
     Kv,
-    /// `txn` of reads and writes of several registers: [`MultiRegister`].
-    MultiRegister,
     /// `acquire`, `release` by anyone: [`Mutex`].
     Mutex,
     /// `acquire`, `release` by the owner: [`Lock`](super::models::Lock).
     Lock,
-    /// Like `Lock`, but the owner may acquire it repeatedly.
-    ReentrantLock,
     /// `enqueue`, `dequeue`: [`FifoQueue`].
     FifoQueue,
     /// `add`, `read` of all elements: [`Set`].
     Set,
     /// `add n`, `read`: [`Counter`].
     Counter,
-    /// `append`, `read` of all elements: [`List`].
-    List,
-    /// `acquire n`, `release n`: [`Semaphore`].
-    Semaphore {
-        /// The total number of permits.
-        permits: u32,
-    },
 }
 
 /// Decides whether a history is linearizable.
@@ -90,28 +79,19 @@ impl Linearizable {
             ModelKind::Register => Self::register(Register::new(false)),
             ModelKind::CasRegister => Self::register(Register::new(true)),
             ModelKind::Kv => Self::with_model(Kv).keyed(true),
-            ModelKind::MultiRegister => Self::multi_register(MultiRegister::default()),
             ModelKind::Mutex => Self::with_model(Mutex),
-            ModelKind::Lock => Self::with_checker(LockChecker { reentrant: false }),
-            ModelKind::ReentrantLock => Self::with_checker(LockChecker { reentrant: true }),
+            ModelKind::Lock => Self::with_checker(LockChecker),
             ModelKind::FifoQueue => {
                 Self::with_checker(SearchChecker::after(unique_queue::decide, FifoQueue))
             }
             ModelKind::Set => Self::with_model(Set),
             ModelKind::Counter => Self::with_model(Counter),
-            ModelKind::List => Self::with_model(List),
-            ModelKind::Semaphore { permits } => Self::with_model(Semaphore { permits }),
         }
     }
 
     /// Creates a checker for a register with a configurable initial value.
     pub fn register(model: Register) -> Self {
         Self::with_checker(RegisterChecker(model))
-    }
-
-    /// Creates a checker for a multi-register with a configurable initial value.
-    pub fn multi_register(model: MultiRegister) -> Self {
-        Self::with_model(model)
     }
 
     /// Creates a checker for a custom model.

@@ -116,7 +116,7 @@ pub(crate) fn split(
         };
         let object = &mut objects[object];
         object.calls.push(id);
-        object.last = object.last.max(last_event(call));
+        object.last = object.last.max(call.last_event());
     }
     Ok(Objects { objects: objects.raw, keyless })
 }
@@ -124,17 +124,13 @@ pub(crate) fn split(
 /// Reports operations without a key as undecided.
 pub(crate) fn without_key(history: &History, keyless: &[CallId]) -> Option<Undecided> {
     let first = keyless.first()?.call(history).invocation();
-    let last = keyless.iter().map(|id| last_event(id.call(history))).max()?;
+    let last = keyless.iter().map(|id| id.call(history).last_event()).max()?;
     let reason = format!(
         "{} operations have no [key value] pair as value, the first at op {}",
         keyless.len(),
         history.op(first).index()
     );
     Some(Undecided { key: None, window: (first, last), reason, known: None })
-}
-
-fn last_event(call: Call) -> Position {
-    call.last_event()
 }
 
 /// The key of the invocation, or else of the completion.

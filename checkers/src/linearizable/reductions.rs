@@ -29,8 +29,8 @@ pub trait Reductions: Model {
         false
     }
 
-    /// Whether `op` is impossible in `state` and in every state that grows from it (V3). The list
-    /// `[1, 2]` rules out a read of `[2, 1, 3]`, but not one of `[1, 2, 3]`.
+    /// Whether `op` is impossible in `state` and in every state that grows from it (V3). The set
+    /// `{1, 2}` rules out a read of `{1, 3}`, but not one of `{1, 2, 3}`.
     fn rules_out(&self, _state: &Self::State, _op: &Self::Op) -> bool {
         false
     }

@@ -81,22 +81,18 @@ const BYTES_PER_NAME: usize = 8 * size_of::<Owner>();
 
 /// Checks a lock. The model is built per object, because it depends on the owner names in the
 /// history.
-pub(crate) struct LockChecker {
-    pub(crate) reentrant: bool,
-}
+pub(crate) struct LockChecker;
 
 impl ObjectChecker for LockChecker {
     fn model_name(&self) -> &str {
-        Lock::model_name(self.reentrant)
+        Lock::NAME
     }
 
     fn decide(&self, scope: Scope<'_>, effort: Effort) -> Decision {
         let calls = || scope.calls.iter().map(|&call| scope.view(call));
         let names = calls().filter(|call| !call.argument().is_nil()).count();
         match scope.budget.hold((names * BYTES_PER_NAME) as u64) {
-            Ok(_memory) => {
-                SearchChecker::new(Lock::from_calls(self.reentrant, calls)).decide(scope, effort)
-            }
+            Ok(_memory) => SearchChecker::new(Lock::from_calls(calls)).decide(scope, effort),
             Err(exhausted) => Decision::exhausted(exhausted),
         }
     }

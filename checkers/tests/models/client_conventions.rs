@@ -434,10 +434,10 @@ fn transactions_that_repeat_others() {
     let garbage = txns(&[("[:r 0 nil] [:r 1 nil]", "[:r 0 [7]] [:r 1 []]")]);
     for (events, level) in [
         (&both_ways, "read-uncommitted"),
-        (&own, "PRAM"),
-        (&own, "causal"),
-        (&garbage, "monotonic-reads"),
-        (&garbage, "sequential"),
+        (&own, "snapshot-isolation"),
+        (&own, "serializable"),
+        (&garbage, "read-uncommitted"),
+        (&garbage, "strong-session-serializable"),
     ] {
         let options = ModelOptions { consistency: Some(level.into()), ..ModelOptions::default() };
         let checker = checker("list-append", &options).expect("a model");
@@ -523,29 +523,6 @@ fn a_lease_outlives_the_connection_of_its_holder() {
     assert_eq!(verdict("fenced-lock", &events("ok")), Verdict::Invalid);
 }
 
-/// Indeterminate transactions excuse neither a read of an unwritten value nor an internally
-/// inconsistent read.
-#[test]
-fn impossible_reads_are_violations() {
-    let txn = |process: usize, kind: &str, mops: &str| {
-        format!("{{:process {process} :type {kind} :f :txn :value [{mops}]}}\n")
-    };
-    let pairs = (0..25).map(|n| (n / 5, n % 5)).filter(|(a, b)| a != b);
-    let crashed = (100..).zip(pairs).map(|(process, (a, b))| {
-        let mops = format!("[:w :x {a}] [:w :x {b}]");
-        txn(process, ":invoke", &mops) + &txn(process, ":info", &mops)
-    });
-    let crashed: String = crashed.collect();
-    let reads = (0..12).map(|n| (format!("[:r :x {}]", n % 5), "[:r :x nil]"));
-    let reads: String =
-        reads.map(|(read, asked)| txn(0, ":invoke", asked) + &txn(0, ":ok", &read)).collect();
-    for last in ["[:r :x 99]", "[:w :x 3] [:r :x 2]", "[:r :x 1] [:r :x 2]"] {
-        let last = txn(0, ":invoke", last) + &txn(0, ":ok", last);
-        let events = format!("{crashed}{reads}{last}");
-        assert_eq!(verdict("multi-register", &events), Verdict::Invalid, "{last}");
-    }
-}
-
 /// A register may have a numeric initial value.
 #[test]
 fn a_register_that_begins_with_a_number() {
@@ -565,16 +542,6 @@ fn a_register_that_begins_with_a_number() {
     assert!(analysis.anomalies[0].sentences.contains(&advice.into()), "{analysis:#?}");
     let forgotten = events + &calls(&[(2, "read", "nil", "nil")]);
     assert_eq!(verdict("cas-register:0", &forgotten), Verdict::Invalid);
-}
-
-/// Knossos's multi-register tests start every register at 0.
-#[test]
-fn several_registers_that_begin_with_a_number() {
-    let read = (0, "txn", "[[:read :y nil]]", "[[:read :y 0]]");
-    assert_eq!(verdict("multi-register", &calls(&[read])), Verdict::Invalid);
-    assert_eq!(verdict("multi-register:0", &calls(&[read])), Verdict::Valid);
-    let write = (1, "txn", "[[:write :y 2]]", "[[:write :y 2]]");
-    assert_eq!(verdict("multi-register:0", &calls(&[write, read])), Verdict::Invalid);
 }
 
 /// The summary names operations that were not checked.
@@ -598,16 +565,11 @@ fn replies_may_identify_lock_clients() {
     };
     let (acquired, released) = (call(0, "acquire", "u1", "hz.1"), call(0, "release", "u2", "hz.1"));
     let next = call(1, "acquire", "u3", "hz.2");
-    for model in ["lock", "reentrant-lock"] {
-        let handed_over = [&*acquired, &released, &next].concat();
-        assert_eq!(verdict(model, &handed_over), Verdict::Valid, "{model}");
-        let taken = [&*acquired, &next].concat();
-        assert_eq!(verdict(model, &taken), Verdict::Invalid, "{model}");
-        let by_another = [&*acquired, &call(1, "release", "u2", "hz.2")].concat();
-        assert_eq!(verdict(model, &by_another), Verdict::Invalid, "{model}");
-    }
+    assert_eq!(verdict("lock", &[&*acquired, &released, &next].concat()), Verdict::Valid);
+    assert_eq!(verdict("lock", &[&*acquired, &next].concat()), Verdict::Invalid);
+    let by_another = [&*acquired, &call(1, "release", "u2", "hz.2")].concat();
+    assert_eq!(verdict("lock", &by_another), Verdict::Invalid);
     let twice = [&*acquired, &call(0, "acquire", "u4", "hz.1"), &released].concat();
-    assert_eq!(verdict("reentrant-lock", &twice), Verdict::Valid);
     // Another reply identifies the client of an indeterminate operation.
     let crashed = call(0, "acquire", "u5", "hz.1").replace(":ok", ":info");
     let then_released = [&*acquired, &released, &crashed, &released].concat();
@@ -633,16 +595,6 @@ fn a_queue_that_was_found_empty() {
     let lost = calls(&[enqueued]) + &found_empty;
     assert_eq!(verdict("total-queue", &lost), Verdict::Invalid);
     assert_eq!(verdict("total-queue", &calls(&[enqueued])), Verdict::Unknown);
-}
-
-/// Read-only and write-only multi-register transactions may be named `read` and `write`.
-#[test]
-fn several_registers_that_are_read_and_written() {
-    let write = (0, "write", "[[:w 0 3] [:w 1 4]]", "[[:w 0 3] [:w 1 4]]");
-    let read = |value| (1, "read", "[[:r 0 nil]]", value);
-    let analyze = |read| verdict("multi-register", &calls(&[write, read]));
-    assert_eq!(analyze(read("[[:r 0 3]]")), Verdict::Valid);
-    assert_eq!(analyze(read("[[:r 0 2]]")), Verdict::Invalid);
 }
 
 /// In Jepsen's etcd tests, register values carry versions assigned by the store.
@@ -673,14 +625,11 @@ fn values_with_versions() {
     assert_eq!(analysis.anomalies[0].kind, "stale-read", "{analysis:#?}");
 }
 
-/// Balances may be a list, and semaphore operations may have names.
+/// Balances may be a list.
 #[test]
-fn balances_by_position_and_calls_with_names() {
+fn balances_by_position() {
     let balances =
         |then| verdict("bank", &calls(&[(0, "read", "nil", "[10 10]"), (0, "read", "nil", then)]));
     assert_eq!(balances("[6 14]"), Verdict::Valid);
     assert_eq!(balances("[6 10]"), Verdict::Invalid);
-    let acquired = [(0, "acquire", "\"u1\"", "\"u1\""), (1, "acquire", "\"u2\"", "\"u2\"")];
-    assert_eq!(verdict("semaphore:2", &calls(&acquired)), Verdict::Valid);
-    assert_eq!(verdict("semaphore", &calls(&acquired)), Verdict::Invalid);
 }

@@ -22,9 +22,7 @@ use crate::linearizable::reductions::{Effect, Reductions};
 pub struct Lock {
     /// Whether every result has a `client` field.
     by_client: bool,
-    /// Whether the owner may acquire the lock repeatedly, releasing it once per acquire.
-    reentrant: bool,
-    /// The owners named by releases and by reentrant acquires.
+    /// The owners named by releases.
     referenced: FxHashSet<Owner>,
     /// The names that acquires returned to each process.
     returned: FxHashMap<ClientId, Vec<Owner>>,
@@ -72,36 +70,29 @@ pub enum LockOp {
 pub enum LockState {
     /// The lock is free.
     Free,
-    /// The lock is held: the owner's names and the hold count.
-    Held(Vec<Owner>, u32),
-    /// The lock is held by this owner, with an unknown hold count.
-    HeldAtLeastOnce(Owner),
+    /// The lock is held by the owner of these names.
+    Held(Vec<Owner>),
     /// The lock may be free or held by anyone.
     Unknown,
 }
 
 impl Lock {
+    /// The model's name.
+    pub(crate) const NAME: &str = "lock";
+
     /// Builds the model from the owner names that occur in a lock's operations.
-    pub fn from_calls<'h, Calls: Iterator<Item = CallView<'h>>>(
-        reentrant: bool,
-        calls: impl Fn() -> Calls,
-    ) -> Self {
+    pub fn from_calls<'h, Calls: Iterator<Item = CallView<'h>>>(calls: impl Fn() -> Calls) -> Self {
         let answered = || calls().filter(|call| call.outcome() == Outcome::Ok);
         let mut lock = Self {
             by_client: answered().next().is_some()
                 && answered().all(|call| client(&call).is_some()),
-            reentrant,
             referenced: FxHashSet::default(),
             returned: FxHashMap::default(),
             unmatched: Vec::new(),
             has_single_names: true,
         };
         let all = |f| calls().filter(move |call| call.f() == f && call.outcome() != Outcome::Fail);
-        let mut referenced: FxHashSet<Owner> =
-            all("release").map(|call| lock.owner(&call)).collect();
-        if reentrant {
-            referenced.extend(all("acquire").map(|call| lock.owner(&call)));
-        }
+        let referenced: FxHashSet<Owner> = all("release").map(|call| lock.owner(&call)).collect();
         let mut returned: FxHashMap<ClientId, Vec<Owner>> = FxHashMap::default();
         let (mut known, mut unmatched) = (FxHashSet::default(), FxHashSet::default());
         for call in calls().filter(|call| call.outcome() != Outcome::Fail) {
@@ -121,11 +112,6 @@ impl Lock {
         (lock.referenced, lock.returned, lock.unmatched) = (referenced, returned, unmatched);
         lock.has_single_names = all("acquire").all(|call| lock.names(&call).len() == 1);
         lock
-    }
-
-    /// The model's name.
-    pub(crate) const fn model_name(reentrant: bool) -> &'static str {
-        if reentrant { "reentrant-lock" } else { "lock" }
     }
 
     /// The owner on whose behalf an operation was invoked.
@@ -173,7 +159,7 @@ impl Model for Lock {
     type Op = LockOp;
 
     fn name(&self) -> &str {
-        Self::model_name(self.reentrant)
+        Self::NAME
     }
 
     fn parse(&self, call: &CallView<'_>) -> Result<Option<LockOp>, Malformed> {
@@ -190,36 +176,18 @@ impl Model for Lock {
     }
 
     fn step(&self, state: &LockState, op: &LockOp) -> Option<LockState> {
-        use LockState::{Free, Held, HeldAtLeastOnce, Unknown};
+        use LockState::{Free, Held, Unknown};
         match (op, state) {
-            (LockOp::Acquire(_, names), Free) => Some(Held(names.clone(), 1)),
-            (LockOp::Acquire(caller, more), Held(names, times))
-                if self.reentrant && names.contains(caller) =>
-            {
-                let mut names = [&names[..], more].concat();
-                names.sort_unstable();
-                names.dedup();
-                Some(Held(names, times + 1))
-            }
-            (LockOp::Acquire(caller, _), HeldAtLeastOnce(owner)) if owner == caller => {
-                Some(state.clone())
-            }
-            (LockOp::Acquire(_, names), Unknown) if !self.reentrant => Some(Held(names.clone(), 1)),
-            // The owner may already hold it under other names.
-            (LockOp::Acquire(..), Unknown) if !self.has_single_names => Some(Unknown),
-            (LockOp::Acquire(caller, _), Unknown) => Some(HeldAtLeastOnce(caller.clone())),
-            (LockOp::Release(caller), Held(names, times)) if names.contains(caller) => {
-                Some(if *times == 1 { Free } else { Held(names.clone(), times - 1) })
-            }
-            (LockOp::Release(caller), HeldAtLeastOnce(owner)) if owner == caller => Some(Unknown),
-            (LockOp::Release(_), Unknown) => Some(if self.reentrant { Unknown } else { Free }),
+            (LockOp::Acquire(_, names), Free | Unknown) => Some(Held(names.clone())),
+            (LockOp::Release(caller), Held(names)) if names.contains(caller) => Some(Free),
+            (LockOp::Release(_), Unknown) => Some(Free),
             _ => None,
         }
     }
 
     fn state_bytes(&self, state: &LockState, _op: &LockOp) -> usize {
         match state {
-            LockState::Held(names, _) => size_of_val(&names[..]),
+            LockState::Held(names) => size_of_val(&names[..]),
             _ => 0,
         }
     }
@@ -241,17 +209,12 @@ impl Model for Lock {
     }
 
     fn describe_state(&self, state: &LockState) -> String {
-        let known_as = |names: &[Owner]| {
-            let names: Vec<String> = names.iter().map(ToString::to_string).collect();
-            names.join(", also known as ")
-        };
         match state {
             LockState::Free => "the lock is free".into(),
-            LockState::Held(names, 1) => format!("{} holds the lock", known_as(names)),
-            LockState::Held(names, times) => {
-                format!("{} holds the lock {times} times", known_as(names))
+            LockState::Held(names) => {
+                let names: Vec<String> = names.iter().map(ToString::to_string).collect();
+                format!("{} holds the lock", names.join(", also known as "))
             }
-            LockState::HeldAtLeastOnce(owner) => format!("{owner} holds the lock"),
             LockState::Unknown => "the lock could be held or free".into(),
         }
     }
@@ -260,10 +223,9 @@ impl Model for Lock {
 impl Reductions for Lock {
     fn requires(&self, op: &LockOp) -> Option<LockState> {
         match op {
-            _ if self.reentrant => None,
             LockOp::Acquire(..) => Some(LockState::Free),
             LockOp::Release(caller) if self.has_single_names => {
-                Some(LockState::Held(vec![caller.clone()], 1))
+                Some(LockState::Held(vec![caller.clone()]))
             }
             LockOp::Release(_) => None,
         }
@@ -271,14 +233,13 @@ impl Reductions for Lock {
 
     fn effect(&self, op: &LockOp) -> Effect<LockState> {
         match op {
-            _ if self.reentrant => Effect::Arbitrary,
-            LockOp::Acquire(_, names) => Effect::Sets(LockState::Held(names.clone(), 1)),
+            LockOp::Acquire(_, names) => Effect::Sets(LockState::Held(names.clone())),
             LockOp::Release(_) => Effect::Sets(LockState::Free),
         }
     }
 
     fn is_exact(&self, op: &LockOp) -> bool {
-        !self.reentrant && (self.has_single_names || matches!(op, LockOp::Acquire(..)))
+        self.has_single_names || matches!(op, LockOp::Acquire(..))
     }
 
     fn fork_anomaly(&self, op: &LockOp) -> Option<AnomalyKind> {
@@ -289,15 +250,10 @@ impl Reductions for Lock {
         })
     }
 
-    /// Acquires and releases by the same owner affect each other. So do two reentrant acquires,
-    /// because the owner then has the names of both.
+    /// Acquires and releases by the same owner affect each other.
     fn dispensable(&self, op: &LockOp, kept: &[&LockOp]) -> bool {
-        let names_add_up = self.reentrant && !self.has_single_names;
         let enables = |one: &LockOp, other: &LockOp| match (one, other) {
             (LockOp::Acquire(_, names), LockOp::Release(caller)) => names.contains(caller),
-            (LockOp::Acquire(_, names), LockOp::Acquire(_, others)) => {
-                names_add_up && names.iter().any(|name| others.contains(name))
-            }
             _ => false,
         };
         !kept.iter().any(|kept| enables(op, kept) || enables(kept, op))

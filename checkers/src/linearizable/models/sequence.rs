@@ -1,4 +1,4 @@
-//! A persistent sequence with an incremental hash, for list and queue states.
+//! A persistent sequence with an incremental hash, for queue states.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -45,11 +45,6 @@ impl Sequence {
 
     fn latest_first(&self) -> impl Iterator<Item = &Value> {
         self.back.iter().take(self.back_len).chain(self.front[self.removed..].iter().rev())
-    }
-
-    /// Whether the sequence equals `items`.
-    pub(super) fn equals(&self, items: &[Value]) -> bool {
-        self.len() == items.len() && self.latest_first().eq(items.iter().rev())
     }
 
     pub(super) fn push(&mut self, item: &Value) {
@@ -134,7 +129,6 @@ mod tests {
             assert_eq!(sequence.to_vec(), items);
             for (other, others) in &seen {
                 assert_eq!(sequence == *other, items == *others);
-                assert_eq!(sequence.equals(others), items == *others);
                 assert!(sequence != *other || hash(&sequence) == hash(other));
             }
             seen.push((sequence, items));

@@ -3,8 +3,7 @@
 
 use super::oracle::{End, Spec, TestCall, history, is_linearizable, show};
 use super::other_models::{
-    CounterOp, CounterSpec, Hold, HoldSpec, Kind, KvOp, KvSpec, ListOp, ListSpec, MultiSpec,
-    QueueOp, QueueSpec, SetOp, SetSpec, Txn,
+    CounterOp, CounterSpec, Hold, HoldSpec, Kind, KvOp, KvSpec, QueueOp, QueueSpec, SetOp, SetSpec,
 };
 use super::registers::{RegisterOp, RegisterSpec};
 use super::{SearchOnly, built_in, checker_of};
@@ -159,39 +158,17 @@ fn kv() {
 }
 
 #[test]
-fn multi_registers() {
-    let txn = |accesses: &[(bool, usize, Option<i64>)]| Txn(accesses.to_vec());
-    exhaust(&MultiSpec { initial: None }, built_in_checkers(ModelKind::MultiRegister), |_| {
-        vec![
-            (txn(&[(false, 0, None), (false, 1, None)]), End::Ok),
-            (txn(&[(false, 0, Some(1)), (false, 1, None)]), End::Ok),
-            (txn(&[(false, 0, Some(1)), (false, 1, Some(1))]), End::Ok),
-            (txn(&[(true, 0, Some(1)), (true, 1, Some(1))]), End::Ok),
-            (txn(&[(true, 0, Some(1)), (true, 1, Some(1))]), End::Info),
-            (txn(&[(true, 0, Some(1))]), End::Fail),
-            (txn(&[(true, 0, Some(1)), (false, 1, None)]), End::Ok),
-            (txn(&[(true, 0, Some(1)), (false, 1, None)]), End::Info),
-        ]
-    });
-}
-
-#[test]
-fn locks_and_semaphores() {
+fn locks() {
     for (kind, model) in [
         (Kind::Mutex, ModelKind::Mutex),
         (Kind::Lock, ModelKind::Lock),
         (Kind::Named, ModelKind::Lock),
-        (Kind::Reentrant, ModelKind::ReentrantLock),
-        (Kind::Semaphore, ModelKind::Semaphore { permits: 2 }),
     ] {
         exhaust(&HoldSpec(kind), built_in_checkers(model), |owner| {
             let mut calls = Vec::new();
             for acquire in [true, false] {
                 for end in [End::Ok, End::Info, End::Fail] {
-                    calls.push((Hold { acquire, count: 1, owner, token: 0 }, end));
-                }
-                if kind == Kind::Semaphore {
-                    calls.push((Hold { acquire, count: 2, owner, token: 0 }, End::Ok));
+                    calls.push((Hold { acquire, owner, token: 0 }, end));
                 }
             }
             calls
@@ -229,23 +206,6 @@ fn sets() {
             read(&[1]),
             read(&[2]),
             read(&[1, 2]),
-        ]
-    });
-}
-
-#[test]
-fn lists() {
-    let read = |elements: &[i64]| (ListOp::Read(elements.to_vec()), End::Ok);
-    exhaust(&ListSpec { unique: false }, built_in_checkers(ModelKind::List), |_| {
-        vec![
-            (ListOp::Append(1), End::Ok),
-            (ListOp::Append(2), End::Ok),
-            (ListOp::Append(2), End::Info),
-            (ListOp::Append(2), End::Fail),
-            read(&[]),
-            read(&[1]),
-            read(&[1, 2]),
-            read(&[2, 1]),
         ]
     });
 }

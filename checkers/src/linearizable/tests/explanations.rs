@@ -183,8 +183,6 @@ fn search_violations_get_standard_names() {
     assert_eq!(name(ModelKind::Mutex, held), "held-twice");
     let missing = "0 invoke add 1\n0 ok add 1\n1 invoke read\n1 ok read nil";
     assert_eq!(name(ModelKind::Set, missing), "stale-read");
-    let missing = "0 invoke append 1\n0 ok append 1\n1 invoke read\n1 ok read nil";
-    assert_eq!(name(ModelKind::List, missing), "stale-read");
 }
 
 #[test]

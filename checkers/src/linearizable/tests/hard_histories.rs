@@ -142,18 +142,6 @@ fn enqueueing_nil_is_malformed() {
 
 #[test]
 fn stale_reads_after_writes_that_crashed() {
-    let txn = |f: &str, register: &str, value: i64| {
-        Value::List(vec![Value::List(vec![Value::str(f), Value::str(register), value.into()])])
-    };
-    let writes = crashed("txn", |at| txn("w", ["x", "y"][at as usize % 2], 100 + at));
-    let seen = |values: [i64; 2]| {
-        let written = [1, 2].map(|value| done("txn", txn("w", "x", value)));
-        let read = values.map(|value| done("txn", txn("r", "x", value)));
-        then(writes.clone(), calls(written.into_iter().chain(read).collect::<Vec<_>>()))
-    };
-    assert_eq!(verdict(ModelKind::MultiRegister, &seen([2, 2])), Verdict::Valid);
-    assert_eq!(verdict(ModelKind::MultiRegister, &seen([2, 1])), Verdict::Invalid);
-
     let at_k = |value: &str| Value::pair("k", value);
     let puts = crashed("put", |at| at_k(&format!("p{at}")));
     let got = |value: &str| {
@@ -196,13 +184,12 @@ fn lock_owners_named_by_acquire_results() {
             let returned = returned.clone().unwrap_or(NIL);
             [op(OpType::Invoke, *process, *f, argument.clone()), op(kind, *process, *f, returned)]
         });
-        [ModelKind::Lock, ModelKind::ReentrantLock]
-            .map(|kind| verdict(kind, &ops.clone().collect::<Vec<Op>>()))
+        verdict(ModelKind::Lock, &ops.collect::<Vec<Op>>())
     };
     let name = |name| Value::str(format!("lock/{name}"));
     let acquire = |process, returned| (process, "acquire", NIL, Some(name(returned)));
     let release = |process, argument| (process, "release", argument, Some(NIL));
-    let [valid, invalid] = [Verdict::Valid, Verdict::Invalid].map(|verdict| [verdict; 2]);
+    let [valid, invalid] = [Verdict::Valid, Verdict::Invalid];
     assert_eq!(check(&[acquire(0, "a"), release(0, name("a")), acquire(1, "b")]), valid);
     assert_eq!(check(&[acquire(0, "a"), release(7, name("a")), acquire(1, "b")]), valid);
     assert_eq!(check(&[acquire(0, "a"), release(0, NIL), acquire(1, "b")]), valid);
@@ -218,7 +205,7 @@ fn lock_owners_named_by_acquire_results() {
     let shared = [acquire(0, "a"), acquire(1, "a"), release(1, name("a"))];
     assert_eq!(check(&shared), invalid);
     let twice = [acquire(0, "a"), (0, "acquire", name("a"), Some(name("a")))];
-    assert_eq!(check(&twice), [Verdict::Invalid, Verdict::Valid]);
+    assert_eq!(check(&twice), invalid);
     // An indeterminate acquire may have been given a name that we never saw.
     let lost = (0, "acquire", NIL, None);
     assert_eq!(check(&[lost.clone(), release(1, name("c"))]), valid);
@@ -246,7 +233,6 @@ fn a_set_that_is_read_over_and_over() {
     };
     assert_eq!(verdict(ModelKind::Set, &ops(500)), Verdict::Valid);
     assert_eq!(verdict(ModelKind::Set, &ops(499)), Verdict::Invalid);
-    assert_eq!(verdict(ModelKind::List, &ops(500)[..1000]), Verdict::Unknown);
 }
 
 /// Each cas has a value only in its completion, so cutting the history at the malformed operation

@@ -3,13 +3,11 @@
 use super::oracle::{
     End, Spec, TestCall, executed, history, is_linearizable, random_calls, rounds, show,
 };
-use super::other_models::{
-    CounterSpec, HoldSpec, Kind, KvSpec, MultiSpec, QueueOp, QueueSpec, SetSpec,
-};
+use super::other_models::{CounterSpec, HoldSpec, Kind, KvSpec, QueueOp, QueueSpec, SetSpec};
 use super::{RegisterSpec, SPECS, TestOp, parsed, time, with_scope};
 use crate::id::Id as _;
 use crate::linearizable::decide::refute_window;
-use crate::linearizable::models::{Counter, FifoQueue, Kv, MultiRegister, Mutex, Register, Set};
+use crate::linearizable::models::{Counter, FifoQueue, Kv, Mutex, Register, Set};
 use crate::linearizable::object::CallId;
 use crate::linearizable::reductions::Reductions;
 use crate::linearizable::search::model_automaton::ModelAutomaton;
@@ -50,7 +48,6 @@ fn windows_agree_with_brute_force() {
     fuzz_windows(&Counter, &CounterSpec { down: true }, false);
     fuzz_windows(&Set, &SetSpec { unique: false }, false);
     fuzz_windows(&Mutex, &HoldSpec(Kind::Mutex), false);
-    fuzz_windows(&MultiRegister::default(), &MultiSpec { initial: None }, false);
     fuzz_windows(&Kv, &KvSpec { unique: false, puts: true }, true);
 }
 

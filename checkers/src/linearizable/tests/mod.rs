@@ -28,7 +28,6 @@ mod explanations;
 mod hard_histories;
 mod local_refutation;
 mod minimality;
-mod named_clients;
 mod oracle;
 mod other_models;
 mod read_lag;

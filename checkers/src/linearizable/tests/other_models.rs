@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::oracle::{End, Spec, fuzz, history, is_linearizable, random_calls, rounds, show};
 use super::{parsed, with_scope};
-use crate::linearizable::models::{FifoQueue, MultiRegister};
+use crate::linearizable::models::FifoQueue;
 use crate::linearizable::unique_queue;
 use crate::random::Random;
 use crate::{Budget, Checker, Linearizable, ModelKind, Verdict};
@@ -108,84 +108,7 @@ fn kv_agrees_with_brute_force() {
     }
 }
 
-/// Registers that are read and written together.
-pub(super) struct MultiSpec {
-    pub(super) initial: Option<i64>,
-}
-
-#[derive(Debug, Clone)]
-pub(super) struct Txn(pub(super) Vec<(bool, usize, Option<i64>)>);
-
-impl Spec for MultiSpec {
-    type Op = Txn;
-    type State = [Option<i64>; 2];
-
-    fn init(&self) -> Self::State {
-        [self.initial; 2]
-    }
-
-    fn random(&self, random: &mut Random, _serial: i64, _process: u32) -> Txn {
-        let access = |random: &mut Random| {
-            let write = random.chance(50);
-            let value = Some(random.below(3) as i64).filter(|v| write && *v > 0);
-            (write, random.below(2) as usize, value)
-        };
-        Txn((0..1 + random.below(3)).map(|_| access(random)).collect())
-    }
-
-    fn execute(&self, state: &mut Self::State, op: &mut Txn) -> bool {
-        for (write, register, value) in &mut op.0 {
-            if *write {
-                state[*register] = *value;
-            } else {
-                *value = state[*register];
-            }
-        }
-        true
-    }
-
-    fn replay(&self, state: &mut Self::State, op: &Txn, _process: u32, end: End) -> bool {
-        for (write, register, value) in &op.0 {
-            if *write {
-                state[*register] = *value;
-            } else if end == End::Ok && *value != state[*register] {
-                return false;
-            }
-        }
-        true
-    }
-
-    fn corrupt(&self, op: &mut Txn, random: &mut Random) {
-        if let Some(read) = op.0.iter_mut().find(|access| !access.0) {
-            read.2 = Some(random.below(3) as i64).filter(|v| *v > 0);
-        }
-    }
-
-    fn events(&self, op: &Txn) -> (&'static str, Value, Value) {
-        let list = |result: bool| {
-            let item = |&(write, register, value): &(bool, usize, Option<i64>)| {
-                let value = value.filter(|_| write || result);
-                let name = ["x", "y"][register];
-                Value::List(vec![if write { "w" } else { "r" }.into(), name.into(), value.into()])
-            };
-            Value::List(op.0.iter().map(item).collect())
-        };
-        ("txn", list(false), list(true))
-    }
-}
-
-#[test]
-fn multi_registers_agree_with_brute_force() {
-    fuzz("multi-register", &MultiSpec { initial: None }, &built_in(ModelKind::MultiRegister), 7);
-}
-
-#[test]
-fn multi_registers_that_begin_with_a_number_agree_with_brute_force() {
-    let checker = Linearizable::multi_register(MultiRegister { initial: Some(1) });
-    fuzz("multi-register:1", &MultiSpec { initial: Some(1) }, &[("product", Box::new(checker))], 7);
-}
-
-/// The variants of locks and semaphores.
+/// The variants of locks.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Kind {
     Mutex,
@@ -194,8 +117,6 @@ pub(super) enum Kind {
     Named,
     /// A lock whose acquire returns a fresh token for the release.
     Token,
-    Reentrant,
-    Semaphore,
 }
 
 pub(super) struct HoldSpec(pub(super) Kind);
@@ -203,7 +124,6 @@ pub(super) struct HoldSpec(pub(super) Kind);
 #[derive(Debug, Clone)]
 pub(super) struct Hold {
     pub(super) acquire: bool,
-    pub(super) count: u32,
     pub(super) owner: u32,
     /// The token returned by an acquire or passed to a release; 0 for none.
     pub(super) token: i64,
@@ -219,14 +139,13 @@ impl Spec for HoldSpec {
     }
 
     fn random(&self, random: &mut Random, serial: i64, process: u32) -> Hold {
-        let count = if self.0 == Kind::Semaphore { 1 + random.below(2) as u32 } else { 1 };
         let acquire = random.chance(50);
         let token = match self.0 {
             Kind::Token if acquire => serial,
             Kind::Token => random.below(serial as u64) as i64,
             _ => 0,
         };
-        Hold { acquire, count, owner: process, token }
+        Hold { acquire, owner: process, token }
     }
 
     fn execute(&self, state: &mut (u32, u32, i64), op: &mut Hold) -> bool {
@@ -236,14 +155,10 @@ impl Spec for HoldSpec {
             (Kind::Mutex | Kind::Lock | Kind::Named | Kind::Token, true) => state.1 == 0,
             (Kind::Mutex, false) => state.1 == 1,
             (Kind::Lock | Kind::Named | Kind::Token, false) => state.1 == 1 && owns,
-            (Kind::Reentrant, true) => state.1 == 0 || owns,
-            (Kind::Reentrant, false) => state.1 > 0 && owns,
-            (Kind::Semaphore, true) => state.1 + op.count <= 2,
-            (Kind::Semaphore, false) => state.1 >= op.count,
         };
         if fits {
-            let held = if op.acquire { before.1 + op.count } else { before.1 - op.count };
-            let owner = if held > 0 && self.0 != Kind::Semaphore { op.owner } else { 0 };
+            let held = if op.acquire { before.1 + 1 } else { before.1 - 1 };
+            let owner = if held > 0 { op.owner } else { 0 };
             *state = (owner, held, if op.acquire { op.token } else { before.2 });
         }
         fits
@@ -264,7 +179,6 @@ impl Spec for HoldSpec {
         let [argument, returned] =
             ["asked", "told"].map(|word| Value::str(format!("{word} {}", op.owner)));
         let value = match self.0 {
-            Kind::Semaphore if op.count > 1 => Value::Int(i64::from(op.count)),
             Kind::Named if op.acquire => return (f, argument, returned),
             Kind::Token if op.acquire => return (f, Value::Nil, Value::Int(op.token)),
             Kind::Token if op.token != 0 => Value::Int(op.token),
@@ -311,19 +225,6 @@ fn locks_with_tokens_agree_with_brute_force() {
         counts[usize::from(is_legal)] += 1;
     }
     assert!(counts.iter().all(|count| *count > rounds() / 20), "{counts:?}");
-}
-
-/// A lock that its owner may acquire again.
-#[test]
-fn reentrant_locks_agree_with_brute_force() {
-    fuzz("reentrant", &HoldSpec(Kind::Reentrant), &built_in(ModelKind::ReentrantLock), 9);
-}
-
-/// A semaphore of two permits.
-#[test]
-fn semaphores_agree_with_brute_force() {
-    let kind = ModelKind::Semaphore { permits: 2 };
-    fuzz("semaphore", &HoldSpec(Kind::Semaphore), &built_in(kind), 9);
 }
 
 /// A queue with unique or repeating values.
@@ -493,81 +394,6 @@ fn unique_sets_agree_with_brute_force() {
 #[test]
 fn small_sets_agree_with_brute_force() {
     fuzz("set, small", &SetSpec { unique: false }, &built_in(ModelKind::Set), 9);
-}
-
-/// A list that is read as a whole.
-pub(super) struct ListSpec {
-    pub(super) unique: bool,
-}
-
-#[derive(Debug, Clone)]
-pub(super) enum ListOp {
-    Append(i64),
-    Read(Vec<i64>),
-}
-
-impl Spec for ListSpec {
-    type Op = ListOp;
-    type State = Vec<i64>;
-
-    fn init(&self) -> Vec<i64> {
-        Vec::new()
-    }
-
-    fn random(&self, random: &mut Random, serial: i64, _process: u32) -> ListOp {
-        if random.chance(50) {
-            ListOp::Append(if self.unique { serial } else { random.below(2) as i64 })
-        } else {
-            ListOp::Read(Vec::new())
-        }
-    }
-
-    fn execute(&self, state: &mut Vec<i64>, op: &mut ListOp) -> bool {
-        match op {
-            ListOp::Append(v) => state.push(*v),
-            ListOp::Read(seen) => seen.clone_from(state),
-        }
-        true
-    }
-
-    fn replay(&self, state: &mut Vec<i64>, op: &ListOp, _process: u32, end: End) -> bool {
-        match op {
-            ListOp::Append(v) => {
-                state.push(*v);
-                true
-            }
-            ListOp::Read(seen) => end != End::Ok || seen == state,
-        }
-    }
-
-    fn corrupt(&self, op: &mut ListOp, random: &mut Random) {
-        let ListOp::Read(seen) = op else { return };
-        match random.below(3) {
-            0 => seen.truncate(random.below(3) as usize),
-            1 => seen.push(random.below(9) as i64),
-            _ if seen.len() > 1 => seen.swap(0, 1),
-            _ => {}
-        }
-    }
-
-    fn events(&self, op: &ListOp) -> (&'static str, Value, Value) {
-        match op {
-            ListOp::Append(v) => ("append", Value::Int(*v), Value::Int(*v)),
-            ListOp::Read(seen) => ("read", Value::Nil, ints(seen.iter().copied())),
-        }
-    }
-}
-
-/// Every element appended once.
-#[test]
-fn unique_lists_agree_with_brute_force() {
-    fuzz("list, unique", &ListSpec { unique: true }, &built_in(ModelKind::List), 9);
-}
-
-/// Elements appended again and again.
-#[test]
-fn small_lists_agree_with_brute_force() {
-    fuzz("list, small", &ListSpec { unique: false }, &built_in(ModelKind::List), 9);
 }
 
 /// A number that goes up, or up and down.

@@ -1,11 +1,10 @@
-//! The set and list models.
+//! The set model.
 
 use std::sync::Arc;
 
 use deposed_history::{Outcome, Value, ValueRef};
 
 use super::elements::Elements;
-use super::sequence::Sequence;
 use crate::linearizable::model::{CallView, Malformed, Model};
 use crate::linearizable::reductions::{Effect, Reductions};
 
@@ -160,139 +159,6 @@ impl Reductions for Set {
             SetOp::Add(v) => !kept
                 .iter()
                 .any(|other| matches!(other, SetOp::Read(seen) if seen.binary_search(v).is_ok())),
-        }
-    }
-}
-
-/// A list: `append v`, `read` of all of it. Initially empty.
-#[derive(Debug, Clone, Copy)]
-pub struct List;
-
-/// An operation on a [`List`].
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum ListOp {
-    /// Appends an element.
-    Append(Value),
-    /// A read that returned this list.
-    Read(Arc<[Value]>),
-}
-
-/// The contents of a [`List`], or a known suffix of them.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct ListState {
-    items: Sequence,
-    /// False if unknown elements may precede `items`.
-    complete: bool,
-}
-
-impl ListState {
-    fn complete(items: &Arc<[Value]>) -> Self {
-        Self { items: Sequence::new(items), complete: true }
-    }
-}
-
-impl Model for List {
-    type State = ListState;
-    type Op = ListOp;
-
-    fn name(&self) -> &str {
-        "list"
-    }
-
-    fn parse(&self, call: &CallView<'_>) -> Result<Option<ListOp>, Malformed> {
-        match (call.f(), call.outcome()) {
-            ("read", Outcome::Ok) => Ok(Some(ListOp::Read(elements(call)?))),
-            ("read", _) | ("append", Outcome::Fail) => Ok(None),
-            ("append", _) => Ok(Some(ListOp::Append(call.owned()))),
-            _ => Err(call.unknown_function(self.name(), "append, read")),
-        }
-    }
-
-    fn init(&self) -> ListState {
-        ListState::complete(&[].into())
-    }
-
-    fn step(&self, state: &ListState, op: &ListOp) -> Option<ListState> {
-        match op {
-            ListOp::Append(v) => {
-                let mut state = state.clone();
-                state.items.push(v);
-                Some(state)
-            }
-            ListOp::Read(items) => {
-                if state.complete {
-                    return state.items.equals(items).then(|| state.clone());
-                }
-                let unknown = items.len().checked_sub(state.items.len())?;
-                state.items.equals(&items[unknown..]).then(|| ListState::complete(items))
-            }
-        }
-    }
-
-    fn state_bytes(&self, state: &ListState, _op: &ListOp) -> usize {
-        state.items.bytes(false)
-    }
-
-    fn op_bytes(&self, op: &ListOp) -> usize {
-        match op {
-            ListOp::Append(_) => 0,
-            ListOp::Read(items) => bytes(items),
-        }
-    }
-
-    fn describe(&self, op: &ListOp) -> String {
-        match op {
-            ListOp::Append(v) => format!("appended {v}"),
-            ListOp::Read(items) => format!("read [{}]", joined(items.iter())),
-        }
-    }
-
-    fn describe_state(&self, state: &ListState) -> String {
-        let items = joined(state.items.to_vec().iter());
-        match (state.items.is_empty(), state.complete) {
-            (true, false) => "the list could be anything".into(),
-            (_, true) => format!("the list is [{items}]"),
-            (_, false) => format!("the list ends with [{items}]"),
-        }
-    }
-}
-
-impl Reductions for List {
-    fn requires(&self, op: &ListOp) -> Option<ListState> {
-        match op {
-            ListOp::Read(items) => Some(ListState::complete(items)),
-            ListOp::Append(_) => None,
-        }
-    }
-
-    fn effect(&self, op: &ListOp) -> Effect<ListState> {
-        if matches!(op, ListOp::Read(_)) { Effect::ReadOnly } else { Effect::Grows }
-    }
-
-    /// Elements are never removed or reordered.
-    fn rules_out(&self, state: &ListState, op: &ListOp) -> bool {
-        match op {
-            ListOp::Read(items) => {
-                let known = state.items.len();
-                let begins = items.get(..known).is_some_and(|items| state.items.equals(items));
-                let is_within = || items.windows(known).any(|some| state.items.equals(some));
-                !(begins || !state.complete && is_within())
-            }
-            ListOp::Append(_) => false,
-        }
-    }
-
-    fn unknown_state(&self) -> Option<ListState> {
-        Some(ListState { complete: false, ..self.init() })
-    }
-
-    /// An append affects only the reads that contain its element.
-    fn dispensable(&self, op: &ListOp, kept: &[&ListOp]) -> bool {
-        match op {
-            ListOp::Read(_) => true,
-            ListOp::Append(v) => {
-                !kept.iter().any(|other| matches!(other, ListOp::Read(seen) if seen.contains(v)))
-            }
         }
     }
 }
