@@ -22,7 +22,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use deposed_checkers::{Budget, ModelOptions, Verdict, checker};
-use deposed_history::{Header, History, Op, OpType, Process, ReadOptions, Value, edn, jsonl, read};
+use deposed_history::{Header, History, Op, OpType, Process, ReadOptions, Value, jsonl, read};
 use histories::{Shape, registers};
 use random::Random;
 use simulator::{Isolation, Simulation};
@@ -145,10 +145,7 @@ fn main() -> Result<()> {
     let mut all_passed = true;
     for (index, row) in rows().iter().enumerate().filter(|(_, row)| row.name.contains(filter)) {
         let mut file = BufWriter::new(File::create(&path)?);
-        match row.level {
-            Some(_) => edn::write(&mut file, &(row.generate)())?,
-            None => jsonl::write(&mut file, &(row.generate)())?,
-        }
+        jsonl::write(&mut file, &(row.generate)())?;
         file.flush()?;
         let mut child = Command::new(std::env::current_exe()?);
         let status = child.args(["--measure", &index.to_string()]).arg(&path).status();

@@ -7,18 +7,16 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use deposed_history::{Header, Op, OpType, Process, Value, edn, jsonl};
+use deposed_history::{Header, Op, OpType, Process, Value, jsonl};
 
 const CLIENTS: u64 = 20;
 
-const KINDS: [&str; 4] = ["register", "keyed-register", "list-append", "list-append-edn"];
+const KINDS: [&str; 3] = ["register", "keyed-register", "list-append"];
 
 fn write(out: &mut dyn Write, kind: &str, operations: u64) -> io::Result<()> {
     let mut line = Vec::new();
-    if kind != "list-append-edn" {
-        let header = Header { keyed: kind == "keyed-register", ..Header::default() };
-        jsonl::write_header(&mut line, &header);
-    }
+    let header = Header { keyed: kind == "keyed-register", ..Header::default() };
+    jsonl::write_header(&mut line, &header);
     let mut store = Store {
         random: fastrand::Rng::with_seed(1),
         written: 0,
@@ -53,11 +51,7 @@ fn write(out: &mut dyn Write, kind: &str, operations: u64) -> io::Result<()> {
             ..Op::new(kind_of_event, Process::Client(client as u32), f, value)
         };
         index += 1;
-        if kind == "list-append-edn" {
-            edn::write_op(&mut line, &op);
-        } else {
-            jsonl::write_op(&mut line, &op);
-        }
+        jsonl::write_op(&mut line, &op);
         if line.len() > 1 << 16 {
             out.write_all(&line)?;
             line.clear();

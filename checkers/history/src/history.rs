@@ -266,13 +266,6 @@ impl History {
         self.columns.timed
     }
 
-    /// Whether any value or error contains a keyword.
-    pub(crate) fn has_keywords(&self) -> bool {
-        let is_keyword = |value| matches!(value, ValueRef::Keyword(_));
-        self.arena.has_keywords()
-            || self.ops().any(|op| is_keyword(op.value()) || is_keyword(op.error()))
-    }
-
     /// Decodes a word of this history.
     #[inline]
     pub fn view(&self, word: Word) -> ValueRef<'_> {

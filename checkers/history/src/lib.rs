@@ -32,7 +32,7 @@ mod value;
 
 pub use call::{Call, Outcome};
 pub use diagnostic::{Diagnostic, Diagnostics, ReadError};
-pub use format::{Format, Loaded, ReadOptions, UnknownFormat, edn, json as jsonl, read, read_str};
+pub use format::{Format, Loaded, ReadOptions, UnknownFormat, json as jsonl, read, read_str};
 pub use header::{Header, Part, SCHEMA_VERSION};
 pub use history::{History, HistoryBuilder, OpRef};
 pub use id::{ClientId, Position};

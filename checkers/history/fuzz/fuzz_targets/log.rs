@@ -1,12 +1,10 @@
-//! Fuzzes the Jepsen log reader.
+//! Fuzzes the Jepsen log reader, which must not panic.
 
 #![no_main]
 
-mod round_trip;
-
-use deposed_history::{Format, edn};
+use deposed_history::{Format, ReadOptions, read};
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|bytes: &[u8]| round_trip::check(bytes, Format::Log, |out, history| {
-    edn::write(out, history)
-}));
+fuzz_target!(|bytes: &[u8]| {
+    let _ = read(bytes, &ReadOptions { format: Some(Format::Log), keyed: false });
+});

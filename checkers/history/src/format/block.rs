@@ -1,13 +1,10 @@
-//! Decompresses a file and splits it into blocks at likely event boundaries.
+//! Decompresses a file and holds the part of it that is being parsed.
 
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read};
 
 use crate::diagnostic::Location;
 
-/// The number of bytes inspected to detect the format and read the header.
-const PREAMBLE_BYTES: u64 = 1 << 16;
-
-/// A contiguous part of a file.
+/// The part of a file that has been read but not yet parsed.
 #[derive(Debug)]
 pub(super) struct Block {
     pub(super) bytes: Vec<u8>,
@@ -18,6 +15,23 @@ pub(super) struct Block {
 }
 
 impl Block {
+    /// An empty block that begins at `start`.
+    pub(super) const fn at(start: Location) -> Self {
+        Self { bytes: Vec::new(), start, last: false }
+    }
+
+    /// Appends the next `size` bytes of `input`, and the rest of the character that they end in.
+    pub(super) fn extend(&mut self, input: &mut impl BufRead, size: usize) -> io::Result<()> {
+        input.take(size as u64).read_to_end(&mut self.bytes)?;
+        for _ in 1..char::MAX.len_utf8() {
+            if input.fill_buf()?.first().is_some_and(|&byte| continues_character(byte)) {
+                input.take(1).read_to_end(&mut self.bytes)?;
+            }
+        }
+        self.last = input.fill_buf()?.is_empty();
+        Ok(())
+    }
+
     /// Line and column, both from 1, of a byte.
     pub(super) fn location(&self, at: usize) -> Location {
         location_after(self.start, &self.bytes[..at])
@@ -33,18 +47,16 @@ impl Block {
         self.start = self.location(at);
         self.bytes.drain(..at);
     }
+}
 
-    /// Appends the block that follows.
-    pub(super) fn join(&mut self, next: &Self) {
-        self.bytes.extend_from_slice(&next.bytes);
-        self.last = next.last;
-    }
+const fn continues_character(byte: u8) -> bool {
+    byte & 0xC0 == 0x80
 }
 
 /// The location reached by advancing over `bytes`.
 pub(super) fn location_after((line, column): Location, bytes: &[u8]) -> Location {
     let characters =
-        |bytes: &[u8]| bytes.iter().filter(|&&byte| byte & 0xC0 != 0x80).count() as u64;
+        |bytes: &[u8]| bytes.iter().filter(|&&byte| !continues_character(byte)).count() as u64;
     match memchr::memrchr(b'\n', bytes) {
         Some(end) => {
             let lines = memchr::memchr_iter(b'\n', &bytes[..=end]).count() as u64;
@@ -54,62 +66,8 @@ pub(super) fn location_after((line, column): Location, bytes: &[u8]) -> Location
     }
 }
 
-/// Reads the start of a file, for format detection.
-pub(super) fn preamble(input: impl Read) -> io::Result<Block> {
-    let mut bytes = Vec::new();
-    input.take(PREAMBLE_BYTES).read_to_end(&mut bytes)?;
-    Ok(Block { bytes, start: (1, 1), last: false })
-}
-
-/// Splits `unread`, followed by `input`, into blocks of at most `size` bytes. The last block may be
-/// empty.
-pub(super) fn blocks(
-    unread: Block,
-    mut input: impl Read,
-    size: usize,
-) -> impl Iterator<Item = io::Result<Block>> {
-    let mut next = Some(unread);
-    std::iter::from_fn(move || {
-        let Block { mut bytes, start, .. } = next.take()?;
-        // One extra byte shows whether another block follows.
-        let missing = (size + 1).saturating_sub(bytes.len());
-        bytes.reserve(missing);
-        if let Err(error) = (&mut input).take(missing as u64).read_to_end(&mut bytes) {
-            return Some(Err(error));
-        }
-        let last = bytes.len() <= size;
-        if !last {
-            let rest = bytes.split_off(split_point(&bytes[..size]));
-            next = Some(Block { bytes: rest, start: location_after(start, &bytes), last });
-        }
-        Some(Ok(Block { bytes, start, last }))
-    })
-}
-
-/// Guesses the last event boundary in `bytes`. A wrong guess only costs time: the two blocks are
-/// joined and parsed again.
-fn split_point(bytes: &[u8]) -> usize {
-    let begins = |rest: &[u8]| {
-        let first = rest.iter().find(|byte| !matches!(byte, b' ' | b'\t' | b',' | b'['));
-        first.is_some_and(|byte| matches!(byte, b'{' | b'#' | b'I'))
-    };
-    let lines = || memchr::memrchr_iter(b'\n', bytes).map(|end| end + 1);
-    let between_maps =
-        || memchr::memrchr_iter(b'}', bytes).map(|end| end + 1).find(|&end| begins(&bytes[end..]));
-    let character = || (1..bytes.len()).rev().find(|&i| bytes[i] & 0xC0 != 0x80);
-    // An event seldom has more lines than this.
-    const LINES: usize = 100;
-    (lines().take(LINES).find(|&end| begins(&bytes[end..])))
-        .or_else(|| lines().next())
-        .or_else(between_maps)
-        .or_else(character)
-        .unwrap_or(bytes.len())
-}
-
 /// Decompresses zstd or gzip, detected by magic number.
-pub(super) fn decompress<'r>(
-    mut input: impl Read + Send + 'r,
-) -> io::Result<Box<dyn Read + Send + 'r>> {
+pub(super) fn decompress<'r>(mut input: impl Read + 'r) -> io::Result<Box<dyn Read + 'r>> {
     let mut magic = Vec::with_capacity(4);
     (&mut input).take(4).read_to_end(&mut magic)?;
     // pzstd starts with a skippable frame (RFC 8878, 3.1.2).

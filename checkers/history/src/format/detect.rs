@@ -1,82 +1,9 @@
 //! Format detection and header parsing.
 
-use std::fmt;
-use std::str::FromStr;
-
 use super::block::Block;
-use super::edn::{EdnParser, HEADER_COMMENT, KEYWORDS_ARE_TEXT};
+use super::edn::EdnParser;
+use super::layout::{Format, Layout};
 use crate::{Diagnostic, Header, SCHEMA_VERSION};
-
-/// A history file format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Format {
-    /// deposed's format: a header, then one JSON object per line.
-    Jsonl,
-    /// elle-cli's format: an array or stream of JSON objects.
-    Json,
-    /// A stream or list of EDN maps, as used by Jepsen, Knossos and Porcupine.
-    Edn,
-    /// A Jepsen log, as in Porcupine's etcd data.
-    Log,
-}
-
-impl Format {
-    /// Every format.
-    pub const ALL: [Self; 4] = [Self::Jsonl, Self::Json, Self::Edn, Self::Log];
-
-    /// `jsonl`, `json`, `edn`, `log`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Jsonl => "jsonl",
-            Self::Json => "json",
-            Self::Edn => "edn",
-            Self::Log => "log",
-        }
-    }
-
-    /// Whether an unterminated event appears to contain further events. That means a quote is
-    /// missing in a one-line file, rather than that the file is truncated.
-    pub(super) fn has_several_events(self, text: &[u8]) -> bool {
-        let (process, kind): (&[u8], &[u8]) = match self {
-            Self::Jsonl | Self::Log => return false,
-            Self::Json => (b"\"process\"", b"\"type\""),
-            Self::Edn => (b":process ", b":type "),
-        };
-        let count = |name| memchr::memmem::find_iter(text, name).count();
-        // An error map may have a `type` of its own, so prefer counting processes.
-        count(process) > 1 || count(process) == 0 && count(kind) > 1
-    }
-}
-
-impl fmt::Display for Format {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
-/// The error for an unrecognized format name.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("unknown format {0:?}; expected jsonl, json, edn or log")]
-pub struct UnknownFormat(String);
-
-impl FromStr for Format {
-    type Err = UnknownFormat;
-
-    fn from_str(name: &str) -> Result<Self, UnknownFormat> {
-        let found = Self::ALL.into_iter().find(|format| format.as_str() == name);
-        found.ok_or_else(|| UnknownFormat(name.to_owned()))
-    }
-}
-
-/// File-wide settings needed to parse any block.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Layout {
-    pub(super) format: Format,
-    /// The closing bracket, if the file is one list.
-    pub(super) close: Option<u8>,
-    /// Whether the file has the [`KEYWORDS_ARE_TEXT`] comment.
-    pub(super) keywords_are_text: bool,
-}
 
 /// Parses and removes everything before the first event.
 pub(super) fn parse_preamble(
@@ -88,7 +15,7 @@ pub(super) fn parse_preamble(
     }
     let found = wanted.map_or_else(|| detect(&block.bytes), Ok);
     let format = found.map_err(|(message, hint)| Diagnostic::at(block.start, message, hint))?;
-    let mut layout = Layout { format, close: None, keywords_are_text: false };
+    let mut layout = Layout { format, close: None };
     let blank = |block: &Block| {
         block.bytes.iter().position(|&byte| !is_blank(byte)).unwrap_or(block.bytes.len())
     };
@@ -98,20 +25,16 @@ pub(super) fn parse_preamble(
     block.advance(blank(block));
     let line_end = memchr::memchr(b'\n', &block.bytes).unwrap_or(block.bytes.len());
     let line = &block.bytes[..line_end];
-    let header = match format {
-        Format::Edn => line.strip_prefix(HEADER_COMMENT.as_bytes()),
-        _ => Some(line).filter(|line| is_header(line)),
-    };
-    let header = header.map(|json| parse_header(json, block.start.0)).transpose()?;
-    if header.is_some() {
-        layout.format = if format == Format::Json { Format::Jsonl } else { format };
+    let has_header = format != Format::Edn && is_header(line);
+    let header = has_header.then(|| parse_header(line, block.start.0)).transpose()?;
+    if has_header {
+        layout.format = Format::Jsonl;
         block.advance(line_end);
     }
     // Comments may precede the list.
     loop {
         block.advance(blank(block));
         let comment = format == Format::Edn && block.bytes.first() == Some(&b';');
-        layout.keywords_are_text |= block.bytes.starts_with(KEYWORDS_ARE_TEXT.as_bytes());
         let Some(end) = memchr::memchr(b'\n', &block.bytes).filter(|_| comment) else { break };
         block.advance(end);
     }
@@ -119,7 +42,6 @@ pub(super) fn parse_preamble(
         block.advance(tagged_list(block).unwrap_or(0));
     }
     layout.close = match (format, block.bytes.first()) {
-        (Format::Log, _) => None,
         (_, Some(b'[')) => Some(b']'),
         (Format::Edn, Some(b'(')) => Some(b')'),
         _ => None,
@@ -132,7 +54,7 @@ pub(super) fn parse_preamble(
 
 /// The offset of a top-level list that is preceded only by tags.
 fn tagged_list(block: &Block) -> Option<usize> {
-    let mut parser = EdnParser::new(block.bytes.utf8_chunks().next()?.valid(), true, false);
+    let mut parser = EdnParser::new(block.bytes.utf8_chunks().next()?.valid(), true);
     parser.skip_tags(0).ok()?;
     matches!(block.bytes.get(parser.at), Some(b'[' | b'(')).then_some(parser.at)
 }

@@ -1,12 +1,8 @@
-//! Format-independent conversion of parsed fields into events.
+//! Format-independent fields of an event, as a parser collects them.
 
 use serde::Deserialize;
 
-use crate::diagnostic::Location;
-use crate::storage::arena::Arena;
-use crate::storage::columns::Event;
-use crate::storage::word::tag;
-use crate::{Diagnostic, Diagnostics, OpType, Process, Symbol, Word};
+use crate::{OpType, Process, Symbol, Word};
 
 /// A field of an event. Unknown fields are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -56,15 +52,15 @@ impl Field {
 pub(super) struct Fields {
     seen: u16,
     pub(super) kind: Option<OpType>,
-    process: Option<Process>,
+    pub(super) process: Option<Process>,
     pub(super) f: Option<Symbol>,
     pub(super) key: Option<Word>,
     pub(super) value: Option<Word>,
     pub(super) error: Option<Word>,
     pub(super) server: Option<Word>,
-    time: Option<u64>,
-    wall: Option<i64>,
-    index: Option<u64>,
+    pub(super) time: Option<u64>,
+    pub(super) wall: Option<i64>,
+    pub(super) index: Option<u64>,
     pub(super) node: Option<Symbol>,
     /// Byte offset and name of the first field with a value of the wrong type.
     pub(super) mistyped: Option<(usize, Field)>,
@@ -105,86 +101,5 @@ impl Fields {
             _ => return None,
         }
         Some(())
-    }
-}
-
-/// The events of one block, with an arena of their own so that blocks can be parsed in parallel.
-#[derive(Debug, Default)]
-pub(super) struct ParsedBlock {
-    pub(super) arena: Arena,
-    pub(super) events: Vec<Event>,
-    pub(super) errors: Diagnostics,
-    /// Positions in `events` before which an unreadable event was skipped.
-    pub(super) gaps: Vec<usize>,
-    /// Byte offset of an event that continues past the end of the block.
-    pub(super) incomplete: Option<usize>,
-    /// Whether the file's top-level list ended in this block.
-    pub(super) closed: bool,
-    /// Whether parsing could not resume after an error.
-    pub(super) fatal: bool,
-    pub(super) process: Presence,
-    pub(super) key: Presence,
-    /// Number of log messages that are not operations.
-    pub(super) messages: u64,
-    /// Unrecognized log lines: continuations of a message, or corruption.
-    pub(super) unrecognized: Diagnostics,
-}
-
-impl ParsedBlock {
-    /// Records an unreadable event.
-    pub(super) fn skip(&mut self, error: Diagnostic) {
-        self.errors.push(error);
-        self.gaps.push(self.events.len());
-    }
-
-    /// Appends an event. A `key` field turns its value into a `[key, value]` pair.
-    pub(super) fn push(&mut self, fields: Fields, location: Location) {
-        let Fields { f, time, wall, index, node, .. } = fields;
-        let Some(kind) = fields.kind else {
-            let hint = "set \"type\" to invoke, ok, fail or info";
-            return self.skip(Diagnostic::at(location, "the event has no type", hint));
-        };
-        self.process.record(fields.process.is_some(), location);
-        let process = fields.process.unwrap_or(Process::Client(0));
-        let [mut value, error, server] =
-            [fields.value, fields.error, fields.server].map(|word| word.unwrap_or(Word::NIL));
-        if process.client_id().is_some() {
-            self.key.record(fields.key.is_some(), location);
-            if let Some(key) = fields.key {
-                value = self.arena.collection(tag::LIST, &[key, value]);
-            }
-        }
-        let location = Some(location);
-        self.events.push(Event {
-            kind,
-            process,
-            f,
-            value,
-            error,
-            time,
-            wall,
-            index,
-            node,
-            server,
-            location,
-        });
-    }
-}
-
-/// Tracks a field that must be present in all events or in none.
-#[derive(Debug, Default, Clone, Copy)]
-pub(super) struct Presence {
-    pub(super) seen: bool,
-    pub(super) first_missing: Option<Location>,
-}
-
-impl Presence {
-    fn record(&mut self, seen: bool, location: Location) {
-        self.merge(Self { seen, first_missing: (!seen).then_some(location) });
-    }
-
-    pub(super) fn merge(&mut self, later: Self) {
-        self.seen |= later.seen;
-        self.first_missing = self.first_missing.or(later.first_missing);
     }
 }

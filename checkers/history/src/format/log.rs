@@ -3,9 +3,10 @@
 //! It follows two conventions of Porcupine's etcd data: an error may take the place of the value
 //! (`:info⇥:write⇥:timed-out`), and a `cas` fails only if its comparison was false.
 
+use super::assembly::Assembly;
 use super::block::{Block, location_after};
 use super::edn::EdnParser;
-use super::event::{Field, Fields, ParsedBlock};
+use super::event::{Field, Fields};
 use crate::diagnostic::Location;
 use crate::storage::arena::Arena;
 use crate::storage::word::tag;
@@ -15,23 +16,22 @@ const LOGGER: &str = "jepsen.util";
 const LEVELS: [&str; 5] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"];
 const TYPES: [&str; 4] = [":invoke", ":ok", ":fail", ":info"];
 
-pub(super) fn parse(block: &Block, text: &str) -> ParsedBlock {
-    let mut parsed = ParsedBlock::default();
+/// Appends the operations in `text`. Returns the offset of its last line if that has no newline.
+pub(super) fn parse(block: &Block, text: &str, assembly: &mut Assembly) -> Option<usize> {
     for (number, line) in (block.start.0..).zip(text.split_inclusive('\n')) {
-        if line.trim().is_empty() {
-            continue;
-        }
-        if line.ends_with('\n') {
-            parse_line(line, (number, 1), &mut parsed);
-        } else {
+        let is_blank = line.trim().is_empty();
+        if !line.ends_with('\n') {
             // Even if the line parses, its last value may be truncated: 4 instead of 42.
-            parsed.incomplete = Some(text.len() - line.len());
+            return (!is_blank).then_some(text.len() - line.len());
+        }
+        if !is_blank {
+            parse_line(line, (number, 1), assembly);
         }
     }
-    parsed
+    None
 }
 
-fn parse_line(line: &str, location: Location, parsed: &mut ParsedBlock) {
+fn parse_line(line: &str, location: Location, assembly: &mut Assembly) {
     let mut fields = Fields::default();
     let mut malformed = false;
     if let Some((_, message)) = line.split_once(LOGGER) {
@@ -42,11 +42,11 @@ fn parse_line(line: &str, location: Location, parsed: &mut ParsedBlock) {
             let (kind, rest) = split_token(after_process.trim_start());
             if fields.set_scalar(Field::Type, kind).is_some() {
                 let mut rest = rest.trim_start();
-                return match operation(&mut rest, &mut fields, &mut parsed.arena) {
-                    Ok(()) => parsed.push(fields, location),
+                return match operation(&mut rest, &mut fields, assembly.arena()) {
+                    Ok(()) => assembly.push(fields, location),
                     Err(message) => {
                         let consumed = &line.as_bytes()[..line.len() - rest.len().max(1)];
-                        parsed.skip(Diagnostic::at(
+                        assembly.skip(Diagnostic::at(
                             location_after(location, consumed),
                             message,
                             "",
@@ -61,15 +61,15 @@ fn parse_line(line: &str, location: Location, parsed: &mut ParsedBlock) {
     let restore = "restore the line from the original log, or remove it";
     if malformed || has_operation_fragment(line) {
         let hint = "expected: INFO  jepsen.util - PROCESS :TYPE :F VALUE";
-        parsed.skip(Diagnostic::at(location, "malformed operation", hint));
+        assembly.skip(Diagnostic::at(location, "malformed operation", hint));
     } else if line.contains('\0') {
-        parsed.skip(Diagnostic::at(location, "the line contains NUL bytes", restore));
+        assembly.skip(Diagnostic::at(location, "the line contains NUL bytes", restore));
     } else if LEVELS.iter().any(|level| line.contains(level))
         && [" - ", ": "].iter().any(|separator| line.trim().contains(separator))
     {
-        parsed.messages += 1;
+        assembly.messages += 1;
     } else {
-        parsed.unrecognized.push(Diagnostic::at(location, "not a log line", restore));
+        assembly.unrecognized.push(Diagnostic::at(location, "not a log line", restore));
     }
 }
 
@@ -116,7 +116,7 @@ fn operation(rest: &mut &str, fields: &mut Fields, arena: &mut Arena) -> Result<
 }
 
 fn next_value(rest: &mut &str, arena: &mut Arena) -> Result<Word, &'static str> {
-    let mut parser = EdnParser::new(rest, true, false);
+    let mut parser = EdnParser::new(rest, true);
     let value = parser.value(arena, 1).map_err(|_| "expected a complete EDN value")?;
     *rest = rest[parser.at..].trim_start();
     Ok(value)

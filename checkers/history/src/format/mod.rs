@@ -1,14 +1,17 @@
 //! History file formats: JSON (deposed and elle-cli), EDN (Jepsen, Knossos, Porcupine) and Jepsen
 //! logs.
 
+mod assembly;
 mod block;
 mod detect;
-pub mod edn;
+mod edn;
 mod event;
 pub mod json;
+mod layout;
 mod log;
 mod reader;
 mod stream;
 
-pub use detect::{Format, UnknownFormat};
-pub use reader::{Loaded, ReadOptions, read, read_str};
+pub use assembly::Loaded;
+pub use layout::{Format, UnknownFormat};
+pub use reader::{ReadOptions, read, read_str};

@@ -1,10 +1,11 @@
 //! Parses a block as a stream of JSON or EDN events, resuming after syntax errors so that all of
 //! them are reported at once.
 
+use super::assembly::Assembly;
 use super::block::{Block, location_after};
-use super::event::{Fields, ParsedBlock};
+use super::event::Fields;
 use crate::Diagnostic;
-use crate::diagnostic::{LISTED_MAX, Location};
+use crate::diagnostic::LISTED_MAX;
 use crate::storage::arena::Arena;
 
 /// The maximum size of one event, in bytes.
@@ -36,78 +37,75 @@ pub(super) trait EventParser {
     ) -> Result<usize, SyntaxError>;
 }
 
-pub(super) fn trailing_data(location: Location) -> Diagnostic {
-    Diagnostic::at(
-        location,
-        "unexpected data after the end of the list",
-        "use one file per history",
-    )
-}
-
-/// Parses `text`, which starts between two events. `close` ends the file's top-level list, if any.
+/// Appends the events in `text`, which starts between two events. Returns the offset of an event
+/// that continues past its end.
 pub(super) fn parse(
     mut parser: impl EventParser,
     block: &Block,
     text: &str,
-    close: Option<u8>,
-) -> ParsedBlock {
+    assembly: &mut Assembly,
+) -> Option<usize> {
     let bytes = text.as_bytes();
-    let mut parsed = ParsedBlock::default();
     let (mut next, mut start, mut location) = (0, 0, block.start);
     let mut rescanned = 0;
     loop {
         let skipped = parser.skip_separators(next);
         let previous = std::mem::replace(&mut start, *skipped.as_ref().unwrap_or(&next));
         location = location_after(location, &bytes[previous..start]);
-        let Some(&first) = bytes.get(start) else { return parsed };
-        if parsed.closed && skipped.is_ok() {
-            parsed.skip(trailing_data(location));
-            return ParsedBlock { fatal: true, ..parsed };
+        let &first = bytes.get(start)?;
+        if assembly.closed && skipped.is_ok() {
+            let message = "unexpected data after the end of the list";
+            assembly.abort(Diagnostic::at(location, message, "use one file per history"));
+            return None;
         }
-        if Some(first) == close {
-            (parsed.closed, next) = (true, start + 1);
+        if Some(first) == assembly.layout.close {
+            (assembly.closed, next) = (true, start + 1);
             continue;
         }
         let error_at =
             |at, message| Diagnostic::at(location_after(location, &bytes[start..at]), message, "");
         let mut fields = Fields::default();
-        let mut error =
-            match skipped.and_then(|at| parser.event(at, &mut parsed.arena, &mut fields)) {
-                Ok(end) => {
-                    match fields.mistyped {
-                        Some((at, field)) => parsed.skip(error_at(at, field.type_error())),
-                        None => parsed.push(fields, location),
-                    }
-                    next = end;
-                    continue;
+        let mut error = match skipped.and_then(|at| parser.event(at, assembly.arena(), &mut fields))
+        {
+            Ok(end) => {
+                match fields.mistyped {
+                    Some((at, field)) => assembly.skip(error_at(at, field.type_error())),
+                    None => assembly.push(fields, location),
                 }
-                Err(error) => error,
-            };
+                next = end;
+                continue;
+            }
+            Err(error) => error,
+        };
 
         // A truncated line swallows the following events, so the parser notices too late. Blame
         // that line and parse the rest again, within a bound that keeps the total work linear.
-        let (end, continues) = match error {
-            SyntaxError::Invalid(at, _) => (bytes.len().min(at + 1), false),
-            SyntaxError::Incomplete => {
-                (bytes.len(), !block.last && bytes.len() - start <= EVENT_BYTES_MAX)
-            }
+        let may_read_on = !block.last && bytes.len() - start <= EVENT_BYTES_MAX;
+        let end = match error {
+            SyntaxError::Invalid(at, _) => bytes.len().min(at + 1),
+            SyntaxError::Incomplete if may_read_on => return Some(start),
+            SyntaxError::Incomplete => bytes.len(),
         };
         rescanned += end - start;
-        if !continues
-            && rescanned / LISTED_MAX <= bytes.len()
+        if rescanned / LISTED_MAX <= bytes.len()
             && let Some(line) = next_event_line(&bytes[start..end], location.1)
         {
             let message =
                 "the line ends before its event does; check for a missing quote or bracket";
             error = SyntaxError::Invalid(start + line - 1, message.into());
         }
-        let SyntaxError::Invalid(at, message) = error else {
-            return ParsedBlock { incomplete: Some(start), ..parsed };
-        };
-        parsed.skip(error_at(at, message));
+        let SyntaxError::Invalid(at, message) = error else { return Some(start) };
         match next_event_line(&bytes[at..], location.1.max(2)) {
-            Some(line) => next = at + line,
-            None => return ParsedBlock { fatal: !text.ends_with('\n'), ..parsed },
+            Some(line) => {
+                assembly.skip(error_at(at, message));
+                next = at + line;
+            }
+            // The error is reported once there is a place to resume.
+            None if may_read_on => return Some(start),
+            None => {
+                assembly.abort(error_at(at, message));
+                return None;
+            }
         }
     }
 }

@@ -242,7 +242,7 @@ impl<'h> Server<'h> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Evidence, FaultAction, FaultEvent, Header, OpType, Process, edn, jsonl, read_str};
+    use crate::{Evidence, FaultAction, FaultEvent, Header, OpType, Process, jsonl, read_str};
 
     /// Builds a history from steps that are separated by commas. A step is a poll, in which `b2/x`
     /// leads group x in epoch 2 and `?b` is silent, or it pauses a node (`+b`) or resumes it (`-b`).
@@ -344,10 +344,13 @@ mod tests {
             [op(OpType::Invoke), Op { index: 1, server: server.to_value(), ..op(OpType::Ok) }];
         assert_eq!(Server::of_op(&ops[1]), Some(server));
         let history = History::from_ops(Header::default(), &ops);
-        let (mut as_json, mut as_edn) = (Vec::new(), Vec::new());
+        let mut as_json = Vec::new();
         jsonl::write(&mut as_json, &history).unwrap();
-        edn::write(&mut as_edn, &history).unwrap();
-        for bytes in [as_json, as_edn] {
+        let as_edn = format!(
+            "{{:type :invoke, :f :write}} {{:type :ok, :f :write, :server {}}}",
+            server.to_value()
+        );
+        for bytes in [as_json, as_edn.into_bytes()] {
             let loaded = read_str(std::str::from_utf8(&bytes).unwrap()).unwrap().history;
             assert_eq!(Vec::from_iter(loaded.ops().map(Server::of)), [None, Some(server)]);
         }

@@ -8,7 +8,7 @@ use super::strings::{Strings, Symbol};
 use super::word::{Word, tag};
 use crate::Value;
 
-/// Storage behind the [`Word`]s of one history, or of one block while a file is parsed.
+/// Storage behind the [`Word`]s of one history.
 #[derive(Debug, Default)]
 pub(crate) struct Arena {
     pub(crate) strings: Strings,
@@ -118,60 +118,17 @@ impl Arena {
         self.wide[number.payload() as usize]
     }
 
-    /// Whether any collection contains a keyword.
-    pub(crate) fn has_keywords(&self) -> bool {
-        self.elements.iter().any(|word| word.is_keyword())
-    }
-
-    /// Whether [`Arena::append`] would stay within the limits of the word encoding.
-    pub(crate) fn has_room_for(&self, other: &Self) -> bool {
-        self.strings.len() + other.strings.len() <= Symbol::LIMIT
-            && self.elements.len() + other.elements.len() <= u32::MAX as usize
-    }
-
-    /// Copies another arena into this one and returns the mapping for its words.
-    pub(crate) fn append(&mut self, other: &Self) -> Relocation {
-        let relocation = Relocation {
-            symbols: other.strings.iter().map(|text| self.strings.intern(text)).collect(),
-            elements: self.elements.len(),
-            wide: self.wide.len() as u64,
-        };
-        self.wide.extend_from_slice(&other.wide);
-        self.elements.extend(other.elements.iter().map(|&word| relocation.word(word)));
-        relocation
+    /// Whether the values in `bytes` of text would stay within the limits of the word encoding.
+    pub(crate) fn has_room_for(&self, bytes: usize) -> bool {
+        // A byte holds at most one element, which may get spare capacity, and be parsed twice.
+        self.strings.len() + bytes <= Symbol::LIMIT
+            && self.elements.len() + 4 * bytes <= u32::MAX as usize
     }
 
     /// Releases memory that was only needed while building.
     pub(crate) fn shrink(&mut self) {
         self.recent = Vec::new();
         self.elements.shrink_to_fit();
-    }
-}
-
-/// Maps the words and symbols of an appended arena to their new places.
-pub(crate) struct Relocation {
-    symbols: Vec<Symbol>,
-    elements: usize,
-    wide: u64,
-}
-
-impl Relocation {
-    #[inline]
-    pub(crate) fn word(&self, word: Word) -> Word {
-        match word.tag() {
-            tag @ (tag::STR | tag::KEYWORD | tag::LITERAL) => {
-                Word::new(tag, self.symbols[word.payload() as usize].0.into())
-            }
-            tag @ (tag::WIDE_INT | tag::FLOAT) => Word::new(tag, word.payload() + self.wide),
-            tag @ (tag::LIST | tag::SET | tag::MAP) => {
-                Word::collection(tag, word.range().start + self.elements, word.range().len())
-            }
-            _ => word,
-        }
-    }
-
-    pub(crate) fn symbol(&self, symbol: Symbol) -> Symbol {
-        self.symbols[symbol.index()]
     }
 }
 
@@ -209,14 +166,11 @@ mod tests {
     }
 
     #[test]
-    fn values_survive_packing_and_relocation() {
-        let (mut whole, mut part) = (Arena::default(), Arena::default());
-        whole.pack(&Value::List(values().into_iter().rev().collect()));
-        let words: Vec<Word> = values().iter().map(|value| part.pack(value)).collect();
-        let relocation = whole.append(&part);
+    fn values_survive_packing() {
+        let mut arena = Arena::default();
+        let words: Vec<Word> = values().iter().map(|value| arena.pack(value)).collect();
         for (value, word) in values().into_iter().zip(words) {
-            assert_eq!(part.view(word).to_value(), value);
-            assert_eq!(whole.view(relocation.word(word)).to_value(), value);
+            assert_eq!(arena.view(word).to_value(), value);
         }
     }
 

@@ -65,10 +65,6 @@ impl Strings {
     pub(crate) fn len(&self) -> usize {
         self.ends.len()
     }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
-        (0..self.ends.len() as u32).map(|n| slice(&self.text, &self.ends, n))
-    }
 }
 
 #[inline]
@@ -102,6 +98,6 @@ mod tests {
         assert_eq!(strings.get(Symbol(9_999)), "k9999");
         assert_eq!(strings.find(""), Some(Symbol(10_000)));
         assert_eq!(strings.find("never"), None);
-        assert_eq!(strings.iter().count(), strings.len());
+        assert_eq!(strings.len(), 10_001);
     }
 }

@@ -6,7 +6,7 @@ use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use crate::{Header, History, Op, Position, Process, Value};
+use crate::{Header, History, Op, Process, Value};
 
 /// Writes a history as JSON Lines, header first.
 ///
@@ -18,23 +18,6 @@ pub fn write(out: impl Write, history: &History) -> io::Result<()> {
     for op in history.ops() {
         write_line(&mut out, &JsonEvent { op: &op.to_op(), timed: history.is_timed() })?;
     }
-    out.flush()
-}
-
-/// Writes a history as one array without a header, which is the format elle-cli reads.
-///
-/// # Errors
-/// Any I/O error of `out`.
-pub fn write_array(out: impl Write, history: &History) -> io::Result<()> {
-    let mut out = io::BufWriter::new(out);
-    out.write_all(b"[")?;
-    for op in history.ops() {
-        if op.position() > Position::FIRST {
-            out.write_all(b",\n")?;
-        }
-        serde_json::to_writer(&mut out, &JsonEvent { op: &op.to_op(), timed: history.is_timed() })?;
-    }
-    out.write_all(b"]\n")?;
     out.flush()
 }
 

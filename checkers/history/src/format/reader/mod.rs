@@ -1,24 +1,24 @@
 //! Reads a history in any supported format, compressed or not.
 //!
-//! The file is split into blocks, which are parsed in parallel and appended in order. A truncated
+//! The file is parsed one block at a time, so its text never has to fit in memory. A truncated
 //! last line, which a killed recorder leaves, is skipped with a warning. Any other malformed input
 //! is an error with line and column, never a shorter history.
 
-mod assembly;
-
 use std::borrow::Cow;
-use std::io::{self, Read};
+use std::io::{BufReader, Read};
 
-use rayon::prelude::*;
-
-use super::block::{Block, blocks, decompress, location_after, preamble};
-use super::detect::{Format, Layout, parse_preamble};
+use super::assembly::{Assembly, Loaded};
+use super::block::{Block, decompress, location_after};
+use super::detect::parse_preamble;
 use super::edn::EdnParser;
-use super::event::ParsedBlock;
 use super::json::JsonParser;
-use super::{log, stream};
-use crate::{Diagnostic, Diagnostics, History, ReadError};
-use assembly::Assembly;
+use super::layout::Format;
+use super::log;
+use super::stream::{self, EVENT_BYTES_MAX};
+use crate::{Diagnostic, ReadError};
+
+/// The number of bytes inspected to detect the format and read the header.
+const PREAMBLE_BYTES: usize = 1 << 16;
 
 /// The size of a block, chosen to fit in a core's cache.
 const BLOCK_BYTES: usize = 1 << 19;
@@ -32,55 +32,60 @@ pub struct ReadOptions {
     pub keyed: bool,
 }
 
-/// A history that was read.
-#[derive(Debug)]
-pub struct Loaded {
-    /// The history.
-    pub history: History,
-    /// The format of the file.
-    pub format: Format,
-    /// Irregularities that do not prevent checking.
-    pub warnings: Diagnostics,
-}
-
 /// Reads and [validates](crate::validate()) a history.
 ///
 /// # Errors
 /// [`ReadError::Io`] if reading or decompression fails; [`ReadError::Malformed`] if the contents
 /// are not a well-formed history.
-pub fn read(input: impl Read + Send, options: &ReadOptions) -> Result<Loaded, ReadError> {
+pub fn read(input: impl Read, options: &ReadOptions) -> Result<Loaded, ReadError> {
     read_blocks(input, options, BLOCK_BYTES)
 }
 
 fn read_blocks(
-    input: impl Read + Send,
+    input: impl Read,
     options: &ReadOptions,
     block_bytes: usize,
 ) -> Result<Loaded, ReadError> {
-    let mut input = decompress(input)?;
-    let mut unread = preamble(&mut input)?;
-    let (layout, header) = parse_preamble(&mut unread, options.format)?;
-    let mut assembly = Assembly::new(layout, header, options);
-    let mut blocks = blocks(unread, input, block_bytes);
-    let mut read_batch =
-        || blocks.by_ref().take(2 * rayon::current_num_threads()).collect::<io::Result<Vec<_>>>();
-    let (mut batch, mut parsed) = (read_batch()?, Vec::new());
-    // While one batch is parsed, the previous one is appended and the next one is read.
-    while !(assembly.fatal || batch.is_empty() && parsed.is_empty()) {
-        let next;
-        (next, parsed) = rayon::join(
-            || {
-                parsed.into_iter().for_each(|(events, block)| assembly.push(events, block));
-                read_batch()
-            },
-            || batch.into_par_iter().map(|block| (parse(layout, &block), block)).collect(),
-        );
-        batch = next?;
+    let (mut input, mut preamble) = (BufReader::new(decompress(input)?), Block::at((1, 1)));
+    preamble.extend(&mut input, PREAMBLE_BYTES)?;
+    let (layout, header) = parse_preamble(&mut preamble, options.format)?;
+    let (mut input, mut block) = (preamble.bytes.chain(input), Block::at(preamble.start));
+    let mut header = header.unwrap_or_default();
+    header.keyed |= options.keyed;
+    let mut assembly = Assembly::new(layout, header);
+    loop {
+        // An incomplete event is parsed again. Doubling the block keeps the total work linear.
+        block.extend(&mut input, block_bytes.max(block.bytes.len()))?;
+        if !assembly.has_room_for(block.bytes.len()) {
+            let message = "the history exceeds 2^30 events, 2^30 strings or 2^32 list elements";
+            assembly.abort(Diagnostic::at(block.start, message, "check it in pieces"));
+            break;
+        }
+        let incomplete = parse(&block, &mut assembly);
+        if assembly.aborted {
+            break;
+        }
+        if block.last {
+            report_end(&block, incomplete, &mut assembly);
+            break;
+        }
+        block.advance(incomplete.unwrap_or(block.unpadded_len()));
+        if block.bytes.len() > EVENT_BYTES_MAX {
+            let message =
+                format!("the event that begins here is longer than {EVENT_BYTES_MAX} bytes");
+            assembly.abort(Diagnostic::at(
+                block.start,
+                message,
+                "check for a missing quote or bracket",
+            ));
+            break;
+        }
     }
     assembly.finish()
 }
 
-fn parse(layout: Layout, block: &Block) -> ParsedBlock {
+/// Appends the events of a block. Returns the offset of one that continues past its end.
+fn parse(block: &Block, assembly: &mut Assembly) -> Option<usize> {
     let bytes = &block.bytes[..block.unpadded_len()];
     let text = match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
@@ -90,30 +95,40 @@ fn parse(layout: Layout, block: &Block) -> ParsedBlock {
         }
         Err(_) => Cow::Owned(mask_invalid_utf8(bytes)),
     };
-    let mut parsed = match layout.format {
+    let incomplete = match assembly.layout.format {
         Format::Jsonl | Format::Json => {
-            stream::parse(JsonParser::new(&text), block, &text, layout.close)
+            stream::parse(JsonParser::new(&text), block, &text, assembly)
         }
-        Format::Edn => {
-            let parser = EdnParser::new(&text, block.last, layout.keywords_are_text);
-            stream::parse(parser, block, &text, layout.close)
-        }
-        Format::Log => log::parse(block, &text),
+        Format::Edn => stream::parse(EdnParser::new(&text, block.last), block, &text, assembly),
+        Format::Log => log::parse(block, &text, assembly),
     };
     if matches!(text, Cow::Owned(_)) {
         // An incomplete event is reported when it is parsed again.
-        let end = parsed.incomplete.filter(|_| !block.last).unwrap_or(bytes.len());
+        let end = incomplete.filter(|_| !block.last).unwrap_or(bytes.len());
         let mut location = block.start;
         for line in bytes[..end].split_inclusive(|&byte| byte == b'\n') {
             if let Err(error) = std::str::from_utf8(line) {
                 let location = location_after(location, &line[..error.valid_up_to()]);
                 let hint = "convert the file first, for example with iconv";
-                parsed.errors.push(Diagnostic::at(location, "invalid UTF-8", hint));
+                assembly.errors.push(Diagnostic::at(location, "invalid UTF-8", hint));
             }
             location = location_after(location, line);
         }
     }
-    parsed
+    incomplete
+}
+
+/// Reports what is left of the last block: an `incomplete` event, and NUL bytes.
+fn report_end(block: &Block, incomplete: Option<usize>, assembly: &mut Assembly) {
+    if let Some(incomplete) = incomplete {
+        assembly.report_truncation(block, incomplete);
+    }
+    if block.unpadded_len() < block.bytes.len() {
+        let (line, _) = block.location(block.unpadded_len());
+        let message = "the file ends in NUL bytes, which were skipped";
+        let hint = "this can follow a power loss, so events may be missing";
+        assembly.warnings.push(Diagnostic::at_line(line, message, hint));
+    }
 }
 
 /// Replaces invalid UTF-8 with `?` byte for byte, so that other errors can still be located.

@@ -7,7 +7,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::format::stream::NESTING_MAX;
 use crate::{
-    Call, Header, Op, OpRef, OpType, Outcome, PRECONDITION, Position, Process, Value, edn, jsonl,
+    Call, Diagnostics, Header, History, Op, OpRef, OpType, Outcome, PRECONDITION, Position,
+    Process, Value, jsonl,
 };
 
 /// Reads with tiny blocks, and checks that the default block size gives the same events.
@@ -17,6 +18,7 @@ fn read(bytes: &[u8], options: &ReadOptions) -> Result<Loaded, ReadError> {
     if let (Ok(split), Ok(whole)) = (&split, &whole) {
         assert_eq!(events(split), events(whole));
     }
+    assert_eq!(split.is_ok(), whole.is_ok(), "{split:?}\n{whole:?}");
     split
 }
 
@@ -433,33 +435,6 @@ fn keyed_by_flag() {
 }
 
 #[test]
-fn edn_output_uses_the_keywords_elle_expects() {
-    let json = r#"
-{"type":"invoke","process":0,"f":"txn","value":[["append",3,1],["r","x y",["r",1,2]],["a b",1,2],["r"]]}
-{"type":"invoke","process":1,"f":"transfer","value":{"from":0,"to":1,"amount":5}}
-{"type":"invoke","process":2,"f":"read","value":[["r",1,2],{"from":0}]}
-"#;
-    let written = |text: &str| {
-        let mut bytes = Vec::new();
-        edn::write(&mut bytes, &read_str(text).unwrap().history).unwrap();
-        String::from_utf8(bytes).unwrap()
-    };
-    let edn = written(json);
-    for value in [
-        r#"[[:append 3 1] [:r "x y" ["r" 1 2]] ["a b" 1 2] ["r"]]"#,
-        "{:from 0, :to 1, :amount 5}",
-        r#"[["r" 1 2] {"from" 0}]"#,
-    ] {
-        assert!(edn.contains(&format!(":value {value}}}\n")), "{edn}");
-    }
-    assert_eq!(ops(&edn), ops(json));
-    assert_eq!(written(&edn), edn);
-    let jepsen = "{:type :invoke, :process 0, :f :txn, :value [[:append 3 1] [:r 3 nil]]}\n";
-    assert_eq!(ops(&written(jepsen)), ops(jepsen));
-    assert!(!written(jepsen).contains("text"));
-}
-
-#[test]
 fn compression_is_detected() {
     let text = "{:process 0, :type :invoke, :f :read, :value nil}\n".to_owned()
         + &"{:process 0, :type :ok, :f :read, :value 1}\n{:process 0, :type :invoke, :f :read}\n"
@@ -790,7 +765,7 @@ fn validation() {
     assert!(read_back(&[5, 4]).contains("from 5 to 4 here; "), "{}", read_back(&[5, 4]));
     assert!(read_back(&[5, 4, 3]).contains("here, and once more; "), "{}", read_back(&[5, 4, 3]));
     assert!(read_back(&[5, 4, 3, 2]).contains("here, and 2 times more; "));
-    // A history that was converted has a header too.
+    // A header without a plan does not make it a recording.
     let converted = read_str(&format!("{{\"schema\":1}}\n{fine}"));
     assert_eq!(converted.unwrap().warnings.count(), 2);
 }
@@ -905,7 +880,7 @@ fn leaf(edn: bool) -> BoxedStrategy<Value> {
         Just(Value::Float(f64::NAN)),
         Just(Value::Float(f64::INFINITY)),
         Just(Value::Float(f64::NEG_INFINITY)),
-        text().prop_map(|name| Value::Keyword(name.into())),
+        "[a-z][-a-z0-9/?!]{0,12}".prop_map(|name| Value::Keyword(name.into())),
     ];
     if edn { prop_oneof![3 => common, 1 => only_edn].boxed() } else { common.boxed() }
 }
@@ -971,6 +946,38 @@ fn history(edn: bool) -> impl Strategy<Value = (Header, Vec<Op>)> {
 
 const CLIENT_STEPS: u32 = 5;
 
+fn edn_value(value: &Value) -> String {
+    match value {
+        Value::Float(x) if x.is_nan() => "##NaN".into(),
+        Value::Float(f64::INFINITY) => "##Inf".into(),
+        Value::Float(f64::NEG_INFINITY) => "##-Inf".into(),
+        // Clojure reads all of JSON's escapes.
+        Value::Str(text) => serde_json::to_string(text).unwrap(),
+        Value::List(items) => {
+            format!("[{}]", Vec::from_iter(items.iter().map(edn_value)).join(" "))
+        }
+        Value::Map(pairs) => {
+            let pairs =
+                pairs.iter().map(|(key, value)| format!("{} {}", edn_value(key), edn_value(value)));
+            format!("{{{}}}", Vec::from_iter(pairs).join(", "))
+        }
+        _ => value.to_string(),
+    }
+}
+
+/// The line on which Jepsen would write an event.
+fn edn_event(op: &Op) -> String {
+    let Op { index, time, kind, process, .. } = op;
+    let colon = if process.client_id().is_some() { "" } else { ":" };
+    let node = op.node.clone().map_or(Value::Nil, Value::Str);
+    let [f, wall, node, value, error] =
+        [&Value::Str(op.f.clone()), &op.wall.into(), &node, &op.value, &op.error].map(edn_value);
+    format!(
+        "{{:index {index}, :time {time}, :wall {wall}, :type :{kind}, :process {colon}{process}, \
+         :f {f}, :value {value}, :error {error}, :node {node}}}\n"
+    )
+}
+
 fn read_back(bytes: &[u8]) -> (Header, Vec<Op>) {
     let loaded = read(bytes, &ReadOptions::default());
     let loaded =
@@ -1002,10 +1009,9 @@ proptest! {
     }
 
     #[test]
-    fn edn_round_trip((header, ops) in history(true)) {
-        let mut bytes = Vec::new();
-        edn::write(&mut bytes, &History::from_ops(header.clone(), &ops)).unwrap();
-        prop_assert_eq!(read_back(&bytes), (header, ops));
+    fn edn_round_trip((_, ops) in history(true)) {
+        let text: String = ops.iter().map(edn_event).collect();
+        prop_assert_eq!(read_back(text.as_bytes()), (Header::default(), ops));
     }
 
     #[test]
@@ -1016,10 +1022,14 @@ proptest! {
     }
 
     #[test]
-    fn elle_round_trip((header, ops) in history(false)) {
-        let mut bytes = Vec::new();
-        jsonl::write_array(&mut bytes, &History::from_ops(header, &ops)).unwrap();
-        prop_assert_eq!(read_back(&bytes), (Header::default(), ops));
+    fn elle_round_trip((_, ops) in history(false)) {
+        let objects = ops.iter().map(|op| {
+            let mut line = Vec::new();
+            jsonl::write_op(&mut line, op);
+            String::from_utf8(line).unwrap()
+        });
+        let array = format!("[{}]", Vec::from_iter(objects).join(","));
+        prop_assert_eq!(read_back(array.as_bytes()), (Header::default(), ops));
     }
 
     #[test]
@@ -1113,9 +1123,6 @@ fn edn_values_of_different_types_differ() {
             assert_eq!((a == b, a.to_value() == b.to_value()), (i == j, i == j), "{a} and {b}");
         }
     }
-    let mut written = Vec::new();
-    edn::write(&mut written, &history).unwrap();
-    assert_eq!(read_back(&written).1, ops(text));
 }
 
 #[test]

@@ -1,158 +1,133 @@
-//! Assembles parsed blocks into one validated history.
+//! Assembles parsed events into one validated history.
 
-use super::{Loaded, ReadOptions, parse};
-use crate::format::block::Block;
-use crate::format::detect::{Format, Layout};
-use crate::format::event::{ParsedBlock, Presence};
-use crate::format::stream::{EVENT_BYTES_MAX, trailing_data};
+use super::block::Block;
+use super::event::Fields;
+use super::layout::{Format, Layout};
+use crate::diagnostic::Location;
+use crate::storage::arena::Arena;
 use crate::storage::columns::{EVENTS_MAX, Event};
+use crate::storage::word::tag;
 use crate::time_order::sort_by_time;
 use crate::validate::{Rules, validate_with_gaps};
-use crate::{Diagnostic, Diagnostics, Header, HistoryBuilder, OpType, Position, ReadError};
+use crate::{
+    Diagnostic, Diagnostics, Header, History, HistoryBuilder, OpType, Position, Process, ReadError,
+    Word,
+};
 
-/// The state of a history while its blocks are appended in order.
+/// A history that was read.
+#[derive(Debug)]
+pub struct Loaded {
+    /// The history.
+    pub history: History,
+    /// The format of the file.
+    pub format: Format,
+    /// Irregularities that do not prevent checking.
+    pub warnings: Diagnostics,
+}
+
+/// Tracks a field that must be present in all events or in none.
+#[derive(Debug, Default, Clone, Copy)]
+struct Presence {
+    seen: bool,
+    first_missing: Option<Location>,
+}
+
+impl Presence {
+    fn record(&mut self, is_present: bool, location: Location) {
+        if is_present {
+            self.seen = true;
+        } else {
+            self.first_missing.get_or_insert(location);
+        }
+    }
+}
+
+/// The state of a history while a parser appends its events.
 pub(super) struct Assembly {
-    layout: Layout,
+    pub(super) layout: Layout,
     builder: HistoryBuilder,
     rules: Rules,
-    /// The beginning of an event whose end is in a later block.
-    carry: Option<Block>,
-    /// The length of `carry` at the last failed attempt to parse it.
-    attempted_len: usize,
-    closed: bool,
+    /// Whether the file's top-level list has ended.
+    pub(super) closed: bool,
     /// Whether an error prevents further reading.
-    pub(super) fatal: bool,
+    pub(super) aborted: bool,
     process: Presence,
     key: Presence,
-    messages: u64,
-    unrecognized: Diagnostics,
-    /// The line on which trailing NUL bytes start.
-    nul_padding: Option<u64>,
-    errors: Diagnostics,
+    /// The number of log messages that are not operations.
+    pub(super) messages: u64,
+    /// Unrecognized log lines: continuations of a message, or corruption.
+    pub(super) unrecognized: Diagnostics,
+    pub(super) errors: Diagnostics,
     /// Positions before which an unreadable event was skipped.
     gaps: Vec<Position>,
-    warnings: Diagnostics,
+    pub(super) warnings: Diagnostics,
 }
 
 impl Assembly {
-    pub(super) fn new(layout: Layout, header: Option<Header>, options: &ReadOptions) -> Self {
-        let mut header = header.unwrap_or_default();
-        let rules = if header.plan.is_some() { Rules::Own } else { Rules::Foreign };
-        header.keyed |= options.keyed;
+    pub(super) fn new(layout: Layout, header: Header) -> Self {
         Self {
-            builder: HistoryBuilder::new(header),
             layout,
-            rules,
-            carry: None,
-            attempted_len: 0,
+            rules: if header.plan.is_some() { Rules::Own } else { Rules::Foreign },
+            builder: HistoryBuilder::new(header),
             closed: false,
-            fatal: false,
+            aborted: false,
             process: Presence::default(),
             key: Presence::default(),
             messages: 0,
             unrecognized: Diagnostics::default(),
-            nul_padding: None,
             errors: Diagnostics::default(),
             gaps: Vec::new(),
             warnings: Diagnostics::default(),
         }
     }
 
-    /// Appends the next block. If it starts inside an event, `parsed` is discarded and the block is
-    /// parsed again together with the start of that event.
-    pub(super) fn push(&mut self, mut parsed: ParsedBlock, mut block: Block) {
-        if self.fatal {
-            return;
-        }
-        if let Some(mut carry) = self.carry.take() {
-            carry.join(&block);
-            // Waiting for the length to double keeps the total work linear.
-            if carry.bytes.len() < 2 * self.attempted_len && !carry.last {
-                self.carry = Some(carry);
-                return;
+    /// The arena in which a parser stores values.
+    pub(super) const fn arena(&mut self) -> &mut Arena {
+        &mut self.builder.arena
+    }
+
+    /// Whether the history has room for whatever `bytes` of text may hold.
+    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+        self.builder.columns.len() + bytes <= EVENTS_MAX && self.builder.arena.has_room_for(bytes)
+    }
+
+    /// Appends an event. A `key` field turns its value into a `[key, value]` pair.
+    pub(super) fn push(&mut self, fields: Fields, location: Location) {
+        let Fields { f, time, wall, index, node, .. } = fields;
+        let Some(kind) = fields.kind else {
+            let hint = "set \"type\" to invoke, ok, fail or info";
+            return self.skip(Diagnostic::at(location, "the event has no type", hint));
+        };
+        self.process.record(fields.process.is_some(), location);
+        let process = fields.process.unwrap_or(Process::Client(0));
+        let [mut value, error, server] =
+            [fields.value, fields.error, fields.server].map(|word| word.unwrap_or(Word::NIL));
+        if process.client_id().is_some() {
+            self.key.record(fields.key.is_some(), location);
+            if let Some(key) = fields.key {
+                value = self.arena().collection(tag::LIST, &[key, value]);
             }
-            block = carry;
-            parsed = parse(self.layout, &block);
         }
-        self.append(&block, &mut parsed);
-        let Some(incomplete) = parsed.incomplete.filter(|_| !parsed.fatal) else { return };
-        if block.last {
-            self.report_truncation(&block, incomplete);
-            return;
-        }
-        block.advance(incomplete);
-        self.attempted_len = block.bytes.len();
-        if self.attempted_len > EVENT_BYTES_MAX {
-            let message =
-                format!("the event that begins here is longer than {EVENT_BYTES_MAX} bytes");
-            let hint = "check for a missing quote or bracket";
-            self.errors.push(Diagnostic::at(block.start, message, hint));
-            self.fatal = true;
-        }
-        self.carry = Some(block);
+        let location = Some(location);
+        let event =
+            Event { kind, process, f, value, error, time, wall, index, node, server, location };
+        self.builder.push_event(&event);
     }
 
-    fn append(&mut self, block: &Block, parsed: &mut ParsedBlock) {
-        self.check_nul_padding(block, parsed.incomplete.is_some());
-        self.errors.extend(std::mem::take(&mut parsed.errors));
-        self.process.merge(parsed.process);
-        self.key.merge(parsed.key);
-        self.messages += parsed.messages;
-        self.unrecognized.extend(std::mem::take(&mut parsed.unrecognized));
-        let events = parsed.events.len();
-        if self.closed
-            && let Some(first) = parsed.events.first()
-        {
-            self.errors.push(trailing_data(first.location.unwrap_or(block.start)));
-            self.fatal = true;
-        }
-        self.closed |= parsed.closed;
-        let builder = &mut self.builder;
-        if builder.columns.len() + events > EVENTS_MAX || !builder.arena.has_room_for(&parsed.arena)
-        {
-            let message = "the history exceeds 2^30 events, 2^30 strings or 2^32 list elements";
-            self.errors.push(Diagnostic::at(block.start, message, "check it in pieces"));
-            self.fatal = true;
-        }
-        if self.fatal {
-            return;
-        }
-        self.fatal = parsed.fatal;
-        let len = builder.columns.len();
-        self.gaps.extend(parsed.gaps.iter().map(|gap| Position::new(len + gap)));
-        let relocation = builder.arena.append(&parsed.arena);
-        for event in &parsed.events {
-            builder.push_event(&Event {
-                f: event.f.map(|f| relocation.symbol(f)),
-                node: event.node.map(|node| relocation.symbol(node)),
-                value: relocation.word(event.value),
-                error: relocation.word(event.error),
-                server: relocation.word(event.server),
-                ..*event
-            });
-        }
+    /// Records an unreadable event.
+    pub(super) fn skip(&mut self, error: Diagnostic) {
+        self.errors.push(error);
+        self.gaps.push(Position::new(self.builder.columns.len()));
     }
 
-    /// Allows NUL bytes only at the end of the file, where a power loss can leave them.
-    fn check_nul_padding(&mut self, block: &Block, continues: bool) {
-        let unpadded_len = block.unpadded_len();
-        if let Some(line) = self.nul_padding.filter(|_| unpadded_len > 0) {
-            let message = "NUL bytes in the middle of the file";
-            self.errors.push(Diagnostic::at_line(
-                line,
-                message,
-                "restore the file from an intact copy",
-            ));
-            self.fatal = true;
-        }
-        // An incomplete event is parsed again, along with its NUL bytes.
-        if unpadded_len < block.bytes.len() && (block.last || !continues) {
-            self.nul_padding.get_or_insert(block.location(unpadded_len).0);
-        }
+    /// Records an error after which parsing cannot resume.
+    pub(super) fn abort(&mut self, error: Diagnostic) {
+        self.skip(error);
+        self.aborted = true;
     }
 
     /// Reports an event that is cut off by the end of the file.
-    fn report_truncation(&mut self, block: &Block, incomplete: usize) {
+    pub(super) fn report_truncation(&mut self, block: &Block, incomplete: usize) {
         let rest = &block.bytes[incomplete..];
         let last_line =
             memchr::memchr(b'\n', rest).is_none_or(|end| rest[end..].trim_ascii().is_empty());
@@ -222,11 +197,6 @@ impl Assembly {
             let lines = self.messages + unrecognized.count();
             let message = format!("log lines skipped because they are not operations: {lines}");
             self.warnings.push(Diagnostic::at_line(0, message, ""));
-        }
-        if let Some(line) = self.nul_padding {
-            let message = "the file ends in NUL bytes, which were skipped";
-            let hint = "this can follow a power loss, so events may be missing";
-            self.warnings.push(Diagnostic::at_line(line, message, hint));
         }
     }
 

@@ -1,11 +1,12 @@
 //! Recursive-descent parser for EDN (<https://github.com/edn-format/edn>).
 //!
+//! Jepsen, Knossos and Elle write a stream of maps, or one list of maps. The parser is our own
+//! because the EDN crates read only about 20 MB/s, and because those files are not quite EDN.
 //! It also accepts forms that Clojure prints but EDN lacks: metadata, quotes, regular expressions,
 //! namespaced maps and other radixes. Tags are dropped and the tagged value is kept.
 
 use std::borrow::Cow;
 
-use super::KEYWORD_TAG;
 use crate::ValueRef;
 use crate::format::event::{Field, Fields};
 use crate::format::stream::SyntaxError::{self, Incomplete, Invalid};
@@ -15,14 +16,12 @@ use crate::storage::word::{Word, tag};
 
 type Result<T> = std::result::Result<T, SyntaxError>;
 
-pub(in crate::format) struct EdnParser<'t> {
+pub(super) struct EdnParser<'t> {
     text: &'t str,
     /// Byte offset of the cursor.
-    pub(in crate::format) at: usize,
+    pub(super) at: usize,
     /// Whether the input ends with `text`, so that a comment needs no final newline.
     last: bool,
-    /// The word tag that keywords get.
-    keyword_tag: u64,
     /// Elements of the collections that are currently open.
     stack: Vec<Word>,
 }
@@ -62,9 +61,8 @@ impl EventParser for EdnParser<'_> {
 }
 
 impl<'t> EdnParser<'t> {
-    pub(in crate::format) const fn new(text: &'t str, last: bool, keywords_are_text: bool) -> Self {
-        let keyword_tag = if keywords_are_text { tag::STR } else { tag::KEYWORD };
-        Self { text, at: 0, last, keyword_tag, stack: Vec::new() }
+    pub(super) const fn new(text: &'t str, last: bool) -> Self {
+        Self { text, at: 0, last, stack: Vec::new() }
     }
 
     fn scalar_field(&mut self, field: Field, arena: &mut Arena, fields: &mut Fields) -> Result<()> {
@@ -153,9 +151,8 @@ impl<'t> EdnParser<'t> {
         self.value(&mut Arena::default(), depth).map(drop)
     }
 
-    /// Skips tags, quotes and metadata. Returns whether the last tag was [`KEYWORD_TAG`].
-    pub(in crate::format) fn skip_tags(&mut self, depth: usize) -> Result<bool> {
-        let mut keyword = false;
+    /// Skips tags, quotes and metadata.
+    pub(super) fn skip_tags(&mut self, depth: usize) -> Result<()> {
         loop {
             match self.rest() {
                 [b'\'', ..] | [b'#', b'\'' | b'^', ..] => self.at += 1,
@@ -163,24 +160,22 @@ impl<'t> EdnParser<'t> {
                     self.at += 1;
                     self.skip_value(self.nested(depth)?)?;
                 }
-                [b'#', b'{' | b'(' | b'"' | b'#' | b':', ..] => return Ok(false),
+                [b'#', b'{' | b'(' | b'"' | b'#' | b':', ..] => return Ok(()),
                 [b'#', b'<', ..] => {
                     let message =
                         "#<…> is not readable, even by Clojure; record the object as a string";
                     return Err(Invalid(self.at, message.into()));
                 }
-                [b'#', ..] => keyword = &self.token()?[1..] == KEYWORD_TAG,
-                _ => return Ok(keyword),
+                [b'#', ..] => _ = self.token()?,
+                _ => return Ok(()),
             }
             self.skip_space(depth)?;
         }
     }
 
     /// Parses the value at the cursor.
-    pub(in crate::format) fn value(&mut self, arena: &mut Arena, depth: usize) -> Result<Word> {
-        if self.skip_tags(depth)? {
-            return Ok(arena.text(tag::KEYWORD, &self.string()?));
-        }
+    pub(super) fn value(&mut self, arena: &mut Arena, depth: usize) -> Result<Word> {
+        self.skip_tags(depth)?;
         let start = self.at;
         let (tag, opening_len, close) = match self.rest() {
             [b'[', ..] => (tag::LIST, 1, b']'),
@@ -202,17 +197,17 @@ impl<'t> EdnParser<'t> {
             _ => {
                 let token = self.token()?;
                 let invalid = || Invalid(start, format!("{token:?} is not a valid EDN value"));
-                return self.atom(token, arena).ok_or_else(invalid);
+                return Self::atom(token, arena).ok_or_else(invalid);
             }
         };
         self.at += opening_len;
         self.collection(tag, close, arena, depth)
     }
 
-    fn atom(&self, token: &str, arena: &mut Arena) -> Option<Word> {
+    fn atom(token: &str, arena: &mut Arena) -> Option<Word> {
         Some(match token.as_bytes() {
             [b'0'..=b'9', ..] | [b'-' | b'+', b'0'..=b'9', ..] => number(token, arena)?,
-            [b':', _, ..] => arena.text(self.keyword_tag, &token[1..]),
+            [b':', _, ..] => arena.text(tag::KEYWORD, &token[1..]),
             b"nil" => Word::NIL,
             b"true" => Word::bool(true),
             b"false" => Word::bool(false),
