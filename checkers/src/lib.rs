@@ -48,7 +48,7 @@ pub use analysis::{Analysis, Undecided, Verdict, introduction};
 pub use anomaly::{Anomaly, Edge, EdgeKind};
 pub use anomaly_kind::AnomalyKind;
 pub use budget::{Budget, Exhausted};
-pub use consistency::{Boundary, Consistency, UnknownLevel, boundary};
+pub use consistency::{Consistency, UnknownLevel};
 pub use distribution::Distribution;
 pub use fencing::{FENCING_ANOMALIES, Fencing};
 pub use figures::{DualLeaderWindow, Figures, Occurrences};

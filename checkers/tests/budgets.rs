@@ -251,8 +251,8 @@ fn memory_limits_of_transactions_hold() {
             false,
             "strict-serializable",
         ),
-        (simulated(Isolation::Snapshot, false, invocations), false, "cursor-stability"),
-        (simulated(Isolation::Snapshot, false, 60_000), false, "update-serializable"),
+        (simulated(Isolation::Snapshot, false, invocations), false, "read-committed"),
+        (simulated(Isolation::Snapshot, false, 60_000), false, "snapshot-isolation"),
     ] {
         let checker = transactions(append, name);
         let is_enough = |memory_max, threads| {
@@ -291,14 +291,14 @@ fn time_limits_of_transactions_hold() {
     let _guard = exclusive();
     let time_max = Duration::from_millis(if is_soak() { 100 } else { 2 });
     for (history, append, name) in [
-        (large_write(true), true, "monotonic-atomic-view"),
-        (large_write(true), true, "read-atomic"),
-        (large_write(false), false, "monotonic-atomic-view"),
-        (large_write(false), false, "read-atomic"),
-        (simulated(Isolation::Snapshot, true, 100_000), true, "causal"),
-        (simulated(Isolation::ReadCommitted, true, 100_000), true, "PRAM"),
-        (simulated(Isolation::ReadCommitted, false, 100_000), false, "causal"),
-        (simulated(Isolation::Snapshot, false, 200_000), false, "update-serializable"),
+        (large_write(true), true, "snapshot-isolation"),
+        (large_write(true), true, "serializable"),
+        (large_write(false), false, "snapshot-isolation"),
+        (large_write(false), false, "serializable"),
+        (simulated(Isolation::Snapshot, true, 100_000), true, "strong-session-snapshot-isolation"),
+        (simulated(Isolation::ReadCommitted, true, 100_000), true, "read-committed"),
+        (simulated(Isolation::ReadCommitted, false, 100_000), false, "read-committed"),
+        (simulated(Isolation::Snapshot, false, 200_000), false, "snapshot-isolation"),
     ] {
         let analysis = check_within_time(time_max, &*transactions(append, name), &history);
         let expected = format!("the time budget of {time_max:?} ran out");
@@ -331,7 +331,7 @@ fn time_limits_hold_in_every_phase() {
         (Box::new(Staleness::default()), registers(unique)),
         (transactions(false, "strict-serializable"), of(strict, false)),
         (transactions(false, "snapshot-isolation"), of(strict, false)),
-        (transactions(false, "causal"), of(strict, false)),
+        (transactions(false, "strong-session-serializable"), of(strict, false)),
         (transactions(false, "serializable"), crowded(strict)),
         (transactions(false, "strong-snapshot-isolation"), crowded(snapshots)),
         (transactions(true, "snapshot-isolation"), of(snapshots, true)),
@@ -369,13 +369,13 @@ fn history_of(calls: impl Iterator<Item = (&'static str, Value, Value)>) -> Hist
 
 /// Objects whose state grows with every operation and that need a search.
 fn growing_histories() -> Vec<(ModelKind, History)> {
-    let txn = |n: i64| Value::List(vec![Value::List(vec!["w".into(), n.into(), 1.into()])]);
-    let writes = (0..100_000).map(|n| ("txn", txn(n), txn(n)));
+    let adds = (0..100_000).map(|n| ("add", Value::Int(n), Value::Int(n)));
+    let read = ("read", Value::Nil, Value::List((0..100_000).map(Value::Int).collect()));
     let few = || (0..100_000).map(|n| Value::Int(n % 50));
     let enqueues = few().map(|n| ("enqueue", n.clone(), n));
     let dequeues = few().map(|n| ("dequeue", Value::Nil, n));
     vec![
-        (ModelKind::MultiRegister, history_of(writes)),
+        (ModelKind::Set, history_of(adds.chain([read]))),
         (ModelKind::FifoQueue, history_of(enqueues.chain(dequeues))),
     ]
 }

@@ -140,7 +140,7 @@ fn intermediate_internal_future_duplicate_and_garbage_reads() {
         &["G-single-item", "G1b"],
     );
     expect(
-        "read-atomic",
+        "snapshot-isolation",
         "
         0 invoke [[:append :x 1] [:r :x nil]]
         0 ok [[:append :x 1] [:r :x []]]",
@@ -208,11 +208,11 @@ fn two_updates_of_one_version_lose_one() {
         1 invoke [[:r :x nil] [:append :x 2]]
         0 ok [[:r :x nil] [:append :x 1]]
         1 ok [[:r :x nil] [:append :x 2]]";
-    let analysis = expect("cursor-stability", events, &["G2-item", "lost-update"]);
+    let analysis = expect("repeatable-read", events, &["G2-item", "lost-update"]);
     assert_eq!(analysis.anomalies.len(), 1);
     let not: Vec<&str> =
         analysis.details["not"].as_array().unwrap().iter().map(|t| t.as_str().unwrap()).collect();
-    assert_eq!(not, ["cursor-stability", "update-atomic"]);
+    assert_eq!(not, ["repeatable-read", "snapshot-isolation"]);
 }
 
 #[test]

@@ -13,17 +13,8 @@ pub(crate) type Path = Vec<Edge>;
 const BYTES_PER_NODE: usize = 96;
 
 impl Graph {
-    /// A non-empty path with the fewest edges. If `from == to`, it is a cycle.
-    pub(crate) fn shortest_path(
-        &self,
-        from: Node,
-        to: Node,
-        relations: Relations,
-    ) -> Result<Option<Path>, Exhausted> {
-        self.cheapest_path(from, to, relations, |_| true)
-    }
-
-    /// Like [`Self::shortest_path`], but only edges that satisfy `is_counted` add to the length.
+    /// A non-empty path with the fewest edges that satisfy `is_counted`. If `from == to`, it is a
+    /// cycle.
     pub(crate) fn cheapest_path(
         &self,
         from: Node,
@@ -77,7 +68,7 @@ mod tests {
         let edges = [(0, 1, Ww), (1, 2, Wr), (2, 0, Ww), (1, 0, Rw)];
         let graph = Graph::from_triples(3, edges, &Budget::unlimited())?;
         let cycle = |relations| -> Result<Vec<_>, Stop> {
-            let cycle = graph.shortest_path(Node::new(0), Node::new(0), relations)?;
+            let cycle = graph.cheapest_path(Node::new(0), Node::new(0), relations, |_| true)?;
             Ok(cycle.iter().flatten().map(|e| (e.from.index(), e.to.index(), e.relation)).collect())
         };
         assert_eq!(cycle(Relations::WW)?, []);

@@ -31,8 +31,6 @@ impl Relations {
     pub(crate) const NONE: Self = Self(0);
     /// Write dependencies, including paths through auxiliary nodes.
     pub(crate) const WW: Self = Self::NONE.with(Relation::Ww).with(Relation::Aux);
-    /// Read dependencies, including paths through auxiliary nodes.
-    pub(crate) const WR: Self = Self::NONE.with(Relation::Wr).with(Relation::Aux);
     /// Information flow: write and read dependencies.
     pub(crate) const FLOW: Self = Self::WW.with(Relation::Wr);
     /// All data dependencies.

@@ -5,7 +5,7 @@
 //! - [`LongFork`]: all readers must observe independent writes in the same order.
 //!
 //! The first two decode the history (`txns`), build Adya's graph of ww, wr and rw dependencies and
-//! look for cycles (`dependencies`). If that does not decide the requested level (`levels`), they
+//! look for cycles (`dependencies`). If that does not decide the requested level (`decision`), they
 //! search for a valid order (`order`). Each anomaly has a certificate (`witness`), which
 //! independent code checks against the raw history (`verify`) before it is reported. Anomalies and
 //! levels have the same names as in Elle.
@@ -29,9 +29,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod decision;
 mod dependencies;
 mod direct_anomalies;
-mod levels;
 mod list_append;
 mod long_fork;
 mod order;

@@ -1,11 +1,11 @@
 //! Assembling the verdict, summary and details from the verified findings.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 
 use deposed_history::{History, Outcome, Position};
 use serde_json::json;
 
+use super::dependencies::timing::OrderKind;
 use super::txns::{InputProblems, Txns};
 use super::verify::{Rejection, Workload, verify};
 use super::witness::certificate::{Certificate, FoundAnomalies};
@@ -43,15 +43,6 @@ impl OpenQuestion {
     fn into_undecided(self, history: &History) -> Undecided {
         Undecided { known: self.known, ..Undecided::since(history, self.since, self.reason) }
     }
-
-    /// The case in which multi-operation transactions violate a level defined only for single
-    /// operations.
-    pub(crate) fn single_object_level(level: impl Display) -> Self {
-        Self::new(format!(
-            "no order explains all transactions as if each were one operation, but {level} is defined for \
-             operations on single objects: {level} does not require transactions to be atomic"
-        ))
-    }
 }
 
 /// Checks a history with `analyze`, and prefixes of it if the whole is undecided.
@@ -62,7 +53,7 @@ pub(crate) fn check_with_prefixes(
     analyze: impl Fn(&History, &Budget) -> Checked,
 ) -> Analysis {
     // At levels that allow reading a later write, the rest of the history may explain a violation.
-    let is_final = consistency.implies(Consistency::named("strong-read-committed"));
+    let is_final = OrderKind::of(consistency) == OrderKind::RealTime;
     let in_prefix = if is_final { PrefixViolation::Final } else { PrefixViolation::Provisional };
     with_prefix(history, format!("satisfy {consistency}"), in_prefix, budget, analyze)
 }
@@ -202,9 +193,10 @@ impl Report {
         counts: &BTreeMap<&str, u64>,
         proven: BTreeMap<&'static str, Vec<Anomaly>>,
     ) -> Analysis {
-        let boundary = consistency::boundary(counts.keys().copied());
+        let names: Vec<&str> = counts.keys().copied().collect();
+        let boundary = consistency::boundary(&names);
         let is_violation = |name: &&str| self.consistency.is_ruled_out_by(name);
-        let mut violated: Vec<&str> = counts.keys().copied().filter(is_violation).collect();
+        let mut violated: Vec<&str> = names.iter().copied().filter(is_violation).collect();
         violated.sort_by_key(|name| consistency::severity(name));
         let count: u64 = violated.iter().map(|name| counts[name]).sum();
         let mut anomalies = Vec::new();
@@ -242,7 +234,7 @@ impl Report {
         let details = json!({
             "also-not": boundary.also_not,
             "anomaly-counts": counts,
-            "anomaly-types": counts.keys().collect::<Vec<_>>(),
+            "anomaly-types": names,
             "consistency": self.consistency.as_str(),
             "keys": txns.key_count(),
             "not": boundary.not,

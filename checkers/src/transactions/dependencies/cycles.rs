@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
-use super::events::{ConcurrentWriters, Events};
+use super::events::Events;
 use super::timing::{OrderKind, add_order};
 use crate::Exhausted;
 use crate::budget::ReservedVec;
@@ -41,6 +41,7 @@ const STARTS_MAX: usize = 16;
 pub(crate) struct Cycle {
     /// The name of the anomaly.
     pub(crate) name: &'static str,
+    kind: Kind,
     /// The meaning of the cycle's order edges, or `Data` if it has none.
     pub(crate) order: OrderKind,
     pub(crate) edges: Path,
@@ -80,12 +81,6 @@ pub(crate) fn find_cycles(graph: &Graph, order: OrderKind, spans: &Spans) -> Res
     Ok(Cycles { shown, counts })
 }
 
-/// Whether some rw edge forms a cycle with edges of `flow`.
-pub(crate) fn has_g_single(graph: &Graph, flow: Relations) -> Result<bool, Exhausted> {
-    let rw = cyclic_rw_edges(graph, flow.with(Relation::Rw))?;
-    Ok(!graph.filter_reachable(flow, &rw, |edge| (edge.to, edge.from), 1)?.is_empty())
-}
-
 fn cyclic_rw_edges(graph: &Graph, relations: Relations) -> Result<ReservedVec<Edge>, Exhausted> {
     let components = graph.components(relations)?;
     graph.select_edges(Relation::Rw, |edge| components.are_connected(edge.from, edge.to))
@@ -116,7 +111,7 @@ fn cycles_in_component(
             .run()?;
         let (by_process, mut others): (Vec<Cycle>, Vec<Cycle>) =
             found.into_iter().partition(|cycle| cycle.order == OrderKind::Process);
-        others.retain(|cycle| !is_implied(cycle.name, &by_process));
+        others.retain(|cycle| !is_implied(cycle.kind, cycle.order, &by_process));
         found = [others, by_process].concat();
     }
     for edge in found.iter_mut().flat_map(|cycle| &mut cycle.edges) {
@@ -125,8 +120,9 @@ fn cycles_in_component(
     Ok(found)
 }
 
-fn is_implied(anomaly: &str, found: &[Cycle]) -> bool {
-    found.iter().any(|cycle| consistency::implies(cycle.name, anomaly))
+/// Whether one of the cycles `found` is a special case of `kind` with `order`, or the same.
+fn is_implied(kind: Kind, order: OrderKind, found: &[Cycle]) -> bool {
+    found.iter().any(|cycle| cycle.kind.implies(kind) && cycle.order <= order)
 }
 
 /// A search for each kind of cycle over the data dependencies and one kind of order.
@@ -148,15 +144,14 @@ impl Search<'_> {
         }
         // Anything that implies G-single also implies G-nonadjacent.
         if self.is_wanted(Kind::Single) {
-            let events = Events::new(graph, all, ConcurrentWriters::Forbidden)?;
+            let events = Events::new(graph, all)?;
             let rw = events.cyclic_rw_edges()?;
             let single = graph.filter_reachable(flow, &rw, |rw| (rw.to, rw.from), STARTS_MAX)?;
             if !single.is_empty() {
                 self.add(short_cycle_through(graph, single, |rw| close(graph, rw, flow))?);
             } else if self.is_wanted(Kind::Nonadjacent) {
-                let is_nonadjacent = |cycle: &[Edge]| Kind::classify(cycle) != Kind::G2;
                 self.add(short_cycle_through(graph, rw, |rw| {
-                    Ok(events.closed_walk_through(rw)?.map(|walk| simplify(walk, is_nonadjacent)))
+                    Ok(events.closed_walk_through(rw)?.map(simplify))
                 })?);
             }
         }
@@ -168,16 +163,16 @@ impl Search<'_> {
     }
 
     fn is_wanted(&self, kind: Kind) -> bool {
-        !is_implied(kind.name(self.order), self.found)
+        !is_implied(kind, self.order, self.found)
     }
 
     fn add(&mut self, cycle: Option<Path>) {
         let Some(edges) = cycle else { return };
         let uses_order = edges.iter().any(|edge| edge.relation == Relation::Order);
         let order = if uses_order { self.order } else { OrderKind::Data };
-        let name = Kind::classify(&edges).name(order);
-        if !is_implied(name, self.found) {
-            self.found.push(Cycle { name, order, edges });
+        let kind = Kind::classify(&edges);
+        if !is_implied(kind, order, self.found) {
+            self.found.push(Cycle { name: kind.name(order), kind, order, edges });
         }
     }
 }
@@ -196,7 +191,7 @@ fn any_short_cycle(graph: &Graph, relations: Relations) -> Result<Option<Path>, 
 }
 
 /// A short one of the cycles that `cycle_through` finds for `edges`.
-pub(crate) fn short_cycle_through(
+fn short_cycle_through(
     graph: &Graph,
     mut edges: ReservedVec<Edge>,
     cycle_through: impl Fn(Edge) -> Result<Option<Path>, Exhausted>,
@@ -226,11 +221,11 @@ fn close(graph: &Graph, edge: Edge, relations: Relations) -> Result<Option<Path>
     Ok(back.map(|back| graph.skip_auxiliary([edge].into_iter().chain(back))))
 }
 
-/// Reduces a closed walk that satisfies `is_anomaly` to a simple cycle that does.
+/// Reduces a closed walk without adjacent rw edges to a simple cycle without them.
 ///
 /// A walk that visits a transaction twice, such as `a b c b`, splits there into the closed walks
-/// `b c` and `a b`. For the conditions in use, one of them satisfies it too (PROOFS.md, S2 and S8).
-pub(crate) fn simplify(mut walk: Path, is_anomaly: impl Fn(&[Edge]) -> bool) -> Path {
+/// `b c` and `a b`. One of them has no adjacent rw edges either (PROOFS.md, S2).
+fn simplify(mut walk: Path) -> Path {
     loop {
         let mut visits: FxHashMap<Node, usize> = FxHashMap::default();
         let mut edges = walk.iter().enumerate();
@@ -238,7 +233,7 @@ pub(crate) fn simplify(mut walk: Path, is_anomaly: impl Fn(&[Edge]) -> bool) -> 
         let Some(repeated) = repeated else { return walk };
         let inner: Path = walk.drain(repeated).collect();
         let has_rw = |part: &Path| part.iter().any(|edge| edge.relation == Relation::Rw);
-        let parts = [inner, walk].into_iter().filter(|part| is_anomaly(part));
+        let parts = [inner, walk].into_iter().filter(|part| Kind::classify(part) != Kind::G2);
         walk = parts.min_by_key(|part| (Reverse(has_rw(part)), part.len())).unwrap_or_default();
     }
 }
@@ -263,6 +258,16 @@ impl Kind {
             _ if (0..cycle.len()).any(|at| is_rw(at) && is_rw(at + 1)) => Self::G2,
             _ => Self::Nonadjacent,
         }
+    }
+
+    fn implies(self, general: Self) -> bool {
+        let is_special_case = matches!(
+            (self, general),
+            (Self::G0, Self::G1c)
+                | (Self::Single, Self::Nonadjacent)
+                | (Self::Single | Self::Nonadjacent, Self::G2)
+        );
+        self == general || is_special_case
     }
 
     const fn name(self, order: OrderKind) -> &'static str {

@@ -19,15 +19,6 @@ use crate::graph::{Edge, Graph, GraphBuilder, Node, NodeRange, Path, Relation, R
 use crate::id::Id;
 use crate::transactions::txns::TxnId;
 
-/// Whether two transactions that write the same key may run concurrently.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ConcurrentWriters {
-    /// One commits before the other starts, as under snapshot isolation.
-    Forbidden,
-    /// A ww edge orders only their commits, as under prefix consistency.
-    Allowed,
-}
-
 /// The event graph of a dependency graph.
 pub(crate) struct Events {
     /// The events. A transaction's node stands for its commit, and an auxiliary node of the
@@ -38,11 +29,7 @@ pub(crate) struct Events {
 
 impl Events {
     /// Builds the event graph of the dependencies that have one of `relations`.
-    pub(crate) fn new(
-        dependencies: &Graph,
-        relations: Relations,
-        writers: ConcurrentWriters,
-    ) -> Result<Self, Stop> {
+    pub(crate) fn new(dependencies: &Graph, relations: Relations) -> Result<Self, Stop> {
         let mut graph = GraphBuilder::with_nodes_of(dependencies);
         let starts = graph.add_nodes(dependencies.primary_count());
         let start = |node| match dependencies.is_primary(node) {
@@ -52,7 +39,6 @@ impl Events {
         graph.add_edges(dependencies.edges(relations).map(|edge| match edge.relation {
             Relation::Rw => Edge { from: start(edge.from), ..edge },
             Relation::Aux => edge,
-            Relation::Ww if writers == ConcurrentWriters::Allowed => edge,
             _ => Edge { to: start(edge.to), ..edge },
         }))?;
         for txn in TxnId::range(dependencies.primary_count()) {

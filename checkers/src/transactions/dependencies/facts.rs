@@ -186,39 +186,6 @@ impl Facts {
         Ok(part)
     }
 
-    /// The facts about the transactions that write.
-    pub(crate) fn without_read_only(&self, budget: &Budget) -> Result<Self, Exhausted> {
-        let mut writers = ReservedVec::of(self.writers.iter().copied(), budget)?;
-        writers.sort_by(Ord::cmp)?;
-        writers.dedup();
-        self.restrict(&writers, budget)
-    }
-
-    /// A copy in which a read must see the latest version only if its transaction also writes the
-    /// key. Every other read moves to a fresh key, which preserves just its wr edge.
-    pub(crate) fn for_cursor_stability(&self, budget: &Budget) -> Result<Self, Exhausted> {
-        let mut copy = Self::new(&self.spans, budget)?;
-        // The most recent key that each transaction was found to write.
-        let mut written_key = ReservedIdVec::filled_within(None, self.spans.len(), budget)?;
-        let mut moved = ReservedVec::new(budget);
-        for KeyFacts { key, chain, unordered, reads } in self.by_key() {
-            copy.add_key(chain.iter().copied(), unordered.iter().copied())?;
-            chain.iter().chain(unordered).for_each(|&writer| written_key[writer] = Some(key));
-            for &read in reads {
-                if written_key[read.reader] == Some(key) {
-                    copy.reads.push(read)?;
-                } else if read.writer.is_some() {
-                    moved.push(read)?;
-                }
-            }
-        }
-        for &read in moved.iter() {
-            let key = copy.add_key(read.writer, [])?;
-            copy.reads.push(ExternalRead { key, ..read })?;
-        }
-        Ok(copy)
-    }
-
     /// A copy in which each read-only transaction is backdated to the latest invocation among the
     /// transactions it read from, so that real-time order lets it read a stale snapshot.
     pub(crate) fn with_lagging_reads(&self, budget: &Budget) -> Result<Self, Exhausted> {
@@ -240,22 +207,6 @@ impl Facts {
         let mut copy = self.restrict(&txns, budget)?;
         for (span, &txn) in copy.spans.iter_mut().zip(txns.iter()) {
             span.invocation = backdated[txn];
-        }
-        Ok(copy)
-    }
-
-    /// A copy in which each key's chain continues with its unordered writers, sorted by `rank`.
-    pub(crate) fn with_version_order<Rank: Ord>(
-        &self,
-        rank: impl Fn(TxnId) -> Rank,
-        budget: &Budget,
-    ) -> Result<Self, Exhausted> {
-        let mut copy = Self::new(&self.spans, budget)?;
-        copy.reads.extend(self.reads.iter().copied())?;
-        for KeyFacts { chain, unordered, .. } in self.by_key() {
-            let mut sorted = unordered.to_vec();
-            sorted.sort_by_key(|&writer| rank(writer));
-            copy.add_key(chain.iter().copied().chain(sorted), [])?;
         }
         Ok(copy)
     }

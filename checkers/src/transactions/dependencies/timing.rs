@@ -18,10 +18,10 @@
 use deposed_history::ClientId;
 use rustc_hash::FxHashMap;
 
-use crate::Exhausted;
 use crate::graph::{GraphBuilder, Relation};
 use crate::id::Id;
 use crate::transactions::txns::{Spans, TxnId};
+use crate::{Consistency, Exhausted};
 
 /// The order that a level requires in addition to the data dependencies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +32,20 @@ pub(crate) enum OrderKind {
     Process,
     /// A transaction that completed before another was invoked precedes it.
     RealTime,
+}
+
+impl OrderKind {
+    /// The order that `level` requires.
+    pub(crate) const fn of(level: Consistency) -> Self {
+        match level {
+            Consistency::StrongSessionSnapshotIsolation
+            | Consistency::StrongSessionSerializable => Self::Process,
+            Consistency::StrongSnapshotIsolation | Consistency::StrictSerializable => {
+                Self::RealTime
+            }
+            _ => Self::Data,
+        }
+    }
 }
 
 /// Adds the edges of an order to a graph of transactions. An indeterminate transaction may commit

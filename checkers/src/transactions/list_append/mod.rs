@@ -3,31 +3,25 @@
 //! A read of a list reveals the order of all earlier appends, so nearly all dependencies can be
 //! inferred directly (Kingsbury & Alvaro, "Elle", VLDB 2020). A transaction that reads `[1, 2]`
 //! shows that the append of 1 preceded that of 2, which preceded the read, which preceded every
-//! other append to the key. Most levels then hold exactly if the graph has no cycle of some kinds.
+//! other append to the key. A level then holds exactly if the graph has no cycle of some kinds.
 
-mod causal;
 mod dependencies;
 mod scan;
-mod sessions;
-mod version_nodes;
 mod versions;
-mod weak_levels;
 
 use deposed_history::History;
 
 use self::versions::Lists;
+use super::decision::{Decider, RequiredOrder};
 use super::dependencies::cycles::find_cycles;
-use super::dependencies::events::{ConcurrentWriters, Events};
+use super::dependencies::events::Events;
 use super::dependencies::timing::OrderKind;
-use super::levels::causal_past::CausalLevel;
-use super::levels::decision::{Decider, ExactLevel, LazyFacts, is_refuted, required_order};
-use super::levels::sessions::SessionGuarantee;
 use super::order::Isolation;
 use super::report::{Decision, OpenQuestion, Report, check_with_prefixes};
 use super::verify::Workload;
 use super::witness::certificate::FoundAnomalies;
 use crate::Consistency;
-use crate::graph::{Graph, Relation, Relations, Stop};
+use crate::graph::{Graph, Relations, Stop};
 use crate::{Analysis, Budget, Checker};
 
 /// Checks transactions of `["append", key, element]` and `["r", key, elements]` micro-operations.
@@ -64,11 +58,11 @@ impl<'h> Lists<'h> {
     fn decide(&self, level: Consistency, found: &mut FoundAnomalies<'h>) -> Result<Decision, Stop> {
         let Self { txns, budget, .. } = self;
         self.scan(found)?;
-        let order = required_order(level);
+        let order = OrderKind::of(level);
         let graph = self.dependency_graph(order)?;
         let find_reason = |from, relation, to| self.reason(from, relation, to);
         found.add_cycles(find_cycles(&graph, order, &txns.spans)?, txns, &find_reason);
-        if is_refuted(level, txns.history, found) {
+        if found.rules_out(level) {
             return Ok(Decision::Decided);
         }
         if level.allows_dirty_reads() && !self.divergent_reads.is_empty() {
@@ -77,63 +71,23 @@ impl<'h> Lists<'h> {
                  see uncommitted data, but the committed order is then unknown"
             ))));
         }
-
-        let guarantees = SessionGuarantee::promised_by(level);
-        self.find_session_violations(&guarantees, found)?;
-        let can_be_atomic = !found.rules_out(Consistency::named("read-atomic"));
-        if found.rules_out(level)
-            || SessionGuarantee::suffice_for(level)
-                && can_be_atomic
-                && self.satisfies_sessions(&graph, &guarantees)?
-            || self.decide_weak_level(level, &graph, found)?
-        {
-            return Ok(Decision::Decided);
+        match RequiredOrder::of(level) {
+            Some(required) if !self.graph_proves(&graph, required.isolation)? => {
+                let decider =
+                    Decider { txns, facts: &self.facts()?, find_reason: &find_reason, budget };
+                Ok(decider.decide(required, found))
+            }
+            _ => Ok(Decision::Decided),
         }
-
-        let decider = Decider {
-            txns,
-            facts: LazyFacts::new(Box::new(|| Ok(self.facts()?))),
-            graph_proves: &|exact| self.graph_proves(&graph, order, exact),
-            find_reason: &find_reason,
-            budget,
-        };
-        // An internally inconsistent read need not correspond to any version.
-        let reads_versions = !found.contains("internal") && !found.contains("future-read");
-        let decision = match level.is("cursor-stability") && reads_versions {
-            true => decider.decide_exact(ExactLevel::CURSOR, found),
-            false => decider.decide(level, found)?,
-        };
-        if let (Decision::Open(_), Some(causal)) = (&decision, CausalLevel::implied_by(level))
-            && let Some(proof) = self.causal_violation(causal)?
-        {
-            found.add(causal.anomaly(), || proof);
-            return Ok(Decision::Decided);
-        }
-        Ok(decision)
     }
 
-    /// Whether a graph with the edges of `order`, in which no cycle rules out a level, proves it.
-    fn graph_proves(
-        &self,
-        graph: &Graph,
-        order: OrderKind,
-        level: ExactLevel,
-    ) -> Result<bool, Stop> {
-        match level.isolation {
-            // Cursor stability allows some cycles, so cycle detection does not decide it.
-            Some(Isolation::Cursor) => Ok(false),
-            // The writers of a tail must not overlap, so the guess at their order must fit too
-            // (PROOFS.md, S3 and S4).
-            Some(Isolation::Snapshot) if self.has_unordered_writers() => {
-                let relations = match level.order {
-                    OrderKind::Data => Relations::DATA.with(Relation::Guess),
-                    own if own == order => Relations::ALL,
-                    _ => return Ok(false),
-                };
-                let events = Events::new(graph, relations, ConcurrentWriters::Forbidden)?;
-                Ok(events.graph.is_acyclic(Relations::ALL)?)
-            }
-            _ => Ok(true),
+    /// Whether a graph in which no cycle rules out a level proves that the level's order exists.
+    fn graph_proves(&self, graph: &Graph, isolation: Isolation) -> Result<bool, Stop> {
+        if isolation == Isolation::Serial || !self.has_unordered_writers() {
+            return Ok(true);
         }
+        // The writers of a tail must not overlap, so the guess at their order must fit too
+        // (PROOFS.md, S3 and S4).
+        Ok(Events::new(graph, Relations::ALL)?.graph.is_acyclic(Relations::ALL)?)
     }
 }

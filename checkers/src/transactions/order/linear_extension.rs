@@ -1,4 +1,4 @@
-//! Depth-first search for a serial or snapshot order that respects real time (PROOFS.md, S20).
+//! Depth-first search for a serial or snapshot order that respects real time (PROOFS.md, S9).
 //!
 //! Events are scheduled one at a time, each after its predecessors in the graph. A write may go
 //! next only if everyone who read the version that it overwrites is already scheduled. Let A and B
@@ -128,7 +128,7 @@ fn equal_range<T, K: Ord>(sorted: &[T], wanted: K, key: impl Fn(&T) -> K) -> &[T
 struct KeyState {
     /// The number of unscheduled reads of the current version.
     pending_reads: u32,
-    /// Whether a writer has started but not committed. Kept only if writers must not overlap.
+    /// Whether a writer has started but not committed.
     is_being_written: bool,
     /// The number of indeterminate writers whose commit is unscheduled.
     pending_indeterminate_writers: u32,
@@ -235,11 +235,11 @@ impl<'a> Schedule<'a> {
                 && self.rivals(version).next().is_none_or(|span| span.invocation > blocked_until)
         };
         match self.events.event(node) {
-            Event::Start(txn) if self.events.separates_writers => {
+            Event::Start(txn) => {
                 let completion = self.span(txn).completion;
                 self.index.versions(txn).iter().all(|version| are_rivals_later(version, completion))
             }
-            Event::Start(_) | Event::Auxiliary => true,
+            Event::Auxiliary => true,
             Event::Commit(txn) => self.index.versions(txn).iter().all(|version| {
                 version.reader_count == 0
                     || are_rivals_later(version, version.last_reader_completion)
@@ -313,7 +313,8 @@ impl<'a> Schedule<'a> {
     }
 
     fn set_being_written(&mut self, writer: TxnId, is_being_written: bool) {
-        if self.events.separates_writers {
+        // In a serial order there is no time between a start and its commit.
+        if self.events.starts.is_some() {
             for version in self.index.versions(writer) {
                 self.keys[version.key].is_being_written = is_being_written;
             }

@@ -13,12 +13,12 @@
 //! - [`polygraph`] is complete, but can take exponential time.
 
 mod linear_extension;
-pub(super) mod polygraph;
+mod polygraph;
 
 use deposed_history::Position;
 
 use self::polygraph::{Choice, Polygraph, Ranks};
-use super::dependencies::events::{ConcurrentWriters, Events};
+use super::dependencies::events::Events;
 use super::dependencies::facts::{Facts, KeyFacts};
 use super::dependencies::timing::OrderKind;
 use super::txns::TxnId;
@@ -34,12 +34,6 @@ pub(crate) enum Isolation {
     Serial,
     /// Transactions read from a snapshot, and the first committer wins.
     Snapshot,
-    /// Like `Snapshot`, but writers of the same key may overlap.
-    Prefix,
-    /// Like `Serial`, but only reads of keys that the transaction also writes must be current.
-    Cursor,
-    /// Like `Serial`, ignoring read-only transactions.
-    Updates,
 }
 
 /// The number of intervening writers that one read turns into choices at a time.
@@ -55,14 +49,8 @@ pub(crate) fn exists(
     order: OrderKind,
     budget: &Budget,
 ) -> Result<bool, Stop> {
-    let serial = |facts: Facts| exists(&facts, Isolation::Serial, order, budget);
-    match isolation {
-        Isolation::Cursor => return serial(facts.for_cursor_stability(budget)?),
-        Isolation::Updates => return serial(facts.without_read_only(budget)?),
-        Isolation::Serial | Isolation::Snapshot | Isolation::Prefix => {}
-    }
     let in_real_time = match order {
-        // Replicas often serve read-only transactions from an older state (PROOFS.md, S21).
+        // Replicas often serve read-only transactions from an older state (PROOFS.md, S10).
         OrderKind::Data => {
             exists_in_real_time(&facts.with_lagging_reads(budget)?, isolation, budget)
         }
@@ -79,9 +67,9 @@ pub(crate) fn exists(
     }
 }
 
-/// Whether a serial, snapshot or prefix order exists that respects real time. Returns `None`
+/// Whether a serial or snapshot order exists that respects real time. Returns `None`
 /// instead of searching for long.
-pub(crate) fn exists_in_real_time(
+fn exists_in_real_time(
     facts: &Facts,
     isolation: Isolation,
     budget: &Budget,
@@ -113,8 +101,6 @@ struct EventGraph<'f> {
     graph: Graph,
     /// The start events, unless the order is serial.
     starts: Option<NodeRange<TxnId>>,
-    /// Whether the order must also keep writers of the same key from overlapping.
-    separates_writers: bool,
 }
 
 impl<'f> EventGraph<'f> {
@@ -125,14 +111,11 @@ impl<'f> EventGraph<'f> {
         budget: &Budget,
     ) -> Result<Self, Stop> {
         let graph = facts.graph(order, budget)?;
-        let writers = match isolation {
-            Isolation::Snapshot => ConcurrentWriters::Forbidden,
-            Isolation::Prefix => ConcurrentWriters::Allowed,
-            _ => return Ok(Self { facts, graph, starts: None, separates_writers: false }),
-        };
-        let Events { graph, starts } = Events::new(&graph, Relations::ALL, writers)?;
-        let separates_writers = writers == ConcurrentWriters::Forbidden;
-        Ok(Self { facts, graph, starts: Some(starts), separates_writers })
+        if isolation == Isolation::Serial {
+            return Ok(Self { facts, graph, starts: None });
+        }
+        let Events { graph, starts } = Events::new(&graph, Relations::ALL)?;
+        Ok(Self { facts, graph, starts: Some(starts) })
     }
 
     /// The event at which a transaction reads. It writes at its own node.
@@ -160,8 +143,6 @@ impl<'f> EventGraph<'f> {
     /// The ways to repair a topological order of the graph. There are none if it is valid.
     fn violated_choices(&self, ranks: &Ranks) -> Result<ReservedVec<Choice>, Exhausted> {
         let (start, commit) = (|txn| self.start(txn), Node::from);
-        // The event of a writer that the previous writer's commit must precede.
-        let begin = |txn| if self.separates_writers { start(txn) } else { commit(txn) };
         let mut choices = ReservedVec::new(&self.graph.budget);
         let mut steps = self.graph.budget.steps();
         let mut writers = Vec::new();
@@ -171,10 +152,10 @@ impl<'f> EventGraph<'f> {
             // Of two writers that overlap, one must come first.
             for (&a, &b) in writers.iter().zip(writers.iter().skip(1)) {
                 steps.step()?;
-                if ranks[begin(b)] < ranks[commit(a)] {
+                if ranks[start(b)] < ranks[commit(a)] {
                     choices.push(Choice {
-                        likely: (commit(a), begin(b)),
-                        other: (commit(b), begin(a)),
+                        likely: (commit(a), start(b)),
+                        other: (commit(b), start(a)),
                     })?;
                 }
             }
@@ -190,7 +171,7 @@ impl<'f> EventGraph<'f> {
                 let intervening = later.take_while(|&w| ranks[commit(w)] < ranks[start(reader)]);
                 choices.extend(intervening.take(INTERVENING_MAX).map(|writer| Choice {
                     likely: (start(reader), commit(writer)),
-                    other: (commit(writer), begin(source)),
+                    other: (commit(writer), start(source)),
                 }))?;
             }
         }

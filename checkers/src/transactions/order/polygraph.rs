@@ -32,7 +32,7 @@ pub(super) struct Choice {
 }
 
 /// A total order, as the number of nodes before each node.
-pub(crate) type Ranks = ReservedIdVec<Node, u32>;
+pub(super) type Ranks = ReservedIdVec<Node, u32>;
 
 id_type! {
     /// An edge that the solver added.
@@ -58,7 +58,7 @@ enum Round {
 }
 
 /// The solver's state. `Priority` breaks ties in the topological sort, lowest first.
-pub(crate) struct Polygraph<'g, Priority> {
+pub(super) struct Polygraph<'g, Priority> {
     graph: &'g Graph,
     priority: Priority,
     /// The added edges, in the order in which backtracking removes them from the end.
@@ -72,7 +72,7 @@ pub(crate) struct Polygraph<'g, Priority> {
 }
 
 impl<'g, Priority: Fn(Node) -> Position> Polygraph<'g, Priority> {
-    pub(crate) fn new(graph: &'g Graph, priority: Priority) -> Result<Self, Exhausted> {
+    pub(super) fn new(graph: &'g Graph, priority: Priority) -> Result<Self, Exhausted> {
         let budget = &graph.budget;
         Ok(Self {
             graph,
@@ -163,7 +163,7 @@ impl<'g, Priority: Fn(Node) -> Position> Polygraph<'g, Priority> {
     }
 
     /// A topological order of the fixed and added edges, or `None` if they have a cycle.
-    pub(crate) fn sort(&self) -> Result<Option<Ranks>, Exhausted> {
+    fn sort(&self) -> Result<Option<Ranks>, Exhausted> {
         let (count, budget) = (self.graph.node_count(), &self.graph.budget);
         let mut unsorted_predecessors = ReservedIdVec::filled_within(0u32, count, budget)?;
         for node in budget.pace(Node::range(count)) {

@@ -5,19 +5,14 @@
 //! both. Only a read of nil is known to precede every write. The checker looks for cycles among
 //! these certain dependencies, and then searches for an order that explains all reads.
 
-mod causal;
-mod saturation;
 mod scan;
-mod sessions;
-mod weak_levels;
 
 use deposed_history::History;
 
+use super::decision::{Decider, RequiredOrder};
 use super::dependencies::cycles::find_cycles;
 use super::dependencies::facts::{ExternalRead, Facts};
-use super::levels::causal_past::CausalLevel;
-use super::levels::decision::{Decider, LazyFacts, is_refuted, required_order};
-use super::levels::sessions::SessionGuarantee;
+use super::dependencies::timing::OrderKind;
 use super::report::{Decision, Report, check_with_prefixes};
 use super::txns::{Decoder, KeyId, Read, TxnId, Txns, ValueId};
 use super::verify::Workload;
@@ -92,36 +87,15 @@ impl<'h> Registers<'h> {
     fn decide(&self, level: Consistency, found: &mut FoundAnomalies<'h>) -> Result<Decision, Stop> {
         let Self { txns, budget, .. } = self;
         self.scan(found)?;
-        let (order, facts) = (required_order(level), self.facts()?);
+        let (order, facts) = (OrderKind::of(level), self.facts()?);
         let cycles = find_cycles(&facts.graph(order, budget)?, order, &txns.spans)?;
         let find_reason = |from, relation, to| self.reason(from, relation, to);
         found.add_cycles(cycles, txns, &find_reason);
-        if is_refuted(level, txns.history, found) {
-            return Ok(Decision::Decided);
-        }
-        self.find_session_violations(&SessionGuarantee::promised_by(level), found)?;
-        if found.rules_out(level) {
-            return Ok(Decision::Decided);
-        }
-
-        let decider = Decider {
-            txns,
-            facts: LazyFacts::new(Box::new(|| Ok(facts))),
-            graph_proves: &|_| Ok(false),
-            find_reason: &find_reason,
-            budget,
-        };
-        let decision = match self.decide_weak_level(level, &decider, found)? {
-            Some(decision) => decision,
-            None => decider.decide(level, found)?,
-        };
-        if let (Decision::Open(_), Some(causal)) = (&decision, CausalLevel::implied_by(level))
-            && let Some(proof) = self.causal_violation(causal)?
-        {
-            found.add(causal.anomaly(), || proof);
-            return Ok(Decision::Decided);
-        }
-        Ok(decision)
+        let decider = Decider { txns, facts: &facts, find_reason: &find_reason, budget };
+        Ok(match RequiredOrder::of(level) {
+            Some(required) if !found.rules_out(level) => decider.decide(required, found),
+            _ => Decision::Decided,
+        })
     }
 
     /// Each committed transaction's last write to each key, sorted.

@@ -59,21 +59,4 @@ impl<'h> Registers<'h> {
             |read: Option<_>| read.is_none_or(|v| txns.origin(v) != Origin::Ambiguous);
         find_lost_updates(txns, is_one_version, budget, found)
     }
-
-    /// Whether every read of a key that its transaction has written returns the last such write.
-    pub(super) fn reads_own_writes(&self) -> Result<bool, Exhausted> {
-        let mut written = KeyMap::new(self.txns.key_count(), &self.budget)?;
-        for txn in self.budget.pace(self.txns.acknowledged()) {
-            written.clear();
-            for &mop in self.txns.mops(txn?) {
-                match mop {
-                    Mop::Write(write) => _ = written.insert(write.key, Some(write.value)),
-                    Mop::Read(read)
-                        if written.get(read.key).is_none_or(|own| own == read.result) => {}
-                    Mop::Read(_) => return Ok(false),
-                }
-            }
-        }
-        Ok(true)
-    }
 }

@@ -43,7 +43,7 @@ fn updated(txn: &Txn) -> Vec<(usize, &[i64])> {
 }
 
 /// Whether two transactions read the same version and both overwrote it.
-pub(super) fn loses_an_update(small: &SmallHistory) -> bool {
+fn loses_an_update(small: &SmallHistory) -> bool {
     let acknowledged: Vec<&Txn> = small.txns.iter().filter(|t| t.kind == OpType::Ok).collect();
     let updates: Vec<(usize, &[i64])> = acknowledged.iter().flat_map(|t| updated(t)).collect();
     updates.iter().enumerate().any(|(at, update)| updates[..at].contains(update))

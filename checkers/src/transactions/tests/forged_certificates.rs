@@ -14,7 +14,7 @@ use crate::transactions::report::Report;
 use crate::transactions::txns::Decoder;
 use crate::transactions::verify::Workload;
 use crate::transactions::witness::certificate::{
-    Certificate, CommitEvidence, EdgeReason, FoundAnomalies, Proof, Step, Visibility,
+    Certificate, CommitEvidence, EdgeReason, FoundAnomalies, Proof, Step,
 };
 use crate::{Analysis, Budget, Verdict};
 
@@ -79,19 +79,11 @@ impl Forger<'_> {
 
     fn step(&mut self, from: Position, to: Position) -> Step<'static> {
         let (key, value) = (self.key(), self.value());
-        let because = match self.below(7) {
+        let because = match self.below(5) {
             0 => EdgeReason::RealTime,
             1 => EdgeReason::Process,
             2 => EdgeReason::ReadFrom { key, value },
-            3 => {
-                let (after, reader) = (self.value(), self.txn());
-                EdgeReason::Superseded { key, before: value, after, reader }
-            }
-            4 => {
-                let (after, first, second) = (self.value(), self.txn(), self.txn());
-                EdgeReason::InSession { key, before: value, after, first, second }
-            }
-            5 => EdgeReason::Missed { key, mop: self.below(3), after: value },
+            3 => EdgeReason::Missed { key, mop: self.below(3), after: value },
             _ => {
                 let (after, reader, seen) = (self.value(), self.txn(), self.below(2) == 0);
                 EdgeReason::Overwrote { key, before: value, after, reader, seen }
@@ -129,22 +121,8 @@ impl Forger<'_> {
                 let isolation = ISOLATIONS[self.below(ISOLATIONS.len())];
                 Proof::NoOrder { txns, isolation, order: self.order(), known: Vec::new() }
             }
-            13..15 => self.inference(),
             _ => self.cycle(),
         }
-    }
-
-    /// A random visibility proof.
-    fn inference(&mut self) -> Proof<'static> {
-        use Visibility::{Causal, Dependencies, ReadSoFar, Sources};
-        let visibility = [ReadSoFar, Sources, Causal, Dependencies][self.below(4)];
-        let known = (0..self.below(4)).map(|_| {
-            let (from, to) = (self.txn(), self.txn());
-            self.step(from, to)
-        });
-        let known = known.collect();
-        let Proof::Cycle(steps) = self.cycle() else { return self.cycle() };
-        Proof::Inferred { visibility, known, steps }
     }
 
     fn order(&mut self) -> OrderKind {
@@ -155,7 +133,7 @@ impl Forger<'_> {
     fn forged(&mut self) -> Certificate<'static> {
         let proof = self.proof();
         let likely: &[&'static str] = match proof {
-            Proof::Cycle(_) | Proof::Inferred { .. } => CYCLES,
+            Proof::Cycle(_) => CYCLES,
             Proof::NoOrder { .. } => ORDERS,
             _ => OTHERS,
         };
@@ -173,13 +151,7 @@ impl Forger<'_> {
     }
 }
 
-const ISOLATIONS: &[Isolation] = &[
-    Isolation::Serial,
-    Isolation::Snapshot,
-    Isolation::Prefix,
-    Isolation::Cursor,
-    Isolation::Updates,
-];
+const ISOLATIONS: &[Isolation] = &[Isolation::Serial, Isolation::Snapshot];
 
 const CYCLES: &[&str] = &[
     "G0",
@@ -194,42 +166,16 @@ const CYCLES: &[&str] = &[
     "G1c-realtime",
     "G-single-item-realtime",
     "G2-item-realtime",
-    "monotonic-atomic-view-cycle-exists",
-    "G-monotonic",
-    "G-MSR",
-    "read-atomic-cycle-exists",
-    "causal-cerone-cycle-exists",
-    "prefix-cycle-exists",
-    "parallel-snapshot-isolation-cycle-exists",
-    "view-serializable-cycle-exists",
-    "1SR-cycle-exists",
-    "session-serializable-cycle-exists",
-    "sequential-cycle-exists",
-    "linearizable-cycle-exists",
-    "monotonic-reads-cycle-exists",
-    "monotonic-writes-cycle-exists",
-    "read-your-writes-cycle-exists",
-    "writes-follow-reads-cycle-exists",
-    "PRAM-cycle-exists",
-    "causal-cycle-exists",
 ];
 
 const ORDERS: &[&str] = &[
     "PL-2.99-cycle-exists",
     "PL-3-cycle-exists",
     "PL-SI-cycle-exists",
-    "prefix-cycle-exists",
-    "G-cursor",
-    "G-update",
     "strong-session-serializable-cycle-exists",
     "strong-session-snapshot-isolation-cycle-exists",
     "strong-snapshot-isolation-cycle-exists",
     "PL-SS-cycle-exists",
-    "view-serializable-cycle-exists",
-    "1SR-cycle-exists",
-    "session-serializable-cycle-exists",
-    "sequential-cycle-exists",
-    "linearizable-cycle-exists",
 ];
 
 const OTHERS: &[&str] = &[
@@ -243,7 +189,7 @@ const OTHERS: &[&str] = &[
     "incompatible-order",
     "garbage-read",
     "cyclic-versions",
-    "1SR-cycle-exists",
+    "PL-3-cycle-exists",
 ];
 
 #[test]

@@ -18,20 +18,20 @@ fn assert_separates(txns: &[&[Mop]], holds: &str, violated: &str) {
 #[test]
 fn two_nonadjacent_anti_dependencies_violate_snapshot_isolation() {
     let txns: &[&[Mop]] = &[&[w(X, 1)], &[w(Y, 1)], &[r(X, 1), r(Y, 0)], &[r(Y, 1), r(X, 0)]];
-    assert_separates(txns, "parallel-snapshot-isolation", "snapshot-isolation");
+    assert_separates(txns, "read-committed", "snapshot-isolation");
 }
 
 #[test]
 fn unobserved_appends_to_one_key_still_conflict() {
     let txns: &[&[Mop]] = &[&[r(X, 0), w(Y, 1), w(2, 1)], &[r(Y, 0), w(X, 1), w(2, 2)]];
-    assert_separates(txns, "prefix", "snapshot-isolation");
+    assert_separates(txns, "read-committed", "snapshot-isolation");
 }
 
 #[test]
 fn a_read_misses_every_later_version_and_not_only_the_next() {
     let both = Mop { read: vec![1, 2], ..r(X, 0) };
     let txns: &[&[Mop]] = &[&[w(X, 1)], &[w(X, 2)], &[both, w(Y, 1)], &[r(Y, 1), r(X, 0)]];
-    assert_separates(txns, "read-atomic", "causal-cerone");
+    assert_separates(txns, "read-committed", "snapshot-isolation");
 }
 
 /// The verdict on events given as process, type and micro-operations.

@@ -2,7 +2,6 @@
 
 mod anomalies;
 mod budgets;
-mod causal;
 mod chains;
 mod every_level;
 mod exhaustive;
@@ -133,7 +132,7 @@ fn divergent_dirty_reads_leave_read_uncommitted_undecided() {
         txn(4, Ok, vec![read(0, &[1, 3])]),
     ];
     let small = SmallHistory { append: true, txns };
-    assert_eq!(small.is_uncommitted(OrderKind::Data), Some(false));
+    assert_eq!(small.is_uncommitted(), Some(false));
     let verdict = || check(true, &small.history(), "read-uncommitted").verdict;
     assert_eq!(verdict(), Verdict::Unknown);
 }
@@ -141,7 +140,7 @@ fn divergent_dirty_reads_leave_read_uncommitted_undecided() {
 /// Verdicts respect the implications between levels.
 #[test]
 fn levels_are_ordered_on_every_history() {
-    let names: Vec<&str> = Consistency::names().collect();
+    let names: Vec<&str> = Consistency::ALL.map(Consistency::as_str).into();
     let mut random = Random::new(9);
     for number in 0..fuzz() / 20 {
         let small = oracle::random(&mut random, number % 2 == 0);

@@ -11,57 +11,43 @@ fn analyze(txns: &[(u32, Mop)], name: &str) -> Analysis {
     check(false, &SmallHistory::sequential(false, txns).history(), name)
 }
 
-const SESSIONS: &[&str] = &[
-    "monotonic-reads",
-    "monotonic-writes",
-    "read-your-writes",
-    "writes-follow-reads",
-    "PRAM",
-    "causal",
-];
+/// The weakest levels that keep the order of a session.
+const SESSION_LEVELS: [&str; 2] =
+    ["strong-session-snapshot-isolation", "strong-session-serializable"];
 
-/// Asserts that exactly the `failing` levels are invalid, and that all are valid if there are none.
-fn assert_failing(txns: &[(u32, Mop)], failing: &[&str]) {
-    for name in SESSIONS {
+/// Asserts the verdict at the session levels, and that nothing but the sessions is to blame for it.
+fn assert_sessions(txns: &[(u32, Mop)], verdict: Verdict) {
+    assert_eq!(analyze(txns, "serializable").verdict, Verdict::Valid);
+    for name in SESSION_LEVELS {
         let analysis = analyze(txns, name);
-        let fails = analysis.verdict == Verdict::Invalid;
-        assert_eq!(fails, failing.contains(name), "{name}: {analysis:#?}");
-        assert!(!failing.is_empty() || analysis.verdict == Verdict::Valid, "{name}: {analysis:#?}");
+        assert_eq!(analysis.verdict, verdict, "{name}: {analysis:#?}");
     }
 }
 
 #[test]
 fn non_monotonic_reads() {
-    let failing = &["monotonic-reads", "PRAM", "causal"];
-    assert_failing(&[(0, w(X, 1)), (1, r(X, 1)), (1, r(X, 0))], failing);
+    let to_nil = [(0, w(X, 1)), (1, r(X, 1)), (1, r(X, 0))];
+    assert_sessions(&to_nil, Verdict::Invalid);
+    assert_eq!(analyze(&to_nil, SESSION_LEVELS[0]).anomalies[0].kind, "G-single-item-process");
     let both = [(0, w(X, 1)), (1, w(X, 2))];
     let back = [(2, r(X, 1)), (2, r(X, 2)), (2, r(X, 1))];
-    assert_failing(&[&both[..], &back].concat(), failing);
+    assert_sessions(&[&both[..], &back].concat(), Verdict::Invalid);
     // One session sees that 1 was first, and another one that 2 was.
     let disagree = [(2, r(X, 1)), (3, r(X, 2)), (2, r(X, 2)), (3, r(X, 1))];
-    assert_failing(&[&both[..], &disagree].concat(), failing);
-    assert_failing(&[&both[..], &disagree[..3]].concat(), &[]);
+    assert_sessions(&[&both[..], &disagree].concat(), Verdict::Invalid);
+    assert_sessions(&[&both[..], &disagree[..3]].concat(), Verdict::Valid);
 }
 
 #[test]
 fn a_session_misses_its_own_write() {
-    assert_failing(&[(0, w(X, 1)), (0, r(X, 0))], &["read-your-writes", "PRAM", "causal"]);
-    assert_failing(&[(0, w(X, 1)), (1, r(X, 0))], &[]);
+    assert_sessions(&[(0, w(X, 1)), (0, r(X, 0))], Verdict::Invalid);
+    assert_sessions(&[(0, w(X, 1)), (1, r(X, 0))], Verdict::Valid);
 }
 
-/// No single guarantee is violated, but their combination is.
 #[test]
-fn guarantees_that_are_broken_together() {
+fn one_session_reads_against_the_order_of_another() {
     let writes = [(0, w(X, 1)), (0, w(X, 2)), (1, r(X, 2)), (1, r(X, 1))];
-    assert_failing(&writes, &["PRAM", "causal"]);
+    assert_sessions(&writes, Verdict::Invalid);
     let causes = [(0, w(X, 1)), (1, r(X, 1)), (1, w(X, 2)), (2, r(X, 2)), (2, r(X, 1))];
-    assert_failing(&causes, &["causal"]);
-    let sentences = analyze(&causes, "causal").anomalies.pop().map(|anomaly| anomaly.sentences);
-    let expected = [
-        "All sessions must see the versions of a key in the same order.",
-        "Then T1 < T2, because on key 0 the same process read 1 from T1 in T3 and then wrote 2 in T2.",
-        "However T2 < T1, because on key 0 the same process read 2 from T2 in T4 and then read 1 from T1 \
-         in T5: a contradiction!",
-    ];
-    assert_eq!(sentences.as_ref().map(|all| &all[5..]), Some(&expected.map(String::from)[..]));
+    assert_sessions(&causes, Verdict::Invalid);
 }

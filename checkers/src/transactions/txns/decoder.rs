@@ -4,11 +4,12 @@ use deposed_history::{Call, History, ListRef, Outcome, Position, Word};
 
 use super::format::{Names, recorded_mops};
 use super::{
-    InputProblems, KeyId, Mop, Origin, Read, Span, TxnId, TxnInfo, Txns, ValueId, ValueInfo, Write,
+    InputProblems, KeyId, Mop, MopId, Origin, Read, Span, TxnId, TxnInfo, Txns, ValueId, ValueInfo,
+    Write,
 };
 use crate::budget::Reservation;
 use crate::graph::Stop;
-use crate::id::ReservedIdVec;
+use crate::id::{Id, ReservedIdVec};
 use crate::interner::{Interner, Interners};
 use crate::{Budget, Exhausted};
 
@@ -69,7 +70,7 @@ impl<'h, R: Copy> Decoder<'h, R> {
                     problems.malformed.push((call.invocation(), problem));
                 }
             }
-            if decoder.txns.mop_count().max(decoder.txns.key_count()) > IDS_MAX {
+            if decoder.txns.mops.len().max(decoder.txns.key_count()) > IDS_MAX {
                 return Err(Stop::TooLarge);
             }
         }
@@ -203,7 +204,7 @@ impl<'h, R: Copy> Decoder<'h, R> {
 
     /// Replaces the read at `index` in a transaction.
     pub(crate) fn replace_read(&mut self, txn: TxnId, index: usize, read: Read<R>) {
-        let mop = self.txns.mop_id(txn, index);
+        let mop = MopId::new(self.txns.txns[txn].first_mop.index() + index);
         self.txns.mops[mop] = Mop::Read(read);
     }
 

@@ -164,10 +164,6 @@ impl<'h, R: Copy> Txns<'h, R> {
         self.values.len()
     }
 
-    pub(crate) fn mop_count(&self) -> usize {
-        self.mops.len()
-    }
-
     pub(crate) fn keys(&self) -> impl Iterator<Item = KeyId> + use<R> {
         KeyId::range(self.key_count())
     }
@@ -198,21 +194,6 @@ impl<'h, R: Copy> Txns<'h, R> {
         &self.mops.raw[self.txns[txn].first_mop.index()..end]
     }
 
-    /// The id of the micro-operation at `index` in a transaction.
-    pub(crate) fn mop_id(&self, txn: TxnId, index: usize) -> MopId {
-        MopId::new(self.txns[txn].first_mop.index() + index)
-    }
-
-    pub(crate) fn mop(&self, mop: MopId) -> Mop<R> {
-        self.mops[mop]
-    }
-
-    /// The transaction of a micro-operation, and its index there.
-    pub(crate) fn locate(&self, mop: MopId) -> (TxnId, usize) {
-        let txn = TxnId::new(self.txns.raw.partition_point(|txn| txn.first_mop <= mop) - 1);
-        (txn, mop.index() - self.txns[txn].first_mop.index())
-    }
-
     pub(crate) fn reads(&self, txn: TxnId) -> impl DoubleEndedIterator<Item = Read<R>> {
         self.mops(txn).iter().filter_map(|mop| mop.into_read())
     }
@@ -234,10 +215,6 @@ impl<'h, R: Copy> Txns<'h, R> {
     /// The [unique writes](Self::unique_writes) that are a transaction's last to their key.
     pub(crate) fn final_writes(&self, txn: TxnId) -> impl Iterator<Item = Write> {
         self.writes(txn).filter(|write| self.is_final(write.value))
-    }
-
-    pub(crate) fn is_read_only(&self, txn: TxnId) -> bool {
-        self.writes(txn).next().is_none()
     }
 
     pub(crate) fn origin(&self, value: ValueId) -> Origin {

@@ -9,8 +9,6 @@
 
 mod raw;
 mod replay;
-mod session;
-mod visibility;
 
 use deposed_history::{History, ListRef, Outcome, Position, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -19,11 +17,10 @@ use self::replay::RawTxn;
 use super::dependencies::timing::OrderKind;
 use super::order::Isolation;
 use super::witness::certificate::{Certificate, EdgeReason, Proof, Step};
-use crate::graph::has_cycle;
 use crate::{Budget, Exhausted};
-use raw::{Pair, Raw, ensure};
+use raw::{Pair, Raw, RawMop, ensure};
 
-pub(crate) use raw::{RawMop, Rejection, Workload};
+pub(crate) use raw::{Rejection, Workload};
 
 /// Verifies each certificate. With `dirty_reads`, observing an indeterminate transaction does not
 /// prove that it committed.
@@ -58,11 +55,8 @@ fn pairs<'h>(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
     let mut pairs: Vec<Pair<'h>> =
         certificate.commit_evidence.iter().map(|evidence| (evidence.key, evidence.value)).collect();
     match &certificate.proof {
-        proof @ (Proof::Cycle(_)
-        | Proof::NoOrder { .. }
-        | Proof::Inferred { .. }
-        | Proof::CausalPast { .. }) => {
-            proof.steps().iter().for_each(|step| pairs.extend(pairs_in_reason(&step.because)));
+        Proof::Cycle(steps) | Proof::NoOrder { known: steps, .. } => {
+            pairs.extend(steps.iter().flat_map(|step| pairs_in_reason(&step.because)));
         }
         &Proof::Aborted { key, value, .. }
         | &Proof::Future { key, value, .. }
@@ -80,11 +74,7 @@ fn pairs<'h>(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
 fn pairs_in_reason<'h>(because: &EdgeReason<'h>) -> Vec<Pair<'h>> {
     match *because {
         EdgeReason::ReadFrom { key, value } => vec![(key, value)],
-        EdgeReason::Overwrote { key, before, after, .. }
-        | EdgeReason::InSession { key, before, after, .. }
-        | EdgeReason::Superseded { key, before, after, .. } => {
-            vec![(key, before), (key, after)]
-        }
+        EdgeReason::Overwrote { key, before, after, .. } => vec![(key, before), (key, after)],
         EdgeReason::Missed { key, after, .. } => vec![(key, after)],
         EdgeReason::RealTime | EdgeReason::Process => Vec::new(),
     }
@@ -93,10 +83,9 @@ fn pairs_in_reason<'h>(because: &EdgeReason<'h>) -> Vec<Pair<'h>> {
 impl<'h> Raw<'h> {
     /// The pairs that a certificate claims were never read.
     fn claimed_unseen(certificate: &Certificate<'h>) -> Vec<Pair<'h>> {
-        let (Proof::Cycle(steps) | Proof::NoOrder { known: steps, .. }) = &certificate.proof else {
-            return Vec::new();
-        };
-        steps
+        certificate
+            .proof
+            .steps()
             .iter()
             .filter_map(|step| match step.because {
                 EdgeReason::Overwrote { key, after, seen: false, .. } => Some((key, after)),
@@ -107,20 +96,8 @@ impl<'h> Raw<'h> {
 
     /// The version read in a proof that relies on its value being unique.
     fn version_read(&self, certificate: &Certificate<'h>) -> Option<Pair<'h>> {
-        match certificate.proof {
-            Proof::LostUpdate { one, key, .. } => {
-                Some((key, self.read_before_write(one, key).ok()?))
-            }
-            Proof::CausalPast { ref steps, .. } => {
-                let &Step { from, because: EdgeReason::Missed { key, mop, .. }, .. } =
-                    steps.last()?
-                else {
-                    return None;
-                };
-                Some((key, self.acknowledged_mops(from).ok()?.get(mop)?.2))
-            }
-            _ => None,
-        }
+        let Proof::LostUpdate { one, key, .. } = certificate.proof else { return None };
+        Some((key, self.read_before_write(one, key).ok()?))
     }
 
     /// Verifies that a dirty read cannot have seen a failed attempt to write one of a certificate's
@@ -163,18 +140,11 @@ impl<'h> Raw<'h> {
 
     fn verify(&self, certificate: &Certificate<'h>, budget: &Budget) -> Result<(), Rejection> {
         let Certificate { name, ref proof, .. } = *certificate;
-        let shows = can_prove(name, proof) && proof.applies_to(name, self.history);
-        ensure(shows, || format!("the proof does not establish {name}"))?;
+        ensure(can_prove(name, proof), || format!("the proof does not establish {name}"))?;
         match certificate.proof {
             Proof::Cycle(ref steps) => {
-                Self::verify_cycle(steps, |step| self.verify_step(certificate, step))?;
-                self.verify_kind(certificate, steps)
-            }
-            Proof::Inferred { visibility, ref known, ref steps } => {
-                self.verify_inferred(certificate, visibility, known, steps)
-            }
-            Proof::CausalPast { ref older, ref steps } => {
-                self.verify_causal_past(certificate, older, steps)
+                self.verify_cycle(certificate, steps)?;
+                verify_kind(name, steps)
             }
             Proof::NoOrder { ref txns, isolation, order, ref known } => {
                 let txns = self.raw_txns(certificate, txns, known)?;
@@ -297,63 +267,16 @@ impl<'h> Raw<'h> {
 
     /// Verifies that the steps form a cycle and that each one holds.
     fn verify_cycle(
-        steps: &[Step<'h>],
-        holds: impl Fn(&Step<'h>) -> Result<(), Rejection>,
-    ) -> Result<(), Rejection> {
-        ensure(steps.len() > 1, || "a cycle needs at least two steps".into())?;
-        let is_path = steps.windows(2).all(|pair| pair[0].to == pair[1].from);
-        let is_closed = steps[steps.len() - 1].to == steps[0].from;
-        ensure(has_cycle(steps.iter().map(|step| (step.from, step.to))), || {
-            "the steps contain no cycle".into()
-        })?;
-        // The anomaly's name depends on which steps are adjacent.
-        ensure(is_path && is_closed, || "the steps are not in cycle order".into())?;
-        steps.iter().try_for_each(holds)
-    }
-
-    /// Verifies that a cycle matches its anomaly name.
-    fn verify_kind(
         &self,
         certificate: &Certificate<'h>,
         steps: &[Step<'h>],
     ) -> Result<(), Rejection> {
-        let is_rw =
-            |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::Missed { .. });
-        let has = |f: fn(&EdgeReason<'_>) -> bool| steps.iter().any(|step| f(&step.because));
-        let base = match (0..steps.len()).filter(|&at| is_rw(at)).count() {
-            0 if has(|b| matches!(b, EdgeReason::ReadFrom { .. })) => "G1c",
-            0 => "G0",
-            1 => "G-single-item",
-            _ if (0..steps.len()).any(|at| is_rw(at) && is_rw(at + 1)) => "G2-item",
-            _ => "G-nonadjacent-item",
-        };
-        let suffix = if has(|b| matches!(b, EdgeReason::RealTime)) {
-            "-realtime"
-        } else if has(|b| matches!(b, EdgeReason::Process)) {
-            "-process"
-        } else {
-            ""
-        };
-        let name = format!("{base}{suffix}");
-        let vanishes = ["monotonic-atomic-view-cycle-exists", "G-monotonic", "G-MSR"];
-        let allowed = name == certificate.name
-            || cycle_proves(certificate.name, steps)
-            || vanishes.contains(&certificate.name) && self.vanishes(steps)
-            || certificate.name == "G-update"
-                && suffix.is_empty()
-                && self.has_one_reader_at_most(steps)?;
-        ensure(allowed, || format!("the cycle is a {name}"))
-    }
-
-    /// Whether a cycle has at most one read-only transaction.
-    fn has_one_reader_at_most(&self, steps: &[Step<'h>]) -> Result<bool, Rejection> {
-        let mut readers = 0;
-        for step in steps {
-            let mops = self.mops(&self.call(step.from)?);
-            let writes = mops.iter().any(|(f, ..)| *f != "r");
-            readers += usize::from(!writes);
-        }
-        Ok(readers < 2)
+        ensure(steps.len() > 1, || "a cycle needs at least two steps".into())?;
+        let is_path = steps.windows(2).all(|pair| pair[0].to == pair[1].from);
+        let is_closed = steps[steps.len() - 1].to == steps[0].from;
+        // The anomaly's name depends on which steps are adjacent.
+        ensure(is_path && is_closed, || "the steps are not in cycle order".into())?;
+        steps.iter().try_for_each(|step| self.verify_step(certificate, step))
     }
 
     fn verify_step(&self, certificate: &Certificate<'h>, step: &Step<'h>) -> Result<(), Rejection> {
@@ -384,19 +307,6 @@ impl<'h> Raw<'h> {
                 };
                 ensure(later, || format!("{after} may be before {before}"))
             }
-            EdgeReason::Superseded { key, before, after, reader } => {
-                self.verify_wrote(from, key, before)?;
-                self.verify_wrote(to, key, after)?;
-                self.verify_saw_newest(reader, key, after)?;
-                ensure(from != to && reader != from && reader != to, || {
-                    "the reader and both writers must be distinct".into()
-                })
-            }
-            EdgeReason::InSession { key, before, after, first, second } => {
-                self.verify_wrote(from, key, before)?;
-                self.verify_wrote(to, key, after)?;
-                self.verify_session((from, to), key, (before, after), (first, second))
-            }
             EdgeReason::Missed { key, mop, after } => {
                 self.verify_wrote(to, key, after)?;
                 let mops = self.acknowledged_mops(from)?;
@@ -418,37 +328,14 @@ impl<'h> Raw<'h> {
 
 /// Whether this kind of proof can establish `anomaly`. Cycles are classified separately.
 fn can_prove(anomaly: &str, proof: &Proof<'_>) -> bool {
-    let serial: &[&str] = &[
-        "view-serializable-cycle-exists",
-        "1SR-cycle-exists",
-        "session-serializable-cycle-exists",
-        "sequential-cycle-exists",
-        "linearizable-cycle-exists",
-    ];
     let names: &[&str] = match *proof {
-        Proof::Cycle(_) | Proof::Inferred { .. } => return true,
-        Proof::CausalPast { .. } => {
-            return ["PRAM-cycle-exists", "causal-cycle-exists"].contains(&anomaly);
-        }
+        Proof::Cycle(_) => return true,
         Proof::NoOrder { isolation, order, .. } => match (isolation, order) {
-            (Isolation::Serial, OrderKind::Data) => &[
-                "PL-2.99-cycle-exists",
-                "PL-3-cycle-exists",
-                "view-serializable-cycle-exists",
-                "1SR-cycle-exists",
-            ],
-            (Isolation::Serial, OrderKind::Process) => &[
-                "strong-session-serializable-cycle-exists",
-                "session-serializable-cycle-exists",
-                "sequential-cycle-exists",
-            ],
-            (Isolation::Serial, OrderKind::RealTime) => {
-                &["PL-SS-cycle-exists", "linearizable-cycle-exists"]
+            (Isolation::Serial, OrderKind::Data) => &["PL-2.99-cycle-exists", "PL-3-cycle-exists"],
+            (Isolation::Serial, OrderKind::Process) => {
+                &["strong-session-serializable-cycle-exists"]
             }
-            (Isolation::Prefix, OrderKind::Data) => &["prefix-cycle-exists"],
-            (Isolation::Cursor, OrderKind::Data) => &["G-cursor"],
-            (Isolation::Updates, OrderKind::Data) => &["G-update"],
-            (Isolation::Prefix | Isolation::Cursor | Isolation::Updates, _) => &[],
+            (Isolation::Serial, OrderKind::RealTime) => &["PL-SS-cycle-exists"],
             (Isolation::Snapshot, OrderKind::Data) => &["PL-SI-cycle-exists"],
             (Isolation::Snapshot, OrderKind::Process) => {
                 &["strong-session-snapshot-isolation-cycle-exists"]
@@ -468,40 +355,29 @@ fn can_prove(anomaly: &str, proof: &Proof<'_>) -> bool {
         Proof::Garbage { .. } => &["garbage-read"],
         Proof::OwnOrder { .. } => &["cyclic-versions"],
     };
-    // Every non-cycle anomaly also rules out a serial order.
-    let is_direct = !matches!(proof, Proof::NoOrder { .. });
-    names.contains(&anomaly) || is_direct && serial.contains(&anomaly)
+    names.contains(&anomaly)
 }
 
-/// Whether a cycle rules out the level that an anomaly is named after.
-fn cycle_proves(anomaly: &str, steps: &[Step<'_>]) -> bool {
+/// Verifies that a cycle matches the name of its anomaly.
+fn verify_kind(anomaly: &str, steps: &[Step<'_>]) -> Result<(), Rejection> {
     let is_rw = |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::Missed { .. });
-    let is_wr = |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::ReadFrom { .. });
-    let is_ww = |at: usize| matches!(steps[at % steps.len()].because, EdgeReason::Overwrote { .. });
-    let all = || 0..steps.len();
-    let one_rw = all().filter(|&at| is_rw(at)).count() == 1;
-    match anomaly {
-        // A reader missed a write of a transaction it read from.
-        "read-atomic-cycle-exists" => steps.len() == 2 && one_rw && all().any(is_wr),
-        // A reader missed a write of a transaction it transitively read from.
-        "causal-cerone-cycle-exists" => one_rw && all().all(|at| is_rw(at) || is_wr(at)),
-        // Each rw starts from a snapshot that the wr before it belongs to.
-        "prefix-cycle-exists" => {
-            all().all(|at| is_rw(at) || is_wr(at) || is_ww(at))
-                && all().all(|at| !is_rw(at + 1) || is_wr(at))
-        }
-        "parallel-snapshot-isolation-cycle-exists" => {
-            one_rw && all().all(|at| is_rw(at) || is_wr(at) || is_ww(at))
-        }
-        "view-serializable-cycle-exists" | "1SR-cycle-exists" => {
-            all().all(|at| is_rw(at) || is_wr(at) || is_ww(at))
-        }
-        "session-serializable-cycle-exists" | "sequential-cycle-exists" => {
-            steps.iter().all(|step| !matches!(step.because, EdgeReason::RealTime))
-        }
-        "linearizable-cycle-exists" => true,
-        _ => session::breaks(anomaly, steps),
-    }
+    let has = |f: fn(&EdgeReason<'_>) -> bool| steps.iter().any(|step| f(&step.because));
+    let base = match (0..steps.len()).filter(|&at| is_rw(at)).count() {
+        0 if has(|b| matches!(b, EdgeReason::ReadFrom { .. })) => "G1c",
+        0 => "G0",
+        1 => "G-single-item",
+        _ if (0..steps.len()).any(|at| is_rw(at) && is_rw(at + 1)) => "G2-item",
+        _ => "G-nonadjacent-item",
+    };
+    let suffix = if has(|b| matches!(b, EdgeReason::RealTime)) {
+        "-realtime"
+    } else if has(|b| matches!(b, EdgeReason::Process)) {
+        "-process"
+    } else {
+        ""
+    };
+    let name = format!("{base}{suffix}");
+    ensure(name == anomaly, || format!("the cycle is a {name}"))
 }
 
 /// Whether two reads returned the same version. An empty list equals nil.

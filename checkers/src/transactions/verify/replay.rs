@@ -10,7 +10,7 @@
 use deposed_history::{Position, Process, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{RawMop, Workload};
+use super::raw::{RawMop, Workload};
 use crate::budget::Reservation;
 use crate::id::{Id, IdVec, id_type};
 use crate::transactions::dependencies::timing::OrderKind;
@@ -39,21 +39,6 @@ pub(crate) struct RawTxn<'h> {
     /// The position of the completion, or `None` if the transaction is indeterminate.
     pub(crate) completion: Option<Position>,
     pub(crate) process: Process,
-}
-
-impl RawTxn<'_> {
-    /// Whether this transaction was acknowledged and observed a write of `other`.
-    fn saw(&self, other: &Self, workload: Workload) -> bool {
-        let shows = |key, value| {
-            self.mops
-                .iter()
-                .any(|&(f, k, read)| f == "r" && k == key && workload.shows(read, value))
-        };
-        let mut writes = other.mops.iter().filter(|(f, ..)| *f == workload.write());
-        self.completion.is_some()
-            && self.invocation != other.invocation
-            && writes.any(|&(_, key, value)| shows(key, value))
-    }
 }
 
 id_type! {
@@ -86,7 +71,7 @@ pub(crate) fn is_explained(
     if txns.is_empty() || txns.len() > TXNS_MAX {
         return if txns.is_empty() { Ok(true) } else { Err(Unfinished::TooMany) };
     }
-    let (mut compact, keys) = assign_ids(txns, workload, isolation, order);
+    let (mut compact, keys) = assign_ids(txns, workload, order);
     for (compact, txn) in compact.iter_mut().zip(txns) {
         for (other, before) in txns.iter().enumerate() {
             if known.contains(&(before.invocation, txn.invocation)) {
@@ -94,7 +79,7 @@ pub(crate) fn is_explained(
             }
         }
     }
-    let overlap = matches!(isolation, Isolation::Snapshot | Isolation::Prefix);
+    let overlap = isolation == Isolation::Snapshot;
     let start = (0u64, 0u64, State::filled(Vec::new(), keys));
     // A state is stored at most twice: in `seen` and in `next`.
     let bytes_of = |state: &State| {
@@ -133,7 +118,7 @@ pub(crate) fn is_explained(
                 let mut rivals = rivals.flat_map(|other| &compact[other].writes);
                 let is_rival =
                     |(key, _): &(Key, Value)| txn.writes.iter().any(|(own, _)| own == key);
-                if isolation != Isolation::Prefix && rivals.any(is_rival) {
+                if rivals.any(is_rival) {
                     continue;
                 }
                 let mut after = state.clone();
@@ -154,7 +139,6 @@ pub(crate) fn is_explained(
 fn assign_ids(
     txns: &[RawTxn<'_>],
     workload: Workload,
-    isolation: Isolation,
     order: OrderKind,
 ) -> (Vec<ReplayTxn>, usize) {
     let mut keys: FxHashMap<ValueRef<'_>, Key> = FxHashMap::default();
@@ -184,14 +168,8 @@ fn assign_ids(
                     compact.writes.iter().filter(of_key).any(|(_, wrote)| Some(wrote) == read)
                 }
             };
-            let is_write = |f: &str| f == workload.write();
-            let must_be_current = match isolation {
-                Isolation::Cursor => txn.mops.iter().any(|(f, k, _)| is_write(f) && keys[k] == key),
-                Isolation::Updates => txn.mops.iter().any(|(f, ..)| is_write(f)),
-                _ => true,
-            };
             // The reads of an indeterminate transaction are unknown.
-            if own || txn.completion.is_none() || !must_be_current {
+            if own || txn.completion.is_none() {
                 continue;
             }
             let holds: Vec<Value> = match (workload, value) {
@@ -213,9 +191,7 @@ fn assign_ids(
                 OrderKind::Process => before.process == txn.process,
                 OrderKind::RealTime => true,
             };
-            // Even a read that may be stale must follow the write it observed.
-            let saw = isolation == Isolation::Cursor && txn.saw(before, workload);
-            if ended && ordered || saw {
+            if ended && ordered {
                 compact.predecessors |= 1 << other;
             }
         }

@@ -30,7 +30,7 @@ impl<'h, R: Copy> Txns<'h, R> {
 
     /// Justifies each edge of a cycle. An edge without a reason is omitted, which makes
     /// verification fail.
-    pub(crate) fn cycle_proof(
+    fn cycle_proof(
         &self,
         cycle: &[Edge],
         order: OrderKind,

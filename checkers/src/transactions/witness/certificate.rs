@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use deposed_history::{History, Position, ValueRef};
+use deposed_history::{Position, ValueRef};
 use rustc_hash::FxHashSet;
 
 use crate::Consistency;
@@ -17,10 +17,6 @@ use crate::transactions::order::Isolation;
 
 /// The number of certificates kept per anomaly name. All occurrences are counted.
 const SHOWN_MAX: usize = 8;
-
-/// Anomalies of single-object consistency models. Those models do not make transactions atomic, so
-/// only single-operation transactions can prove a violation.
-const SINGLE_OBJECT_ANOMALIES: [&str; 2] = ["sequential-cycle-exists", "linearizable-cycle-exists"];
 
 /// An anomaly and its proof.
 #[derive(Debug, Clone)]
@@ -45,13 +41,6 @@ pub(crate) struct CommitEvidence<'h> {
 pub(crate) enum Proof<'h> {
     /// Each transaction precedes the next, and the last the first.
     Cycle(Vec<Step<'h>>),
-    /// A cycle whose steps follow from a visibility rule and the `known` steps. Each known step
-    /// follows from the earlier ones.
-    Inferred { visibility: Visibility, known: Vec<Step<'h>>, steps: Vec<Step<'h>> },
-    /// A read misses a write in its causal past. `steps` lead from the write to the read, and the
-    /// last one names the missed write. For registers, `older` shows that the version read precedes
-    /// that write.
-    CausalPast { older: Vec<Step<'h>>, steps: Vec<Step<'h>> },
     /// Exhaustive search finds no valid order of `txns`. `known` lists their certain dependencies.
     NoOrder { txns: Vec<Position>, isolation: Isolation, order: OrderKind, known: Vec<Step<'h>> },
     /// `reader` saw a value that only `writer`, which failed, can have written.
@@ -96,19 +85,6 @@ pub(crate) enum Proof<'h> {
     },
 }
 
-/// The transactions that a level requires to be visible to a reader, weakest rule first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Visibility {
-    /// The transactions it has read from so far.
-    ReadSoFar,
-    /// All transactions it reads from.
-    Sources,
-    /// All transactions that reach it through wr edges.
-    Causal,
-    /// All transactions that reach it through wr and ww edges.
-    Dependencies,
-}
-
 /// An edge between two transactions, identified by their invocation positions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Step<'h> {
@@ -135,49 +111,23 @@ pub(crate) enum EdgeReason<'h> {
         reader: Position,
         seen: bool,
     },
-    /// The first wrote `before` and was visible to `reader`, which nevertheless read the second's
-    /// `after`.
-    Superseded { key: ValueRef<'h>, before: ValueRef<'h>, after: ValueRef<'h>, reader: Position },
-    /// One process read or wrote `before` in `first`, and then read or wrote `after` in `second`.
-    InSession {
-        key: ValueRef<'h>,
-        before: ValueRef<'h>,
-        after: ValueRef<'h>,
-        first: Position,
-        second: Position,
-    },
     /// Micro-operation `mop` of the first read the key without the second's `after`.
     Missed { key: ValueRef<'h>, mop: usize, after: ValueRef<'h> },
 }
 
 impl<'h> Proof<'h> {
-    /// All steps of the proof, including its premises.
-    pub(crate) fn steps(&self) -> Vec<Step<'h>> {
+    /// The steps of a cycle, or the premises of a search. Other proofs have none.
+    pub(crate) fn steps(&self) -> &[Step<'h>] {
         match self {
-            Self::Cycle(steps) | Self::NoOrder { known: steps, .. } => steps.clone(),
-            Self::Inferred { known, steps, .. } | Self::CausalPast { older: known, steps } => {
-                [&known[..], steps].concat()
-            }
-            _ => Vec::new(),
+            Self::Cycle(steps) | Self::NoOrder { known: steps, .. } => steps,
+            _ => &[],
         }
-    }
-
-    /// Whether the proof's transactions are admissible for `anomaly`; see
-    /// [`SINGLE_OBJECT_ANOMALIES`].
-    pub(crate) fn applies_to(&self, anomaly: &str, history: &History) -> bool {
-        let is_operation = |txn: Position| {
-            history.op(txn).value().as_list().is_some_and(|operations| operations.len() == 1)
-        };
-        !SINGLE_OBJECT_ANOMALIES.contains(&anomaly) || self.txns().into_iter().all(is_operation)
     }
 
     /// The proof's transactions, in the order the explanation introduces them.
     pub(crate) fn txns(&self) -> Vec<Position> {
         let mut txns = match self {
             Self::Cycle(steps) => txns_in(steps),
-            Self::Inferred { known, steps, .. } | Self::CausalPast { older: known, steps } => {
-                [txns_in(steps), txns_in(known)].concat()
-            }
             Self::NoOrder { txns, .. } => txns.clone(),
             Self::Aborted { reader, writer, .. } | Self::Intermediate { reader, writer, .. } => {
                 vec![*writer, *reader]
@@ -198,12 +148,9 @@ impl<'h> Proof<'h> {
 
 /// The source of each step, followed by the transactions that justify the steps.
 fn txns_in(steps: &[Step<'_>]) -> Vec<Position> {
-    let readers = steps.iter().flat_map(|step| match step.because {
-        EdgeReason::Overwrote { reader, .. } | EdgeReason::Superseded { reader, .. } => {
-            vec![reader]
-        }
-        EdgeReason::InSession { first, second, .. } => vec![first, second],
-        _ => Vec::new(),
+    let readers = steps.iter().filter_map(|step| match step.because {
+        EdgeReason::Overwrote { reader, .. } => Some(reader),
+        _ => None,
     });
     steps.iter().map(|step| step.from).chain(readers).collect()
 }
@@ -219,10 +166,6 @@ impl<'h> FoundAnomalies<'h> {
     /// Whether any anomaly found violates `level`.
     pub(crate) fn rules_out(&self, level: Consistency) -> bool {
         self.counts.keys().any(|name| level.is_ruled_out_by(name))
-    }
-
-    pub(crate) fn contains(&self, name: &str) -> bool {
-        self.counts.contains_key(name)
     }
 
     /// Counts an anomaly, and builds its proof unless enough are already kept.

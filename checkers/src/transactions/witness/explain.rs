@@ -3,7 +3,7 @@
 use deposed_history::{History, Outcome, Position, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::certificate::{Certificate, EdgeReason, Proof, Step, Visibility};
+use super::certificate::{Certificate, EdgeReason, Proof, Step};
 use crate::transactions::dependencies::timing::OrderKind;
 use crate::transactions::order::Isolation;
 use crate::{Anomaly, Edge, EdgeKind};
@@ -42,11 +42,7 @@ pub(crate) fn anomaly(history: &History, certificate: &Certificate<'_>) -> Anoma
         ));
     }
     let (key, summary) = explainer.explain(&certificate.proof, &mut sentences);
-    let steps = match &certificate.proof {
-        Proof::Inferred { steps, .. } | Proof::CausalPast { steps, .. } => steps.clone(),
-        proof => proof.steps(),
-    };
-    let steps = steps.iter().map(|step| Edge {
+    let steps = certificate.proof.steps().iter().map(|step| Edge {
         from: step.from,
         to: step.to,
         kind: kind(&step.because),
@@ -91,9 +87,7 @@ const fn kind(because: &EdgeReason<'_>) -> EdgeKind {
         EdgeReason::RealTime => EdgeKind::RealTime,
         EdgeReason::Process => EdgeKind::Process,
         EdgeReason::ReadFrom { .. } => EdgeKind::WriteRead,
-        EdgeReason::Overwrote { .. }
-        | EdgeReason::Superseded { .. }
-        | EdgeReason::InSession { .. } => EdgeKind::WriteWrite,
+        EdgeReason::Overwrote { .. } => EdgeKind::WriteWrite,
         EdgeReason::Missed { .. } => EdgeKind::ReadWrite,
     }
 }
@@ -162,23 +156,6 @@ impl<'a> Explainer<'a> {
                     )
                 }
             }
-            EdgeReason::Superseded { key, before, after, reader } => {
-                let reader = self.name(reader);
-                format!(
-                    "{reader} saw {from}, which wrote {before} to key {key}, but read the {after} that {to} \
-                     wrote to it, so that is the later version"
-                )
-            }
-            EdgeReason::InSession { key, before, after, first, second } => {
-                let did = |txn, value, writer| match txn == writer {
-                    true => format!("wrote {value} in {}", self.name(txn)),
-                    false => {
-                        format!("read {value} from {} in {}", self.name(writer), self.name(txn))
-                    }
-                };
-                let (one, other) = (did(first, before, step.from), did(second, after, step.to));
-                format!("on key {key} the same process {one} and then {other}")
-            }
             EdgeReason::Missed { key, after, .. } => {
                 format!("{from} read key {key} without the {after} that {to} wrote to it")
             }
@@ -191,11 +168,6 @@ impl<'a> Explainer<'a> {
         format!("{from} < {to}, because {}", self.because(step))
     }
 
-    /// The sentences for a proof's premises.
-    fn premises(&self, steps: &[Step<'_>]) -> impl Iterator<Item = String> {
-        steps.iter().take(SHOWN_MAX).map(|step| format!("{}.", self.claim(step)))
-    }
-
     /// Appends a proof's sentences, and returns the key it concerns (if only one) and its summary.
     fn explain<'h>(
         &self,
@@ -203,60 +175,12 @@ impl<'a> Explainer<'a> {
         sentences: &mut Vec<String>,
     ) -> (Option<ValueRef<'h>>, String) {
         match *proof {
-            Proof::Inferred { visibility, ref known, ref steps } => {
-                let rule = match visibility {
-                    Visibility::ReadSoFar => {
-                        "Once a transaction has read from another, it must see all of that transaction's writes."
-                    }
-                    Visibility::Sources => {
-                        "A transaction must see all writes of the transactions it reads from."
-                    }
-                    Visibility::Causal => {
-                        "A transaction must see all writes of the transactions it reads from, and all writes they saw."
-                    }
-                    Visibility::Dependencies => {
-                        "A transaction must see all writes of the transactions it reads from, and all writes they depend on."
-                    }
-                };
-                sentences.push(rule.into());
-                sentences.extend(self.premises(known));
-                (None, self.explain_cycle(steps, sentences))
-            }
-            Proof::CausalPast { ref steps, .. } if steps.len() == 1 => {
-                let [Step { from, because: EdgeReason::Missed { key, after, .. }, .. }] = steps[..]
-                else {
-                    return (None, self.explain_cycle(steps, sentences));
-                };
-                let name = self.name(from);
-                sentences.push(format!(
-                    "{name} read key {key} without the {after} that it had written itself: a contradiction!"
-                ));
-                (
-                    Some(key),
-                    format!("{key} was read without the {after} that its reader had written"),
-                )
-            }
-            Proof::CausalPast { ref older, ref steps } => {
-                sentences.push(
-                    "A session must see its earlier writes and reads, and any write that precedes them."
-                        .into(),
-                );
-                sentences.extend(self.premises(older));
-                (None, self.explain_cycle(steps, sentences))
-            }
             Proof::Cycle(ref steps) => (None, self.explain_cycle(steps, sentences)),
             Proof::NoOrder { ref txns, isolation, order, ref known } => {
                 sentences.extend(known.iter().map(|step| format!("Then {}.", self.claim(step))));
                 let what = match isolation {
-                    Isolation::Serial | Isolation::Cursor | Isolation::Updates => "serial order",
+                    Isolation::Serial => "serial order",
                     Isolation::Snapshot => "order of snapshots and commits",
-                    Isolation::Prefix => {
-                        "order of snapshots and commits, even with concurrent writers,"
-                    }
-                };
-                let reads = match isolation {
-                    Isolation::Cursor => "read that its transaction then overwrote",
-                    _ => "of these reads",
                 };
                 let within = match order {
                     OrderKind::Data => "",
@@ -264,7 +188,7 @@ impl<'a> Explainer<'a> {
                     OrderKind::RealTime => " that respects real time",
                 };
                 sentences.push(format!(
-                    "No {what}{within} lets each {reads} return the latest preceding write (all were tried): a contradiction!"
+                    "No {what}{within} lets each of these reads return the latest preceding write (all were tried): a contradiction!"
                 ));
                 (None, format!("no {what}{within} explains what {} transactions read", txns.len()))
             }
@@ -388,9 +312,6 @@ impl<'a> Explainer<'a> {
     /// Appends a cycle's sentences, and returns its summary.
     fn explain_cycle(&self, steps: &[Step<'_>], sentences: &mut Vec<String>) -> String {
         let Some((last, others)) = steps.split_last() else { return String::new() };
-        if steps.iter().all(|step| matches!(step.because, EdgeReason::InSession { .. })) {
-            sentences.push("All sessions must see the versions of a key in the same order.".into());
-        }
         let shown = others.iter().take(SHOWN_MAX);
         sentences.extend(shown.map(|step| format!("Then {}.", self.claim(step))));
         if others.len() > SHOWN_MAX {

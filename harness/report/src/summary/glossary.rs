@@ -327,21 +327,15 @@ pub(crate) fn anomaly(kind: &Kind) -> Option<Entry> {
             "Two clients updated the same version of a value, and both succeeded.",
             SNAPSHOT,
         ),
-        Kind::Transactional("G-single")
-        | Kind::Transactional("G-single-item")
-        | Kind::WrongTotal => (
+        Kind::Transactional("G-single-item") | Kind::WrongTotal => (
             "",
             "A transaction saw some effects of another and missed the rest (read skew).",
             SNAPSHOT,
         ),
-        Kind::Transactional("G-nonadjacent")
-        | Kind::Transactional("G-nonadjacent-item")
-        | Kind::Transactional("long-fork") => {
+        Kind::Transactional("G-nonadjacent-item") | Kind::Transactional("long-fork") => {
             ("", "Readers saw the same writes in incompatible orders, as in a long fork.", SNAPSHOT)
         }
-        Kind::Transactional("G2")
-        | Kind::Transactional("G2-item")
-        | Kind::Transactional("write-skew") => (
+        Kind::Transactional("G2-item") => (
             "",
             "Transactions each missed a write of another and all committed (write skew). This can \
              break any invariant that spans several rows.",

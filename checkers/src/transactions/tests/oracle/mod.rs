@@ -1,7 +1,6 @@
 //! Generators of small histories, and brute-force oracles that try every order.
 
 pub(super) mod phenomena;
-pub(super) mod sessions;
 mod uncommitted;
 
 use std::collections::HashSet;
@@ -162,58 +161,10 @@ impl SmallHistory {
     }
 }
 
-/// Constraints on the visibility relation (Cerone, Bernardi & Gotsman, CONCUR 2015).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Sees {
-    /// Read atomic: no further constraint.
-    Atomically,
-    /// Visibility is transitive.
-    Causally,
-    /// Each transaction sees a prefix of the commit order.
-    Prefixes,
-    /// Visibility is transitive, and orders any two writers of a key.
-    Updates,
-    /// Visibility orders any two writers of a key.
-    UpdatesAlone,
-}
-
-/// The transaction limit of [`SmallHistory::is_seen`].
-pub(super) const SEEN_MAX: usize = 4;
-
-impl SmallHistory {
-    /// Whether some commit order and visibility relation explain all reads, or `None` if the
-    /// history is too large.
-    pub(super) fn is_seen(&self, sees: Sees) -> Option<bool> {
-        self.is_seen_if(&|txns, seen| is_allowed(txns, seen, sees))
-    }
-
-    /// Like [`Self::is_seen`], with a custom constraint on the transactions in commit order and
-    /// their visibility bit sets.
-    pub(super) fn is_seen_if(&self, allowed: &impl Fn(&[&Txn], &[u32]) -> bool) -> Option<bool> {
-        let counted: Vec<&Txn> = self.txns.iter().filter(|t| t.kind != OpType::Fail).collect();
-        if counted.len() > SEEN_MAX {
-            return None;
-        }
-        let happened = (0..1u32 << counted.len()).filter(|set| {
-            (0..counted.len()).all(|at| set >> at & 1 == 1 || counted[at].kind == OpType::Info)
-        });
-        let mut explained = false;
-        for set in happened {
-            let txns: Vec<&Txn> =
-                (0..counted.len()).filter(|at| set >> at & 1 == 1).map(|at| counted[at]).collect();
-            permutations(txns.len(), &mut Vec::new(), &mut |order| {
-                let ordered: Vec<&Txn> = order.iter().map(|&at| txns[at]).collect();
-                explained = explained || is_seen_in(self.append, &ordered, allowed);
-            });
-        }
-        Some(explained)
-    }
-}
-
 /// A random history of concurrent transactions that each see a random subset of the earlier
 /// commits.
 pub(super) fn random_seen(random: &mut Random, append: bool) -> SmallHistory {
-    let count = SEEN_MAX;
+    let count = 4;
     let mut values = [0i64; KEYS];
     let keys = 2 + random.below(KEYS as u64 - 1);
     let mut txns: Vec<Txn> = Vec::new();
@@ -264,35 +215,6 @@ pub(super) fn permutations(
     }
 }
 
-/// Whether an allowed visibility relation explains all reads under one commit order.
-fn is_seen_in(append: bool, txns: &[&Txn], allowed: &impl Fn(&[&Txn], &[u32]) -> bool) -> bool {
-    let count = txns.len();
-    let pairs: Vec<(usize, usize)> =
-        (0..count).flat_map(|to| (0..to).map(move |from| (from, to))).collect();
-    (0..1u32 << pairs.len()).any(|choice| {
-        let mut seen = vec![0u32; count];
-        for (bit, &(from, to)) in pairs.iter().enumerate() {
-            seen[to] |= (choice >> bit & 1) << from;
-        }
-        allowed(txns, &seen) && (0..count).all(|at| reads_what_it_sees(append, txns, at, seen[at]))
-    })
-}
-
-fn is_allowed(txns: &[&Txn], seen: &[u32], sees: Sees) -> bool {
-    let each = |to: usize| (0..to).filter(move |from| seen[to] >> from & 1 == 1);
-    let causal = |to: usize| each(to).all(|from| seen[from] & !seen[to] == 0);
-    let updates = |to: usize| {
-        (0..to).all(|from| seen[to] >> from & 1 == 1 || !share_a_write(txns[from], txns[to]))
-    };
-    (0..txns.len()).all(|to| match sees {
-        Sees::Atomically => true,
-        Sees::Causally => causal(to),
-        Sees::Prefixes => each(to).next_back().is_none_or(|last| seen[to] == (1 << (last + 1)) - 1),
-        Sees::Updates => causal(to) && updates(to),
-        Sees::UpdatesAlone => updates(to),
-    })
-}
-
 /// The values that a transaction wrote to a key.
 pub(super) fn written(txn: &Txn, key: usize) -> impl Iterator<Item = i64> + '_ {
     txn.mops.iter().filter(move |mop| mop.key == key).filter_map(|mop| mop.write)
@@ -322,23 +244,6 @@ fn what_is_seen(append: bool, order: &[&Txn], txn: &Txn, at: usize, seen: u32) -
     });
     let below = order[..source.map_or(0, |source| source + 1)].iter();
     below.flat_map(|txn| written(txn, key)).chain(own_since(0)).collect()
-}
-
-/// Whether a transaction's reads match its visible set, and its appends follow all earlier commits.
-fn reads_what_it_sees(append: bool, order: &[&Txn], at: usize, seen: u32) -> bool {
-    let txn = order[at];
-    if txn.kind != OpType::Ok {
-        return true;
-    }
-    (0..txn.mops.len()).filter(|&number| txn.mops[number].write.is_none()).all(|number| {
-        let read = &txn.mops[number];
-        let mut upto = txn.clone();
-        upto.mops.truncate(number + 1);
-        let own: Vec<i64> = written(&upto, read.key).collect();
-        let all = order[..at].iter().flat_map(|txn| written(txn, read.key)).chain(own.clone());
-        what_is_seen(append, order, &upto, at, seen) == read.read
-            && (!append || own.is_empty() || all.eq(read.read.iter().copied()))
-    })
 }
 
 pub(super) fn mask(txns: &[&Txn], of: impl Fn(&Txn) -> bool) -> u32 {

@@ -1,29 +1,14 @@
 //! An oracle for Adya's phenomena ("Weak consistency", MIT 1999), which tries every version order
 //! and every outcome of indeterminate transactions.
-//!
-//! Start times are unconstrained, so forward consistent view reduces to consistent view, and
-//! monotonic snapshot read to monotonic view.
 
 use deposed_history::OpType;
 
 use super::{KEYS, Mop, SmallHistory, Txn, mask, permutations, written};
-use crate::transactions::dependencies::timing::OrderKind;
 
 /// The phenomenon that a level forbids in addition to G1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Forbids {
     Nothing,
-    /// G-cursor: another write falls between a transaction's read and write of a key.
-    Cursor,
-    /// G-monotonic: a read missed what the same transaction had seen by then.
-    Monotonic,
-    /// Observed transaction vanishes (Bailis et al., "Highly available transactions", VLDB 2013): a read
-    /// missed a write of a transaction from which the same transaction had read before.
-    Vanishing,
-    /// G-single: a cycle with one rw.
-    Single,
-    /// G-update: a cycle with an rw edge and at most one read-only transaction.
-    Update,
     /// G2-item: a cycle with a rw.
     Any,
 }
@@ -33,9 +18,6 @@ struct Edge {
     from: usize,
     to: usize,
     kind: Kind,
-    key: usize,
-    /// The index of the micro-operation in the source (rw) or target (ww, wr).
-    mop: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,9 +28,9 @@ enum Kind {
 }
 
 impl SmallHistory {
-    /// For each level, whether some version order avoids its phenomena. Returns `None` if the
-    /// history is too large or has an internal inconsistency that the phenomena do not cover.
-    pub(crate) fn avoids(&self, levels: &[(Forbids, OrderKind)]) -> Option<Vec<bool>> {
+    /// Whether some version order avoids G1 and the phenomenon. Returns `None` if the history is
+    /// too large or has an internal inconsistency that the phenomena do not cover.
+    pub(crate) fn avoids(&self, forbids: Forbids) -> Option<bool> {
         let acknowledged = |txn: &&Txn| txn.kind == OpType::Ok;
         let itself = |txn: &Txn| match self.append {
             true => agrees_with_itself(true, txn),
@@ -62,18 +44,12 @@ impl SmallHistory {
             return None;
         }
         let needed = mask(&counted, |txn| txn.kind == OpType::Ok);
-        let mut avoided = vec![false; levels.len()];
+        let mut avoided = false;
         for set in (0..1u32 << counted.len()).filter(|set| set & needed == needed) {
             let txns: Vec<&Txn> =
                 (0..counted.len()).filter(|at| set >> at & 1 == 1).map(|at| counted[at]).collect();
             each_order(self.append, &txns, &mut Vec::new(), &mut |orders| {
-                if avoided.iter().all(|&avoided| avoided) {
-                    return;
-                }
-                let graph = Graph::of(self.append, &txns, orders);
-                for (avoided, &(forbids, order)) in avoided.iter_mut().zip(levels) {
-                    *avoided = *avoided || !graph.shows(forbids, order, orders);
-                }
+                avoided = avoided || !Graph::of(self.append, &txns, orders).shows(forbids);
             });
         }
         Some(avoided)
@@ -206,10 +182,7 @@ impl<'a> Graph<'a> {
         let mut edges = Vec::new();
         for (key, order) in orders.iter().enumerate() {
             for pair in order.windows(2) {
-                let mut mops = txns[pair[1]].mops.iter();
-                let mop = mops.rposition(|mop| mop.key == key && mop.write.is_some());
-                let mop = mop.unwrap_or_default();
-                edges.push(Edge { from: pair[0], to: pair[1], kind: Kind::Ww, key, mop });
+                edges.push(Edge { from: pair[0], to: pair[1], kind: Kind::Ww });
             }
             let of_others = |&(reader, mop): &(usize, usize)| {
                 let own: &Txn = txns[reader];
@@ -218,10 +191,10 @@ impl<'a> Graph<'a> {
             for (reader, mop) in reads(txns, key).filter(of_others) {
                 let Some(place) = version(txns, order, reader, mop) else { continue };
                 if let Some(&from) = place.checked_sub(1).and_then(|before| order.get(before)) {
-                    edges.push(Edge { from, to: reader, kind: Kind::Wr, key, mop });
+                    edges.push(Edge { from, to: reader, kind: Kind::Wr });
                 }
                 if let Some(&to) = order.get(place).filter(|&&next| next != reader) {
-                    edges.push(Edge { from: reader, to, kind: Kind::Rw, key, mop });
+                    edges.push(Edge { from: reader, to, kind: Kind::Rw });
                 }
             }
         }
@@ -229,13 +202,12 @@ impl<'a> Graph<'a> {
     }
 
     /// The transitive closure, as a bit set per transaction.
-    fn reach(&self, keep: impl Fn(&Edge) -> bool, order: OrderKind) -> Vec<u32> {
+    fn reach(&self, keep: impl Fn(&Edge) -> bool) -> Vec<u32> {
         let count = self.txns.len();
         let mut reach: Vec<u32> = (0..count)
             .map(|from| {
                 let edges = self.edges.iter().filter(|edge| edge.from == from && keep(edge));
-                let ordered = (0..count).filter(|&to| is_before(self.txns, from, to, order));
-                edges.map(|edge| edge.to).chain(ordered).fold(0, |set, to| set | 1 << to)
+                edges.map(|edge| edge.to).fold(0, |set, to| set | 1 << to)
             })
             .collect();
         for via in 0..count {
@@ -249,8 +221,8 @@ impl<'a> Graph<'a> {
     }
 
     /// Whether the graph has G1c or the forbidden phenomenon.
-    fn shows(&self, forbids: Forbids, order: OrderKind, orders: &[Vec<usize>]) -> bool {
-        let flow = self.reach(|edge| edge.kind != Kind::Rw, order);
+    fn shows(&self, forbids: Forbids) -> bool {
+        let flow = self.reach(|edge| edge.kind != Kind::Rw);
         if (0..self.txns.len()).any(|txn| flow[txn] >> txn & 1 == 1) {
             return true;
         }
@@ -258,47 +230,10 @@ impl<'a> Graph<'a> {
         let mut rw = self.edges.iter().filter(|edge| edge.kind == Kind::Rw);
         match forbids {
             Forbids::Nothing => false,
-            Forbids::Cursor => rw.any(|edge| {
-                let place = |txn| orders[edge.key].iter().position(|&writer| writer == txn);
-                place(edge.from).is_some_and(|own| Some(own) > place(edge.to))
-            }),
-            Forbids::Vanishing => rw.any(|missed| {
-                self.edges.iter().any(|seen| {
-                    let place = |txn| orders[missed.key].iter().position(|&writer| writer == txn);
-                    let wr = seen.kind == Kind::Wr && seen.to == missed.from;
-                    wr && seen.mop < missed.mop && place(seen.from) >= place(missed.to)
-                })
-            }),
-            Forbids::Monotonic => rw.any(|edge| {
-                self.edges.iter().any(|seen| {
-                    let source = edge.to == seen.from || flow[edge.to] >> seen.from & 1 == 1;
-                    seen.kind != Kind::Rw && seen.to == edge.from && seen.mop <= edge.mop && source
-                })
-            }),
-            Forbids::Single => rw.any(|edge| comes_back(&flow, edge)),
             Forbids::Any => {
-                let all = self.reach(|_| true, order);
+                let all = self.reach(|_| true);
                 rw.any(|edge| comes_back(&all, edge))
             }
-            Forbids::Update => (0..self.txns.len()).any(|guest| {
-                let writes = |txn: usize| (0..KEYS).any(|k| written(self.txns[txn], k).count() > 0);
-                let is_in = |edge: &Edge| {
-                    [edge.from, edge.to].into_iter().all(|txn| txn == guest || writes(txn))
-                };
-                let some = self.reach(is_in, order);
-                rw.clone().any(|edge| is_in(edge) && comes_back(&some, edge))
-            }),
         }
     }
-}
-
-/// Whether `order` places one transaction before another.
-pub(crate) fn is_before(txns: &[&Txn], from: usize, to: usize, order: OrderKind) -> bool {
-    let (one, other) = (txns[from], txns[to]);
-    let requested = match order {
-        OrderKind::Data => false,
-        OrderKind::Process => one.process == other.process,
-        OrderKind::RealTime => true,
-    };
-    requested && one.kind == OpType::Ok && one.ret < other.inv
 }

@@ -8,14 +8,12 @@ use std::collections::HashSet;
 
 use deposed_history::OpType;
 
-use super::phenomena::is_before;
 use super::{Mop, SmallHistory, Txn, permutations, written};
-use crate::transactions::dependencies::timing::OrderKind;
 
 impl SmallHistory {
     /// Whether such an order exists. Returns `None` if two reads disagree about committed appends,
     /// which Elle classifies as G1a and PL-1 therefore allows.
-    pub(crate) fn is_uncommitted(&self, order: OrderKind) -> Option<bool> {
+    pub(crate) fn is_uncommitted(&self) -> Option<bool> {
         let reads = || {
             let acknowledged = self.txns.iter().filter(|txn| txn.kind == OpType::Ok);
             acknowledged.flat_map(|txn| &txn.mops).filter(|mop| mop.write.is_none())
@@ -39,19 +37,15 @@ impl SmallHistory {
             let txns: Vec<&Txn> = sure.iter().copied().chain(happened.map(|(_, t)| *t)).collect();
             let known: HashSet<(usize, i64)> = txns.iter().copied().flat_map(writes).collect();
             permutations(txns.len(), &mut Vec::new(), &mut |places| {
-                let in_time = (0..places.len()).all(|to| {
-                    (0..to).all(|from| !is_before(&txns, places[to], places[from], order))
-                });
                 explained = explained
-                    || in_time
-                        && (!self.append
-                            || reads().all(|mop| {
-                                let all = places.iter().flat_map(|&at| written(txns[at], mop.key));
-                                let mut all = all.collect::<Vec<i64>>();
-                                let shown = only(mop, &known);
-                                all.truncate(shown.len());
-                                all == shown
-                            }));
+                    || !self.append
+                    || reads().all(|mop| {
+                        let all = places.iter().flat_map(|&at| written(txns[at], mop.key));
+                        let mut all = all.collect::<Vec<i64>>();
+                        let shown = only(mop, &known);
+                        all.truncate(shown.len());
+                        all == shown
+                    });
             });
         }
         let known: HashSet<(usize, i64)> = sure.iter().copied().flat_map(writes).collect();
