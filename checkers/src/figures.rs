@@ -1,12 +1,12 @@
 //! Typed counts and measurements that checkers report alongside their verdict.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_history::Position;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Anomaly, AnomalyKind, Distribution};
+use crate::{Anomaly, AnomalyKind, Distribution, Guarantee};
 
 /// Counts and measurements from one checker, for reports and suites.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -32,6 +32,19 @@ pub struct Figures {
     pub may_miss_losses: bool,
     /// The periods in which two nodes both acted as leader, ordered by start.
     pub dual_leader_windows: Vec<DualLeaderWindow>,
+    /// The faults that challenged a guarantee. An entry replaces the general definition for that
+    /// guarantee, and [`Guarantee::Other`] has no other.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub challenges: BTreeMap<Guarantee, Challenges>,
+}
+
+/// The faults during which a checker would have caught a store that lacks a guarantee.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Challenges {
+    /// The ids of their [injections](deposed_history::injections).
+    pub injections: BTreeSet<u64>,
+    /// What the other injections lacked, as a clause: `no lease ran out meanwhile`.
+    pub missing: String,
 }
 
 /// All occurrences of one anomaly.

@@ -51,7 +51,7 @@ pub use budget::{Budget, Exhausted};
 pub use consistency::{Consistency, UnknownLevel};
 pub use distribution::Distribution;
 pub use fencing::{FENCING_ANOMALIES, Fencing};
-pub use figures::{DualLeaderWindow, Figures, Occurrences};
+pub use figures::{Challenges, DualLeaderWindow, Figures, Occurrences};
 pub use guarantees::{Guarantee, GuaranteeError, Guarantees};
 pub use invariants::{
     Bank, CounterBounds, LastWrite, LeaseExpiry, QueueOrder, SetFull, TotalQueue, TxnDurability,

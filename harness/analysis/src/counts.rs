@@ -77,10 +77,10 @@ impl Counts {
 
 /// The periods in which a proven fault was certainly active, disjoint and in order. An upgrade is
 /// active for as long as the nodes have different builds.
-pub(crate) struct FaultPeriods(Vec<Interval>);
+struct FaultPeriods(Vec<Interval>);
 
 impl FaultPeriods {
-    pub(crate) fn new(faults: &[Injection]) -> Self {
+    fn new(faults: &[Injection]) -> Self {
         let proven = faults.iter().filter(|fault| fault.effect() == Effect::Proven);
         let active = proven.map(|fault| Interval {
             from: fault.applied.unwrap_or(fault.begin).time,
@@ -90,7 +90,7 @@ impl FaultPeriods {
         Self(Interval::union(active.chain(mixed)))
     }
 
-    pub(crate) fn contain(&self, time: u64) -> bool {
+    fn contain(&self, time: u64) -> bool {
         let next = self.0.get(self.0.partition_point(|period| period.to <= time));
         next.is_some_and(|period| period.from <= time)
     }

@@ -56,7 +56,7 @@ pub use logs::{Folder, LogExcerpt, LogLine, LogReader};
 pub use metrics::Metrics;
 pub use record::{Ending, MachineLoad, RunRecord};
 pub use recovery::{
-    Doubt, Excuse, Failure, Lapse, Recovery, RecoveryResult, RecoveryState, Served, Subject,
+    Doubt, Excuse, Failure, Lapse, Recovery, RecoveryResult, RecoveryState, Subject,
 };
 pub use reply::{reply_field, split};
 pub use results::{RESULTS_SCHEMA, Results, RunName};

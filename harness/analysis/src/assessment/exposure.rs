@@ -6,6 +6,7 @@ use std::time::Duration;
 use deposed_core::FaultFamily;
 use deposed_history::{Call, Effect, Injection, Server, Value};
 
+use super::challenges::hit_nodes;
 use crate::service::{is_progress, is_write};
 use crate::{Assessment, acts_as};
 
@@ -168,16 +169,12 @@ impl Assessment<'_> {
         self.faults.iter().filter(|injection| injection.effect() == Effect::Proven)
     }
 
-    /// Returns whether a fault hit a leader, if there was one. A partition counts for the side that
-    /// its description names first, which is the smaller one.
+    /// Returns whether a fault hit a leader, if there was one.
     fn hit_leader(&self, injection: &Injection) -> Option<bool> {
         let time = injection.begin.time;
         let terms = self.timeline.terms.iter().filter(|term| term.time.distance(time) == 0);
         let leaders: Vec<&str> = terms.map(|term| &*term.node).collect();
-        let hit: Vec<&str> = match injection.choice.get("cut").and_then(Value::as_str) {
-            Some(cut) => cut.split(' ').take_while(|word| *word != "|").collect(),
-            None => injection.nodes.iter().map(String::as_str).collect(),
-        };
+        let hit = hit_nodes(injection);
         (!leaders.is_empty()).then(|| hit.iter().any(|node| leaders.contains(node)))
     }
 }

@@ -1,92 +1,15 @@
 //! The result of a run for each guarantee.
 //!
 //! The absence of anomalies is not enough for a guarantee to hold. Its checkers must have decided,
-//! no gap may concern it, and the history must contain operations that put it to the test.
+//! no gap may concern it, and something in the history must have [challenged](super::challenges) it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use deposed_checkers::{Analysis, AnomalyKind, Guarantee, Verdict};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 
-use super::evidence;
+use super::challenges::Scene;
+use super::standing::{GuaranteeResult, Standing};
 use crate::{Assessment, Finding, Gap, Status};
-
-/// One row of a run's table of guarantees. A guarantee that the run does not concern has no row.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct GuaranteeResult {
-    /// The guarantee.
-    pub guarantee: Guarantee,
-    /// Its standing in the run.
-    #[serde(flatten)]
-    pub standing: Standing,
-}
-
-/// The standing of one guarantee in a run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(tag = "result", rename_all = "kebab-case")]
-pub enum Standing {
-    /// The guarantee was put to the test, and nothing broke it.
-    Held {
-        /// The number of operations that tested it. Never zero.
-        operations: u64,
-        /// How many of those were invoked while a proven fault was active.
-        under_fault: u64,
-        /// The proven injections that it withstood, by fault.
-        faults: BTreeMap<String, u64>,
-    },
-    /// A checker proved a violation.
-    Violated {
-        /// The kinds of anomaly that break it, worst first.
-        anomalies: Vec<AnomalyKind>,
-    },
-    /// The system does not give the guarantee.
-    Waived {
-        /// The kinds of anomaly that would otherwise break it.
-        anomalies: Vec<AnomalyKind>,
-    },
-    /// The run shows nothing either way.
-    NotTested {
-        /// The missing evidence.
-        reason: String,
-        /// The remedy.
-        advice: Option<String>,
-        /// Whether the plan was meant to test it, so that the run is `unknown`. A run without
-        /// faults, for example, is not expected to test recovery.
-        required: bool,
-    },
-}
-
-impl Standing {
-    /// Returns the best verdict that a run with this result can have.
-    pub const fn verdict(&self) -> Verdict {
-        match self {
-            Self::Violated { .. } => Verdict::Invalid,
-            Self::NotTested { required: true, .. } => Verdict::Unknown,
-            _ => Verdict::Valid,
-        }
-    }
-
-    /// Returns `held`, `violated`, `waived` or `not tested`.
-    pub const fn as_str(&self) -> &'static str {
-        match self {
-            Self::Held { .. } => "held",
-            Self::Violated { .. } => "violated",
-            Self::Waived { .. } => "waived",
-            Self::NotTested { .. } => "not tested",
-        }
-    }
-
-    /// Returns whether the guarantee held, and an injection was among its challenges.
-    pub fn withstood(&self, injection: &deposed_history::Injection) -> bool {
-        injection.effect() == deposed_history::Effect::Proven
-            && matches!(self, Self::Held { faults, .. } if faults.contains_key(&injection.fault))
-    }
-
-    pub(crate) fn not_tested(Gap { reason, advice, .. }: Gap, required: bool) -> Self {
-        Self::NotTested { reason, advice, required }
-    }
-}
 
 /// Decides the workload's guarantees, those of every run, and any other that a finding breaks.
 pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
@@ -100,7 +23,9 @@ pub(crate) fn table(assessment: &Assessment<'_>) -> Vec<GuaranteeResult> {
         .chain(assessment.gaps.iter().filter_map(|gap| gap.guarantee))
         .chain(findings.flat_map(|finding| finding.guarantees.iter().copied()))
         .collect();
-    let row = |guarantee| GuaranteeResult { guarantee, standing: decide(assessment, guarantee) };
+    let scene = Scene::new(assessment);
+    let row =
+        |guarantee| GuaranteeResult { guarantee, standing: decide(assessment, &scene, guarantee) };
     rows.into_iter().map(row).collect()
 }
 
@@ -117,7 +42,7 @@ pub(crate) fn further_gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     assessment.guarantees.iter().filter_map(gap).collect()
 }
 
-fn decide(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standing {
+fn decide(assessment: &Assessment<'_>, scene: &Scene<'_>, guarantee: Guarantee) -> Standing {
     let kinds = |select: &dyn Fn(&Finding<'_>) -> bool| -> Vec<AnomalyKind> {
         let mut seen = BTreeSet::new();
         let selected = assessment.findings.iter().filter(|f| select(f) && seen.insert(f.kind));
@@ -138,7 +63,7 @@ fn decide(assessment: &Assessment<'_>, guarantee: Guarantee) -> Standing {
     }
     match obstacle(assessment, guarantee) {
         Some(gap) => Standing::not_tested(gap, true),
-        None => evidence::weigh(assessment, guarantee),
+        None => scene.weigh(guarantee),
     }
 }
 
@@ -226,7 +151,10 @@ mod tests {
     fn a_silent_checker_is_not_enough_for_a_guarantee_to_hold() {
         let both = [Guarantee::Durability, Guarantee::LinearizableReads];
         let check = |settings, script| results(&plan(&both, settings), script, vec![silent()]);
-        assert_eq!(check(&[], "ok-write:n1 ok:n1"), (Verdict::Valid, vec!["held", "held"]));
+        assert_eq!(
+            check(&[], "ok-write:n1 ok:n1"),
+            (Verdict::Valid, vec!["not challenged", "held"])
+        );
         assert_eq!(check(&[], "ok:n1 ok-write:n1"), (Verdict::Unknown, vec!["not tested"; 2]));
         let waived = ["durability=false", "linearizable_reads=false"];
         assert_eq!(check(&waived, "ok:n1 ok-write:n1"), (Verdict::Valid, vec!["waived"; 2]));
@@ -270,7 +198,7 @@ mod tests {
     fn a_run_that_needs_no_failover_is_valid_without_testing_leadership() {
         let plan = plan(&[Guarantee::OneLeader], &[]);
         let result = results(&plan, "ok-write:n1 ok:n1", vec![silent()]);
-        assert_eq!(result, (Verdict::Valid, vec!["not tested"]));
+        assert_eq!(result, (Verdict::Valid, vec!["not challenged"]));
     }
 
     #[test]
@@ -281,7 +209,7 @@ mod tests {
             stale.figures.one_per_key = one_per_key;
             results(&plan(&all, settings), "ok-write:n1 ok:n1", vec![stale]).1
         };
-        assert_eq!(check(&[], false), ["held", "violated", "violated"]);
+        assert_eq!(check(&[], false), ["not challenged", "violated", "violated"]);
         assert_eq!(
             check(&["linearizable_reads=false"], true),
             ["not tested", "waived", "violated"]
@@ -297,7 +225,7 @@ mod tests {
             known: None,
         };
         let undecided = Analysis::from_findings("slow", "", vec![], vec![part]);
-        let plan = plan(&[Guarantee::Durability], &[]);
+        let plan = plan(&[Guarantee::LinearizableReads], &[]);
         let check = |analysis| results(&plan, "ok-write:n1 ok:n1", vec![silent(), analysis]);
         assert_eq!(check(undecided.clone()), (Verdict::Unknown, vec!["not tested"]));
         assert_eq!(

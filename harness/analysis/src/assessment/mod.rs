@@ -1,10 +1,11 @@
 //! The result of the analysis of one run: its measurements, the gaps that they leave, and from both
 //! the result for each guarantee and the verdict.
 
-mod evidence;
+mod challenges;
 mod exposure;
 mod gaps;
 mod guarantees;
+mod standing;
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ use crate::strength::Strength;
 use crate::timeline::Timeline;
 use crate::upgrade::Upgrade;
 pub use exposure::{FailedInjections, Untried};
-pub use guarantees::{GuaranteeResult, Standing};
+pub use standing::{GuaranteeResult, Standing};
 
 /// The time before and after a finding from which logs are shown.
 const MARGIN_NS: i64 = 1_500_000_000;

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Crashes, Ending, RunRecord};
 use calls::Calls;
-pub use progress::{Excuse, Lapse, Served};
+pub use progress::{Excuse, Lapse};
 
 /// The most keys that a description names.
 const NAMED_KEYS_MAX: usize = 3;
@@ -105,7 +105,7 @@ pub enum RecoveryState {
     /// It did not serve.
     Failing(Failure),
     /// It had no lapse during the run.
-    Progressed(Served),
+    Progressed,
     /// It made no progress at times during the run.
     Lapsed {
         /// Those times, in order. Never empty.
@@ -215,7 +215,7 @@ impl fmt::Display for RecoveryResult {
             RecoveryState::Recovered => return write!(out, "{subject} worked again"),
             RecoveryState::Undecided => return write!(out, "{subject} had too few attempts"),
             RecoveryState::NotAsked => return write!(out, "the final phase did not try {subject}"),
-            RecoveryState::Progressed(_) => return write!(out, "{subject} made progress"),
+            RecoveryState::Progressed => return write!(out, "{subject} made progress"),
             RecoveryState::Lapsed { .. } => {
                 return write!(out, "{subject} had a lapse of progress");
             }

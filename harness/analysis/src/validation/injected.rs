@@ -79,10 +79,7 @@ impl Injected {
 
     /// Returns the column of a scorecard that counts the injection.
     pub const fn column(&self) -> Column {
-        match self.hit {
-            Some(_) => Column::CrashPoints,
-            None => Column::Family(self.family),
-        }
+        Column::of(self.family, self.hit.is_some())
     }
 
     /// Returns every column that counts its challenges: its own, and that of mixes if it overlapped.

@@ -7,7 +7,7 @@ use deposed_core::FaultFamily;
 use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
-use super::{Cell, Column, GuaranteeTable, Injected};
+use super::{Cell, Column, GuaranteeTable, Injected, Row};
 use crate::{FindingRecord, Gap, GapCause, GuaranteeResult, Standing};
 
 /// The parts of the table that a validation has to test in order to be `valid`.
@@ -28,6 +28,31 @@ impl Scope {
             return column == Column::Family(FaultFamily::Pause);
         }
         column.can_challenge(guarantee)
+    }
+
+    /// Marks the cells of some columns that no further trial could fill.
+    fn mark_inapplicable(&self, table: &mut GuaranteeTable, columns: &BTreeSet<Column>) {
+        for Row { guarantee, cells } in table.rows.clone() {
+            // Many stores show neither their replicas' data nor their leader.
+            let is_hidden = matches!(guarantee, Guarantee::Convergence | Guarantee::OneLeader)
+                && !self.guarantees.contains(&guarantee)
+                && !cells.iter().any(|cell| matches!(cell, Cell::Held { .. }));
+            let is_waived = cells.contains(&Cell::Waived { anomalies: 0 });
+            let why = cells.into_iter().find_map(|cell| match cell {
+                Cell::NotChallenged { why } => why,
+                _ => None,
+            });
+            for &column in columns {
+                if !self.applies(guarantee, column) {
+                    table.record(guarantee, column, Cell::NotApplicable { why: None });
+                } else if is_waived {
+                    let why = Some("the store does not promise it".into());
+                    table.record(guarantee, column, Cell::NotApplicable { why });
+                } else if is_hidden {
+                    table.record(guarantee, column, Cell::NotApplicable { why: why.clone() });
+                }
+            }
+        }
     }
 }
 
@@ -69,10 +94,8 @@ pub struct Judgement {
     /// The lapses of progress that were no violations. They do not affect the verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lapses: Vec<Suspicion>,
-    /// The headings of the columns in the scope that no `valid` trial has tested.
+    /// The headings of the columns in the scope whose faults took effect in no `valid` trial.
     pub untested_families: Vec<String>,
-    /// The guarantees in the scope that no `valid` trial has tested.
-    pub untested_guarantees: Vec<Guarantee>,
     /// The number of trials with a violation.
     pub invalid_trials: u64,
     /// The reason why the validation ended before its budget did, such as `SIGINT`.
@@ -94,35 +117,39 @@ impl Judgement {
     pub fn new(scope: &Scope, trials: &[TrialResult<'_>], interrupted: Option<String>) -> Self {
         let mut table = GuaranteeTable::new(scope.columns.iter().copied());
         for &guarantee in &scope.guarantees {
-            table.record(guarantee, Column::NoFaults, Cell::NotTested { why: None });
+            table.record(guarantee, Column::NoFaults, Cell::NotChallenged { why: None });
         }
-        let mut untested = scope.clone();
+        let (mut columns, mut untested) = (scope.columns.clone(), scope.columns.clone());
         for trial in trials {
             trial.record_bad_news(&mut table);
             if trial.verdict == Verdict::Valid {
-                trial.record_evidence(&mut table, &mut untested);
+                for (column, injections) in trial.proven_by_column() {
+                    trial.record_evidence(&mut table, scope, column, &injections);
+                    untested.remove(&column);
+                    columns.insert(column);
+                }
             }
         }
+        scope.mark_inapplicable(&mut table, &columns);
         let invalid = trials.iter().filter(|trial| trial.verdict == Verdict::Invalid);
         Self {
             guarantees: table,
             doubts: trials.iter().filter_map(TrialResult::doubt).collect(),
             lapses: trials.iter().flat_map(TrialResult::lapses).collect(),
-            untested_families: untested.columns.iter().map(|it| it.title().into()).collect(),
-            untested_guarantees: untested.guarantees.into_iter().collect(),
+            untested_families: untested.iter().map(|it| it.title().into()).collect(),
             invalid_trials: invalid.count() as u64,
             interrupted,
         }
     }
 
     /// Returns `invalid` if any trial is. Otherwise the validation is `valid` if it ran to its end,
-    /// no trial casts doubt on the store, and its whole scope was tested.
+    /// no trial casts doubt on the store, and every cell that can apply was challenged.
     pub fn verdict(&self) -> Verdict {
         let has_evidence =
             self.guarantees.cells().any(|(.., cell)| matches!(cell, Cell::Held { .. }));
         let is_complete = self.interrupted.is_none()
             && self.untested_families.is_empty()
-            && self.untested_guarantees.is_empty();
+            && self.unchallenged().next().is_none();
         if self.invalid_trials > 0 {
             Verdict::Invalid
         } else if has_evidence && is_complete && self.doubts.is_empty() {
@@ -130,6 +157,15 @@ impl Judgement {
         } else {
             Verdict::Unknown
         }
+    }
+
+    /// Returns the cells that can apply and were not challenged, each as its guarantee, the heading
+    /// of its column, and what was missing.
+    pub fn unchallenged(&self) -> impl Iterator<Item = (Guarantee, &str, Option<&str>)> {
+        self.guarantees.cells().filter_map(|(guarantee, family, cell)| match cell {
+            Cell::NotChallenged { why } => Some((guarantee, family, why.as_deref())),
+            _ => None,
+        })
     }
 }
 
@@ -157,55 +193,54 @@ impl TrialResult<'_> {
         }
     }
 
-    /// Records what a `valid` trial has shown, and removes that from `untested`.
-    fn record_evidence(&self, table: &mut GuaranteeTable, untested: &mut Scope) {
-        for (column, injections) in self.proven_by_column() {
-            untested.columns.remove(&column);
-            for GuaranteeResult { guarantee, standing } in self.guarantees {
-                let outcome = match standing {
-                    // Other faults do not put it to the test.
-                    _ if *guarantee == Guarantee::Damage
-                        && column != Column::Family(FaultFamily::Damage) =>
-                    {
-                        continue;
-                    }
-                    &Standing::Held { operations, .. } => {
-                        Cell::Held { trials: 1, operations, injections: injections.clone() }
-                    }
-                    // Any of the trial's faults may have caused the anomalies.
-                    Standing::Waived { anomalies } if !anomalies.is_empty() => {
-                        Cell::NotTested { why: Some("it is waived, and broke in a trial".into()) }
-                    }
-                    Standing::Waived { .. } => Cell::Waived { anomalies: 0 },
-                    Standing::NotTested { reason, .. } => {
-                        Cell::NotTested { why: Some(reason.clone()) }
-                    }
-                    Standing::Violated { .. } => continue,
-                };
-                table.record(*guarantee, column, outcome);
+    /// Records what a `valid` trial has shown with its `injections` in one column.
+    fn record_evidence(
+        &self,
+        table: &mut GuaranteeTable,
+        scope: &Scope,
+        column: Column,
+        injections: &[&Injected],
+    ) {
+        for GuaranteeResult { guarantee, standing } in self.guarantees {
+            let mut challenges = BTreeMap::new();
+            for injection in injections.iter().filter(|it| it.challenged.contains(guarantee)) {
+                *challenges.entry(injection.fault.clone()).or_default() += 1;
             }
+            let outcome = match standing {
+                _ if !scope.applies(*guarantee, column) => Cell::NotApplicable { why: None },
+                Standing::Held { .. } if !challenges.is_empty() || column == Column::NoFaults => {
+                    Cell::Held { trials: 1, challenges }
+                }
+                Standing::Held { missed, .. } | Standing::NotChallenged { missed, .. } => {
+                    let why = injections.iter().find_map(|it| missed.get(&it.fault));
+                    Cell::NotChallenged { why: why.cloned() }
+                }
+                Standing::NotTested { reason, .. } => {
+                    Cell::NotChallenged { why: Some(reason.clone()) }
+                }
+                // Any of the trial's faults may have caused the anomalies.
+                Standing::Waived { anomalies } if !anomalies.is_empty() => {
+                    Cell::NotApplicable { why: Some("it is waived, and broke in a trial".into()) }
+                }
+                Standing::Waived { .. } => Cell::Waived { anomalies: 0 },
+                Standing::Violated { .. } => continue,
+            };
+            table.record(*guarantee, column, outcome);
         }
-        let tested =
-            self.guarantees.iter().filter(|it| !matches!(it.standing, Standing::NotTested { .. }));
-        tested.for_each(|result| _ = untested.guarantees.remove(&result.guarantee));
     }
 
-    /// Counts the proven injections by column and fault.
-    fn proven_by_column(&self) -> BTreeMap<Column, BTreeMap<String, u64>> {
-        let mut counts = BTreeMap::<Column, BTreeMap<String, u64>>::new();
+    /// Returns the proven injections in each column that the trial had.
+    fn proven_by_column(&self) -> BTreeMap<Column, Vec<&Injected>> {
+        let mut columns = BTreeMap::<_, Vec<_>>::new();
         if self.blamed_column() == Column::NoFaults {
-            counts.insert(Column::NoFaults, BTreeMap::new());
+            columns.insert(Column::NoFaults, Vec::new());
         }
         for injection in self.injections.iter().filter(|it| it.effect == Effect::Proven) {
-            let mut count = |column| {
-                *counts.entry(column).or_default().entry(injection.fault.clone()).or_default() += 1;
-            };
-            count(injection.column());
-            if injection.overlapped {
-                count(Column::Mixes);
-            }
+            injection
+                .columns()
+                .for_each(|column| columns.entry(column).or_default().push(injection));
         }
-        counts
+        columns
     }
 
     /// Returns the column in which the trial's bad news goes. A trial with several families of faults

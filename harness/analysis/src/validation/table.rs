@@ -21,6 +21,11 @@ pub enum Column {
 }
 
 impl Column {
+    /// Returns the column of an injection of a family, which may have struck at a crash point.
+    pub const fn of(family: FaultFamily, at_crash_point: bool) -> Self {
+        if at_crash_point { Self::CrashPoints } else { Self::Family(family) }
+    }
+
     /// Returns the column's heading.
     pub const fn title(self) -> &'static str {
         match self {
@@ -77,14 +82,12 @@ pub struct Row {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
 pub enum Cell {
-    /// Some `valid` trials attacked the guarantee, and it survived.
+    /// Some `valid` trials challenged the guarantee, and it survived.
     Held {
         /// The number of those trials.
         trials: u64,
-        /// The operations that tested it in them.
-        operations: u64,
-        /// The proven injections in them, by fault. Empty in the column without faults.
-        injections: BTreeMap<String, u64>,
+        /// The number of challenges, by fault. Empty in the column without faults.
+        challenges: BTreeMap<String, u64>,
     },
     /// A trial broke the guarantee.
     Violated {
@@ -101,9 +104,14 @@ pub enum Cell {
         /// The number of anomalies that would otherwise have been violations.
         anomalies: u64,
     },
-    /// No trial says anything about the guarantee.
-    NotTested {
-        /// The reason, if a trial gave one.
+    /// A store without the guarantee would not have been caught. This prevents `valid`.
+    NotChallenged {
+        /// What was missing, if a trial had the faults and a workload for the guarantee.
+        why: Option<String>,
+    },
+    /// No trial could challenge the guarantee.
+    NotApplicable {
+        /// The reason, if it lies with the store and not with the kind of fault.
         why: Option<String>,
     },
 }
@@ -112,13 +120,14 @@ impl Cell {
     /// Orders outcomes so that the greater one is shown: bad news, then good news, then none.
     const fn rank(&self) -> u8 {
         match self {
-            Self::NotTested { why: None } => 0,
-            Self::NotTested { .. } => 1,
-            Self::Waived { anomalies: 0 } => 2,
-            Self::Held { .. } => 3,
-            Self::Waived { .. } => 4,
-            Self::InDoubt { .. } => 5,
-            Self::Violated { .. } => 6,
+            Self::NotChallenged { why: None } => 0,
+            Self::NotChallenged { .. } => 1,
+            Self::NotApplicable { .. } => 2,
+            Self::Waived { anomalies: 0 } => 3,
+            Self::Held { .. } => 4,
+            Self::Waived { .. } => 5,
+            Self::InDoubt { .. } => 6,
+            Self::Violated { .. } => 7,
         }
     }
 
@@ -128,13 +137,12 @@ impl Cell {
         }
         match (self, other) {
             (
-                Self::Held { trials, operations, injections },
-                Self::Held { trials: more, operations: checked, injections: further },
+                Self::Held { trials, challenges },
+                Self::Held { trials: more, challenges: further },
             ) => {
                 *trials += more;
-                *operations += checked;
                 for (fault, count) in further {
-                    *injections.entry(fault).or_default() += count;
+                    *challenges.entry(fault).or_default() += count;
                 }
             }
             (Self::Violated { findings }, Self::Violated { findings: more }) => {
@@ -146,14 +154,23 @@ impl Cell {
         }
     }
 
-    /// Returns `held`, `violated`, `in doubt`, `waived` or `not tested`.
+    /// Returns the number of challenges under which the guarantee held.
+    pub fn challenges(&self) -> u64 {
+        match self {
+            Self::Held { challenges, .. } => challenges.values().sum(),
+            _ => 0,
+        }
+    }
+
+    /// Returns the outcome in a word or two, such as `held` or `not challenged`.
     pub const fn label(&self) -> &'static str {
         match self {
             Self::Held { .. } => "held",
             Self::Violated { .. } => "violated",
             Self::InDoubt { .. } => "in doubt",
             Self::Waived { .. } => "waived",
-            Self::NotTested { .. } => "not tested",
+            Self::NotChallenged { .. } => "not challenged",
+            Self::NotApplicable { .. } => "n/a",
         }
     }
 }
@@ -177,7 +194,7 @@ impl GuaranteeTable {
             self.rows.insert(row, Row { guarantee, cells: Vec::new() });
         }
         for row in &mut self.rows {
-            row.cells.resize(self.families.len(), Cell::NotTested { why: None });
+            row.cells.resize(self.families.len(), Cell::NotChallenged { why: None });
         }
         self.rows[row].cells[column].merge(outcome);
     }

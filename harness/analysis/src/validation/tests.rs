@@ -32,7 +32,10 @@ struct Trial {
 
 fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
     let anomalies = vec!["lost-element".into()];
-    let held = Standing::Held { operations: 9, under_fault: 1, faults: Default::default() };
+    let held = Standing::Held {
+        challenges: Default::default(),
+        missed: [("partition".into(), "too short".into())].into(),
+    };
     let (verdict, standing) = match news {
         News::Held => (Verdict::Valid, held.clone()),
         News::NotTested => (Verdict::Valid, Standing::not_tested(Gap::new("no need"), false)),
@@ -92,14 +95,13 @@ fn complete() -> Vec<Trial> {
 }
 
 fn label(judgement: &Judgement, guarantee: Guarantee, family: &str) -> &'static str {
-    judgement.guarantees.cell(guarantee, family).map_or("not tested", Cell::label)
+    judgement.guarantees.cell(guarantee, family).map_or("no cell", Cell::label)
 }
 
 #[test]
-fn a_cell_names_its_faults_and_counts_their_injections() {
+fn a_cell_names_its_faults_and_counts_their_challenges() {
     let judgement = judge(&[complete(), complete()].concat());
-    let expected =
-        Cell::Held { trials: 2, operations: 18, injections: [("crash".into(), 4)].into() };
+    let expected = Cell::Held { trials: 2, challenges: [("crash".into(), 4)].into() };
     assert_eq!(judgement.guarantees.cell(Durability, "crashes"), Some(&expected));
     assert_eq!(judgement.verdict(), Verdict::Valid);
     let interrupted = Judgement { interrupted: Some("SIGINT".into()), ..judgement };
@@ -116,8 +118,30 @@ fn every_family_and_every_guarantee_needs_a_valid_trial() {
     assert_eq!(judgement.verdict(), Verdict::Unknown);
 
     let others = [&[][..], &[Partition, Crash]].map(|faults| trial(Fencing, News::Held, faults));
-    assert_eq!(judge(&others).untested_guarantees, [Durability]);
+    assert!(judge(&others).unchallenged().all(|(guarantee, ..)| guarantee == Durability));
     assert_eq!(judge(&others).verdict(), Verdict::Unknown);
+}
+
+#[test]
+fn a_fault_counts_only_for_the_guarantees_that_it_challenged() {
+    let mut trials = complete();
+    trials[1].injections[0].challenged.remove(&Durability);
+    let judgement = judge(&trials);
+    let open = Vec::from_iter(judgement.unchallenged());
+    assert_eq!(open, [(Durability, "partitions", Some("too short"))]);
+    assert_eq!(label(&judgement, Durability, "no faults"), "n/a");
+    assert_eq!(label(&judgement, Guarantee::NoCrash, "partitions"), "held");
+    assert_eq!(judgement.verdict(), Verdict::Unknown);
+}
+
+#[test]
+fn what_a_store_never_shows_does_not_prevent_valid() {
+    for (guarantee, expected) in
+        [(Guarantee::Convergence, Verdict::Valid), (Guarantee::Progress, Verdict::Unknown)]
+    {
+        let further = vec![trial(guarantee, News::NotTested, &[Partition, Crash])];
+        assert_eq!(judge(&[complete(), further].concat()).verdict(), expected);
+    }
 }
 
 #[test]
@@ -127,7 +151,8 @@ fn only_an_unknown_trial_that_the_store_caused_prevents_valid() {
     {
         let further =
             [News::Held, News::Unknown(cause)].map(|it| trial(OneLeader, it, &[Partition]));
-        let judgement = judge(&[complete(), further.into()].concat());
+        let further = [further.to_vec(), vec![trial(OneLeader, News::Held, &[Crash])]].concat();
+        let judgement = judge(&[complete(), further].concat());
         assert_eq!(
             (judgement.verdict(), label(&judgement, OneLeader, "partitions")),
             (verdict, cell)
@@ -156,10 +181,9 @@ fn merit(cell: Option<&Cell>) -> u64 {
         Some(Cell::Violated { .. }) => 0,
         Some(Cell::InDoubt { .. }) => 1,
         Some(Cell::Waived { anomalies: 1.. }) => 2,
-        Some(Cell::Waived { .. } | Cell::NotTested { .. }) | None => 3,
-        Some(Cell::Held { trials, injections, .. }) => {
-            3 + trials + injections.values().sum::<u64>()
-        }
+        Some(Cell::Waived { .. } | Cell::NotChallenged { .. } | Cell::NotApplicable { .. })
+        | None => 3,
+        Some(held @ Cell::Held { trials, .. }) => 3 + trials + held.challenges(),
     }
 }
 

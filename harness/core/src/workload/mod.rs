@@ -37,7 +37,8 @@ pub trait Workload: Send + Sync {
     }
 
     /// The guarantees that the workload exists to test, given the system's settings. A run is
-    /// `valid` only if each is held or waived.
+    /// `valid` only if each is tested or waived. A checker can say which faults challenged one, in
+    /// [`Figures::challenges`](deposed_checkers::Figures::challenges).
     fn guarantees(&self, _settings: &Guarantees) -> Vec<Guarantee> {
         vec![Guarantee::Other]
     }

@@ -335,7 +335,7 @@ fn timeline(report: &Report<'_>) -> Vec<Block> {
 fn failover_table(report: &Report<'_>, failovers: &[(usize, &FailoverCost)]) -> Block {
     let is_durable = report.guarantees.iter().any(|result| {
         result.guarantee == Guarantee::Durability
-            && matches!(result.standing, Standing::Held { .. })
+            && matches!(result.standing, Standing::Held { .. } | Standing::NotChallenged { .. })
     });
     let row = |&(number, failover): &(usize, &FailoverCost)| {
         let outage = match failover.outage {

@@ -4,9 +4,12 @@ use deposed_analysis::validation::Cell;
 use deposed_checkers::Verdict;
 
 use super::model::{Block, Document, Entry, Style, Text, Tile};
-use crate::scorecard::wording::{clock_time, is_thin};
+use crate::scorecard::wording::{NO_TRIAL, clock_time};
 use crate::scorecard::{Scorecard, ScorecardComparison, ScorecardFinding};
 use crate::text::{self, count, counted};
+
+/// The number of challenges below which a cell that held is not colored.
+const FEW_CHALLENGES: u64 = 3;
 
 /// Builds the page: the table of guarantees, the findings, and the limits of the search.
 pub(crate) fn document(card: &Scorecard) -> Document {
@@ -71,8 +74,11 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
     });
     let mut untested: Vec<(&str, &str, Vec<&str>)> = Vec::new();
     for (guarantee, family, cell) in table.cells() {
-        let Cell::NotTested { why } = cell else { continue };
-        let why = why.as_deref().unwrap_or("no valid trial tested it under these faults");
+        let why = match cell {
+            Cell::NotChallenged { why } => why.as_deref().unwrap_or(NO_TRIAL),
+            Cell::NotApplicable { why: Some(why) } => why,
+            _ => continue,
+        };
         let guarantee = guarantee.title();
         match untested.iter_mut().find(|group| (group.0, group.1) == (guarantee, why)) {
             Some((.., families)) => families.push(family),
@@ -80,10 +86,10 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
         }
     }
     let held = table.cells().filter_map(|(guarantee, family, cell)| {
-        let Cell::Held { trials, operations, injections } = cell else { return None };
-        let faults = Vec::from_iter(injections.iter().map(|(fault, n)| format!("{n} {fault}")));
+        let Cell::Held { trials, challenges } = cell else { return None };
+        let faults = Vec::from_iter(challenges.iter().map(|(fault, n)| format!("{n} {fault}")));
         let [guarantee, family] = [guarantee.title(), family].map(String::from);
-        Some([guarantee, family, count(*trials), count(*operations), faults.join(", ")])
+        Some([guarantee, family, count(*trials), faults.join(", ")])
     });
     let reasons = untested
         .into_iter()
@@ -91,17 +97,18 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
     vec![
         Block::Matrix(table.families.clone(), rows.collect()),
         Block::Note(
-            "Held: no violation in the valid trials that had these faults, which is evidence and not \
-             proof; it is gray if there were fewer than ten. In doubt: the store did something that \
-             may have broken it. Waived: the system's description does not promise the guarantee."
+            "Held: no violation in so many challenges, which are faults during which a store without \
+             the guarantee would have been caught. That is evidence and not proof, and it is gray if \
+             there were fewer than three. In doubt: the store did something that may have broken it. \
+             Waived: the system's description does not promise it. N/a: these faults cannot challenge it."
                 .into(),
         ),
         Block::Collapsed(
             "The faults behind each cell that held".into(),
-            vec![Block::table(["Guarantee", "Family", "Trials", "Operations", "Injections"], held)],
+            vec![Block::table(["Guarantee", "Family", "Trials", "Challenges"], held)],
         ),
         Block::Collapsed(
-            "Why cells were not tested".into(),
+            "Why cells were not challenged".into(),
             vec![Block::table(["Guarantee", "Faults", "Reason"], reasons)],
         ),
     ]
@@ -109,13 +116,13 @@ fn guarantees(card: &Scorecard) -> Vec<Block> {
 
 fn entry(card: &Scorecard, cell: &Cell) -> Entry {
     let (color, detail) = match cell {
-        Cell::Held { injections, operations, .. } => {
-            let detail = match injections.values().sum() {
-                0 => short_count(*operations) + "\u{a0}ops",
-                total => counted(total, "fault").replace(' ', "\u{a0}"),
-            };
-            ((!is_thin(cell)).then_some(Verdict::Valid), detail.into())
-        }
+        Cell::Held { trials, .. } => match cell.challenges() {
+            0 => (Some(Verdict::Valid), counted(*trials, "trial").into()),
+            n => (
+                (n >= FEW_CHALLENGES).then_some(Verdict::Valid),
+                format!("{}\u{a0}×", count(n)).into(),
+            ),
+        },
         Cell::InDoubt { trials } => {
             let numbers = Vec::from_iter(trials.iter().map(ToString::to_string));
             (Some(Verdict::Unknown), format!("trial {}", numbers.join(", ")).into())
@@ -132,18 +139,10 @@ fn entry(card: &Scorecard, cell: &Cell) -> Entry {
         }
         Cell::Waived { anomalies: 0, .. } => (None, "not seen broken".into()),
         Cell::Waived { .. } => (Some(Verdict::Unknown), "and broken".into()),
-        Cell::NotTested { .. } => (None, Text::default()),
+        Cell::NotChallenged { .. } => (Some(Verdict::Unknown), Text::default()),
+        Cell::NotApplicable { .. } => (None, Text::default()),
     };
     Entry { color, label: cell.label(), detail }
-}
-
-/// Rounds a count down to fit a cell: `950`, `12k`, `3.4M`.
-fn short_count(n: u64) -> String {
-    match n {
-        ..1_000 => n.to_string(),
-        1_000..1_000_000 => format!("{}k", n / 1_000),
-        _ => format!("{}M", (n / 100_000) as f64 / 10.0),
-    }
 }
 
 fn finding(number: usize, finding: &ScorecardFinding) -> Block {

@@ -51,7 +51,9 @@ fn guarantee_case(report: &Report<'_>, result: &GuaranteeResult) -> TestCase {
     let summary = clean(&format!("{}: {}", result.standing.as_str(), report.basis(result)));
     let mut status = match result.standing {
         Standing::Held { .. } => TestCaseStatus::success(),
-        Standing::Waived { .. } | Standing::NotTested { .. } => TestCaseStatus::skipped(),
+        Standing::Waived { .. } | Standing::NotChallenged { .. } | Standing::NotTested { .. } => {
+            TestCaseStatus::skipped()
+        }
         Standing::Violated { .. } => TestCaseStatus::non_success(NonSuccessKind::Failure),
     };
     status.set_message(summary.clone());

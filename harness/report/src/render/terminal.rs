@@ -13,6 +13,9 @@ use crate::summary::guarantees::color;
 use crate::summary::witness::Witness;
 use crate::text::{self, clean, sentence};
 
+/// The width of the column of guarantees, which fits every title but those with a level.
+const TITLE: usize = 34;
+
 /// A line with a label in its left column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
@@ -112,10 +115,14 @@ impl Report<'_> {
             lines.push(line(headline));
         }
         lines.extend(remarks.into_iter().map(|remark| Line::new("also", remark, None)));
-        self.guarantees.iter().map(|result| self.guarantee_line(result)).chain(lines).collect()
+        self.guarantees
+            .iter()
+            .flat_map(|result| self.guarantee_lines(result))
+            .chain(lines)
+            .collect()
     }
 
-    fn guarantee_line(&self, result: &GuaranteeResult) -> Line {
+    fn guarantee_lines(&self, result: &GuaranteeResult) -> Vec<Line> {
         let (title, basis) = (self.guarantee_title(result.guarantee), self.basis(result));
         let (label, basis) = match &result.standing {
             // The gap follows the verdict, where it is printed once for all guarantees.
@@ -125,9 +132,17 @@ impl Report<'_> {
                 ("untested", "see below".into())
             }
             Standing::NotTested { .. } => ("untested", basis),
+            Standing::NotChallenged { .. } => ("untested", format!("not challenged; {basis}")),
             other => (other.as_str(), basis),
         };
-        Line::row(label, &format!("{title:<30} "), &basis, color(&result.standing))
+        let row = |label, title: &str| {
+            Line::row(label, &format!("{title:<TITLE$} "), &basis, color(&result.standing))
+        };
+        // A title that names a consistency level would leave no room beside it.
+        if title.chars().count() > TITLE {
+            return vec![Line::new(label, title, color(&result.standing)), row("", "")];
+        }
+        vec![row(label, &title)]
     }
 }
 

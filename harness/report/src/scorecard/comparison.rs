@@ -67,7 +67,7 @@ impl<'a> ScorecardComparison<'a> {
         };
         match violated.map(trials).reduce(|a, b| a + b) {
             None => "not found".into(),
-            Some(0) => "not tested".into(),
+            Some(0) => "not challenged".into(),
             Some(trials) => format!("not found in {} under such faults", counted(trials, "trial")),
         }
     }
@@ -91,6 +91,6 @@ impl<'a> ScorecardComparison<'a> {
 
 impl Change<'_> {
     pub(crate) fn labels(&self) -> [&'static str; 2] {
-        self.cells.map(|cell| cell.map_or("not tested", Cell::label))
+        self.cells.map(|cell| cell.map_or("not challenged", Cell::label))
     }
 }

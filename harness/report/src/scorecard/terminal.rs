@@ -1,6 +1,5 @@
 //! The short form of a scorecard, and of a comparison of two, for a terminal of 80 columns.
 
-use super::wording::is_thin;
 use super::{Cell, Scorecard, ScorecardComparison};
 use crate::text::{COLUMNS, clean, cut, with_full_stop, wrap};
 
@@ -49,18 +48,22 @@ impl Scorecard {
             text += &(cut(&line, COLUMNS) + "\n");
         }
         let mark = |cell: &Cell| match cell {
-            cell if is_thin(cell) => " o",
-            Cell::Held { .. } => " +",
-            Cell::InDoubt { .. } => " ?",
-            Cell::Violated { .. } => " X",
-            Cell::Waived { .. } => " w",
-            Cell::NotTested { .. } => " .",
+            Cell::Held { .. } if (1..10).contains(&cell.challenges()) => {
+                format!(" {}", cell.challenges())
+            }
+            Cell::Held { .. } => " +".into(),
+            Cell::InDoubt { .. } => " ?".into(),
+            Cell::Violated { .. } => " X".into(),
+            Cell::Waived { .. } => " w".into(),
+            Cell::NotChallenged { .. } => " !".into(),
+            Cell::NotApplicable { .. } => " .".into(),
         };
         for row in &table.rows {
             let marks = String::from_iter(row.cells.iter().map(mark));
             text += &format!(" {:GUARANTEE$}{marks}\n", cut(row.guarantee.title(), GUARANTEE));
         }
-        text + " (+ held, o held under fewer than ten injections, X violated, ? in doubt,\n  w waived, . not tested)\n\n"
+        text + " (1-9 held in so many challenges, + in ten or more, or without faults,\n  \
+                ! not challenged, X violated, ? in doubt, w waived, . does not apply)\n\n"
     }
 }
 

@@ -7,8 +7,8 @@ use super::{Cell, Depth, Scorecard, ScorecardFinding};
 use crate::text::{count, counted, list};
 
 const DOUBTS_SHOWN: usize = 3;
-/// The number of injections below which a cell is marked.
-const THIN_BELOW: u64 = 10;
+/// What a cell was missing if no trial says.
+pub(crate) const NO_TRIAL: &str = "no valid trial had such a fault at a moment that tests it";
 
 impl Scorecard {
     /// Names the store with its version and the user's options: `nats 2.15.1 (sync=always)`.
@@ -59,17 +59,24 @@ impl Scorecard {
 
     /// Explains why the search is incomplete, in whole sentences.
     pub(crate) fn caveats(&self) -> Vec<String> {
-        let Judgement { interrupted, untested_families, untested_guarantees, doubts, .. } =
-            &self.judgement;
+        let Judgement { interrupted, untested_families, doubts, .. } = &self.judgement;
         let mut sentences =
             Vec::from_iter(interrupted.iter().map(|by| format!("The search was stopped by {by}.")));
         if !untested_families.is_empty() {
             sentences.push(format!("No valid trial had: {}.", untested_families.join(", ")));
         }
-        if !untested_guarantees.is_empty() {
-            let titles =
-                Vec::from_iter(untested_guarantees.iter().map(|it| it.title().to_lowercase()));
-            sentences.push(format!("No valid trial tested: {}.", titles.join("; ")));
+        let open = self.judgement.unchallenged();
+        let open =
+            Vec::from_iter(open.filter(|it| !untested_families.iter().any(|own| own == it.1)));
+        for (guarantee, family, why) in open.iter().take(DOUBTS_SHOWN) {
+            let (title, why) = (guarantee.title(), why.unwrap_or(NO_TRIAL));
+            sentences.push(format!("\"{title}\" was not challenged by {family}: {why}."));
+        }
+        if let more @ 1.. = open.len().saturating_sub(DOUBTS_SHOWN) {
+            sentences.push(format!("The table shows {more} more such cells."));
+        }
+        if self.verdict() == Verdict::Unknown && self.judgement.unchallenged().next().is_some() {
+            sentences.push("To fill the table, use --resume with a larger --budget.".into());
         }
         // The title of an `unknown` validation names the first.
         let named = usize::from(self.verdict() == Verdict::Unknown);
@@ -171,11 +178,6 @@ impl ScorecardFinding {
             _ => format!("recurred in {}", self.repeats),
         }
     }
-}
-
-/// Returns whether a guarantee held under too few injections to say much.
-pub(crate) fn is_thin(cell: &Cell) -> bool {
-    matches!(cell, Cell::Held { injections, .. } if (1..THIN_BELOW).contains(&injections.values().sum()))
 }
 
 /// Formats seconds as `45 s`, `3 min 20 s` or `2 h 5 min`.

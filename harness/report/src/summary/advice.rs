@@ -6,7 +6,7 @@ use deposed_core::plan::{Claim, Plan, Protection};
 use deposed_core::{FaultFamily, damages_data};
 
 use super::{Report, glossary};
-use crate::text::{self, counted};
+use crate::text;
 
 /// The recommendation of a report.
 pub(crate) struct Advice {
@@ -86,12 +86,10 @@ impl Report<'_> {
     /// States that the protection behind a guarantee was on and held, if it did.
     fn held(&self, guarantee: Guarantee) -> Option<String> {
         let result = self.guarantees.iter().find(|result| result.guarantee == guarantee)?;
-        let Standing::Held { operations, .. } = result.standing else { return None };
-        Some(format!(
-            "The guarantee \"{}\" held against {}, so the guarded resource came to no harm. \
+        matches!(result.standing, Standing::Held { .. }).then(|| format!(
+            "The guarantee \"{}\" held against stale writes, so the guarded resource came to no harm. \
              Anything else that the old holder touches is not protected.",
             guarantee.title(),
-            counted(operations, "stale write"),
         ))
     }
 }

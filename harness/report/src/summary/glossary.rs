@@ -375,7 +375,9 @@ pub(crate) fn noun(kind: &Kind, count: u64) -> String {
 /// Describes the property that a checker tests, with its limits. Empty for an unknown checker.
 pub(crate) fn property(checker: &str) -> &'static str {
     match checker {
-        "stats" => "Every kind of operation succeeded, and every fault took effect.",
+        "stats" => {
+            "Every kind of operation succeeds, and every kind of fault that the plan requires takes effect at least once."
+        }
         "crashes" => {
             "No log reports a crash, no service ends by itself, and every node can restart."
         }

@@ -5,7 +5,7 @@ use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 
 use super::Report;
 use super::headline::phrase;
-use crate::text::{self, count, counted};
+use crate::text::{self, counted};
 
 impl Report<'_> {
     /// States a guarantee, with the consistency levels at which it was checked if it has any.
@@ -27,24 +27,25 @@ impl Report<'_> {
         }
     }
 
-    /// Describes what a result rests on: `1,204 reads; faults: 2 kill and 3 partition`.
-    pub(crate) fn basis(
-        &self,
-        GuaranteeResult { guarantee, standing }: &GuaranteeResult,
-    ) -> String {
+    /// Describes what a result rests on: `5 challenges: 2 kill and 3 partition`.
+    pub(crate) fn basis(&self, GuaranteeResult { standing, .. }: &GuaranteeResult) -> String {
         let extent = |kinds: &[AnomalyKind]| {
             let first = |kind| self.findings.iter().find(|finding| finding.kind == kind);
             text::list(&Vec::from_iter(kinds.iter().filter_map(first).map(phrase)))
         };
         match standing {
-            Standing::Held { operations, faults, .. } => {
-                let faults = faults.iter().map(|(fault, n)| format!("{} {fault}", count(*n)));
-                let faults = match text::list(&Vec::from_iter(faults)) {
-                    none if none.is_empty() => "no fault".into(),
-                    faults => format!("faults: {faults}"),
-                };
-                format!("{}; {faults}", counted(*operations, unit(*guarantee)))
+            Standing::Held { challenges, .. } if challenges.is_empty() => "without faults".into(),
+            Standing::Held { challenges, missed } => {
+                let total = challenges.values().map(Vec::len).sum::<usize>() as u64;
+                let faults = challenges.iter().map(|(fault, ids)| format!("{} {fault}", ids.len()));
+                let faults = text::list(&Vec::from_iter(faults));
+                let basis = format!("{}: {faults}", counted(total, "challenge"));
+                match text::list(&Vec::from_iter(missed.keys().cloned())) {
+                    none if none.is_empty() => basis,
+                    others => format!("{basis}; none by {others}"),
+                }
             }
+            Standing::NotChallenged { reason, .. } => reason.clone(),
             Standing::Waived { anomalies } if anomalies.is_empty() => "no anomaly was seen".into(),
             Standing::Violated { anomalies } | Standing::Waived { anomalies } => extent(anomalies),
             Standing::NotTested { reason, advice: None, .. } => reason.clone(),
@@ -59,23 +60,7 @@ impl Report<'_> {
 pub(crate) fn color(standing: &Standing) -> Option<Verdict> {
     match standing {
         Standing::Waived { anomalies } => (!anomalies.is_empty()).then_some(Verdict::Unknown),
-        Standing::NotTested { required: false, .. } => None,
+        Standing::NotChallenged { .. } | Standing::NotTested { required: false, .. } => None,
         _ => Some(standing.verdict()),
-    }
-}
-
-/// Names the operations that test a guarantee.
-const fn unit(guarantee: Guarantee) -> &'static str {
-    match guarantee {
-        Guarantee::Durability | Guarantee::WritesOnce | Guarantee::OneLeader => "write",
-        Guarantee::Progress => "write",
-        Guarantee::Fencing => "stale write",
-        Guarantee::LinearizableReads | Guarantee::CounterBounds => "read",
-        Guarantee::Convergence => "compared answer",
-        Guarantee::Recovery => "final operation",
-        Guarantee::Isolation => "transaction",
-        Guarantee::MutualExclusion => "lock request",
-        Guarantee::LeaseExpiry => "lease",
-        _ => "operation",
     }
 }

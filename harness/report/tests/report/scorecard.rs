@@ -15,8 +15,8 @@ const HOSTILE: &str = "\"'></script></title>|<img src=http://x.invalid onerror=a
 const PARTITIONS: Column = Column::Family(FaultFamily::Partition);
 const POWER_LOSS: Column = Column::Family(FaultFamily::PowerLoss);
 
-fn held(operations: u64) -> Cell {
-    Cell::Held { trials: 1, operations, injections: [("fault".into(), 20)].into() }
+fn held(challenges: u64) -> Cell {
+    Cell::Held { trials: 1, challenges: [("fault".into(), challenges)].into() }
 }
 
 fn violated(finding: &ScorecardFinding) -> Cell {
@@ -97,7 +97,7 @@ fn a_comparison_does_not_call_a_finding_absent_where_nobody_looked() {
     let old = card(&[(Durability, POWER_LOSS, violated(&loss()))], &[loss()]);
     for (family, sighting, change) in [
         (POWER_LOSS, "B: not found in 1 trial", "violated → held"),
-        (PARTITIONS, "B: not tested", "violated → not tested"),
+        (PARTITIONS, "B: not challenged", "violated → not challenged"),
     ] {
         let new = card(&[(Durability, family, held(5))], &[]);
         let comparison = ScorecardComparison([&old, &new]);

@@ -4,7 +4,7 @@ use deposed_checkers::Guarantee;
 use deposed_history::leadership;
 
 use super::Gap;
-use crate::{Assessment, DoubleClaim, Ending, SECOND, Status};
+use crate::{Assessment, DoubleClaim, Ending, Excuse, Interval, SECOND, Status};
 
 pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     // After an early end, a missing failover would only restate it.
@@ -12,6 +12,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
     let missing = no_leader(assessment)
         .or_else(|| missing_failover(assessment))
         .or_else(|| old_leader_untested(assessment));
+    let missing = missing.or_else(|| never_replaced(assessment));
     let mut gaps = Vec::from_iter(missing.filter(|_| complete));
 
     let is_violated = (assessment.findings.iter())
@@ -67,6 +68,27 @@ fn missing_failover(assessment: &Assessment<'_>) -> Option<Gap> {
             Some(Gap::new(reason).advice("raise --time"))
         }
     }
+}
+
+/// Reports a store that declares a failover time, and yet stood still for as long as its leader was
+/// out. That is no violation, because the others may have needed that very node.
+fn never_replaced(assessment: &Assessment<'_>) -> Option<Gap> {
+    let (plan, timeline) = (assessment.run.plan, &assessment.timeline);
+    let is_expected = plan.required.failovers != Some(0) && plan.system.guarantees.progress;
+    if !is_expected || !timeline.failovers.is_empty() {
+        return None;
+    }
+    let is_leader = |node: &&str| timeline.terms.iter().any(|term| term.node == *node);
+    let (_, lapse) = assessment.recovery.lapses().find(|(_, lapse)| {
+        let mut active = (assessment.faults.iter())
+            .filter(|fault| Interval::of_fault(fault).distance(lapse.from_ns) == 0);
+        lapse.excuse == Some(Excuse::NeedsNodes)
+            && active.any(|fault| fault.absent_nodes().iter().any(is_leader))
+    })?;
+    let gap = Gap::new(format!("the leader was never replaced: {}", lapse.summary));
+    Some(gap.of(Guarantee::Progress).advice(
+        "if the store does not fail over by itself, remove failover_time or pass --min-failovers 0",
+    ))
 }
 
 /// Reports failovers that gave the old leader nothing to overwrite and no stale value to serve.

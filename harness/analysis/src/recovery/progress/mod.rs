@@ -15,8 +15,6 @@ mod stalls;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
 use deposed_checkers::AnomalyKind;
 use deposed_core::FaultFamily;
 use deposed_history::Position;
@@ -68,17 +66,6 @@ pub enum Excuse {
     BusyMachine,
 }
 
-/// The writes that show progress after a fault.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Served {
-    /// The writes that were acknowledged while a fault kept a minority out, or after one was healed.
-    pub writes: u64,
-    /// The number of those that were acknowledged while a minority was out.
-    pub without_minority: u64,
-    /// The proven injections that those writes followed or overlapped, by fault.
-    pub faults: BTreeMap<String, u64>,
-}
-
 impl Lapse {
     /// Describes the lapse, its time and its excuse in a clause.
     pub fn describe(&self) -> String {
@@ -126,11 +113,11 @@ pub(super) fn results(calls: &Calls<'_>) -> Vec<RecoveryResult> {
     let Some(bound) = calls.plan.progress_bound() else { return Vec::new() };
     let bound = bound.as_nanos() as u64;
     let progress = Progress { calls, periods: periods::find(calls), bound };
-    let (served, stalls) = progress.writes();
+    let stalls = progress.writes();
     let mut results = Vec::new();
     if stalls.is_empty() {
-        let state = RecoveryState::Progressed(served);
-        results.push(RecoveryResult { subject: Subject::Majority, state });
+        results
+            .push(RecoveryResult { subject: Subject::Majority, state: RecoveryState::Progressed });
     }
     for (subject, mut lapses) in [
         (Subject::MajorityReads, progress.reads(&stalls)),

@@ -1,12 +1,11 @@
-//! Finds the times in which a healthy majority served no write or no read, and the writes that it
-//! did serve.
+//! Finds the times in which a healthy majority served no write or no read.
 
 use deposed_checkers::introduction;
 use deposed_core::Function;
-use deposed_history::{Call, Effect};
+use deposed_history::Call;
 
 use super::periods::Period;
-use super::{Excuse, Lapse, Progress, Served};
+use super::{Excuse, Lapse, Progress};
 use crate::service::IDLE_MIN;
 use crate::{Interval, SECOND, is_progress, is_write};
 
@@ -22,15 +21,15 @@ struct Attempts<'a> {
 }
 
 impl<'a> Progress<'a> {
-    /// Returns the writes that show progress, and the lapses. A store that stays stuck from one
+    /// Returns the lapses of writes. A store that stays stuck from one
     /// period into the next has had one lapse.
-    pub(super) fn writes(&self) -> (Served, Vec<Lapse>) {
+    pub(super) fn writes(&self) -> Vec<Lapse> {
         let writes = self.attempts("write", |call| is_write(self.calls.history, call));
         let mut answers = Vec::from_iter(writes.served.iter().map(|it| self.calls.time(it).to));
         answers.push(self.calls.final_start);
         answers.sort_unstable();
         let gaps = answers.windows(2).map(|two| Interval { from: two[0], to: two[1] });
-        (self.served(&self.serving(&writes)), self.stalls(&writes, gaps))
+        self.stalls(&writes, gaps)
     }
 
     /// Returns the lapses of reads that are not those of the writes too. Each must end with a quick
@@ -57,18 +56,22 @@ impl<'a> Progress<'a> {
         Attempts { noun, served, failed }
     }
 
-    /// Returns the periods in which some attempts made progress, with the number of those.
-    fn serving(&self, attempts: &Attempts<'_>) -> Vec<(&Period<'a>, u64)> {
+    /// Returns the periods in which some attempts made progress.
+    fn serving(&self, attempts: &Attempts<'_>) -> Vec<&Period<'a>> {
         let calls = self.calls;
-        let mut acknowledged = vec![0; self.periods.len()];
+        let mut has_served = vec![false; self.periods.len()];
         for call in attempts.served.iter().filter(|call| is_progress(calls.history, call)) {
             let time = calls.time(call);
             let at = self.periods.partition_point(|period| period.time.to < time.to);
             if self.periods.get(at).is_some_and(|period| period.contains(time)) {
-                acknowledged[at] += 1;
+                has_served[at] = true;
             }
         }
-        self.periods.iter().zip(acknowledged).filter(|&(_, count)| count > 0).collect()
+        self.periods
+            .iter()
+            .zip(has_served)
+            .filter_map(|(it, served)| served.then_some(it))
+            .collect()
     }
 
     /// Returns the longest lapse in each gap between two attempts that were served.
@@ -78,7 +81,7 @@ impl<'a> Progress<'a> {
             let lapses = self.periods.iter().filter_map(|period| {
                 let mut lapse = self.stall(period, gap, attempts)?;
                 let can_do_without = period.unhealthy.is_empty()
-                    || serving.iter().any(|(other, _)| other.absent.is_superset(&period.unhealthy));
+                    || serving.iter().any(|other| other.absent.is_superset(&period.unhealthy));
                 if !can_do_without {
                     lapse.excuse = Some(Excuse::NeedsNodes);
                 }
@@ -146,22 +149,5 @@ impl<'a> Progress<'a> {
             sentences,
             excuse,
         })
-    }
-
-    /// Sums up the periods that had writes, given with their number, and came with or after a fault.
-    fn served(&self, serving: &[(&Period<'a>, u64)]) -> Served {
-        let mut served = Served::default();
-        let proven = || self.calls.faults.iter().filter(|it| it.effect() == Effect::Proven);
-        for &(period, writes) in serving {
-            if proven().any(|fault| fault.begin.time <= period.time.from) {
-                served.writes += writes;
-                served.without_minority += if period.absent.is_empty() { 0 } else { writes };
-            }
-        }
-        let last = serving.last().map_or(0, |(period, _)| period.time.from);
-        for fault in proven().filter(|fault| fault.begin.time < last) {
-            *served.faults.entry(fault.fault.clone()).or_default() += 1;
-        }
-        served
     }
 }

@@ -229,8 +229,8 @@ fn the_witness_has_the_first_failure_and_the_last_through_each_healthy_node() {
 #[test]
 fn progress_holds_only_if_a_majority_served_on_its_own() {
     assert_eq!(Story::new().bounce("n1").outcome(), "held");
-    assert_eq!(Story::new().outcome(), "not tested");
-    assert_eq!(Story::new().inject("crash", "n1").refuse(&NODES, 5).outcome(), "not tested");
+    assert_eq!(Story::new().outcome(), "not challenged");
+    assert_eq!(Story::new().inject("crash", "n1").refuse(&NODES, 5).outcome(), "not challenged");
     let mut unbounded = Story::new().twice(stuck_after_restart);
     unbounded.plan.system.failover_time = None;
     assert_eq!(unbounded.outcome(), "no row");

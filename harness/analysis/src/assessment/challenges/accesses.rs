@@ -1,0 +1,177 @@
+//! The client operations of a run as reads and writes of keys, which can be looked up by time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use deposed_core::{Answer, Function};
+use deposed_history::{Call, History, Outcome, Position, Server, ValueRef};
+
+use super::situation::{Situation, State};
+use crate::{Interval, split};
+
+/// What an operation does to a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Reads,
+    /// It changes the key, and later reads show that whatever else is written.
+    Adds,
+    /// It changes the key until the next write.
+    Replaces,
+}
+
+/// One operation on one key. A transaction has one for each step.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Access<'h> {
+    pub(super) call: Call,
+    pub(super) function: Option<Function>,
+    pub(super) role: Role,
+    pub(super) answer: Answer,
+    pub(super) time: Interval,
+    /// The node of its client.
+    pub(super) node: &'h str,
+    /// The node that its reply names, or else that of its client.
+    pub(super) server: &'h str,
+    /// A number that stands for its key within its workload.
+    pub(super) key: usize,
+}
+
+impl Access<'_> {
+    pub(super) fn is_read(&self) -> bool {
+        self.role == Role::Reads
+    }
+
+    pub(super) fn succeeded(&self) -> bool {
+        self.answer == Answer::Progress
+    }
+
+    pub(super) fn is_acknowledged_write(&self) -> bool {
+        !self.is_read() && self.succeeded()
+    }
+
+    /// Returns whether it was invoked after another had completed.
+    pub(super) fn follows(&self, other: &Self) -> bool {
+        self.call.invocation() > other.call.completion().unwrap_or(Position::NEVER)
+    }
+}
+
+/// Decodes the operations of a history, in order of invocation.
+pub(super) fn decode(history: &History) -> Vec<Access<'_>> {
+    let (mut accesses, mut keys) = (Vec::new(), BTreeMap::new());
+    for call in history.calls() {
+        let (op, function) = (history.op(call.invocation()), Function::of(history, call));
+        let node = op.node().unwrap_or_default();
+        let server = call.completion().and_then(|end| Server::of(history.op(end)));
+        let mut add = |key: Option<ValueRef<'_>>, role| {
+            let next = keys.len();
+            accesses.push(Access {
+                call: *call,
+                function,
+                role,
+                answer: Answer::of(history, call),
+                time: Interval::of_operation(history, call),
+                node,
+                server: server.map_or(node, |server| server.node),
+                key: *keys.entry((op.workload(), key.map(ValueRef::to_value))).or_insert(next),
+            });
+        };
+        let (key, argument) = split(history, call.invocation());
+        match function {
+            Some(Function::Txn) => {
+                let steps = argument.as_list().into_iter().flat_map(|steps| steps.iter());
+                for step in steps.filter_map(ValueRef::as_list) {
+                    match step.get(0).and_then(ValueRef::as_str) {
+                        Some("r") => add(step.get(1), Role::Reads),
+                        Some("append") => add(step.get(1), Role::Adds),
+                        _ => add(step.get(1), Role::Replaces),
+                    }
+                }
+            }
+            Some(Function::Read | Function::Watch | Function::Dequeue) => add(key, Role::Reads),
+            Some(Function::Append | Function::Add | Function::Enqueue | Function::Transfer) => {
+                add(key, Role::Adds);
+            }
+            Some(_) => add(key, Role::Replaces),
+            // An operation of a library user's workload may do either.
+            None => {
+                add(key, Role::Reads);
+                add(key, Role::Adds);
+            }
+        }
+    }
+    accesses
+}
+
+/// The accesses that concern one guarantee.
+pub(super) struct Accesses<'a> {
+    pub(super) history: &'a History,
+    /// In order of invocation.
+    pub(super) all: Vec<&'a Access<'a>>,
+    /// The time that the slowest took, in nanoseconds.
+    longest: u64,
+    /// The nodes whose clients ever read successfully.
+    readers: BTreeSet<&'a str>,
+    /// The same for writes.
+    writers: BTreeSet<&'a str>,
+}
+
+impl<'a> Accesses<'a> {
+    pub(super) fn new(history: &'a History, all: Vec<&'a Access<'a>>) -> Self {
+        let served = |reads: bool| {
+            let own = all.iter().filter(|it| it.succeeded() && it.is_read() == reads);
+            BTreeSet::from_iter(own.map(|it| it.node))
+        };
+        let longest = all.iter().map(|it| it.time.length()).max().unwrap_or(0);
+        Self { history, longest, readers: served(true), writers: served(false), all }
+    }
+
+    /// Returns those that were pending at some moment of an interval.
+    pub(super) fn pending_in(&self, time: Interval) -> impl Iterator<Item = &'a Access<'a>> {
+        let earliest = time.from.saturating_sub(self.longest);
+        let later = &self.all[self.all.partition_point(|it| it.time.from < earliest)..];
+        let candidates = later.iter().copied().take_while(move |it| it.time.from <= time.to);
+        candidates.filter(move |it| it.time.overlaps(time))
+    }
+
+    /// Returns the writes that were acknowledged in an interval.
+    pub(super) fn acknowledged_in(&self, time: Interval) -> impl Iterator<Item = &'a Access<'a>> {
+        self.pending_in(time).filter(move |it| it.is_acknowledged_write() && it.time.to <= time.to)
+    }
+
+    /// Returns the writes that the nodes which a fault hit may have missed. If it took out every
+    /// node that writes, those are the last ones before it.
+    pub(super) fn changes(
+        &self,
+        situation: &Situation<'_>,
+    ) -> impl Iterator<Item = &'a Access<'a>> {
+        let is_total = self.writers.iter().all(|node| situation.hits(node));
+        let (time, invoked) = match situation.state {
+            State::Serving => (situation.and_after(), situation.during.from),
+            _ if is_total => (situation.before, 0),
+            _ => (situation.during, situation.during.from),
+        };
+        self.acknowledged_in(time).filter(move |write| write.time.from >= invoked)
+    }
+
+    /// Returns whether a request reached a node that a fault hit when that node was least likely to
+    /// be up to date, and could have answered wrongly.
+    ///
+    /// A node that runs and refuses such a request has passed the test, unless it refuses them all.
+    pub(super) fn reached(&self, access: &Access<'_>, situation: &Situation<'_>) -> bool {
+        let Some(completion) = access.call.completion() else { return false };
+        let served = if access.is_read() { &self.readers } else { &self.writers };
+        let error = self.history.op(completion).error().as_str().unwrap_or_default();
+        let was_sent = served.contains(access.node) && !error.starts_with("no client");
+        let is_refused = was_sent && access.call.outcome() == Outcome::Fail;
+        let (time, back) = (access.time, situation.back());
+        let counts = match situation.state {
+            State::Serving => access.succeeded(),
+            // Silence is the right answer of a node that cannot ask its peers.
+            State::CutOff => was_sent && time.from <= back,
+            // The node learns what it has missed within moments, so only a waiting request counts.
+            State::Paused => (access.succeeded() || is_refused) && time.distance(back) == 0,
+            State::Stopped => {
+                access.succeeded() && time.to >= back || is_refused && time.from >= back
+            }
+        };
+        counts && (situation.hits(access.node) || situation.hits(access.server))
+    }
+}

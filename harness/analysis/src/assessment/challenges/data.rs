@@ -1,0 +1,179 @@
+//! The challenges of the guarantees about data: that writes survive, and that reads and watches
+//! show them.
+
+use std::collections::BTreeMap;
+
+use deposed_core::{FaultFamily, Function};
+use deposed_history::fencing::LogEvent;
+use deposed_history::{History, Outcome, Position, ValueRef};
+
+use super::accesses::{Access, Accesses, Role};
+use super::situation::{Challenged, SPARED_LEADER, Situation, State, require};
+use crate::split;
+
+/// Tells which writes a later read could have missed.
+pub(super) struct ReadBack<'a> {
+    accesses: &'a Accesses<'a>,
+    /// The successful accesses of each key up to its last read, in order of invocation.
+    by_key: BTreeMap<usize, Vec<&'a Access<'a>>>,
+    /// Whether the log of a resource shows every write that took effect.
+    is_logged: bool,
+}
+
+impl<'a> ReadBack<'a> {
+    pub(super) fn new(accesses: &'a Accesses<'a>) -> Self {
+        let mut by_key = BTreeMap::<_, Vec<_>>::new();
+        for &access in accesses.all.iter().filter(|it| it.succeeded()) {
+            by_key.entry(access.key).or_default().push(access);
+        }
+        for own in by_key.values_mut() {
+            own.truncate(own.iter().rposition(|it| it.is_read()).map_or(0, |last| last + 1));
+        }
+        Self { accesses, by_key, is_logged: has_resource_log(accesses.history) }
+    }
+
+    /// Durability is challenged if a fault struck the nodes that held a write which they had only
+    /// just acknowledged, and that write was then read back.
+    pub(super) fn durability(&self, situation: &Situation<'_>) -> Challenged {
+        require(!situation.spared_leader, SPARED_LEADER)?;
+        // Any majority that keeps its memory makes up for a minority that did not sync.
+        let needs_majority = situation.family == FaultFamily::PowerLoss
+            && situation.fault.is_some_and(|fault| fault.hits().is_empty());
+        require(situation.hit_majority || !needs_majority, "no majority lost its power")?;
+        let time = match situation.state {
+            State::Serving => situation.and_after(),
+            _ => situation.before,
+        };
+        let mut writes = self.accesses.acknowledged_in(time).peekable();
+        require(writes.peek().is_some(), "no write had just been acknowledged")?;
+        let missing = "no read and no log of the resource shows which writes took effect";
+        require(writes.any(|write| self.shows(write, situation)), missing)
+    }
+
+    /// A write can take effect twice if a fault interrupts it, so that somebody sends it again.
+    pub(super) fn writes_once(&self, situation: &Situation<'_>) -> Challenged {
+        require(!situation.spared_leader, SPARED_LEADER)?;
+        let pending = self.accesses.pending_in(situation.during);
+        let mut writes =
+            pending.filter(|it| !it.is_read() && it.call.outcome() != Outcome::Fail).peekable();
+        require(writes.peek().is_some(), "no write was in flight")?;
+        let missing = "no read and no log of the resource shows which writes took effect";
+        require(writes.any(|write| self.shows(write, situation)), missing)
+    }
+
+    /// Returns whether a write's key was read after a fault had struck, and before it was replaced.
+    fn shows(&self, write: &Access<'_>, situation: &Situation<'_>) -> bool {
+        if self.is_logged {
+            return true;
+        }
+        let own = self.by_key.get(&write.key).map_or(&[][..], Vec::as_slice);
+        let mut replaced = Position::NEVER;
+        for later in &own[own.partition_point(|it| !it.follows(write))..] {
+            // A node that is out of the cluster still has what the others may have lost.
+            let from =
+                if situation.hits(later.node) { situation.back() } else { situation.during.from };
+            match later.role {
+                _ if later.call.invocation() > replaced => return false,
+                Role::Reads if later.time.from >= from => return true,
+                Role::Replaces => replaced = replaced.min(later.call.last_event()),
+                Role::Reads | Role::Adds => {}
+            }
+        }
+        false
+    }
+}
+
+/// Returns whether the history has the log of a resource that took writes.
+pub(super) fn has_resource_log(history: &History) -> bool {
+    history.ops().any(|op| matches!(LogEvent::parse(op), Some(LogEvent::Write { .. })))
+}
+
+/// Fresh reads, and the models that imply them, are challenged if a key changed during a fault, and a
+/// read of that key then reached a node that the fault hit.
+pub(super) fn fresh_reads(accesses: &Accesses<'_>, situation: &Situation<'_>) -> Challenged {
+    let mut changed = BTreeMap::new();
+    for write in accesses.changes(situation) {
+        changed.entry(write.key).or_insert(write);
+    }
+    require(!changed.is_empty(), NO_CHANGE)?;
+    let is_challenge = |read: &Access<'_>| {
+        read.is_read()
+            && changed.get(&read.key).is_some_and(|write| read.follows(write))
+            && accesses.reached(read, situation)
+    };
+    let missing = match situation.state {
+        _ if situation.fault.is_none() => "no read followed an acknowledged write",
+        State::Paused => "no read of a changed key was waiting when the node resumed",
+        _ => "no read of a changed key reached a node that was hit",
+    };
+    require(accesses.pending_in(situation.and_after()).any(is_challenge), missing)
+}
+
+pub(super) const NO_CHANGE: &str = "no write was acknowledged meanwhile";
+
+/// A node can return data that nobody wrote only if it answers a read.
+pub(super) fn integrity(accesses: &Accesses<'_>, situation: &Situation<'_>) -> Challenged {
+    let mut reads = accesses.pending_in(situation.and_after()).filter(|it| it.is_read());
+    let is_answered = |read: &Access<'_>| {
+        read.succeeded() && situation.hits(read.node) && read.time.to >= situation.back()
+    };
+    require(reads.any(is_answered), "no node that was hit answered a read")
+}
+
+/// A series of polls in which one client always asked for the events after the last that it had got.
+/// Any other request makes a client subscribe anew, which would hide a subscription that has died.
+pub(super) struct Subscription<'a> {
+    node: &'a str,
+    /// The time of the first answer, in nanoseconds.
+    opened: u64,
+    /// The start of the last poll that delivered events.
+    last_delivery: Option<u64>,
+}
+
+/// Returns the subscriptions of a run with `threads` clients.
+pub(super) fn subscriptions<'a>(accesses: &Accesses<'a>, threads: usize) -> Vec<Subscription<'a>> {
+    let (history, mut all) = (accesses.history, Vec::new());
+    let field = |at, name| split(history, at).1.as_map()?.get(name);
+    // For each thread, the revision that it has reached and the index of its subscription.
+    let mut open = BTreeMap::new();
+    for poll in accesses.all.iter().filter(|it| it.function == Some(Function::Watch)) {
+        let client = history.op(poll.call.invocation()).process().client_id();
+        let thread = client.map(|id| (id.0 as usize).checked_rem(threads).unwrap_or(id.0 as usize));
+        let after = field(poll.call.invocation(), "after").and_then(ValueRef::as_int);
+        if open.get(&thread).is_some_and(|&(reached, _)| reached != after) {
+            open.remove(&thread);
+        }
+        let Some(answer) = poll.call.acknowledgement() else { continue };
+        let (reached, index) = open.entry(thread).or_insert_with(|| {
+            all.push(Subscription { node: poll.node, opened: poll.time.to, last_delivery: None });
+            (after, all.len() - 1)
+        });
+        let events = field(answer, "events").and_then(ValueRef::as_list);
+        if let Some(last) = events.and_then(|events| events.iter().next_back()) {
+            *reached = last.as_pair().and_then(|(revision, _)| revision.as_int());
+            all[*index].last_delivery = Some(poll.time.from);
+        }
+    }
+    all
+}
+
+/// Watches are challenged if one was open on a node that a fault hit, changes happened meanwhile,
+/// and the same subscription went on to deliver events.
+pub(super) fn watches(
+    accesses: &Accesses<'_>,
+    subscriptions: &[Subscription<'_>],
+    situation: &Situation<'_>,
+) -> Challenged {
+    if situation.fault.is_none() {
+        let has_delivered = subscriptions.iter().any(|it| it.last_delivery.is_some());
+        return require(has_delivered, "no watch delivered an event");
+    }
+    require(accesses.changes(situation).next().is_some(), NO_CHANGE)?;
+    let went_on = |it: &Subscription<'_>| {
+        situation.hits(it.node)
+            && it.opened < situation.during.from
+            && it.last_delivery >= Some(situation.back())
+    };
+    let missing = "no watch that was open on a node that was hit delivered events afterwards";
+    require(subscriptions.iter().any(went_on), missing)
+}

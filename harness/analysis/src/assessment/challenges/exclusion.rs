@@ -1,0 +1,124 @@
+//! The challenges of the guarantees that one party acts at a time: one lock holder, one leader, and
+//! no write under a superseded token.
+
+use std::collections::BTreeMap;
+
+use deposed_core::{Answer, Function};
+use deposed_history::ValueRef;
+
+use super::accesses::{Access, Accesses};
+use super::situation::{Challenged, SPARED_LEADER, Situation, State, require};
+use crate::{Interval, Timeline, reply_field, split};
+
+/// The time from the grant of a lock until its holder gave it up. Times are in nanoseconds.
+pub(super) struct Hold<'a> {
+    grant: &'a Access<'a>,
+    /// `None` for a lock that does not expire.
+    lease: Option<u64>,
+    /// The requests to renew it, whatever became of them.
+    renewals: Vec<&'a Access<'a>>,
+    /// The start of the first request to release it.
+    released: u64,
+}
+
+impl Hold<'_> {
+    /// Returns whether it was certainly held when a fault struck, and its holder wanted to keep it
+    /// for as long as the fault lasted.
+    fn spans(&self, Interval { from, to }: Interval) -> bool {
+        if self.grant.time.to > from || self.released < to {
+            return false;
+        }
+        let Some(lease) = self.lease else { return true };
+        let renewals = || self.renewals.iter().copied();
+        let granted = renewals().chain([self.grant]).filter(|it| it.succeeded());
+        let starts = granted.map(|it| it.time.from).filter(|&start| start <= from);
+        let expiry = starts.max().unwrap_or(0).saturating_add(lease);
+        let is_renewed = renewals().any(|it| (from..=to).contains(&it.time.from));
+        expiry > from && (expiry > to || is_renewed)
+    }
+}
+
+/// Returns the holds of all locks.
+pub(super) fn holds<'a>(accesses: &Accesses<'a>) -> Vec<Hold<'a>> {
+    let (history, mut holds, mut by_token) = (accesses.history, Vec::new(), BTreeMap::new());
+    for &access in &accesses.all {
+        let granted = |name| reply_field(history, &access.call, name).and_then(ValueRef::as_int);
+        let sent = || split(history, access.call.invocation()).1.as_map()?.get("token")?.as_int();
+        if access.function == Some(Function::Acquire) && access.succeeded() {
+            by_token.insert((access.key, granted("token")), holds.len());
+            let lease = granted("lease_ms").map(|ms| ms.unsigned_abs().saturating_mul(1_000_000));
+            holds.push(Hold { grant: access, lease, renewals: Vec::new(), released: u64::MAX });
+        } else if let Some(&index) = by_token.get(&(access.key, sent())) {
+            let hold = &mut holds[index];
+            match access.function {
+                Some(Function::Renew) => hold.renewals.push(access),
+                Some(Function::Release) => hold.released = hold.released.min(access.time.from),
+                _ => {}
+            }
+        }
+    }
+    holds
+}
+
+/// Locks are challenged if one was held and renewed throughout a fault of the leader, and another
+/// client asked for it as soon as that leader was back.
+pub(super) fn locks(
+    accesses: &Accesses<'_>,
+    holds: &[Hold<'_>],
+    situation: &Situation<'_>,
+) -> Challenged {
+    let answered = accesses.pending_in(Interval { from: situation.back(), to: situation.end });
+    let mut requests = answered
+        .filter(|it| it.function == Some(Function::Acquire) && it.answer != Answer::Unserved);
+    if situation.fault.is_none() {
+        let missing = "fewer than two requests for a lock were answered";
+        return require(requests.nth(1).is_some(), missing);
+    }
+    require(!situation.spared_leader, SPARED_LEADER)?;
+    let mut held = Vec::from_iter(holds.iter().filter(|hold| hold.spans(situation.during)));
+    require(!held.is_empty(), "no client kept a lock from its beginning to its end")?;
+    // A leader that keeps its memory can only be wrong about a lease that may have run out.
+    if matches!(situation.state, State::CutOff | State::Paused) {
+        held.retain(|hold| hold.lease.unwrap_or(0) < situation.during.length());
+        require(!held.is_empty(), "it was shorter than the lease of a lock")?;
+    }
+    let is_rival = |request: &Access<'_>| held.iter().any(|hold| hold.grant.key == request.key);
+    require(requests.any(is_rival), "nobody asked for a held lock right after it")
+}
+
+/// Fencing is challenged by a write with a superseded token during a fault or right after it.
+/// `stale_writes` are the times of such writes.
+pub(super) fn fencing(stale_writes: &[Interval], situation: &Situation<'_>) -> Challenged {
+    let is_challenge = stale_writes.iter().any(|write| write.overlaps(situation.and_after()));
+    require(is_challenge, "no write with a superseded token was seen to reach the resource")
+}
+
+/// Leadership is challenged if clients wrote through a successor while a fault held the old leader,
+/// and others still sent their writes to the old one.
+pub(super) fn one_leader(
+    accesses: &Accesses<'_>,
+    timeline: &Timeline,
+    situation: &Situation<'_>,
+) -> Challenged {
+    if situation.fault.is_none() {
+        return Ok(());
+    }
+    require(timeline.polled, "no leader was observed, which takes [primaries]")?;
+    require(!situation.spared_leader, SPARED_LEADER)?;
+    let mut failovers = Vec::from_iter(timeline.failovers.iter().filter(|failover| {
+        situation.hits(&failover.change.from.node)
+            && situation.and_after().distance(failover.change.time) == 0
+    }));
+    require(!failovers.is_empty(), "no failover was seen")?;
+    failovers.retain(|failover| failover.tested_old_leader());
+    let missing = "no client wrote through a new leader while a fault held the old one";
+    require(!failovers.is_empty(), missing)?;
+    let asks_old_leader = |write: &Access<'_>| {
+        let mut changes = failovers.iter().map(|failover| &failover.change);
+        !write.is_read()
+            && changes.any(|it| write.node == it.from.node && write.time.from >= it.earliest)
+            && accesses.reached(write, situation)
+    };
+    let is_asked = accesses.pending_in(situation.and_after()).any(asks_old_leader);
+    require(is_asked, "no write reached the old leader after it was replaced")
+}

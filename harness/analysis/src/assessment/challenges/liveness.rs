@@ -1,0 +1,82 @@
+//! The challenges of the guarantees that every run has: that the store keeps running, serves while
+//! it can, and ends up with equal replicas.
+
+use deposed_history::fencing::final_phase;
+use deposed_history::{Position, state_samples};
+
+use super::accesses::Accesses;
+use super::situation::{Challenged, SPARED_LEADER, Situation, State, require};
+use crate::checks::{compared_digests, compared_reads};
+use crate::{Assessment, Gap, Interval};
+
+/// A store can crash on a fault, or serve what it has damaged, only if it works on afterwards.
+pub(super) fn served_since(accesses: &Accesses<'_>, situation: &Situation<'_>) -> Challenged {
+    let mut later = accesses.pending_in(Interval { from: situation.during.from, to: u64::MAX });
+    require(later.any(|it| it.succeeded()), "no operation succeeded")
+}
+
+/// Every fault challenges recovery, which the final phase shows.
+pub(super) fn recovery(accesses: &Accesses<'_>, situation: &Situation<'_>) -> Challenged {
+    if situation.fault.is_some() {
+        return Ok(());
+    }
+    let start = final_phase(accesses.history).unwrap_or(Position::NEVER);
+    let mut finals = accesses.all.iter().rev().take_while(|it| it.call.invocation() > start);
+    require(finals.any(|it| it.succeeded()), "no operation succeeded in the final phase")
+}
+
+/// Progress is challenged if a fault kept the leader out, and the healthy majority served a write
+/// meanwhile. One or two nodes have no such majority, and must serve once the fault is healed.
+pub(super) fn progress(
+    assessment: &Assessment<'_>,
+    accesses: &Accesses<'_>,
+    situation: &Situation<'_>,
+) -> Challenged {
+    let Some(fault) = situation.fault else { return Ok(()) };
+    require(!situation.spared_leader, SPARED_LEADER)?;
+    let nodes = assessment.run.plan.cluster.nodes.len();
+    if nodes <= 2 {
+        let after = Interval { from: situation.during.to, to: assessment.load_ns };
+        return require(
+            accesses.acknowledged_in(after).next().is_some(),
+            "no write was served after it",
+        );
+    }
+    let absent = fault.absent_nodes().len();
+    let is_outage = situation.state != State::Serving && absent > 0 && 2 * absent < nodes;
+    require(is_outage, "it did not take a minority entirely out of the cluster")?;
+    let mut writes = accesses.acknowledged_in(situation.during);
+    let is_served =
+        writes.any(|it| it.time.from >= situation.during.from && !situation.hits(it.server));
+    require(is_served, "the other nodes served no write while it lasted")
+}
+
+/// Explains why the data of some replica was not compared with another's: by digests at one
+/// position, or by final reads that name who served them. An equal position is no evidence, and
+/// neither is a read through a node, which may have passed it on.
+pub(super) fn uncompared_replicas(assessment: &Assessment<'_>) -> Option<Gap> {
+    let history = assessment.run.history;
+    let samples = state_samples(history).unwrap_or_default();
+    let mut compared = compared_reads(history);
+    compared.extend(compared_digests(&samples));
+    let mut uncompared: Vec<&str> = if samples.is_empty() {
+        assessment.run.plan.cluster.client_nodes.iter().map(String::as_str).collect()
+    } else {
+        samples.iter().map(|sample| &*sample.state.node).collect()
+    };
+    uncompared.sort_unstable();
+    uncompared.dedup();
+    uncompared.retain(|node| !compared.contains(node));
+    if uncompared.is_empty() && !compared.is_empty() {
+        return None;
+    }
+    let nodes = uncompared.join(", ");
+    Some(if samples.iter().any(|sample| sample.state.digest.is_some()) {
+        Gap::new(format!("{nodes} gave no digest at the same position as another node"))
+    } else if compared.is_empty() {
+        Gap::new("no digest and no read showed the data of more than one replica")
+            .advice("add a `digest` to [state], or read from each replica and name it in `node`")
+    } else {
+        Gap::new(format!("{nodes} did not serve a final read of every key"))
+    })
+}

@@ -1,0 +1,278 @@
+//! Reads from a history which injections challenged each guarantee.
+//!
+//! A challenge is a fault during which a store without the guarantee would have been caught. Only
+//! a guarantee that was challenged is said to have held. Each has one definition, a function of a
+//! [`Situation`], because many checkers can convict under one guarantee. A checker that knows better
+//! supplies its own in [`Figures::challenges`](deposed_checkers::Figures::challenges).
+//!
+//! A definition is first applied to the whole run. If it fails even there, the workload never
+//! produced the operations that test the guarantee, and the run is `unknown`. If only the faults
+//! missed those operations, the guarantee is not challenged and the run can still be `valid`: a
+//! short run cannot make every situation, and a validation must.
+
+mod accesses;
+mod data;
+mod exclusion;
+mod liveness;
+mod situation;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::slice;
+
+use deposed_checkers::{Challenges, Guarantee};
+use deposed_core::{FaultFamily, SUSPENSION_OPTION, wrong_times};
+use deposed_history::fencing::final_phase;
+use deposed_history::{Effect, Injection, Position};
+
+use self::accesses::{Access, Accesses};
+use self::data::ReadBack;
+pub(crate) use self::situation::hit_nodes;
+use self::situation::{Challenged, SPARED_LEADER, Situation, State, require};
+use super::standing::Standing;
+use crate::stale_writes::stale_writes;
+use crate::validation::Column;
+use crate::{Assessment, Gap, Interval, SECOND};
+
+/// A function that decides whether a situation challenged one guarantee.
+type Definition<'a> = Box<dyn Fn(&Situation<'_>) -> Challenged + 'a>;
+
+/// The operations and the proven injections of a run, prepared for all guarantees.
+pub(crate) struct Scene<'a> {
+    assessment: &'a Assessment<'a>,
+    accesses: Vec<Access<'a>>,
+    situations: Vec<Situation<'a>>,
+}
+
+impl<'a> Scene<'a> {
+    pub(crate) fn new(assessment: &'a Assessment<'a>) -> Self {
+        let proven = assessment.faults.iter().filter(|fault| fault.effect() == Effect::Proven);
+        let situations = proven.map(|fault| Situation::new(assessment, fault)).collect();
+        Self { assessment, accesses: accesses::decode(assessment.run.history), situations }
+    }
+
+    /// Decides whether a guarantee that no anomaly breaks held, or was not challenged.
+    pub(crate) fn weigh(&self, guarantee: Guarantee) -> Standing {
+        let is_calm = self.assessment.faults.is_empty();
+        if let Some(gap) = self.doubt(guarantee) {
+            return Standing::not_tested(gap, false);
+        }
+        if is_calm && guarantee == Guarantee::Recovery {
+            return Standing::not_challenged("no fault was injected");
+        }
+        let checks = self.assessment.analyses();
+        let supplied =
+            Vec::from_iter(checks.filter_map(|it| it.figures.challenges.get(&guarantee)));
+        let accesses = self.accesses_of(guarantee);
+        let definition = self.definition(guarantee, &accesses);
+        if let Err(missing) = definition(&Situation::WHOLE_RUN)
+            && supplied.is_empty()
+        {
+            let gap = Gap::new(missing).advice(self.advice(guarantee));
+            return Standing::not_tested(gap, self.is_required(guarantee));
+        }
+
+        let (mut challenges, mut missed) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+        for situation in &self.situations {
+            let Some(fault) = situation.fault else { continue };
+            if !Column::of(situation.family, !fault.hits().is_empty()).can_challenge(guarantee) {
+                continue;
+            }
+            let outcome = match &supplied[..] {
+                [] => self.apply(&definition, guarantee, situation),
+                own => lists(own, fault),
+            };
+            match self.could_convict(guarantee, situation, fault).and(outcome) {
+                Ok(()) => challenges.entry(fault.fault.clone()).or_default().push(fault.id),
+                Err(SPARED_LEADER) if missed.contains_key(&fault.fault) => {}
+                Err(missing) => _ = missed.insert(fault.fault.clone(), missing.to_owned()),
+            }
+        }
+        missed.retain(|fault, _| !challenges.contains_key(fault));
+        if !challenges.is_empty() || is_calm && Column::NoFaults.can_challenge(guarantee) {
+            return Standing::Held { challenges, missed };
+        }
+        match missed.iter().min_by_key(|(_, missing)| *missing == SPARED_LEADER) {
+            Some((fault, missing)) => {
+                Standing::NotChallenged { reason: format!("{fault}: {missing}"), missed }
+            }
+            None if is_calm => Standing::not_challenged("no fault was injected"),
+            None => Standing::not_challenged("no fault that can break it took effect"),
+        }
+    }
+
+    fn definition<'s>(
+        &'s self,
+        guarantee: Guarantee,
+        accesses: &'s Accesses<'s>,
+    ) -> Definition<'s> {
+        let assessment = self.assessment;
+        match guarantee {
+            Guarantee::Durability | Guarantee::Fifo => {
+                let reads = ReadBack::new(accesses);
+                Box::new(move |it| reads.durability(it))
+            }
+            Guarantee::WritesOnce => {
+                let reads = ReadBack::new(accesses);
+                Box::new(move |it| reads.writes_once(it))
+            }
+            Guarantee::LinearizableReads
+            | Guarantee::Linearizability
+            | Guarantee::Isolation
+            | Guarantee::CounterBounds => Box::new(|it| data::fresh_reads(accesses, it)),
+            Guarantee::Integrity => Box::new(|it| data::integrity(accesses, it)),
+            Guarantee::ChangeEvents => {
+                let open = data::subscriptions(accesses, assessment.run.plan.load.concurrency);
+                Box::new(move |it| data::watches(accesses, &open, it))
+            }
+            Guarantee::MutualExclusion => {
+                let holds = exclusion::holds(accesses);
+                Box::new(move |it| exclusion::locks(accesses, &holds, it))
+            }
+            Guarantee::Fencing => {
+                let history = assessment.run.history;
+                let writes = stale_writes(history).into_iter();
+                let times = Vec::from_iter(writes.map(|it| Interval::of_operation(history, it)));
+                Box::new(move |it| exclusion::fencing(&times, it))
+            }
+            Guarantee::OneLeader => {
+                Box::new(|it| exclusion::one_leader(accesses, &assessment.timeline, it))
+            }
+            // A replica that has missed nothing has no reason to differ.
+            Guarantee::Convergence => {
+                Box::new(|it| require(accesses.changes(it).next().is_some(), data::NO_CHANGE))
+            }
+            Guarantee::Recovery => Box::new(|it| liveness::recovery(accesses, it)),
+            Guarantee::Progress => Box::new(|it| liveness::progress(assessment, accesses, it)),
+            Guarantee::NoCrash | Guarantee::Damage => {
+                Box::new(|it| liveness::served_since(accesses, it))
+            }
+            Guarantee::LeaseExpiry | Guarantee::Other => Box::new(|it| {
+                liveness::served_since(accesses, it)?;
+                require(it.fault.is_none(), "its checker does not say which faults challenge it")
+            }),
+        }
+    }
+
+    /// Applies a definition. A wrong clock makes a node serve stale data only once that node is out
+    /// of touch, so it challenges such guarantees together with a partition or a pause.
+    fn apply(
+        &self,
+        definition: &Definition<'_>,
+        guarantee: Guarantee,
+        situation: &Situation<'_>,
+    ) -> Challenged {
+        use Guarantee::{CounterBounds, Isolation, Linearizability, LinearizableReads, OneLeader};
+        let needs_outage = matches!(
+            guarantee,
+            LinearizableReads | Linearizability | Isolation | CounterBounds | OneLeader
+        );
+        if situation.family != FaultFamily::Clock || !needs_outage {
+            return definition(situation);
+        }
+        let outages = self.situations.iter().filter(|other| {
+            matches!(other.state, State::CutOff | State::Paused) && situation.coincides_with(other)
+        });
+        let alone = Err("the node with the wrong clock was never cut off or paused");
+        outages.map(definition).reduce(Result::or).unwrap_or(alone)
+    }
+
+    /// Rules out the injections under which no store would have been convicted.
+    fn could_convict(
+        &self,
+        _guarantee: Guarantee,
+        situation: &Situation<'_>,
+        fault: &Injection,
+    ) -> Challenged {
+        let system = &self.assessment.run.plan.system;
+        // A store that declares a bound is excused beyond it. Any other has timers to outrun.
+        let least_ns =
+            if system.guarantees.clock_error_ms > 0 || system.guarantees.clock_drift > 0.0 {
+                system.guarantees.clock_error_ms * 1_000_000 / 2
+            } else {
+                system.failover_time.map_or(SECOND, |time| time.as_nanos() as u64)
+            };
+        let errors =
+            wrong_times(slice::from_ref(fault), situation.during.to).into_values().flatten();
+        let largest = errors
+            .map(|it| it.ahead_min_ns.unsigned_abs().max(it.ahead_max_ns.unsigned_abs()))
+            .max();
+        require(largest.is_none_or(|ns| ns >= least_ns), "the clock was hardly wrong")
+    }
+
+    /// Returns the accesses of the workloads that exist to test a guarantee, or else all.
+    fn accesses_of(&self, guarantee: Guarantee) -> Accesses<'_> {
+        let (history, workloads) =
+            (self.assessment.run.history, &self.assessment.run.plan.workload);
+        // The final reads overlap no other transaction, and never go to a replica.
+        let end = final_phase(history).filter(|_| guarantee == Guarantee::Isolation);
+        let counts = |access: &&Access<'_>| {
+            let workload = history.op(access.call.invocation()).workload();
+            access.call.invocation() < end.unwrap_or(Position::NEVER)
+                && (!self.is_promised(guarantee)
+                    || workloads.guarantees_of(workload).contains(&guarantee))
+        };
+        Accesses::new(history, self.accesses.iter().filter(counts).collect())
+    }
+
+    /// Returns why a guarantee cannot be said to have held, although no setting of a run would help.
+    fn doubt(&self, guarantee: Guarantee) -> Option<Gap> {
+        match guarantee {
+            Guarantee::Convergence => liveness::uncompared_replicas(self.assessment),
+            Guarantee::Progress => {
+                let (_, lapse) = self.assessment.recovery.lapses().next()?;
+                Some(Gap::new(lapse.describe()))
+            }
+            _ => None,
+        }
+    }
+
+    fn is_promised(&self, guarantee: Guarantee) -> bool {
+        self.assessment.run.plan.workload.guarantees.contains(&guarantee)
+    }
+
+    /// Returns whether the plan was meant to produce operations that test a guarantee.
+    fn is_required(&self, guarantee: Guarantee) -> bool {
+        let (run, timeline) = (self.assessment.run, &self.assessment.timeline);
+        let sends_stale_tokens = if run.plan.workload.tests_failover {
+            // A primary that a lease or a power switch stops in time never sends one.
+            !timeline.failovers.is_empty() && !data::has_resource_log(run.history)
+        } else {
+            run.plan.workload.options.get(SUSPENSION_OPTION) != Some(&0)
+        };
+        match guarantee {
+            Guarantee::Recovery => true,
+            Guarantee::Fencing => self.is_promised(guarantee) && sends_stale_tokens,
+            _ => self.is_promised(guarantee),
+        }
+    }
+
+    /// Says how to get the operations that test a guarantee.
+    fn advice(&self, guarantee: Guarantee) -> &'static str {
+        let run = self.assessment.run;
+        match guarantee {
+            Guarantee::Durability | Guarantee::WritesOnce => {
+                "collect the resource's log, or use a workload that reads"
+            }
+            Guarantee::Fencing if !run.plan.workload.tests_failover => {
+                "raise --time to many leases; a lock must be freed when its holder is suspended, \
+                 and a client must report a refusal as `stale-token`"
+            }
+            Guarantee::Fencing if data::has_resource_log(run.history) => {
+                "use --faults pause:primaries; a leader that stops in time sends no such write"
+            }
+            Guarantee::Fencing => "collect the resource's log",
+            Guarantee::Recovery => "give the workload a final phase",
+            _ => "see the errors of its operations, or raise --time or --rate",
+        }
+    }
+}
+
+/// Returns whether any checker lists an injection among its challenges.
+fn lists<'c>(supplied: &[&'c Challenges], fault: &Injection) -> Result<(), &'c str> {
+    if supplied.iter().any(|it| it.injections.contains(&fault.id)) {
+        return Ok(());
+    }
+    Err(&supplied[0].missing)
+}

@@ -1,0 +1,155 @@
+//! One injection as the definitions of challenges see it: whom it hit, how, and when.
+
+use deposed_core::{FaultFamily, damages_data};
+use deposed_history::{FaultImpact, Injection, Value};
+
+use crate::faults::family;
+use crate::{Assessment, Interval, SECOND};
+
+/// The time before a fault in which a store may not yet have synced or replicated a write.
+const JUST_BEFORE: u64 = SECOND;
+/// The shortest time after healing that counts as right after a fault. A longer failover time
+/// replaces it.
+const RIGHT_AFTER: u64 = 3 * SECOND;
+
+/// Whether a situation challenged a guarantee. The error says what was missing, as a clause in which
+/// "it" is the fault.
+pub(super) type Challenged = Result<(), &'static str>;
+
+/// What most faults of a run are missing, and so the least telling thing to report.
+pub(super) const SPARED_LEADER: &str = "it hit neither the leader nor a majority";
+
+/// States one condition of a challenge, and what is missing unless it holds.
+pub(super) const fn require(holds: bool, missing: &'static str) -> Challenged {
+    if holds { Ok(()) } else { Err(missing) }
+}
+
+/// What a fault does to the nodes that it hits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    /// They stay in the cluster, with a wrong clock or a failing disk, for example.
+    Serving,
+    /// They run and clients reach them, but their peers do not.
+    CutOff,
+    /// They stand still, and then go on with the requests that have waited.
+    Paused,
+    /// They end, and start again from their disks.
+    Stopped,
+}
+
+/// A proven injection, or a whole run regardless of its faults. Times are in nanoseconds.
+pub(super) struct Situation<'a> {
+    /// `None` for the whole run.
+    pub(super) fault: Option<&'a Injection>,
+    pub(super) family: FaultFamily,
+    pub(super) state: State,
+    /// The nodes that it hit. Empty if it concerns all alike.
+    hit: Vec<&'a str>,
+    /// Whether it hit most of the nodes.
+    pub(super) hit_majority: bool,
+    /// Whether it left the leader in office and a majority with it, so that little was at stake.
+    pub(super) spared_leader: bool,
+    /// The time just before it, up to the moment at which it had certainly struck.
+    pub(super) before: Interval,
+    /// The time for which it lasted.
+    pub(super) during: Interval,
+    /// The end of the time right after it.
+    pub(super) end: u64,
+}
+
+impl<'a> Situation<'a> {
+    /// The whole run, in which the operations that a challenge needs must at least occur.
+    pub(super) const WHOLE_RUN: Self = Self {
+        fault: None,
+        family: FaultFamily::Other,
+        state: State::Serving,
+        hit: Vec::new(),
+        hit_majority: true,
+        spared_leader: false,
+        before: Interval { from: 0, to: 0 },
+        during: Interval { from: 0, to: u64::MAX },
+        end: u64::MAX,
+    };
+
+    pub(super) fn new(assessment: &Assessment<'_>, fault: &'a Injection) -> Self {
+        use FaultFamily::{Damage, Membership, Operation, Other, Partition, Pause, Upgrade};
+        let plan = assessment.run.plan;
+        let family = if damages_data(fault) { Damage } else { family(fault) };
+        let state = match (fault.impact, family) {
+            (FaultImpact::Stops | FaultImpact::CorruptsData, _) => State::Stopped,
+            (_, Partition) => State::CutOff,
+            (_, Pause) if !fault.absent_nodes().is_empty() => State::Paused,
+            _ => State::Serving,
+        };
+
+        // A fault that waited for a crash point was merely armed until it was recorded as applied.
+        let applied = fault.applied.unwrap_or(fault.begin).time;
+        let begin = if fault.hits().is_empty() { fault.begin.time } else { applied };
+        // An upgrade or a command of the manual does its work while it is being applied.
+        let from = if family.is_disruptive() { applied } else { begin };
+        let healed = fault.healed.map_or(u64::MAX, |healed| healed.time);
+        let to = match state {
+            State::CutOff | State::Paused => fault.heal.map_or(healed, |heal| heal.time),
+            State::Serving | State::Stopped => healed,
+        };
+        let before = Interval { from: begin.saturating_sub(JUST_BEFORE), to: from };
+        let failover_time = plan.system.failover_time.unwrap_or_default().as_nanos() as u64;
+
+        let hit = hit_nodes(fault);
+        let clients = &plan.cluster.client_nodes;
+        let hit_clients = clients.iter().filter(|node| hit.contains(&node.as_str())).count();
+        let hit_majority =
+            2 * hit.len() > plan.cluster.nodes.len() || 2 * hit_clients > clients.len();
+        let terms = &assessment.timeline.terms;
+        let hit_leader =
+            terms.iter().any(|it| it.time.overlaps(before) && hit.contains(&&*it.node));
+        // These change the cluster as a whole, whichever node they begin with.
+        let is_general = matches!(family, Membership | Damage | Operation | Upgrade | Other);
+        Self {
+            fault: Some(fault),
+            family,
+            state,
+            hit,
+            hit_majority,
+            spared_leader: !(terms.is_empty() || hit_leader || hit_majority || is_general),
+            before,
+            during: Interval { from, to },
+            end: healed.saturating_add(failover_time.max(RIGHT_AFTER)),
+        }
+    }
+
+    /// Returns whether it hit a node.
+    pub(super) fn hits(&self, node: &str) -> bool {
+        self.hit.is_empty() || self.hit.contains(&node)
+    }
+
+    /// Returns whether it hit a node while another fault hit the same one.
+    pub(super) fn coincides_with(&self, other: &Self) -> bool {
+        self.during.overlaps(other.during) && other.hit.iter().any(|node| self.hits(node))
+    }
+
+    /// Returns the time during it and right after it.
+    pub(super) const fn and_after(&self) -> Interval {
+        Interval { from: self.during.from, to: self.end }
+    }
+
+    /// Returns the time from which the nodes that it hit were in the cluster, and could do harm.
+    pub(super) const fn back(&self) -> u64 {
+        match self.state {
+            State::Serving => self.during.from,
+            _ => self.during.to,
+        }
+    }
+}
+
+/// Returns the nodes that a fault hit. A partition counts for the minority that it cut off, or else
+/// for the side that its description names first, which is the smaller one.
+pub(crate) fn hit_nodes(fault: &Injection) -> Vec<&str> {
+    match fault.choice.get("cut").and_then(Value::as_str) {
+        Some(_) if !fault.absent_nodes().is_empty() => fault.absent_nodes(),
+        Some(cut) if cut.contains(" | ") => {
+            cut.split(' ').take_while(|word| *word != "|").collect()
+        }
+        _ => fault.nodes.iter().map(String::as_str).collect(),
+    }
+}

@@ -1,0 +1,289 @@
+//! Tests of the definitions on scripted runs. Each shows a challenge, and then takes away one of its
+//! conditions at a time.
+
+use std::time::Duration;
+
+use deposed_checkers::Guarantee::{self, *};
+use deposed_checkers::{Analysis, Challenges, Verdict};
+use deposed_core::Node;
+use deposed_core::plan::Plan;
+use deposed_history::fencing::LogEvent;
+use deposed_history::{
+    Effect, Evidence, FaultAction, FaultEvent, FaultImpact, Header, History, Leader, Leadership,
+    Op, OpType, Process, Value,
+};
+use serde_json::json;
+
+use crate::script::NO_CRASHES;
+use crate::{Assessment, Check, Run, RunRecord, SECOND, Standing};
+
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
+
+/// Builds a history whose events are 10 ms apart.
+///
+/// `lead:1` makes n1 the leader, `wait:5` lets 5 s pass, `pause:1` or `power-loss:12` begins a fault
+/// of that family, and `heal:` ends all. `write:2` is an operation of n2's client on the key `k`, and
+/// `write:2:x` one on `x`. A final `!` makes it fail, `?` time out, and `(` wait until `):`. A
+/// `watch:2:5-7` asks for the events after 5, and gets those up to 7. A lease lasts 2 s.
+fn history(script: &str) -> History {
+    let (mut ops, mut now, mut active, mut waiting) = (Vec::new(), 0, Vec::new(), None);
+    for word in script.split_whitespace() {
+        let (word, outcome) = word.split_at(word.trim_end_matches(['!', '?', '(']).len());
+        let parts = Vec::from_iter(word.split(':'));
+        let nodes = Vec::from_iter(parts[1].chars().map(|digit| format!("n{digit}")));
+        let fault = |event: &FaultEvent, action| {
+            let proven =
+                Evidence { effect: Effect::Proven, summary: "".into(), figures: Value::Nil };
+            [None, Some(proven)]
+                .map(|evidence| FaultEvent { action, evidence, ..event.clone() }.to_op())
+        };
+        let events: Vec<Op> = match parts[0] {
+            "wait" => {
+                now += parts[1].parse::<u64>().unwrap() * SECOND;
+                continue;
+            }
+            "lead" => {
+                let leaders = vec![Leader { node: nodes[0].clone(), ..Leader::default() }];
+                vec![Leadership { leaders, ..Leadership::default() }.to_op()]
+            }
+            "final" => vec![LogEvent::FinalPhase.to_op()],
+            "heal" => active.drain(..).flat_map(|it| fault(&it, FaultAction::Heal)).collect(),
+            ")" => Vec::from_iter(waiting.take()),
+            family @ ("partition" | "pause" | "crash" | "power-loss" | "clock") => {
+                let offset_ms: i64 = parts.get(2).map_or(60_000, |ms| ms.parse().unwrap());
+                let motions = json!({ &nodes[0]: { "motion": "jump", "offset_ms": offset_ms } });
+                let absent = if family == "clock" { &[][..] } else { &nodes };
+                let stops = matches!(family, "crash" | "power-loss");
+                active.push(FaultEvent {
+                    fault: family.into(),
+                    id: ops.len() as u64,
+                    lane: family.into(),
+                    action: FaultAction::Inject,
+                    choice: json!({ "family": family, "absent": absent, "motions": motions })
+                        .into(),
+                    nodes: nodes.clone(),
+                    impact: if stops { FaultImpact::Stops } else { FaultImpact::None },
+                    evidence: None,
+                });
+                fault(&active[active.len() - 1], FaultAction::Inject).into()
+            }
+            f => {
+                let [invoke, end] = operation(f, &nodes[0], parts.get(2).copied(), outcome);
+                if outcome == "(" {
+                    waiting = Some(end);
+                    vec![invoke]
+                } else {
+                    vec![invoke, end]
+                }
+            }
+        };
+        for op in events {
+            now += SECOND / 100;
+            ops.push(Op { index: ops.len() as u64, time: now, ..op });
+        }
+    }
+    History::from_ops(Header { keyed: true, ..Header::default() }, &ops)
+}
+
+fn operation(f: &str, node: &str, detail: Option<&str>, outcome: &str) -> [Op; 2] {
+    let value = match detail.and_then(|range| range.split_once('-')) {
+        Some((after, last)) => {
+            let [after, last] = [after, last].map(|it| it.parse::<i64>().unwrap());
+            let events = Vec::from_iter((after + 1..=last).map(|revision| [revision, revision]));
+            json!(["k", { "after": after, "events": events }])
+        }
+        None => json!([detail.unwrap_or("k"), { "token": 1, "lease_ms": 2000 }]),
+    };
+    let (kind, error) = match outcome {
+        "!" if f == "acquire" => (OpType::Fail, deposed_core::LOCKED),
+        "!" => (OpType::Fail, "not the leader"),
+        "?" => (OpType::Info, "timeout"),
+        _ => (OpType::Ok, ""),
+    };
+    let process = Process::Client(node[1..].parse().unwrap());
+    [OpType::Invoke, kind].map(|kind| Op {
+        node: Some(node.into()),
+        error: error.into(),
+        ..Op::new(kind, process, f, value.clone().into())
+    })
+}
+
+/// Assesses a script between a calm in which n1 leads and all nodes serve, and a final phase.
+fn assess(guarantee: Guarantee, script: &str, analysis: Analysis) -> (Verdict, Standing) {
+    let mut plan = Plan::default();
+    plan.cluster.nodes = NODES.map(|name| Node::new(name, [10, 0, 0, 1].into())).into();
+    plan.cluster.client_nodes = NODES.map(Into::into).into();
+    plan.workload.guarantees = vec![guarantee];
+    plan.system.failover_time = Some(Duration::from_secs(1));
+    plan.required.failovers = Some(0);
+    let calm = "write:1:x write:2:x write:3:x read:1:x read:2:x read:3:x";
+    let history = &history(&format!("lead:1 {calm} wait:9 {script} wait:9 final: {calm}"));
+    let (record, checks) = (&RunRecord::default(), &[Check { analysis, elapsed_ms: 0 }]);
+    let assessment =
+        Assessment::new(Run { plan: &plan, record, history, crashes: &NO_CRASHES, checks });
+    // The gaps that these short scripts leave elsewhere are not under test.
+    let standing = super::Scene::new(&assessment).weigh(guarantee);
+    (standing.verdict(), standing)
+}
+
+/// Asserts for each script the faults that challenged a guarantee, or a part of what was missing.
+#[track_caller]
+fn assert_challenges(guarantee: Guarantee, cases: &[(&str, &str)]) {
+    for (script, expected) in cases {
+        match assess(guarantee, script, Analysis::valid("workload", "")) {
+            (_, Standing::Held { challenges, .. }) => {
+                assert_eq!(Vec::from_iter(challenges.into_keys()).join(" "), *expected, "{script}");
+            }
+            (Verdict::Valid, Standing::NotChallenged { reason, .. }) => {
+                let is_expected = expected.contains(' ') && reason.contains(expected);
+                assert!(is_expected, "{script}: {reason}");
+            }
+            other => panic!("{script}: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn durability_needs_a_fresh_write_on_the_nodes_that_were_hit_and_a_later_read() {
+    assert_challenges(
+        Durability,
+        &[
+            ("write:1 crash:1 heal: read:2", "crash"),
+            ("write:1 crash:2 heal: read:2", "neither the leader"),
+            ("write:1 wait:2 crash:1 heal: read:2", "no write had just"),
+            ("write:1? crash:1 heal: read:2", "no write had just"),
+            ("write:1 read:1 crash:1 heal:", "no read"),
+            ("write:1 crash:1 heal: write:2 read:2", "no read"),
+            ("append:1 crash:1 heal: append:2 read:2", "crash"),
+            ("write:1 partition:1 read:1 heal:", "no read"),
+            ("write:1 power-loss:1 heal: read:2", "no majority"),
+            ("write:1 power-loss:12 heal: read:2", "power-loss"),
+            ("write:1 read:1", "no fault"),
+        ],
+    );
+}
+
+#[test]
+fn a_write_can_be_repeated_only_if_a_fault_interrupts_it() {
+    assert_challenges(
+        WritesOnce,
+        &[
+            ("crash:1 append:2? heal: read:2", "crash"),
+            ("append:1 crash:1 append:2! heal: read:2", "in flight"),
+        ],
+    );
+}
+
+#[test]
+fn fresh_reads_need_a_changed_key_and_a_read_that_reaches_a_node_that_was_hit() {
+    assert_challenges(
+        LinearizableReads,
+        &[
+            ("partition:1 write:2 read:1? heal:", "partition"),
+            ("partition:1 write:2 read:3 heal:", "no read"),
+            ("partition:1 write:2 read:1:y heal:", "no read"),
+            ("partition:1 read:1 write:2 heal:", "no read"),
+            ("partition:1 write:2! read:1 heal:", "no write"),
+            ("crash:1 write:2 heal: read:1", "crash"),
+            ("crash:1 write:2 read:1! heal:", "no read"),
+            ("crash:1 write:2 heal: wait:5 read:1", "no read"),
+            ("write:1 crash:123 heal: read:1", "crash"),
+            ("pause:1 write:2 read:1( heal: ):", "pause"),
+            ("pause:1 write:2 read:1? heal: read:1", "was waiting"),
+            ("", ""),
+        ],
+    );
+}
+
+#[test]
+fn a_wrong_clock_challenges_reads_only_if_it_is_far_off_on_a_node_that_is_out_of_touch() {
+    assert_challenges(
+        LinearizableReads,
+        &[
+            ("clock:1 partition:1 write:2 read:1! heal:", "clock partition"),
+            ("clock:1:5 partition:1 write:2 read:1! heal:", "partition"),
+            ("clock:3 partition:1 write:2 read:1! read:3 heal:", "partition"),
+            ("clock:1 write:2 read:1 heal:", "never cut off"),
+        ],
+    );
+}
+
+#[test]
+fn a_lock_must_be_kept_through_a_long_fault_and_then_asked_for() {
+    assert_challenges(
+        MutualExclusion,
+        &[
+            ("acquire:2 pause:1 wait:3 renew:2 heal: acquire:3!", "pause"),
+            ("acquire:2 pause:3 wait:3 renew:2 heal: acquire:1!", "neither the leader"),
+            ("acquire:2 pause:1 wait:1 heal: acquire:3!", "shorter than the lease"),
+            ("acquire:2 crash:1 wait:1 heal: acquire:3!", "crash"),
+            ("acquire:2 pause:1 wait:3 heal: acquire:3", "no client kept"),
+            ("acquire:2 wait:3 pause:1 wait:3 renew:2! heal: acquire:3", "no client kept"),
+            ("acquire:2 pause:1 wait:3 renew:2 release:2 heal: acquire:3", "no client kept"),
+            ("acquire:2 pause:1 wait:3 renew:2 heal: acquire:3? acquire:3:y", "nobody asked"),
+        ],
+    );
+}
+
+#[test]
+fn leadership_needs_writes_on_both_sides() {
+    assert_challenges(
+        OneLeader,
+        &[
+            ("partition:1 lead:2 write:2 write:1? heal:", "partition"),
+            ("partition:1 lead:2 write:2 heal:", "old leader after"),
+            ("partition:1 lead:2 write:1? heal: write:2", "through a new leader"),
+            ("partition:1 write:2 write:1? heal:", "no failover"),
+        ],
+    );
+}
+
+#[test]
+fn a_watch_must_deliver_again_without_subscribing_anew() {
+    assert_challenges(
+        ChangeEvents,
+        &[
+            ("watch:1:0-2 pause:1 write:2 watch:1:2-2? heal: watch:1:2-3", "pause"),
+            ("watch:1:0-2 pause:1 write:2 heal: watch:1:2-2 watch:1:0-3", "no watch"),
+            ("watch:1:0-2 pause:1 write:2 heal: watch:1:1-1 watch:1:2-3", "no watch"),
+            ("watch:3:0-2 pause:1 write:2 heal: watch:3:2-3", "no watch"),
+            ("watch:1:0-2 pause:1 heal: watch:1:2-3", "no write"),
+        ],
+    );
+}
+
+#[test]
+fn progress_needs_a_write_while_the_leader_is_out() {
+    assert_challenges(
+        Progress,
+        &[
+            ("crash:1 write:2 heal:", "crash"),
+            ("crash:3 write:2 heal:", "neither the leader"),
+            ("crash:1 write:2! heal: write:2", "served no write"),
+            ("clock:1 write:2 heal:", "no fault that can break it"),
+        ],
+    );
+}
+
+#[test]
+fn a_guarantee_without_any_of_its_operations_makes_the_run_unknown() {
+    let silent = || Analysis::valid("workload", "");
+    for (guarantee, script) in [(ChangeEvents, "watch:1:0-0"), (MutualExclusion, "acquire:1")] {
+        assert_eq!(assess(guarantee, script, silent()).0, Verdict::Unknown, "{script}");
+    }
+}
+
+#[test]
+fn a_checker_can_supply_its_own_challenges() {
+    let script = "crash:1 heal: pause:1 heal:";
+    assert_challenges(Other, &[(script, "does not say")]);
+    let mut analysis = Analysis::valid("own", "");
+    // The first injection follows a poll and six operations.
+    let own = Challenges { injections: [13].into(), missing: "no job ran".into() };
+    analysis.figures.challenges.insert(Other, own);
+    let expected = Standing::Held {
+        challenges: [("crash".into(), vec![13])].into(),
+        missed: [("pause".into(), "no job ran".into())].into(),
+    };
+    assert_eq!(assess(Other, script, analysis).1, expected);
+}

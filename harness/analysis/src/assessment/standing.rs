@@ -1,0 +1,99 @@
+//! What a run shows about one guarantee.
+
+use std::collections::BTreeMap;
+
+use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
+use deposed_history::Injection;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Gap;
+
+/// One row of a run's table of guarantees. A guarantee that the run does not concern has no row.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GuaranteeResult {
+    /// The guarantee.
+    pub guarantee: Guarantee,
+    /// Its standing in the run.
+    #[serde(flatten)]
+    pub standing: Standing,
+}
+
+/// The standing of one guarantee in a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "result", rename_all = "kebab-case")]
+pub enum Standing {
+    /// A store without the guarantee would have been caught, and nothing broke it.
+    Held {
+        /// The ids of the injections that challenged it, by fault. Empty in a run without faults.
+        challenges: BTreeMap<String, Vec<u64>>,
+        /// What was missing, for each fault that could have challenged it and never did.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        missed: BTreeMap<String, String>,
+    },
+    /// Nothing broke it, but no fault made a situation in which a store without it would have been
+    /// caught.
+    NotChallenged {
+        /// The most telling thing that was missing.
+        reason: String,
+        /// What was missing, for each fault that could have challenged it.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        missed: BTreeMap<String, String>,
+    },
+    /// A checker proved a violation.
+    Violated {
+        /// The kinds of anomaly that break it, worst first.
+        anomalies: Vec<AnomalyKind>,
+    },
+    /// The system does not give the guarantee.
+    Waived {
+        /// The kinds of anomaly that would otherwise break it.
+        anomalies: Vec<AnomalyKind>,
+    },
+    /// The run lacks the operations that test it, or its checks did not decide.
+    NotTested {
+        /// The missing evidence.
+        reason: String,
+        /// The remedy.
+        advice: Option<String>,
+        /// Whether the plan was meant to test it, so that the run is `unknown`. A store that
+        /// does not show the data of its replicas, for example, cannot be tested for convergence.
+        required: bool,
+    },
+}
+
+impl Standing {
+    /// Returns the best verdict that a run with this result can have.
+    pub const fn verdict(&self) -> Verdict {
+        match self {
+            Self::Violated { .. } => Verdict::Invalid,
+            Self::NotTested { required: true, .. } => Verdict::Unknown,
+            _ => Verdict::Valid,
+        }
+    }
+
+    /// Returns `held`, `not challenged`, `violated`, `waived` or `not tested`.
+    pub const fn as_str(&self) -> &'static str {
+        match self {
+            Self::Held { .. } => "held",
+            Self::NotChallenged { .. } => "not challenged",
+            Self::Violated { .. } => "violated",
+            Self::Waived { .. } => "waived",
+            Self::NotTested { .. } => "not tested",
+        }
+    }
+
+    /// Returns whether the guarantee held, and an injection was among its challenges.
+    pub fn withstood(&self, injection: &Injection) -> bool {
+        let Self::Held { challenges, .. } = self else { return false };
+        challenges.get(&injection.fault).is_some_and(|ids| ids.contains(&injection.id))
+    }
+
+    pub(crate) fn not_challenged(reason: &str) -> Self {
+        Self::NotChallenged { reason: reason.into(), missed: BTreeMap::new() }
+    }
+
+    pub(crate) fn not_tested(Gap { reason, advice, .. }: Gap, required: bool) -> Self {
+        Self::NotTested { reason, advice, required }
+    }
+}
