@@ -1,8 +1,8 @@
-//! Operation counts by outcome, function and node, and the concurrency that a run reached.
+//! Operation counts by outcome, function and node.
 
 use std::collections::BTreeMap;
 
-use deposed_history::{Effect, History, Injection, OpType, Outcome};
+use deposed_history::{Effect, History, Injection, Outcome};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -47,10 +47,6 @@ pub struct Counts {
     pub by_node: BTreeMap<String, Tally>,
     /// Successful operations that were invoked while a proven fault was active.
     pub ok_under_fault: u64,
-    /// The mean number of pending operations, over the time in which any was pending.
-    pub concurrency_mean: f64,
-    /// The largest number of pending operations.
-    pub concurrency_max: u64,
     /// The time of the last event, in nanoseconds since the start of the run.
     pub span_ns: u64,
 }
@@ -58,8 +54,7 @@ pub struct Counts {
 impl Counts {
     pub(crate) fn new(history: &History, faults: &[Injection]) -> Self {
         let span_ns = history.ops().map(|op| op.time()).max().unwrap_or(0);
-        let (concurrency_mean, concurrency_max) = concurrency(history);
-        let mut counts = Self { span_ns, concurrency_mean, concurrency_max, ..Self::default() };
+        let mut counts = Self { span_ns, ..Self::default() };
         let periods = FaultPeriods::new(faults);
         for op in history.calls() {
             let (invoke, outcome) = (history.op(op.invocation()), op.outcome());
@@ -94,24 +89,4 @@ impl FaultPeriods {
         let next = self.0.get(self.0.partition_point(|period| period.to <= time));
         next.is_some_and(|period| period.from <= time)
     }
-}
-
-/// Returns the mean and maximum number of operations for which clients were waiting.
-fn concurrency(history: &History) -> (f64, u64) {
-    let (mut pending, mut max, mut last) = (0u64, 0, 0);
-    let (mut busy_ns, mut pending_ns) = (0.0, 0.0);
-    for op in history.ops().filter(|op| op.process().client_id().is_some()) {
-        if pending > 0 {
-            let elapsed = op.time().saturating_sub(last) as f64;
-            busy_ns += elapsed;
-            pending_ns += elapsed * pending as f64;
-        }
-        last = last.max(op.time());
-        pending = if op.kind() == OpType::Invoke { pending + 1 } else { pending.saturating_sub(1) };
-        max = max.max(pending);
-    }
-    (
-        if busy_ns > 0.0 { crate::statistics::round(pending_ns / busy_ns, 3) } else { max as f64 },
-        max,
-    )
 }

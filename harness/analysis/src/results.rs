@@ -21,7 +21,6 @@ use crate::record::Ending;
 use crate::recovery::Recovery;
 use crate::run::Check;
 use crate::signature::short_digest;
-use crate::strength::Strength;
 use crate::upgrade::{Upgrade, UpgradeRecord};
 
 /// The schema version of `results.json` that this build writes.
@@ -71,8 +70,6 @@ pub struct Results {
     /// The rolling upgrade, if the plan has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeRecord>,
-    /// The thoroughness of the run.
-    pub strength: Strength,
     /// The result of each checker.
     pub checks: Vec<Check>,
     /// The crashes, each with its lines from the log.
@@ -135,7 +132,6 @@ impl Assessment<'_> {
                 complete: self.upgrade.as_ref().is_some_and(Upgrade::is_complete),
                 mixed_ns: self.upgrade.as_ref().map_or(0, |it| it.mixed_ns(self.counts.span_ns)),
             }),
-            strength: self.strength.clone(),
             checks: self.run.checks.to_vec(),
             crashes: self.run.crashes.clone(),
             logs,

@@ -9,7 +9,7 @@ mod standing;
 
 use std::collections::BTreeMap;
 
-use deposed_checkers::{Analysis, Verdict};
+use deposed_checkers::{Analysis, Guarantee, Verdict};
 use deposed_core::Span;
 use deposed_history::{Coverage, Effect, Injection, coverage, injections};
 
@@ -21,7 +21,6 @@ use crate::metrics::Metrics;
 use crate::recovery::Recovery;
 use crate::run::Run;
 use crate::service::Service;
-use crate::strength::Strength;
 use crate::timeline::Timeline;
 use crate::upgrade::Upgrade;
 pub use exposure::{FailedInjections, Untried};
@@ -57,8 +56,6 @@ pub struct Assessment<'a> {
     pub upgrade: Option<Upgrade>,
     /// The operation counts.
     pub counts: Counts,
-    /// The thoroughness of the run.
-    pub strength: Strength,
     /// Leaders, failovers and lost writes over time.
     pub timeline: Timeline,
     /// The periods in which clients tried to write and no write survived, in order.
@@ -74,7 +71,6 @@ impl<'a> Assessment<'a> {
             injections(run.history).into_iter().partition(|e| e.effect() == Effect::Skipped);
         let coverage = coverage(run.history);
         let counts = Counts::new(run.history, &faults);
-        let strength = Strength::new(&counts, &coverage);
         let mut findings = findings::group(&run);
         if gaps::full_disk(run, &faults).is_some() {
             findings.clear();
@@ -100,7 +96,6 @@ impl<'a> Assessment<'a> {
             skipped_faults,
             coverage,
             counts,
-            strength,
             timeline,
             load_ns: service.end,
             outages: service.outages,
@@ -134,6 +129,13 @@ impl<'a> Assessment<'a> {
             (true, true) => Verdict::Valid,
             (true, false) => Verdict::Unknown,
         }
+    }
+
+    /// Returns the guarantees that nothing broke, and that no fault challenged.
+    pub fn unchallenged(&self) -> impl Iterator<Item = Guarantee> {
+        let rows = self.guarantees.iter();
+        rows.filter(|it| matches!(it.standing, Standing::NotChallenged { .. }))
+            .map(|it| it.guarantee)
     }
 
     /// Returns the result of each checker.

@@ -1,6 +1,6 @@
 //! The supporting sections of a report: performance, checks, limits and collapsed appendices.
 
-use deposed_analysis::{Aspect, Check, Measure};
+use deposed_analysis::Check;
 use deposed_checkers::Verdict;
 use deposed_history::Injection;
 
@@ -30,12 +30,7 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
         report.run.checks.iter().map(check),
     );
     let undecided = Block::list(report.undecided().iter().map(|part| sentence(part)));
-    let strength = format!("Strength of the evidence: {}", report.strength.grade.as_str());
-    let measures = (report.strength.measures.iter())
-        .filter(|_| report.verdict() == Verdict::Valid)
-        .map(measure);
     vec![
-        section(&strength, vec![Block::table(["Measure", "Value", "Grade"], measures)]),
         section("Throughput, latency and availability", plots(report)),
         section("Checks", vec![checks, collapsed("Undecided parts", vec![undecided])]),
         section("Limits of this report", vec![Block::list(LIMITS.map(Into::into))]),
@@ -45,19 +40,6 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
         collapsed("Node logs around the first finding", logs(report)),
         collapsed("Plan and machines", plan(report)),
     ]
-}
-
-fn measure(&Measure { aspect, value, grade }: &Measure) -> [String; 3] {
-    let (name, figure) = match aspect {
-        Aspect::Operations => ("Successful operations", count(value as u64)),
-        Aspect::OperationsUnderFault => {
-            ("Successful operations under a fault", count(value as u64))
-        }
-        Aspect::Injections => ("Proven injections of the rarest fault", count(value as u64)),
-        Aspect::Concurrency => ("Mean concurrency", format!("{value:.1}")),
-        Aspect::KnownOutcomes => ("Operations with a known outcome", text::percent(value)),
-    };
-    [name.into(), figure, grade.as_str().into()]
 }
 
 fn check(Check { analysis, .. }: &Check) -> [Text; 4] {

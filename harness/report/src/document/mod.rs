@@ -9,7 +9,6 @@ pub(crate) mod issue;
 pub(crate) mod model;
 pub(crate) mod scorecard;
 
-use deposed_analysis::Grade;
 use deposed_checkers::Verdict;
 
 use crate::summary::Report;
@@ -19,11 +18,11 @@ use model::{Block, Document};
 /// Builds the report on a run: a first page that stands alone, the evidence, and the details.
 pub(crate) fn report(report: &Report<'_>) -> Document {
     let plan = report.run.plan;
-    let badge = match (report.verdict(), report.main_finding(), report.strength.grade) {
+    let badge = match (report.verdict(), report.main_finding(), report.unchallenged().next()) {
         (Verdict::Invalid, ..) => (Verdict::Invalid, "Invalid"),
         (Verdict::Unknown, ..) => (Verdict::Unknown, "Unknown"),
         (_, Some(_), _) => (Verdict::Unknown, "Valid, with waived anomalies"),
-        (_, _, Grade::Weak) => (Verdict::Unknown, "Valid, on weak evidence"),
+        (_, _, Some(_)) => (Verdict::Unknown, "Valid, not fully challenged"),
         _ => (Verdict::Valid, "Valid"),
     };
     let mut blocks = first_page::blocks(report);

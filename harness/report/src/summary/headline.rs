@@ -1,6 +1,6 @@
 //! The one-line statements of a run's result.
 
-use deposed_analysis::{Ending, Finding, Grade, Status, acts_as};
+use deposed_analysis::{Ending, Finding, Status, acts_as};
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 use deposed_core::{FaultFamily, corruption_of};
 
@@ -34,8 +34,9 @@ impl Report<'_> {
             Verdict::Valid => {
                 let other = if parts.is_empty() { "" } else { " other" };
                 parts.push(format!("No{other} violation found {}.", self.scope()));
-                if self.strength.grade == Grade::Weak {
-                    parts.push("The evidence is weak.".into());
+                if let open @ 1.. = self.unchallenged().count() {
+                    let all = self.guarantees.len();
+                    parts.push(format!("No fault challenged {open} of the {all} guarantees."));
                 }
                 let permitted: Vec<_> = (self.findings.iter())
                     .filter(|finding| finding.status == Status::Permitted)

@@ -93,9 +93,9 @@ fn every_gap_appears_in_every_format() {
 }
 
 #[test]
-fn a_short_run_looks_weak_and_a_failed_run_is_not_valid() {
+fn a_run_says_what_it_did_not_challenge_and_a_failed_run_is_not_valid() {
     let mut sample = failover(true, &[]);
-    assert!(formats(&sample).iter().all(|text| text.contains("The evidence is weak.")));
+    assert!(formats(&sample).iter().all(|text| text.contains("No fault challenged")));
     sample.record.ending = Ending::Infrastructure { reason: "n3 went away".into() };
     assert_eq!(sample.report().verdict(), Verdict::Unknown);
     assert!(formats(&sample).iter().all(|text| text.contains("n3 went away")));

@@ -33,6 +33,7 @@ impl Story {
         plan.cluster.nodes = NODES.map(|name| Node::new(name, [10, 0, 0, 1].into())).into();
         plan.cluster.client_nodes = NODES.map(Into::into).into();
         plan.system.failover_time = Some(Duration::from_secs(1));
+        plan.faults.duration = Some(Duration::ZERO);
         let load = Some(MachineLoad { runnable: 1.0, processors: 2, peak: 0.0 });
         let record = RunRecord { load, ..RunRecord::default() };
         Self { plan, record, ops: Vec::new(), now: 0, active: Vec::new(), position: 0 }.serve()
