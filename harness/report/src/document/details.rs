@@ -1,7 +1,6 @@
 //! The supporting sections of a report: performance, checks, limits and collapsed appendices.
 
 use deposed_analysis::Check;
-use deposed_checkers::Verdict;
 use deposed_history::Injection;
 
 use super::model::{Block, Style, Text};
