@@ -104,8 +104,6 @@ pub struct RunSpec {
 }
 
 impl RunSpec {
-    /// The default for [`RunSpec::op_timeout`].
-    pub const OP_TIMEOUT: Duration = Duration::from_secs(5);
     /// The default for [`RunSpec::start_limit`].
     pub const START_LIMIT: Duration = Duration::from_secs(30);
     /// The default for [`RunSpec::heal_limit`].

@@ -109,11 +109,9 @@ primitives! {
     /// Packets from some addresses are dropped or refused.
     Cut(crate::network::cut::Cut),
     /// A cut that comes and goes.
-    Flap(crate::network::flap::Flap),
     /// A cut whose packets are delivered when it ends.
     Delay(crate::network::queue::delay::Delay),
     /// Processes run a part of the time only.
-    Slow(crate::process::slow::Slow),
     /// The process that supervises a store is killed or stopped, alone.
     Supervisor(crate::process::supervisor::Supervisor),
     /// Degrades links through a netfilter queue.

@@ -15,8 +15,6 @@ pub(super) enum Mode {
     Drop,
     /// Answer TCP with a reset and everything else with "port unreachable".
     Reject,
-    /// Alternate between dropping and passing.
-    Flap,
     /// Keep them in a queue, and deliver them when the fault is healed.
     Delay,
 }
@@ -27,7 +25,6 @@ impl Mode {
         match self {
             Self::Drop => "DEPOSED",
             Self::Reject => "DEPOSED-REJECT",
-            Self::Flap => "DEPOSED-FLAP",
             Self::Delay => "DEPOSED-DELAY",
         }
     }
@@ -35,7 +32,7 @@ impl Mode {
 
 /// Returns a script that removes deposed's chains that block packets, and fails if it cannot.
 pub(crate) fn cleanup_script() -> String {
-    let chains = [Mode::Drop, Mode::Reject, Mode::Flap].map(Mode::chain).join(" ");
+    let chains = [Mode::Drop, Mode::Reject].map(Mode::chain).join(" ");
     format!(
         r#"status=0
         for chain in {chains}; do for tool in iptables ip6tables; do

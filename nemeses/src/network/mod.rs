@@ -22,10 +22,10 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
         usage: Usage::Links(match mode {
             Mode::Drop => SHAPES,
             Mode::Delay => &["one-way"],
-            Mode::Reject | Mode::Flap => &[],
+            Mode::Reject => &[],
         }),
         exclusion: Exclusion::Cluster("firewall"),
-        is_outage: mode != Mode::Flap,
+        is_outage: true,
         ..NemesisKind::new(name, about, move |args| partition::build(mode, args))
     };
     let packets =
@@ -37,7 +37,6 @@ pub(crate) fn kinds() -> Vec<NemesisKind> {
             Mode::Drop,
         ),
         partition("reject", "reset connections between nodes", Mode::Reject),
-        partition("flap", "cut and restore links about once a second", Mode::Flap),
         partition("delay", "keep packets back, and deliver them when healed", Mode::Delay),
         NemesisKind {
             family: FaultFamily::Packets,

@@ -1,4 +1,4 @@
-//! The `partition`, `reject`, `flap` and `delay` faults, which cut links with firewall rules.
+//! The `partition`, `reject` and `delay` faults, which cut links with firewall rules.
 //!
 //! The evidence is the store's own traffic; no probes are sent while the fault is active. A cut is
 //! proven if the rules blocked packets on the store's ports or in its own IP protocols, and
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_agent::{BlockAction, Cut, Delay, Flap, Port, Protocol, Spec};
+use deposed_agent::{BlockAction, Cut, Delay, Port, Protocol, Spec};
 use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis};
 use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
@@ -23,8 +23,6 @@ use crate::evidence::{ensure, eventually, on_nodes, sh};
 use crate::kind::{Built, FaultArgs};
 use crate::target::majority;
 
-/// The length of each phase of `flap`: long enough for TCP to notice, short for an election.
-const FLAP_PHASE_MS: u64 = 600;
 /// The time that the store gets to send something across a new cut.
 const TRAFFIC_WAIT: Duration = Duration::from_secs(1);
 /// The time in which packets that had already passed the firewall may still reach their socket.
@@ -99,7 +97,6 @@ impl Partitioner {
         };
         match self.mode {
             Mode::Drop | Mode::Reject => Spec::Cut(cut),
-            Mode::Flap => Spec::Flap(Flap { cut, cut_ms: FLAP_PHASE_MS, pass_ms: FLAP_PHASE_MS }),
             Mode::Delay => Spec::Delay(Delay { cut }),
         }
     }
@@ -123,7 +120,7 @@ impl Partitioner {
             total += packets;
             figures[receiver]["dropped"][sender] = packets.into();
         }
-        if self.mode != Mode::Flap && self.port.is_none() {
+        if self.port.is_none() {
             for node in &receivers {
                 let cut = |peer: &String| grudge.drops(node, peer) && grudge.drops(peer, node);
                 if cx.node_names().iter().all(|peer| peer == node || cut(peer)) {
@@ -216,7 +213,7 @@ impl Nemesis for Partitioner {
                 .nodes
                 .iter()
                 .filter(|peer| !grudge.drops(node, peer) && !grudge.drops(peer, node));
-            self.mode != Mode::Flap && peers.count() < majority(view.nodes.len())
+            peers.count() < majority(view.nodes.len())
         };
         view.nodes.iter().filter(lacks_quorum).cloned().collect()
     }
@@ -246,7 +243,7 @@ impl Nemesis for Partitioner {
         cut.extend(self.port.map(|port| format!(" on {port}")));
         let wait = TRAFFIC_WAIT.saturating_sub(self.applied_at.elapsed());
         let blocked = eventually(wait, || self.count_blocked(cx, &grudge)).await;
-        if self.leak.is_none() && self.mode != Mode::Flap {
+        if self.leak.is_none() {
             self.leak = self.find_leak(cx, &choice.nodes, &grudge).await?;
         }
         let (total, figures) = match (blocked, self.leak.clone()) {
@@ -261,7 +258,7 @@ impl Nemesis for Partitioner {
         })
         .await?;
         let verb = match self.mode {
-            Mode::Drop | Mode::Flap => "dropped",
+            Mode::Drop => "dropped",
             Mode::Reject => "rejected",
             Mode::Delay => "kept back",
         };

@@ -2,7 +2,6 @@
 
 mod kill;
 mod pause;
-mod slow;
 mod status;
 mod stop;
 mod supervisor;
@@ -26,11 +25,6 @@ pub(crate) fn kinds() -> Vec<Kind> {
         .causing_outage()
         .used_as(Crash, Usage::AnyNodes)
         .taking_trigger()
-        .restarting(),
-        Kind::new("restart", "kill and restart the store in a tight loop", |args| {
-            adapt(kill::CrashLoop, args, args.argument)
-        })
-        .used_as(Crash, Usage::OneNode)
         .restarting(),
         Kind::new("stop", "stop the store gracefully, then restart it", |args| {
             adapt(stop::GracefulStop::new(args), args, args.argument)
@@ -63,10 +57,6 @@ pub(crate) fn kinds() -> Vec<Kind> {
         })
         .used_as(Other, Usage::NoFault)
         .excluding(Exclusion::Tracer),
-        Kind::new("slow", "let the store run only a tenth of the time", |args| {
-            adapt(slow::Slow, args, args.argument)
-        })
-        .used_as(Pause, Usage::OneNode),
         Kind::new(
             "supervisor",
             "kill or pause only the store's supervisor process",

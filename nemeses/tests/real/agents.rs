@@ -32,9 +32,7 @@ fn restore_agent(net: &Namespaces) {
 async fn faults_outlive_a_killed_agent_and_end_with_the_lease() {
     let (net, cx) = cluster(5).await;
     let (shared, mut faults) = (lease(4), Vec::new());
-    for spec in
-        ["partition:n5", "slow-disk:50ms:n4", "pause:n1", "kill:n2", "corrupt:flip:n3", "slow:n5"]
-    {
+    for spec in ["partition:n5", "slow-disk:50ms:n4", "pause:n1", "kill:n2", "corrupt:flip:n3"] {
         let mut fault = Fault::prepare(spec, &cx, &shared).await.unwrap();
         fault.inject().await.unwrap();
         faults.push(fault);
@@ -60,7 +58,6 @@ async fn a_false_claim_of_injection_is_detected() {
         ("partition:n1", "n1 | n2: "),
         ("kill:n1", "still alive"),
         ("pause:n1", "is not stopped"),
-        ("slow:n1", "stopped in only 0"),
         ("clock:n1", "sees the true time"),
         ("disk-error:write:n1", "write does not fail"),
         ("slow-disk:5s:n1", "an fsync takes only"),
@@ -82,7 +79,7 @@ async fn a_false_claim_of_injection_is_detected() {
 
 #[tokio::test]
 async fn a_false_claim_of_healing_is_detected() {
-    let (net, cx) = cluster(5).await;
+    let (net, cx) = cluster(4).await;
     // A node serves one connection at a time, so concurrent faults must share it, as in a run.
     let (shared, mut faults) = (lease(300), Vec::new());
     for (spec, expected) in [
@@ -91,7 +88,6 @@ async fn a_false_claim_of_healing_is_detected() {
         ("disk-error:fsync:n2", "still mounted"),
         ("wipe:n3", "still exists"),
         ("supervisor:stop:n4", "still stopped"),
-        ("slow:n5", "still stopped"),
     ] {
         let mut fault = Fault::prepare(spec, &cx, &shared).await.unwrap();
         fault.inject().await.unwrap();

@@ -159,7 +159,7 @@ async fn ssh_survives_when_the_controller_runs_on_an_isolated_node() {
 }
 
 #[tokio::test]
-async fn reject_flap_and_single_ports_behave_as_described() {
+async fn reject_and_single_ports_behave_as_described() {
     let (net, cx) = cluster(2).await;
     for (spec, store_port) in [("reject:n1", "refused"), ("partition:n1@tcp/7000", "timeout")] {
         let mut fault = Fault::proven(spec, &cx).await;
@@ -168,12 +168,6 @@ async fn reject_flap_and_single_ports_behave_as_described() {
         fault.heal().await.unwrap();
         assert_connection(&net, 1, 2, 7000, "open");
     }
-    let mut flap = Fault::injected("flap:n1", &cx).await;
-    let replies = || net.node(1).sh("ping -n -c 1 -W 0.2 10.99.0.2 | grep -c 'bytes from'");
-    until("the link passes", || replies() == "1").await;
-    until("the link is cut again", || replies() == "0").await;
-    flap.until_proven().await;
-    flap.heal().await.unwrap();
     until_clean(&net).await;
 }
 

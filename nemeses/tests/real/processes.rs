@@ -65,15 +65,3 @@ async fn a_store_that_is_fenced_while_paused_was_still_paused() {
     pause.heal().await.unwrap();
     assert_fails(pause.inject().await, "no target: the store is not running on n1");
 }
-
-#[tokio::test]
-async fn throttling_and_restarts_are_proven_and_leave_a_running_store() {
-    let (net, cx) = cluster(1).await;
-    for (spec, same_server) in [("slow", true), ("restart", false)] {
-        let pid = net.node(1).sh(PID);
-        let mut fault = Fault::proven(spec, &cx).await;
-        fault.heal().await.unwrap();
-        until_clean(&net).await;
-        assert_eq!(net.node(1).sh(PID) == pid, same_server, "{spec}");
-    }
-}

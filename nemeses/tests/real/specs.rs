@@ -61,7 +61,7 @@ fn errors_say_what_was_expected_and_are_reported_together() {
         ("kill:n1+n1", "named twice"),
         ("kill@sidcar", "did you mean `sidecar`?"),
         ("pause,pause", "listed twice"),
-        ("slow,none", "cannot be combined"),
+        ("stop,none", "cannot be combined"),
         ("flag:n2", "on n2, the system does not define"),
         ("power-off@main", "cannot target a service"),
         ("supervisor@sidecar", "supervised = true"),

@@ -118,8 +118,6 @@ fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
         (_, "kill") => format!("{is} killed"),
         (_, "stop") => format!("{is} stopped"),
         (_, "pause" | "node-freeze") => format!("{is} paused"),
-        (_, "restart") => format!("{is} restarted again and again"),
-        (_, "slow") => format!("{is} slowed down"),
         (_, "hold") => format!("stall{s} in one thread"),
         (_, "disk-full") => format!("run{s} out of disk space"),
         (_, "disk-error") => format!("get{s} disk errors"),

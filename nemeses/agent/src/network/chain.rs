@@ -66,15 +66,6 @@ impl Chain {
         results.into_iter().collect()
     }
 
-    /// Adds or removes the jumps into the chain, whose rules keep their counters.
-    pub(super) fn set_enabled(&self, enabled: bool) -> Result<()> {
-        let jumps = self.jumps(if enabled { "-I" } else { "-D" });
-        for family in Family::ALL.into_iter().filter(|&family| self.exists(family)) {
-            self.transact(family, &jumps)?.end()?;
-        }
-        Ok(())
-    }
-
     /// Removes the chain and the jumps into it. [`Self::observe`] tells whether that worked.
     pub(super) fn remove(&self) {
         let removal = format!("{}-F {name}\n-X {name}\n", self.jumps("-D"), name = self.name);
@@ -94,7 +85,7 @@ impl Chain {
         Observation { holds: present == expected, summary, figures: json!({}) }
     }
 
-    /// Removes a chain in an unknown state, such as half-created or disabled.
+    /// Removes a chain in an unknown state, such as half-created.
     fn remove_step_by_step(&self, family: Family) {
         for hook in &self.hooks {
             let mut jumps = 0;

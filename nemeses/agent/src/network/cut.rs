@@ -283,6 +283,6 @@ mod tests {
         for chain in ["INPUT", "DEPOSED-", "DEPOSED x", "DEPOSED-X -j", "deposed", ""] {
             assert!(plan(chain).is_err(), "{chain}");
         }
-        assert!(plan("DEPOSED-FLAP").is_ok());
+        assert!(plan("DEPOSED-REJECT").is_ok());
     }
 }

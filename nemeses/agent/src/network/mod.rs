@@ -3,5 +3,4 @@
 
 mod chain;
 pub(crate) mod cut;
-pub(crate) mod flap;
 pub(crate) mod queue;

@@ -1,6 +1,5 @@
-//! Process faults: kill, pause and throttling.
+//! Process faults: kill and pause.
 
 pub(crate) mod kill;
-pub(crate) mod slow;
 pub(crate) mod stop;
 pub(crate) mod supervisor;

@@ -33,7 +33,7 @@ pub struct Stopped {
 
 impl Stopped {
     /// Returns the current processes. If listing fails, the known ones can still be resumed.
-    pub(super) fn processes(&self) -> Vec<Process> {
+    fn processes(&self) -> Vec<Process> {
         let run = |script: &String| Tool::new("/bin/sh").args(["-c", script]).run().ok();
         let listed = self.targets.list.as_ref().and_then(run).unwrap_or_default();
         let parse = |line: &str| {
@@ -68,7 +68,7 @@ pub(crate) fn stop(processes: &[Process]) -> Result<()> {
 }
 
 /// Sends SIGCONT, children first: `su` stops itself again if it finds its child stopped.
-pub(super) fn resume(processes: &[Process]) -> Result<()> {
+fn resume(processes: &[Process]) -> Result<()> {
     signal_all(processes.iter().rev(), Signal::SIGCONT)
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::node::{Namespace, Node, until};
-use deposed_agent::{BlockAction, Cut, Flap, Port, Protocol, Roaming, Spec, SshExemption};
+use deposed_agent::{BlockAction, Cut, Port, Protocol, Roaming, Spec, SshExemption};
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -93,21 +93,6 @@ fn iptables_lists_the_expected_rules() {
         assert_eq!(listed(&place), expected);
         assert_eq!(place.sh("iptables -S INPUT 1").trim(), JUMPS[0], "before the host's rules");
     }
-    node.undo();
-    assert_eq!(place.sh(RULES), before);
-}
-
-#[test]
-fn flapping_toggles_the_jumps_and_keeps_the_rules() {
-    let place = Namespace::new();
-    let before = place.sh(RULES);
-    let mut node = Node::inside(&place.enter());
-    node.apply(Spec::Flap(Flap { cut: cut(), cut_ms: 300, pass_ms: 300 }));
-    let jumps = || listed(&place).iter().filter(|line| line.ends_with("-j DEPOSED")).count();
-    until("it is open", || jumps() == 0);
-    until("it is closed", || jumps() == 4);
-    until("it is open again", || jumps() == 0);
-    assert!(listed(&place).contains(&"-s 10.0.0.2/32 -j DROP".into()));
     node.undo();
     assert_eq!(place.sh(RULES), before);
 }
