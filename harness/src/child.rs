@@ -50,6 +50,8 @@ pub(crate) fn run(
     let log = File::options().create(true).append(true).open(log)?;
     let mut command = Command::new(&*PROGRAM);
     command.args(args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    // The parent has chosen the hosts. Without `--cluster` in `args`, the child is meant for a lab.
+    command.env_remove(deposed_lab::detached::CLUSTER_VARIABLE);
     // In our process group, the child would get Ctrl-C from both the terminal and us.
     command.process_group(0);
     // SAFETY: the closure makes one system call and does not allocate.

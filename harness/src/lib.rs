@@ -59,6 +59,7 @@ mod bisect;
 mod child;
 pub mod cli;
 pub mod cluster;
+mod credentials;
 pub mod event;
 pub mod exit;
 mod export;

@@ -11,3 +11,16 @@ pub fn excerpt(text: &str, chars: usize) -> String {
         None => text.to_owned(),
     }
 }
+
+/// Escapes the characters with which `text` could hide or reorder what a terminal shows: a carriage
+/// return becomes `\r`, for example. Line feeds and tabs remain.
+pub fn visible(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c {
+            '\n' | '\t' | '\\' | '"' | '\'' => shown.push(c),
+            _ => shown.extend(c.escape_debug()),
+        }
+    }
+    shown
+}

@@ -5,6 +5,7 @@ mod activity;
 mod client;
 mod clock_error;
 mod cluster;
+mod configuration;
 mod damage;
 mod endpoint;
 mod event_sender;
@@ -43,6 +44,7 @@ pub use activity::{AcknowledgedWrite, Activity, Prolongation};
 pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use clock_error::wrong_times;
 pub use cluster::Cluster;
+pub use configuration::{Configuration, Upload};
 pub use damage::{DamageOutcome, corruption_of, damages_data};
 pub use deposed_history::{Build, CrashPoint, PointCall, Trigger, TriggerSpec, When};
 pub use endpoint::{
@@ -50,7 +52,7 @@ pub use endpoint::{
     SettingError,
 };
 pub use event_sender::{EventSender, NemesisEvent, NotRecorded};
-pub use excerpt::{TRUNCATED, excerpt};
+pub use excerpt::{TRUNCATED, excerpt, visible};
 pub use fault_family::FaultFamily;
 pub use function::{Answer, DAMAGED, Function, GARBLED, LOCKED, SUSPENSION_OPTION, WITHHELD};
 pub use generator::{Context, Generator, Next, Thread};
@@ -80,8 +82,7 @@ pub use spelling::{check_anomaly_name, closest};
 pub use state::{StateDetail, StateProbe, sample_states};
 pub use store_build::{BuildChoice, StoreBuild};
 pub use system::{
-    Configuration, CustomFault, FaultScripts, OpSet, Operation, RunDefaults, System, SystemInfo,
-    SystemSource,
+    CustomFault, FaultScripts, OpSet, Operation, RunDefaults, System, SystemInfo, SystemSource,
 };
 pub use upgrade::{Upgradable, UpgradePlan};
 pub use workload::{Generators, MixedWorkload, Workload, WorkloadOption, WorkloadOptions};

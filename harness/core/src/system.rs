@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::service::lifecycle;
 use crate::{
-    ClientFactory, Cluster, Node, NodeState, Primaries, ProbeError, Records, Remote, Service,
-    SystemError,
+    ClientFactory, Cluster, Configuration, Node, NodeState, Primaries, ProbeError, Records, Remote,
+    Service, SystemError,
 };
 
 /// Names of operations, such as `read` and `cas`, that a system supports or a workload requires.
@@ -56,19 +56,18 @@ pub trait System: Send + Sync {
         self.services(node).iter().any(|service| !service.auxiliary)
     }
 
-    /// Describes what a run installs, writes, starts and deletes on `node`, one step per entry.
+    /// Describes what a run installs and deletes on `node`, one step per entry. Its commands and
+    /// files are in [`Self::configuration`].
     fn dry_run(&self, node: &Node) -> Vec<String> {
         self.services(node).iter().flat_map(Service::dry_run).collect()
     }
 
-    /// Describes the programs that a run starts and the files that it reads on the controller.
-    fn controller_steps(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// Returns the files and commands of the setup on `node`, besides its services, for a bug report.
-    fn configuration(&self, _node: &Node) -> Configuration {
-        Configuration::default()
+    /// Returns all commands and files that the system brings to `node`, for a dry run and for a bug
+    /// report. By default, these are the commands that start the services.
+    fn configuration(&self, node: &Node) -> Configuration {
+        let start = |service: Service| (format!("services.{}.start", service.name), service.start);
+        let commands = self.services(node).into_iter().map(start).collect();
+        Configuration { commands, ..Configuration::default() }
     }
 
     /// Makes every check that can refuse a run, without changing the node. Returns warnings.
@@ -258,19 +257,6 @@ fn services_by_node<'a>(
     cluster.remotes().iter().map(|remote| (&**remote, system.services(remote.node()))).collect()
 }
 
-/// The configuration of one node, as it was rendered. It may contain secrets.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Configuration {
-    /// The contents of the text files that are written, by their paths on the node.
-    pub files: BTreeMap<String, String>,
-    /// The commands that run as root before the first start.
-    pub install: Vec<String>,
-    /// The command that runs as root on one node, once all services are ready.
-    pub init: Option<String>,
-    /// The argument list of the client program on the controller. Empty for a built-in client.
-    pub client: Vec<String>,
-}
-
 /// The properties of a [`System`] that are the same on every node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SystemInfo {
@@ -284,6 +270,8 @@ pub struct SystemInfo {
     pub packages: Vec<crate::Package>,
     /// The user's files that are copied to the nodes, which may be the store itself.
     pub uploads: BTreeSet<PathBuf>,
+    /// Files and directories that the client program needs, relative to the description.
+    pub client_files: Vec<PathBuf>,
     /// Regular expressions that identify a crash in the logs.
     pub crash_patterns: Vec<String>,
     /// Regular expressions that announce a stop on purpose, as when a supervisor demotes a primary.

@@ -259,8 +259,7 @@ impl Analyzed {
 }
 
 fn load_run_history(dir: &RunDir, events: &Events) -> Result<History, Failure> {
-    let path = dir.input(dir.history().file_name().unwrap_or_default())?;
-    load_history(&path, &ReadOptions::default(), events)
+    load_history(&dir.history_input()?, &ReadOptions::default(), events)
 }
 
 /// Reads the result of `deposed shrink`, if there is one.

@@ -9,7 +9,7 @@ use super::replay::ReplayArgs;
 use super::values::build_choice;
 use super::{duration, note, out};
 use crate::bisect::{Options, TestedBuild, bisect};
-use crate::{Failure, exit};
+use crate::{Failure, Registry, exit};
 
 /// Find the version or build of a store with which a run's finding begins or ends.
 ///
@@ -37,19 +37,15 @@ pub(super) struct Args {
     replay: ReplayArgs,
 }
 
-pub(super) fn main(args: &Args) -> Result<u8, Failure> {
+pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     if args.builds.len() < 2 {
         return Err(Failure::usage(anyhow!("pass two or more builds, oldest first")));
     }
     let builds: Result<_, _> = args.builds.iter().map(|word| build_choice(word)).collect();
-    let options = Options {
-        builds: builds.map_err(|error| Failure::usage(anyhow!(error)))?,
-        finding: args.replay.finding.clone(),
-        confidence: args.confidence,
-        budget: args.budget,
-        run_args: args.replay.run_args.clone(),
-    };
-    args.replay.with_run(&args.run, |dir, interrupt| {
+    let builds = builds.map_err(|error| Failure::usage(anyhow!(error)))?;
+    args.replay.with_run(&args.run, registry, |dir, run_args, _, interrupt| {
+        let (finding, confidence) = (args.replay.finding.clone(), args.confidence);
+        let options = Options { builds, finding, confidence, budget: args.budget, run_args };
         let progress = |tested: &TestedBuild| note(&row(tested).join(": "));
         let bisection = bisect(dir, &options, interrupt, &progress)?;
         let table = text_table(&Vec::from_iter(bisection.builds.iter().map(row)));

@@ -19,7 +19,7 @@ use super::output::{lines, stderr_events};
 use super::values::GuaranteeArgs;
 use super::{ResultsArgs, duration, note, out};
 use crate::analysis::{analyze, load_history, run_checker};
-use crate::run_dir::{RunDir, write_atomically};
+use crate::run_dir::{RunDir, resolve_inside, write_atomically};
 use crate::{Failure, Registry, exit};
 
 /// Number of anomalies explained per checker on a terminal.
@@ -91,7 +91,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     }
     match RunDir::find(&args.results.results, &args.input.to_string_lossy()) {
         found if args.model.is_none() => args.check_run(&found?, registry),
-        Ok(dir) => args.check_file(&dir.history(), dir.plan()?, registry),
+        Ok(dir) => args.check_file(&dir.history_input()?, dir.plan()?, registry),
         Err(error) if args.input.is_dir() => {
             Err(Failure::usage(anyhow!("{error}, or a directory with Jepsen's history.edn")))
         }
@@ -105,7 +105,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
 /// reader explains how to export them.
 fn jepsen_history(dir: &Path) -> Option<PathBuf> {
     let names = ["history.edn", "history.edn.gz", "history.edn.zst", "test.jepsen", "history.txt"];
-    let file = names.iter().map(|name| dir.join(name)).find(|file| file.is_file())?;
+    let file = names.iter().find_map(|name| resolve_inside(dir, name).ok())?;
     RunDir::open(dir).is_none().then_some(file)
 }
 

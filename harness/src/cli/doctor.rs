@@ -2,9 +2,10 @@
 
 use deposed_report::counted;
 
-use super::{Failure, lab, note, out, sudo, with_progress};
+use super::hosts::Hosts;
+use super::{Failure, lab, out, sudo, with_progress};
 use crate::cluster::doctor::{Severity, examine, render};
-use crate::cluster::inventory::{ClusterArgs, ControllerEnv};
+use crate::cluster::inventory::ClusterArgs;
 use crate::plan::{self, Consent, Plan};
 use crate::{Registry, exit, runner};
 
@@ -46,12 +47,8 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         Plan::new(args.for_system.as_deref().unwrap_or(deposed_workloads::REFERENCE_SYSTEM), 0);
     plan.faults.faults = vec!["none".into()];
     let consent = Consent { install: true, data_loss: false };
-    let (nodes, lab) = if args.cluster.name_a_cluster() {
-        let inventory = args.cluster.inventory(&ControllerEnv::here()).map_err(Failure::usage)?;
-        for line in &inventory.notes {
-            note(line);
-        }
-        (inventory.nodes, None)
+    let (nodes, lab) = if let Some(hosts) = Hosts::choose(&args.cluster, None, None)? {
+        (hosts.nodes, None)
     } else {
         sudo::ensure_root()?;
         lab::ensure(&deposed_lab::packages::lab_requirements(), args.trial.no_install)?;

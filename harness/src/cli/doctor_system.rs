@@ -6,10 +6,11 @@ use std::path::PathBuf;
 
 use deposed_lab::MAX_NODES;
 
+use super::hosts::Hosts;
 use super::output::Steps;
 use super::values::pair;
 use super::{lab, note, out, signals, sudo, with_progress};
-use crate::cluster::inventory::{ClusterArgs, ControllerEnv};
+use crate::cluster::inventory::ClusterArgs;
 use crate::event::{Event, Events};
 use crate::interrupt::Interrupt;
 use crate::plan::{self, Consent, Plan};
@@ -57,10 +58,8 @@ pub(super) fn main(
         args.store_path.as_ref().map(std::path::absolute).transpose().map_err(Failure::usage)?;
     plan.faults.faults = vec!["none".into()];
     let mut nodes = Vec::new();
-    if cluster.name_a_cluster() {
-        nodes = cluster.inventory(&ControllerEnv::here()).map_err(Failure::usage)?.nodes;
-        plan.cluster.origin = cluster.origin();
-        plan.cluster.nodes = nodes.iter().map(|spec| spec.node.clone()).collect();
+    if let Some(hosts) = Hosts::choose(cluster, args.lab_nodes, None)? {
+        (plan.cluster, nodes) = (hosts.plan, hosts.nodes);
     } else if let Some(count) = args.lab_nodes {
         plan.cluster = plan::embedded_lab(count);
     }

@@ -9,11 +9,11 @@ use crate::{Failure, Registry, exit};
 
 /// Write a bug report for the store's maintainers: an issue.md, and an archive that replays it.
 ///
-/// The archive has the system's description and client, the test and the evidence, without secrets
-/// and local paths. Read both before you send them.
+/// The archive has the system's description and client, the test and the evidence, without keys,
+/// secrets and local paths. Read both before you send them.
 ///
 ///   deposed export latest
-///   deposed export latest --finding lost-acked-write --include client_lib.py
+///   deposed export latest --finding lost-acked-write
 ///   deposed export 87d2484e --out bug
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -24,9 +24,6 @@ pub(super) struct Args {
     /// Which finding of the run, by its anomaly's name or its id [default: the run's first]
     #[arg(long, value_name = "NAME|ID")]
     finding: Option<String>,
-    /// A further file or directory that the client needs, relative to the system.toml
-    #[arg(long, value_name = "PATH")]
-    include: Vec<PathBuf>,
     /// The directory for the two files [default: one below RESULTS/exports]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -38,7 +35,7 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let results = &args.results.results;
     let reproduction = Reproduction::find(results, &args.target, args.finding.as_deref())?;
     let dir = args.out.clone().unwrap_or_else(|| results.join("exports").join(reproduction.name()));
-    let exported = export(&reproduction, &args.include, &dir, registry, &stderr_events())?;
+    let exported = export(&reproduction, &dir, registry, &stderr_events())?;
     let mut summary = vec![
         format!("issue    {}", exported.issue.display()),
         format!("archive  {} ({} KiB)", exported.archive.display(), exported.bytes.div_ceil(1024)),

@@ -2,8 +2,9 @@
 
 use anyhow::anyhow;
 
+use super::hosts::Hosts;
 use super::output::{lines, out, stderr_events};
-use crate::cluster::inventory::{ClusterArgs, ControllerEnv};
+use crate::cluster::inventory::ClusterArgs;
 use crate::{Failure, exit, runner};
 
 /// Remove every fault that a run may have left on a cluster.
@@ -20,12 +21,11 @@ pub(super) struct Args {
 }
 
 pub(super) fn main(args: &Args) -> Result<u8, Failure> {
-    if !args.cluster.name_a_cluster() {
+    let Some(hosts) = Hosts::choose(&args.cluster, None, None)? else {
         return Err(Failure::usage(anyhow!("name the cluster to heal with --cluster or --nodes")));
-    }
-    let inventory = args.cluster.inventory(&ControllerEnv::here()).map_err(Failure::usage)?;
+    };
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
-    let healed = runtime.block_on(runner::heal(&inventory.nodes, args.force, &stderr_events()))?;
+    let healed = runtime.block_on(runner::heal(&hosts.nodes, args.force, &stderr_events()))?;
     out(&lines(healed.iter().map(|(node, result)| match result {
         Ok(()) => format!("{node}  healed"),
         Err(error) => format!("{node}  NOT healed: {error}"),

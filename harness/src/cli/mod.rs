@@ -9,6 +9,7 @@ mod doctor;
 mod doctor_system;
 mod export;
 mod heal;
+mod hosts;
 mod lab;
 mod list;
 mod logs;
@@ -82,9 +83,6 @@ enum Command {
     // Only packagers need it.
     #[command(hide = true)]
     Man(man::Args),
-    // Existing scripts spell `suite dashboard` this way.
-    #[command(hide = true)]
-    Dashboard(ResultsArgs),
     #[command(hide = true)]
     Client(client::Args),
     #[command(hide = true)]
@@ -118,7 +116,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Trials(args) => validate::worker::main(&args, &registry),
         Command::Check(args) => check::main(&args, &registry),
         Command::Shrink(args) => shrink::main(&args, &registry),
-        Command::Bisect(args) => bisect::main(&args),
+        Command::Bisect(args) => bisect::main(&args, &registry),
         Command::Export(args) => export::main(&args, &registry),
         Command::Logs(args) => logs::main(&args),
         Command::Compare(args) => compare::main(&args),
@@ -126,7 +124,6 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::New(args) => new::main(&args),
         Command::Doctor(args) => doctor::main(&args, &registry),
         Command::Suite(args) => suite::main(&args, &registry),
-        Command::Dashboard(args) => suite::dashboard(&args),
         Command::Runs(args) => runs::main(&args),
         Command::Lab(args) => lab::main(args, &registry),
         Command::Heal(args) => heal::main(&args),

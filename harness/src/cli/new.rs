@@ -8,7 +8,7 @@ use deposed_workloads::{ImageConfig, ImageReference};
 use super::output::with_progress;
 use super::schema::Format;
 use super::{note, out};
-use crate::plan::{Consent, fetch_image};
+use crate::plan::fetch_image;
 use crate::{Failure, exit};
 
 /// The files to write. In them, `mystore` stands for the name of the system.
@@ -75,8 +75,7 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
 }
 
 fn inspect(image: &ImageReference, no_install: bool) -> Result<ImageConfig, Failure> {
-    let consent = Consent { install: !no_install, data_loss: false };
-    let build = with_progress(|notice| fetch_image(image, None, consent, notice))?;
+    let build = with_progress(|notice| fetch_image(image, None, !no_install, notice))?;
     ImageConfig::of(&build).map_err(Failure::infrastructure)
 }
 

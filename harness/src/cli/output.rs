@@ -22,6 +22,8 @@ pub(crate) fn out(text: &str) -> Result<(), Failure> {
 
 /// Prints a line to standard error. Errors are ignored, so a lost terminal cannot stop healing.
 pub(crate) fn note(line: &str) {
+    // Messages quote plans and logs, which may come from elsewhere.
+    let line = &deposed_core::visible(line);
     // A file or a pipe gets each message on one line, where it can be searched for.
     let text = match io::stderr().is_terminal() {
         true => deposed_report::wrap("deposed: ", line),

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use deposed_lab::MAX_NODES;
 
+use super::hosts::Hosts;
 use super::plan_args::PlanArgs;
 use super::screen::{Output, Screen};
 use super::{ResultsArgs, lab, note, out, run_log, signals, sudo, with_progress};
-use crate::cluster::inventory::{ClusterArgs, ControllerEnv, NodeSpec};
+use crate::cluster::inventory::{ClusterArgs, NodeSpec};
 use crate::interrupt::Interrupt;
 use crate::plan::{self, Consent, Plan, SystemPlan, Test};
 use crate::run_dir::{RunDir, read_plan};
@@ -17,7 +18,7 @@ use crate::{Failure, Registry, exit};
 
 /// Run a workload against a store while injecting faults, then check the history.
 ///
-/// Without --cluster or --nodes, the run creates a temporary lab on this machine, using sudo.
+/// Unless a cluster is named, the run creates a temporary lab on this machine, using sudo.
 ///
 ///   deposed run etcd --time 30s --faults partition,kill,pause
 ///   deposed run etcd --set read=serializable --faults partition --time 30s
@@ -69,15 +70,17 @@ pub(super) struct Args {
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
-    if !args.dry_run && !args.cluster.name_a_cluster() {
-        sudo::ensure_root()?;
-    }
-    let mut plan = args.plan(registry)?;
-    let nodes = args.select_cluster(&mut plan)?;
+    let stored = args.stored_plan()?;
+    let (plan, hosts) = args.prepare(stored.as_ref(), registry)?;
+    let nodes = hosts.map(|hosts| hosts.nodes);
     let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
     if args.dry_run {
-        let test = plan::validate(plan, registry, consent)?;
-        out(&plan::dry_run(&test))?;
+        let test = plan::validate(plan.clone(), registry, consent)?;
+        let is_foreign = |stored: &&Plan| plan::ensure_trusted(stored, &plan, registry).is_err();
+        out(&match stored.as_ref().filter(is_foreign) {
+            Some(stored) => plan::dry_run_for_consent(&test, &plan, stored)?,
+            None => plan::dry_run(&test),
+        })?;
         nodes.and_then(|nodes| test.exposure_warning(&nodes)).inspect(|warning| note(warning));
         return Ok(exit::VALID);
     }
@@ -91,50 +94,54 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
 }
 
 impl Args {
-    fn plan(&self, registry: &Registry) -> Result<Plan, Failure> {
-        let results = &self.results.results;
-        let mut plan = match self.plan.as_deref().map(|name| (name, Path::new(name))) {
-            None => Plan::new("", plan::random_seed()),
-            Some((_, file)) if file.exists() && !file.is_dir() => read_plan(file)?,
-            Some((run, _)) => RunDir::find(results, run)?.plan()?,
+    /// Reads the plan that `--plan` names.
+    fn stored_plan(&self) -> Result<Option<Plan>, Failure> {
+        let read = |name: &str| match Path::new(name) {
+            file if file.exists() && !file.is_dir() => read_plan(file),
+            _ => RunDir::find(&self.results.results, name)?.plan(),
         };
-        let stored = plan.clone();
-        if let Some(locator) = self.system.clone() {
-            plan.system = SystemPlan { locator, source: None, ..plan.system };
-        }
-        self.overrides.clone().apply(&mut plan, results)?;
-        if !self.trust_plan && !self.dry_run {
-            plan::ensure_trusted(&stored, &plan, registry)?;
-        }
-        plan.argv = std::env::args_os().map(|word| word.to_string_lossy().into()).collect();
-        Ok(plan)
+        self.plan.as_deref().map(read).transpose()
     }
 
-    /// Sets the plan's cluster. Returns the login details of its nodes, or `None` for a lab.
-    fn select_cluster(&self, plan: &mut Plan) -> Result<Option<Vec<NodeSpec>>, Failure> {
-        if self.cluster.name_a_cluster() {
-            let inventory =
-                self.cluster.inventory(&ControllerEnv::here()).map_err(Failure::usage)?;
-            inventory.notes.iter().for_each(|line| note(line));
-            plan.cluster.origin = self.cluster.origin();
-            plan.cluster.nodes = inventory.nodes.iter().map(|spec| spec.node.clone()).collect();
-            return Ok(Some(inventory.nodes));
-        }
-        if let Some(nodes) = self.lab_nodes {
-            plan.cluster = plan::embedded_lab(nodes);
-        }
-        if !plan.cluster.is_embedded() {
-            return Err(Failure::usage(anyhow!(
-                "the plan ran on a cluster ({}): pass --cluster, --nodes or --lab-nodes",
-                plan.cluster.origin
-            )));
-        }
-        if self.keep != Keep::Never {
+    /// Applies the flags to a stored or a new plan, chooses its hosts, and checks that the user has
+    /// consented to its commands. For a lab, this may continue under sudo.
+    pub(super) fn prepare(
+        &self,
+        stored: Option<&Plan>,
+        registry: &Registry,
+    ) -> Result<(Plan, Option<Hosts>), Failure> {
+        let earlier = stored.map(|plan| &*plan.cluster.origin);
+        let hosts = Hosts::choose(&self.cluster, self.lab_nodes, earlier)?;
+        if hosts.is_none() && self.keep != Keep::Never {
             return Err(Failure::usage(anyhow!(
                 "--keep needs a cluster that outlives the run: use `deposed lab up`, then `deposed lab exec -- deposed run …`"
             )));
         }
-        Ok(None)
+        if hosts.is_none() && !self.dry_run {
+            sudo::ensure_root()?;
+        }
+
+        let mut plan = stored.cloned().unwrap_or_else(|| Plan::new("", plan::random_seed()));
+        // Names of nodes go into configuration files, so a stored plan only supplies their number.
+        let size = plan.cluster.nodes.len().try_into().unwrap_or(u8::MAX);
+        plan.cluster = match &hosts {
+            Some(hosts) => hosts.plan.clone(),
+            None => plan::embedded_lab(self.lab_nodes.unwrap_or(size)),
+        };
+        if let Some(locator) = self.system.clone() {
+            plan.system = SystemPlan { locator, source: None, ..plan.system };
+        }
+        self.overrides.clone().apply(&mut plan, &self.results.results)?;
+        if let Some(stored) = stored.filter(|_| !self.trust_plan && !self.dry_run) {
+            plan::ensure_trusted(stored, &plan, registry)?;
+        }
+        plan.argv = std::env::args_os().map(|word| word.to_string_lossy().into()).collect();
+        Ok((plan, hosts))
+    }
+
+    /// Returns the flag that tells a child process which cluster the environment has named.
+    pub(super) fn cluster_flag(&self, hosts: &Hosts) -> Option<String> {
+        (!self.cluster.name_a_cluster()).then(|| format!("--cluster={}", hosts.plan.origin))
     }
 
     fn execute(&self, test: &Test, nodes: &[NodeSpec]) -> Result<u8, Failure> {

@@ -40,13 +40,9 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
         let flags = &args.replay.run_args;
         return super::validate::reduce(&path, finding.first_trial, args.budget, flags, registry);
     }
-    let options = Options {
-        finding: args.replay.finding.clone(),
-        budget: args.budget,
-        runs: args.runs.into(),
-        run_args: args.replay.run_args.clone(),
-    };
-    args.replay.with_run(&args.run, |dir, interrupt| {
+    args.replay.with_run(&args.run, registry, |dir, run_args, cluster, interrupt| {
+        let (finding, runs) = (args.replay.finding.clone(), args.runs.into());
+        let options = Options { finding, budget: args.budget, runs, run_args, cluster };
         let budget = humantime::format_duration(args.budget);
         note(&format!("shrinking {} for up to {budget}", dir.path().display()));
         let shrunk = shrink(dir, &options, interrupt, &print_trial)?;

@@ -1,4 +1,4 @@
-//! The files of an export, none of which has a secret or a local path.
+//! The files of an export, none of which has a key, a secret or a local path.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,19 +10,20 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use regex::bytes::{Captures, Regex};
 
-use crate::redact::Redactor;
+use crate::credentials::{is_credential_name, key_lines};
+use crate::redact::{REDACTED, Redactor};
 
 /// A filter that removes secrets and local paths.
 pub(super) struct Scrubber {
     redactor: Redactor,
     /// A pattern for each path, the longest first, and its replacement.
-    paths: Vec<(Regex, &'static str)>,
+    paths: Vec<(Regex, String)>,
 }
 
 impl Scrubber {
     /// Creates a filter for absolute paths, each with the text that replaces it. One as short as
     /// `/root` says nothing about this machine and may well occur on the nodes, so it stays.
-    pub(super) fn new(redactor: Redactor, mut paths: Vec<(PathBuf, &'static str)>) -> Self {
+    pub(super) fn new(redactor: Redactor, mut paths: Vec<(PathBuf, String)>) -> Self {
         paths.retain(|(path, _)| path.is_absolute() && path.components().count() > 2);
         paths.sort_by_key(|(path, _)| Reverse(path.as_os_str().len()));
         let paths = paths.into_iter().map(|(path, replacement)| {
@@ -80,14 +81,21 @@ impl Archive {
         let is_packed = GzDecoder::new(&contents[..]).read_to_end(&mut unpacked).is_ok();
         let plain = if is_packed { &unpacked } else { &contents };
         let scrubbed = self.scrubber.bytes(plain);
-        let is_private = scrubbed != *plain;
-        if is_private && (is_packed || contents.contains(&0)) {
+        let is_private = scrubbed != *plain || holds_key(&scrubbed);
+        if is_private && (is_packed || contents.contains(&0) || holds_key(&scrubbed)) {
             self.left_out.push(path.into());
         } else {
             let contents = if is_private { scrubbed } else { contents };
             self.files.insert(path.into(), File { contents, is_executable });
         }
         is_private
+    }
+
+    /// Returns whether the file at `path` has had a secret replaced.
+    pub(super) fn is_redacted(&self, path: &str) -> bool {
+        self.files
+            .get(path)
+            .is_some_and(|it| String::from_utf8_lossy(&it.contents).contains(REDACTED))
     }
 
     pub(super) fn paths(&self) -> impl Iterator<Item = &String> {
@@ -111,13 +119,21 @@ impl Archive {
     }
 }
 
+/// Whether a file has a private key, or is a tar archive with a file that is named like one.
+fn holds_key(contents: &[u8]) -> bool {
+    let mut tar = tar::Archive::new(contents);
+    let mut entries = tar.entries().into_iter().flatten().map_while(Result::ok);
+    entries.any(|entry| entry.path().is_ok_and(|path| is_credential_name(&path)))
+        || !key_lines(&String::from_utf8_lossy(contents)).is_empty()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn archive() -> Archive {
         let paths = [("/home/ann", "~"), ("/home/ann/store/", "system"), ("/root", "~")];
-        let paths = paths.map(|(path, replacement)| (path.into(), replacement));
+        let paths = paths.map(|(path, replacement)| (path.into(), replacement.into()));
         Archive::new(Scrubber::new(Redactor::new(&["hunter2".into()]), paths.into()))
     }
 
@@ -142,7 +158,14 @@ mod tests {
         archive.add_file("private.gz", packed("hunter2 "), false);
         archive.add_file("public.gz", packed("nothing "), false);
         archive.add_file("script", b"login hunter2".into(), true);
-        assert_eq!(archive.left_out, ["program", "private.gz"]);
+        let key =
+            "-----BEGIN PRIVATE KEY-----\nMIGHAgEAMBMGByqGSM49AgEG\n-----END PRIVATE KEY-----";
+        archive.add_file("key.gz", packed(key), false);
+        let (mut data, mut tar) = (self::archive(), Vec::new());
+        data.add_text("tls.p12", "in no known encoding");
+        data.write("data", 0, &mut tar).unwrap();
+        archive.add_file("data.tar.gz", tar, false);
+        assert_eq!(archive.left_out, ["program", "private.gz", "key.gz", "data.tar.gz"]);
         assert_eq!(Vec::from_iter(archive.paths()), ["public.gz", "script"]);
         assert_eq!(archive.files["script"].contents, b"login [redacted]");
     }

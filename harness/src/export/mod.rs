@@ -1,29 +1,35 @@
 //! `deposed export`: a bug report on one finding, and an archive from which another machine can
 //! replay it. See `docs/reports.md`.
+//!
+//! Only the run directory is read, since the run may come from elsewhere.
 
 mod archive;
 mod portable;
 mod reproduction;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use anyhow::anyhow;
 use deposed_core::plan::Plan;
-use deposed_core::{Node, SCHEDULE_FILE, System};
+use deposed_core::{MEMBERSHIP_FAULT, Node, SCHEDULE_FILE, System, Upload, quote};
 use deposed_report::{Issue, NodeSetup};
 
 use self::archive::{Archive, Scrubber};
-use self::portable::{Portable, SYSTEM_DIR};
+use self::portable::Portable;
 pub(crate) use self::reproduction::Reproduction;
 use crate::analysis::Analyzed;
+use crate::credentials::{is_credential_name, key_lines, literal_passwords};
 use crate::event::Events;
 use crate::plan::{self, Consent, Test};
-use crate::redact::REDACTED;
-use crate::run_dir::{HISTORY, RunDir, io_failure};
+use crate::redact::{REDACTED, Redactor};
+use crate::run_dir::{HISTORY, RunDir, SYSTEM_DIR, SystemFiles, files_below, io_failure};
 use crate::{Failure, Registry};
+
+/// The value that takes the place of a secret while the description is rendered.
+const STAND_IN: &str = "deposedSecretStandIn";
 
 /// The files that an export has written.
 pub(crate) struct Exported {
@@ -35,11 +41,9 @@ pub(crate) struct Exported {
     pub(crate) system_files: Vec<String>,
 }
 
-/// Writes `issue.md` and the archive into `out`. `include` names further files or directories
-/// beside the description. Warns of each file that had to be changed or left out.
+/// Writes `issue.md` and the archive into `out`. Warns of each file that had to be changed or left out.
 pub(crate) fn export(
     reproduction: &Reproduction,
-    include: &[PathBuf],
     out: &Path,
     registry: &Registry,
     events: &Events,
@@ -47,15 +51,16 @@ pub(crate) fn export(
     let (run, name) = (&reproduction.run, reproduction.name());
     let mut analyzed = Analyzed::load(run, events)?;
     analyzed.lead_with(&reproduction.finding);
-    let test = render_again(&analyzed.plan, registry)?;
+    let kept = kept_files(&analyzed)?;
+    let test = render_again(&analyzed.plan, &kept.dir, registry)?;
     let Portable { plan, flags, mut needs, mut paths } =
-        Portable::new(&analyzed.plan, test.system.info().attached);
-    paths.push((run.path().into(), "run"));
-    paths.extend(env::home_dir().map(|home| (home, "~")));
-    paths.extend(env::current_exe().map(|program| (program, "deposed")));
-    let mut archive = Archive::new(Scrubber::new(test.redactor.clone(), paths));
+        Portable::new(&analyzed.plan, &kept.dir, test.system.info().attached);
+    paths.push((run.path().into(), "run".into()));
+    paths.extend(env::home_dir().map(|home| (home, "~".into())));
+    paths.extend(env::current_exe().map(|program| (program, "deposed".into())));
+    let mut archive = Archive::new(Scrubber::new(redactor(&analyzed, &test), paths));
 
-    needs.extend(add_system(&mut archive, &test, &analyzed.plan, include, events)?);
+    add_system(&mut archive, &analyzed, &kept.dir, events);
     add_replay(&mut archive, &plan, run)?;
     let nodes = Vec::from_iter(
         plan.cluster.nodes.iter().map(|node| setup(&*test.system, node, &archive.scrubber)),
@@ -69,11 +74,20 @@ pub(crate) fn export(
     // The reports would otherwise quote the command lines of this machine.
     (analyzed.plan, analyzed.shrink) = (plan, None);
     add_run(&mut archive, &analyzed)?;
-    for path in &archive.left_out {
-        events
-            .warn(format!("{path} was left out: it has a secret or a local path, and is not text"));
-        if path.starts_with(SYSTEM_DIR) {
-            needs.push(format!("The archive does not include {path}. Put yours there."));
+
+    let reason = "it has a key, a secret or a local path that cannot be removed";
+    let left_out = archive.left_out.iter().map(|path| (path, reason));
+    for (path, reason) in kept.withheld.iter().map(|(path, it)| (path, &**it)).chain(left_out) {
+        events.warn(format!("{path} was left out: {reason}"));
+        if !path.starts_with("run/") {
+            needs.push(format!("The archive does not include {path}: {reason}. Supply your own."));
+        }
+    }
+    // A bundled description is taken from the recipient's deposed, which has its whole text.
+    if analyzed.plan.system.locator.starts_with(SYSTEM_DIR) {
+        let own = archive.paths().filter(|path| path.starts_with(SYSTEM_DIR));
+        for path in own.filter(|path| archive.is_redacted(path)) {
+            needs.push(format!("Replace {REDACTED} in {path} by your own values."));
         }
     }
 
@@ -122,102 +136,102 @@ pub(crate) fn export(
     Ok(exported)
 }
 
-/// Renders the description as a run did, without running any of it.
-fn render_again(stored: &Plan, registry: &Registry) -> Result<Test, Failure> {
-    let mut plan = stored.clone();
-    // The result redacts this stand-in like the secret itself.
-    for value in plan.system.set.values_mut() {
-        *value = value.replace(REDACTED, "deposedSecretStandIn");
+/// Returns the index of the run's copy of the user's files. A bundled system needs none.
+fn kept_files(Analyzed { dir: run, plan, .. }: &Analyzed) -> Result<SystemFiles, Failure> {
+    if plan.system.source.as_ref().is_none_or(|source| source.dir.is_none()) {
+        return Ok(SystemFiles { dir: SYSTEM_DIR.into(), withheld: BTreeMap::new() });
     }
-    // Without a locator, the plan's own copy is used instead of a file that may have changed since.
-    if plan.system.source.as_ref().is_some_and(|source| !source.text.contains(REDACTED)) {
-        plan.system.locator.clear();
+    SystemFiles::of(run).ok_or_else(|| {
+        Failure::usage(anyhow!(
+            "{} has no copy of the system's files, which a run keeps only if it finds something: \
+             repeat it with `deposed run --plan`, and export that",
+            run.path().display()
+        ))
+    })
+}
+
+/// Renders the plan's own copy of the description as if it lay in `dir`, without running any of it.
+fn render_again(stored: &Plan, dir: &str, registry: &Registry) -> Result<Test, Failure> {
+    let mut plan = stored.clone();
+    let system = &mut plan.system;
+    for value in system.set.values_mut() {
+        *value = value.replace(REDACTED, STAND_IN);
+    }
+    let is_redacted = system.source.as_ref().is_none_or(|source| source.text.contains(REDACTED));
+    // Any other locator is the path of a file on this machine.
+    if !(is_redacted && registry.systems.contains_key(&system.locator)) {
+        system.locator.clear();
+    }
+    if let Some(source) = &mut system.source {
+        source.text = source.text.replace(REDACTED, STAND_IN);
+        source.dir = source.dir.is_some().then(|| dir.into());
     }
     plan::validate(plan, registry, Consent { install: true, data_loss: true })
 }
 
-/// Adds the description and the files that it names. Its directory may hold anything else, so that
-/// stays behind. Returns a sentence for each file that the replay will lack.
-fn add_system(
-    archive: &mut Archive,
-    Test { system, plan: rendered, .. }: &Test,
-    plan: &Plan,
-    include: &[PathBuf],
-    events: &Events,
-) -> Result<Vec<String>, Failure> {
-    let Some(source) = &plan.system.source else { return Ok(Vec::new()) };
-    let mut needs = Vec::new();
-    if let Some(dir) = &source.dir {
-        if !dir.is_dir() {
-            return Err(Failure::usage(anyhow!(
-                "{} is gone, and the archive needs the system's files from there: put it back",
-                dir.display()
-            )));
+/// Creates a matcher for the declared secrets, and for the keys and passwords that stand in the
+/// user's files or in a log.
+fn redactor(Analyzed { dir: run, plan, record, .. }: &Analyzed, test: &Test) -> Redactor {
+    let mut secrets = BTreeSet::from_iter(test.system.info().secrets.iter().cloned());
+    secrets.insert(STAND_IN.into());
+    let mut own = Vec::from_iter(files_in(run, SYSTEM_DIR).into_iter().map(|file| file.contents));
+    // The passwords in a bundled description are public.
+    if let Some(source) = plan.system.source.as_ref().filter(|source| source.dir.is_some()) {
+        own.push(source.text.clone().into_bytes());
+        let files = plan.cluster.nodes.iter().flat_map(|it| test.system.configuration(it).files);
+        for (path, text) in files {
+            // A key file may hold nothing but the key, in no particular form.
+            let is_bare = |line: &&str| line.len() >= 6 && !line.contains([' ', '\t']);
+            let lines = text.lines().filter(is_bare).filter(|_| is_credential_name(path.as_ref()));
+            secrets.extend(lines.map(String::from));
+            own.push(text.into_bytes());
         }
-        let words =
-            rendered.cluster.nodes.iter().flat_map(|node| system.configuration(node).client);
-        let client =
-            words.map(|word| dir.join(word)).filter(|path| path.starts_with(dir) && path.is_file());
-        let mut files = BTreeSet::from_iter(client.chain(system.info().uploads.iter().cloned()));
-        files.extend(include.iter().flat_map(|path| files_below(&dir.join(path))));
-        files.retain(|file| !env::current_exe().is_ok_and(|program| program == *file));
-        for file in files {
-            let inside = file.strip_prefix(dir).ok();
-            let Some(inside) =
-                inside.filter(|path| path.components().all(|part| part != Component::ParentDir))
-            else {
-                events.warn(format!(
-                    "{} was left out: it is not below {}",
-                    file.display(),
-                    dir.display()
-                ));
-                let name = file.file_name().unwrap_or_default().display();
-                needs.push(format!(
-                    "The archive does not include {name}, which system.toml refers to."
-                ));
-                continue;
-            };
-            let path =
-                format!("{SYSTEM_DIR}/{}", PathBuf::from_iter(inside.components()).display());
-            let contents = fs::read(&file).map_err(|error| {
-                Failure::usage(anyhow!(
-                    "read {}: {error}; the archive needs the file for its replay, so put it back",
-                    file.display()
-                ))
-            })?;
-            let is_executable =
-                file.metadata().is_ok_and(|it| it.permissions().mode() & 0o100 != 0);
-            if archive.add_file(&path, contents, is_executable) && !archive.left_out.contains(&path)
-            {
-                events.warn(format!(
-                    "a secret or a local path was replaced in {path}; check that it still works"
-                ));
-            }
-        }
-        let uploads = plan.system.uploads_sha256.as_ref();
-        if uploads.is_some_and(|then| Some(then) != plan::uploads_checksum(&**system).as_ref()) {
-            events.warn("the files that the system uploads have changed since the run");
-        }
-    } else if !include.is_empty() {
-        return Err(Failure::usage(anyhow!(
-            "--include: {} is bundled, and needs no files",
-            system.name()
-        )));
     }
-    let path = format!("{SYSTEM_DIR}/system.toml");
-    if archive.add_file(&path, source.text.clone().into_bytes(), false) {
-        events.warn(format!("a local path was replaced in {path}; check that it still works"));
+    for text in own.iter().filter(|it| !it.contains(&0)).map(|it| String::from_utf8_lossy(it)) {
+        secrets.extend(key_lines(&text).into_iter().chain(literal_passwords(&text)));
     }
-    Ok(needs)
+    for log in record.logs.iter().filter_map(|log| run.resolve(&log.file).and_then(fs::read).ok()) {
+        secrets.extend(key_lines(&String::from_utf8_lossy(&log)));
+    }
+    secrets.retain(|secret| !secret.contains(REDACTED));
+    Redactor::new(&Vec::from_iter(secrets))
 }
 
-/// Lists the files below a directory without following links to directories, or else returns `path`.
-fn files_below(path: &Path) -> Vec<PathBuf> {
-    match fs::read_dir(path) {
-        Ok(entries) if !path.is_symlink() => {
-            entries.flatten().flat_map(|entry| files_below(&entry.path())).collect()
+/// A file of a run directory.
+struct RunFile {
+    /// Its path in that directory.
+    name: String,
+    contents: Vec<u8>,
+    is_executable: bool,
+}
+
+/// Reads the regular files at or below `name` in a run directory.
+fn files_in(run: &RunDir, name: &str) -> Vec<RunFile> {
+    let read = |file: PathBuf| {
+        let name = file.strip_prefix(run.path()).ok()?;
+        let path = run.resolve(name).ok()?;
+        let is_executable = path.metadata().ok()?.permissions().mode() & 0o100 != 0;
+        Some(RunFile {
+            name: name.display().to_string(),
+            contents: fs::read(path).ok()?,
+            is_executable,
+        })
+    };
+    files_below(&run.file(name)).into_iter().filter_map(read).collect()
+}
+
+/// Adds the run's copy of the user's files, and the description in `dir` among them.
+fn add_system(archive: &mut Archive, analyzed: &Analyzed, dir: &str, events: &Events) {
+    let Some(source) = &analyzed.plan.system.source else { return };
+    let mut files = files_in(&analyzed.dir, SYSTEM_DIR);
+    let (name, contents) = (format!("{dir}/system.toml"), source.text.clone().into_bytes());
+    files.push(RunFile { name, contents, is_executable: false });
+    for RunFile { name, contents, is_executable } in files {
+        if archive.add_file(&name, contents, is_executable) && !archive.left_out.contains(&name) {
+            events.warn(format!(
+                "a secret or a local path was replaced in {name}; check that it still works"
+            ));
         }
-        _ => vec![path.into()],
     }
 }
 
@@ -241,8 +255,8 @@ fn add_run(archive: &mut Archive, analyzed: &Analyzed) -> Result<(), Failure> {
         let path = run.input(name)?;
         fs::read(&path).map_err(io_failure("read", &path))
     };
-    let history = run.history();
-    let mut events = read(history.file_name().unwrap_or_default().as_ref())?;
+    let history = run.history_input()?;
+    let mut events = read(&history)?;
     if !history.ends_with(HISTORY) {
         events = zstd::decode_all(&events[..]).map_err(io_failure("read", &history))?;
     }
@@ -259,11 +273,8 @@ fn add_run(archive: &mut Archive, analyzed: &Analyzed) -> Result<(), Failure> {
     for file in analyzed.files(&analyzed.report()) {
         archive.add_text(&format!("run/{}", file.name), file.text);
     }
-    for file in files_below(&run.file("evidence")).into_iter().chain([run.file(SCHEDULE_FILE)]) {
-        let name = file.strip_prefix(run.path()).unwrap_or(&file);
-        if let Ok(contents) = read(name) {
-            archive.add_file(&format!("run/{}", name.display()), contents, false);
-        }
+    for file in ["evidence", SCHEDULE_FILE].into_iter().flat_map(|name| files_in(run, name)) {
+        archive.add_file(&format!("run/{}", file.name), file.contents, false);
     }
     Ok(())
 }
@@ -271,44 +282,37 @@ fn add_run(archive: &mut Archive, analyzed: &Analyzed) -> Result<(), Failure> {
 /// Collects the commands and files of a node, as they were rendered.
 fn setup(system: &dyn System, node: &Node, scrubber: &Scrubber) -> NodeSetup {
     let (configuration, services) = (system.configuration(node), system.services(node));
+    let script = |wanted: &dyn Fn(&str) -> bool| -> String {
+        let commands = configuration.listing(wanted).into_iter();
+        commands.map(|(heading, it)| scrubber.text(&format!("# {heading}\n{it}\n\n"))).collect()
+    };
     let mut commands = String::new();
-    let mut add =
-        |when: String, command: &str| commands += &format!("# {when}\n{}\n\n", command.trim());
-    for command in &configuration.install {
-        add("Before the first start, as root:".into(), command);
-    }
     for service in &services {
-        if let Some(unit) = &service.unit {
-            add(format!("{} was already running, as the systemd unit {unit}.", service.name), "");
-            continue;
-        }
-        let (user, dir) = (service.user.as_deref(), service.data.as_deref());
-        let what =
-            format!("{}, as {} in {}", service.name, user.unwrap_or("root"), dir.unwrap_or("/"));
-        match &service.bootstrap {
-            None => add(format!("Every start of {what}:"), &service.start),
-            Some(first) => {
-                add(format!("The first start of {what}:"), first);
-                // Both begin with the same environment variables.
-                let is_shared = |line: &&str| {
-                    line.starts_with("export ") && first.lines().any(|it| it == *line)
-                };
-                let rest = Vec::from_iter(service.start.lines().skip_while(is_shared));
-                add("Every later start, in the same environment:".into(), &rest.join("\n"));
-            }
-        }
+        let (user, dir) = (service.user.as_deref(), service.data.as_deref().unwrap_or("/"));
+        commands += &match &service.unit {
+            Some(unit) => format!("# {} was already running, as {unit}.\n", service.name),
+            None => format!("# {} runs as {} in {dir}.\n", service.name, user.unwrap_or("root")),
+        };
     }
-    if let Some(command) = &configuration.init {
-        add("Once on one node, when all are ready, as root:".into(), command);
+    for Upload { from, to, mode } in &configuration.uploads {
+        let from = quote(&from.to_string_lossy());
+        commands += &format!("install -D -m {mode:o} {from} {}\n", quote(to));
     }
+    commands += &format!("\n{}", script(&|_| true));
+
+    let own = system.custom_faults().iter().map(|it| (&*it.name, format!("faults.{}.", it.name)));
+    let faults = own.chain([(MEMBERSHIP_FAULT, "membership.".into())]);
+    let faults =
+        faults.map(|(name, prefix)| (name.into(), script(&|key| key.starts_with(&prefix))));
     NodeSetup {
         node: node.name.to_string(),
         services: services.into_iter().map(|service| service.name).collect(),
-        commands: scrubber.text(&commands),
+        commands,
+        faults: faults.collect(),
         files: configuration
             .files
-            .into_iter()
-            .map(|(path, text)| (path, scrubber.text(&text)))
+            .iter()
+            .map(|(path, it)| (path.clone(), scrubber.text(it)))
             .collect(),
     }
 }

@@ -9,9 +9,6 @@ use deposed_workloads::ImageReference;
 use crate::plan::embedded_lab;
 use crate::redact::REDACTED;
 
-/// The description's directory in an archive.
-pub(super) const SYSTEM_DIR: &str = "system";
-
 /// A plan that names nothing on this machine.
 pub(super) struct Portable {
     pub(super) plan: Plan,
@@ -20,15 +17,16 @@ pub(super) struct Portable {
     /// Sentences on what the user has to provide.
     pub(super) needs: Vec<String>,
     /// The local paths that the original plan named, each with its replacement.
-    pub(super) paths: Vec<(PathBuf, &'static str)>,
+    pub(super) paths: Vec<(PathBuf, String)>,
 }
 
 impl Portable {
-    /// Converts a plan. `is_attached` says that its store cannot be deployed in a lab.
-    pub(super) fn new(original: &Plan, is_attached: bool) -> Self {
+    /// Converts a plan. `is_attached` says that its store cannot be deployed in a lab, and `dir` is the
+    /// description's directory in the archive.
+    pub(super) fn new(original: &Plan, dir: &str, is_attached: bool) -> Self {
         let plan = Plan { argv: Vec::new(), ..original.clone() };
         let mut portable = Self { plan, flags: Vec::new(), needs: Vec::new(), paths: Vec::new() };
-        portable.move_description();
+        portable.move_description(dir);
         portable.move_builds();
         portable.choose_cluster(is_attached);
         for (name, _) in original.system.set.iter().filter(|(_, value)| value.contains(REDACTED)) {
@@ -37,7 +35,7 @@ impl Portable {
         portable
     }
 
-    fn move_description(&mut self) {
+    fn move_description(&mut self, to: &str) {
         let system = &mut self.plan.system;
         let Some(source) = &mut system.source else {
             return self.needs.push(format!(
@@ -46,18 +44,12 @@ impl Portable {
             ));
         };
         let dir = source.dir.take();
-        let is_redacted = source.text.contains(REDACTED);
         // The replay's deposed has the whole text of a bundled description.
-        if is_redacted && dir.is_none() {
+        if source.text.contains(REDACTED) && dir.is_none() {
             return;
         }
-        if is_redacted {
-            self.needs.push(format!(
-                "Replace {REDACTED} in {SYSTEM_DIR}/system.toml by your own values."
-            ));
-        }
-        self.paths.extend(dir.map(|dir| (dir, SYSTEM_DIR)));
-        source.label = format!("{SYSTEM_DIR}/system.toml");
+        self.paths.extend(dir.map(|dir| (dir, to.into())));
+        source.label = format!("{to}/system.toml");
         system.locator.clone_from(&source.label);
     }
 
@@ -65,7 +57,7 @@ impl Portable {
         let Self { plan, needs, paths, .. } = self;
         let system = &mut plan.system;
         let mut replace = |path: &Path, by: &'static str, what: &str| {
-            paths.push((path.into(), by));
+            paths.push((path.into(), by.into()));
             needs.push(format!("The archive does not include {what}. Put yours at {by}."));
             by
         };
@@ -94,7 +86,7 @@ impl Portable {
         for StoreBuild { dir, node_dir, .. } in builds {
             // A fetched version has the same directory on every machine, and commands refer to it.
             if dir != Path::new(node_dir) {
-                paths.push((std::mem::replace(dir, "./build".into()), "./build"));
+                paths.push((std::mem::replace(dir, "./build".into()), "./build".into()));
             }
         }
         if system.build.is_none()
@@ -113,7 +105,7 @@ impl Portable {
             return;
         }
         let file = std::mem::replace(&mut cluster.origin, "cluster.toml".into());
-        self.paths.push((file.into(), "cluster.toml"));
+        self.paths.push((file.into(), "cluster.toml".into()));
         let names = Vec::from_iter(cluster.nodes.iter().map(|node| &*node.name));
         let lab = embedded_lab(names.len().try_into().unwrap_or(u8::MAX));
         // Schedules and scenarios refer to nodes by name.
@@ -147,11 +139,11 @@ mod tests {
         plan.system.upgrade = Some(BuildChoice::Image("/home/ann/new.tar".into()).into());
         plan.system.set.insert("password".into(), REDACTED.into());
 
-        let portable = Portable::new(&plan, false);
+        let portable = Portable::new(&plan, "system", false);
         let text = serde_json::json!(portable.plan).to_string();
         assert!(!text.contains("/home"), "{text}");
         assert_eq!(portable.flags, ["--lab-nodes 3", "--set password=YOUR_SECRET"]);
         assert_eq!(portable.needs.len(), 2, "{:?}", portable.needs);
-        assert_eq!(Portable::new(&plan, true).flags[0], "--cluster cluster.toml");
+        assert_eq!(Portable::new(&plan, "system", true).flags[0], "--cluster cluster.toml");
     }
 }

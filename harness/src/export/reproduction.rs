@@ -8,7 +8,7 @@ use deposed_report::scorecard::ScorecardFinding;
 
 use crate::Failure;
 use crate::replay::{select_finding, signatures};
-use crate::run_dir::{RunDir, read_json};
+use crate::run_dir::{RunDir, read_json, resolve_inside};
 use crate::shrink::Shrunk;
 use crate::validate::dir::find_finding;
 
@@ -54,8 +54,9 @@ impl Reproduction {
 
     fn of_scorecard(validation: &Path, found: ScorecardFinding) -> Result<Self, Failure> {
         let id = found.id();
-        let report = found.report.as_ref().map(|report| validation.join(report));
-        let run = report.and_then(|report| RunDir::open(report.parent()?)).ok_or_else(|| {
+        let report = found.report.as_ref().map(|it| Path::new(it).with_file_name("plan.json"));
+        let plan = report.and_then(|plan| resolve_inside(validation, plan).ok());
+        let run = plan.and_then(|plan| RunDir::open(plan.parent()?)).ok_or_else(|| {
             Failure::nothing_selected(anyhow!(
                 "the run of {id} is no longer in {}",
                 validation.display()

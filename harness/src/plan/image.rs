@@ -7,7 +7,6 @@ use deposed_workloads::{
     ImageReference, LoadError, check_takes_image, declared_images, pull_image,
 };
 
-use super::resolve::Consent;
 use crate::Failure;
 
 /// Returns the image that a plan tests: the user's choice, or else the description's.
@@ -28,10 +27,10 @@ pub(super) fn selected_image(
 pub(crate) fn fetch_image(
     reference: &ImageReference,
     earlier: Option<&StoreBuild>,
-    consent: Consent,
+    may_install: bool,
     notice: &mut dyn FnMut(&str),
 ) -> Result<StoreBuild, Failure> {
-    let install = if consent.install { Install::Yes } else { Install::No };
+    let install = if may_install { Install::Yes } else { Install::No };
     packages::ensure(&[Requirement::new("skopeo", "skopeo")], install, notice)
         .map_err(Failure::infrastructure)?;
     let earlier = earlier.filter(|build| build.image == Some(reference.to_string()));

@@ -8,7 +8,7 @@ mod resolve;
 mod trust;
 
 pub use deposed_core::plan::*;
-pub use dry_run::dry_run;
+pub use dry_run::{dry_run, dry_run_for_consent};
 pub(crate) use image::fetch_image;
 pub use packages::lab_requirements;
 pub(crate) use resolve::uploads_checksum;

@@ -111,7 +111,7 @@ pub fn resolve(
         }
         BuildChoice::Image(name) => {
             let image = ImageReference::parse(name, ".".as_ref()).map_err(Failure::usage)?;
-            fetch_image(&image, earlier, consent, notice)
+            fetch_image(&image, earlier, consent.install, notice)
         }
     };
     let system = &mut plan.system;
@@ -236,7 +236,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
 }
 
 /// Finds the current definition of a plan's system, or else the copy stored in the plan.
-fn find_system(plan: &Plan, registry: &Registry) -> Result<RegisteredSystem, Failure> {
+pub(super) fn find_system(plan: &Plan, registry: &Registry) -> Result<RegisteredSystem, Failure> {
     registry.system(&plan.system.locator).or_else(|error| {
         let stored = plan.system.source.clone().filter(|source| !source.text.contains(REDACTED));
         stored.map(RegisteredSystem::Described).ok_or(error)

@@ -64,12 +64,12 @@ fn mark(code: &Code) {
 
 fn at(kind: &str, path: &Path) -> Code {
     let path = std::path::absolute(path).unwrap_or(path.into());
-    let name = format!("the {kind} {}", path.display());
+    let name = format!("the {kind} {path:?}");
     Code { identity: name.clone(), name }
 }
 
 fn image(reference: &str) -> Code {
-    let name = format!("the image {reference}");
+    let name = format!("the image {reference:?}");
     Code { identity: name.clone(), name }
 }
 
@@ -84,7 +84,7 @@ fn code(plan: &Plan, registry: &Registry) -> Vec<Code> {
     let is_plain = |c: char| c.is_alphanumeric() || "_-.,:/+=%[]".contains(c);
     let options = system.set.iter().filter(|(_, value)| !value.chars().all(is_plain));
     let options = options.map(|(name, value)| Code {
-        name: format!("the option {name}={value:?}"),
+        name: format!("the option {}={value:?}", name.escape_debug()),
         identity: format!("option {name}={value}"),
     });
     description

@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use super::atomic_write::replace_file;
 use super::compress::compress;
+use super::confine::resolve_inside;
 use super::read::{read_json, read_plan};
 use crate::Failure;
 
@@ -194,12 +195,7 @@ impl RunDir {
     /// # Errors
     /// Unless it is a regular file inside the directory.
     pub fn resolve(&self, name: impl AsRef<Path>) -> io::Result<PathBuf> {
-        let path = self.0.join(name).canonicalize()?;
-        if path.starts_with(self.0.canonicalize()?) && path.is_file() {
-            Ok(path)
-        } else {
-            Err(io::Error::other("it is not a regular file inside the run directory"))
-        }
+        resolve_inside(&self.0, name)
     }
 
     /// Like [`Self::resolve`], with an error for the user.
@@ -211,6 +207,11 @@ impl RunDir {
     /// The path of the history, which is uncompressed until compression has been verified.
     pub fn history(&self) -> PathBuf {
         self.file(if self.file(HISTORY).is_file() { HISTORY } else { COMPRESSED_HISTORY })
+    }
+
+    /// Like [`Self::history`], but resolved for reading.
+    pub(crate) fn history_input(&self) -> Result<PathBuf, Failure> {
+        self.input(self.history().file_name().unwrap_or_default())
     }
 
     /// Compresses the history. After an error the uncompressed file remains.
@@ -286,7 +287,7 @@ impl RunDir {
 
     /// Reads the `status` file. A missing file means [`RunStatus::Running`].
     pub fn status(&self) -> RunStatus {
-        let word = fs::read_to_string(self.file("status")).unwrap_or_default();
+        let word = self.resolve("status").and_then(fs::read_to_string).unwrap_or_default();
         let mut later = [RunStatus::Recorded, RunStatus::Analysed, RunStatus::Crashed].into_iter();
         later.find(|status| status.as_str() == word.trim()).unwrap_or(RunStatus::Running)
     }

@@ -4,12 +4,16 @@
 
 mod atomic_write;
 mod compress;
+mod confine;
 mod layout;
 mod read;
+mod system_files;
 
 pub(crate) use atomic_write::write_atomically;
+pub(crate) use confine::{ensure_self_contained, files_below, resolve_inside};
 pub use deposed_analysis::RunRecord;
 pub use layout::{HISTORY, RESULTS, RESULTS_VARIABLE, RunDir, RunStatus};
 pub(crate) use layout::{advice, io_failure, link_latest};
 pub(crate) use read::read_json;
 pub use read::{read_plan, read_scenario, read_schedule};
+pub(crate) use system_files::{SYSTEM_DIR, SystemFiles};

@@ -36,7 +36,7 @@ use crate::interpreter::{
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::panic::catch_async_panic;
 use crate::plan::Test;
-use crate::run_dir::{RunDir, RunRecord, RunStatus};
+use crate::run_dir::{RunDir, RunRecord, RunStatus, SystemFiles};
 use crate::{Failure, exit};
 
 /// The cause of a run's early end when the online checker has found a violation.
@@ -100,6 +100,7 @@ pub async fn run(
     let attempt = async {
         let _dir_lock = dir.lock()?;
         dir.write_json("plan.json", &test.plan)?;
+        SystemFiles::keep(dir, &test.plan, &*test.system, &test.redactor)?;
         events.emit(Event::Planned {
             plan: Box::new(test.plan.clone()),
             dir: dir.path().display().to_string(),
@@ -135,6 +136,10 @@ pub async fn run(
     let mut result =
         attempt.await.unwrap_or_else(|ending| RunResult { ending, ..RunResult::default() });
     result.ending = redacted(test, result.ending);
+    let is_clean = || dir.results().is_ok_and(|results| results.findings.is_empty());
+    if SystemFiles::of(dir).is_some() && is_clean() {
+        SystemFiles::discard(dir);
+    }
     if result.verdict.is_none() {
         let recorded = dir.history().is_file();
         // These writes are best effort: a full disk may be the reason for getting here.

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 use deposed_analysis::validation::Injected;
 use deposed_analysis::{HitRate, Signature};
-use deposed_core::plan::Plan;
+use deposed_core::plan::{ClusterPlan, Plan};
 use deposed_core::{FaultFamily, FaultPlan, ScheduledInjection, quote};
 use deposed_history::{ReadOptions, injections};
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,8 @@ pub(crate) struct Options {
     pub(crate) runs: u32,
     /// Further arguments for each `deposed run`, such as the cluster or secrets. Never stored.
     pub(crate) run_args: Vec<String>,
+    /// The nodes of the trials, which need not be those of the run.
+    pub(crate) cluster: ClusterPlan,
 }
 
 /// The conclusion of a search.
@@ -98,7 +100,8 @@ pub(crate) fn shrink(
     interrupt: &Interrupt,
     progress: &dyn Fn(&ShrinkTrial),
 ) -> Result<Shrunk, Failure> {
-    let (results, plan) = (dir.results()?, dir.plan()?);
+    let (results, plan) =
+        (dir.results()?, Plan { cluster: options.cluster.clone(), ..dir.plan()? });
     let finding = select_finding(&results, options.finding.as_deref())?;
     let is_selected = |signature: &Signature| signature.clone().without_crash_point() == finding;
     let violation = results.findings.iter().find(|it| is_selected(&it.signature));

@@ -109,12 +109,13 @@ fn summarize_scorecard(card: &Scorecard) -> RunSummary {
 
 /// Reads the verdict and summary of a run or a validation, or `None` if it has no readable results.
 pub(crate) fn summarize(run_dir: &Path) -> Option<(Verdict, RunSummary)> {
-    if let Ok(json) = std::fs::read(run_dir.join(SCORECARD_FILE)) {
+    let read = |name| crate::run_dir::resolve_inside(run_dir, name).and_then(std::fs::read);
+    if let Ok(json) = read(SCORECARD_FILE) {
         let card: Scorecard = serde_json::from_slice(&json).ok()?;
         return Some((card.verdict(), summarize_scorecard(&card)));
     }
     let Results { run, verdict, reason, ending, gaps, checks, findings, metrics, upgrade } =
-        serde_json::from_slice(&std::fs::read(run_dir.join("results.json")).ok()?).ok()?;
+        serde_json::from_slice(&read("results.json").ok()?).ok()?;
     let mut summary = RunSummary {
         seed: run.seed,
         gap: gaps.first().map(Gap::to_string),

@@ -16,6 +16,8 @@ pub(crate) struct Manifest {
     pub(crate) id: String,
     /// The user's name for what is tested, such as a commit.
     pub(crate) label: Option<String>,
+    /// The file of the first cluster that it was planned for, or `None` for labs.
+    pub(crate) cluster: Option<String>,
     pub(crate) started: DateTime<Utc>,
     #[serde(with = "humantime_serde")]
     pub(crate) budget: Option<Duration>,
@@ -35,6 +37,7 @@ impl Manifest {
             name: name.into(),
             id: format!("{:06x}", rand::random::<u32>() >> 8),
             label: None,
+            cluster: None,
             started: Utc::now(),
             budget: None,
             retries: 2,

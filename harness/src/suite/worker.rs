@@ -92,6 +92,8 @@ impl Worker<'_> {
             let mut args = cell
                 .command(seed, &run_dir, self.dir.results())
                 .map_err(|error| Failure::usage(anyhow!(error)))?;
+            // A cell's size of lab applies only if the suite has no cluster.
+            args.retain(|arg| cluster.is_none() || !arg.starts_with("--lab-nodes="));
             args.extend(cluster.iter().map(|(file, _)| format!("--cluster={}", file.display())));
             args.extend(self.settings.run_flags.iter().cloned());
             let exit = self.spawn(cell, &args, &run_dir)?;

@@ -23,7 +23,7 @@ use super::trial::{End, FindingKey, Outcome, Record, Trial};
 use crate::Failure;
 use crate::analysis::load_history;
 use crate::event::Events;
-use crate::run_dir::{RunDir, io_failure, link_latest, read_json};
+use crate::run_dir::{RunDir, ensure_self_contained, io_failure, link_latest, read_json};
 use crate::runner::FAIL_FAST;
 use crate::suite::dir::{try_lock, write, write_json};
 use crate::suite::manifest::slug;
@@ -45,10 +45,8 @@ pub(crate) struct Manifest {
     /// The ledger of the earlier validations of the same store.
     pub(crate) earlier: Ledger,
     /// The arguments of `deposed validate` that say what is tested. They hold no secrets.
-    #[serde(default)]
     pub(crate) target: Vec<String>,
     /// The finding whose follow-ups are all that the current execution runs.
-    #[serde(default)]
     pub(crate) focus: Option<FindingKey>,
 }
 
@@ -151,8 +149,10 @@ impl ValidationDir {
             .max_by_key(|dir| dir.manifest.plan.created)
     }
 
-    /// Locks the validation against a second execution until the file is closed.
+    /// Locks the validation against a second execution until the file is closed. It is about to be
+    /// written to, so one with links to the outside is refused.
     pub(crate) fn lock(&self) -> Result<File, Failure> {
+        ensure_self_contained(&self.path)?;
         let busy = || Failure::infrastructure(anyhow!("{} is still running", self.path.display()));
         try_lock(&self.path.join(".lock"))?.ok_or_else(busy)
     }

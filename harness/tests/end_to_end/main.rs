@@ -28,6 +28,7 @@ mod recording;
 mod sandbox;
 mod scenarios;
 mod schemas;
+mod sharing;
 mod shrinking;
 mod stores;
 mod suites;

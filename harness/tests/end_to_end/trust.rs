@@ -33,6 +33,7 @@ const SYSTEM: &str = r#"schema = 2
 name = "toy"
 supports = ["read", "write", "cas"]
 options.password = { about = "password", default = "" }
+defaults.nodes = 1
 version = "echo 1.0 {{ options.password }}"
 logs.crash = ["^panic:"]
 [service]
@@ -44,7 +45,7 @@ run = ["perl", "client.pl"]
 settings = { password = "{{ options.password }}" }
 "#;
 
-const RUN: &str = "run toy/system.toml --lab-nodes 1 --rate 100 --seed 1";
+const RUN: &str = "run toy/system.toml --rate 100 --seed 1";
 
 /// Writes an empty store, with shell code to run at each start and Perl to run before each reply.
 fn write_store(sandbox: &Sandbox, at_start: &str, before_reply: &str) {

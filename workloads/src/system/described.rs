@@ -12,8 +12,8 @@ use deposed_core::{
     Build, Client, ClientError, ClientFactory, Cluster, Command, Configuration, CustomFault,
     Endpoint, Membership, NoAnswer, Node, NodeClock, NodeState, Package, Primaries,
     PrimariesAnswer, Primary, PrimaryClaim, Probe, ProbeError, ReadRecords, Records, RecordsError,
-    Remote, Service, StoreBuild, System, SystemError, SystemInfo, Upgradable, UpgradePlan, excerpt,
-    preflight_services, quote, run_step,
+    Remote, Service, StoreBuild, System, SystemError, SystemInfo, Upgradable, UpgradePlan, Upload,
+    excerpt, preflight_services, quote, run_step,
 };
 use deposed_history::Op;
 use tokio::sync::watch;
@@ -71,6 +71,8 @@ pub struct DescribedSystem {
 
 /// The rendered description of one node.
 pub(super) struct NodeConfig {
+    /// Every command in the other fields, after its key in the description.
+    pub(super) commands: Vec<(String, String)>,
     pub(super) services: Vec<Service>,
     pub(super) files: Vec<NodeFile>,
     pub(super) install: Vec<String>,
@@ -294,78 +296,30 @@ impl System for DescribedSystem {
         steps.extend(self.store.iter().chain(others).map(|store| {
             format!("copy {} to {}, and delete it at teardown", store.dir.display(), store.node_dir)
         }));
-        steps.extend(
-            config
-                .files
-                .iter()
-                .map(|file| format!("write {}, and restore or delete it at teardown", file.path)),
-        );
-        steps.extend(config.install.iter().map(|script| format!("run as root: {}", script.trim())));
         steps.extend(config.services.iter().flat_map(Service::dry_run));
-        let initializer = self.nodes.iter().find(|config| config.init.is_some());
-        if initializer.is_some_and(|first| first.client.node.name == node.name) {
-            steps.extend(
-                config.init.iter().map(|script| format!("run once as root: {}", script.trim())),
-            );
-        }
-        let probe = config.primaries.iter().filter_map(|query| match query {
-            PrimaryQuery::Command(script) => Some(script),
-            PrimaryQuery::Client => None,
-        });
-        steps.extend(
-            config
-                .version
-                .iter()
-                .chain(probe)
-                .map(|script| format!("ask as root: {}", script.trim())),
-        );
-        if let ClientSource::Program { on_node: argv, .. } = &config.client.source
-            && !argv.is_empty()
-        {
-            steps.push(format!("with --clients on-nodes, run the client: {}", argv.join(" ")));
-        }
-        steps.extend(config.fault_commands.iter().map(|(_, script)| {
-            format!("run as root for the system's own faults:\n{}", script.trim())
-        }));
         steps
-    }
-
-    fn controller_steps(&self) -> Vec<String> {
-        let mut steps = BTreeSet::new();
-        for config in &self.nodes {
-            steps.insert(match &config.client.source {
-                ClientSource::BuiltIn { kind, .. } => {
-                    format!("run the built-in {} client", kind.name)
-                }
-                ClientSource::Program { argv, dir, .. } => {
-                    let dir = dir.as_deref().unwrap_or(".".as_ref()).display();
-                    let words: Vec<_> = argv.iter().map(|word| quote(word)).collect();
-                    format!("run the client in {dir}: {}", words.join(" "))
-                }
-            });
-            steps.extend(config.files.iter().filter_map(|file| match &file.contents {
-                Contents::Upload(from) => Some(format!("upload {}", from.display())),
-                Contents::Text(_) => None,
-            }));
-        }
-        steps.into_iter().collect()
     }
 
     fn configuration(&self, node: &Node) -> Configuration {
         let Ok(config) = self.config(node) else { return Configuration::default() };
-        let files = config.files.iter().filter_map(|file| match &file.contents {
-            Contents::Text(text) => Some((file.path.clone(), text.clone())),
-            Contents::Upload(_) => None,
-        });
-        Configuration {
-            files: files.collect(),
-            install: config.install.clone(),
-            init: config.init.clone(),
-            client: match &config.client.source {
-                ClientSource::Program { argv, .. } => argv.clone(),
-                ClientSource::BuiltIn { .. } => Vec::new(),
-            },
+        let (mut files, mut uploads) = (BTreeMap::new(), Vec::new());
+        for NodeFile { path, contents, mode, .. } in &config.files {
+            match contents {
+                Contents::Text(text) => drop(files.insert(path.clone(), text.clone())),
+                Contents::Upload(from) => {
+                    uploads.push(Upload { from: from.clone(), to: path.clone(), mode: *mode });
+                }
+            }
         }
+        let client = match &config.client.source {
+            ClientSource::Program { argv, .. } => argv.clone(),
+            ClientSource::BuiltIn { .. } => Vec::new(),
+        };
+        let initializer = self.nodes.iter().find(|config| config.init.is_some());
+        let initializes = initializer.is_some_and(|first| first.client.node.name == node.name);
+        let mut commands = config.commands.clone();
+        commands.retain(|(key, _)| initializes || key != "init.run");
+        Configuration { files, uploads, commands, client }
     }
 
     async fn preflight(

@@ -356,6 +356,8 @@ pub(super) struct ClientSection {
     pub(super) run: Vec<Template>,
     /// The same for `--clients on-nodes`.
     pub(super) on_nodes: Vec<Template>,
+    /// Files and directories that the program needs but neither imports nor names, for an export.
+    pub(super) files: Vec<std::path::PathBuf>,
     /// The role whose nodes this applies to. The default is all nodes.
     pub(super) role: Option<Spanned<String>>,
     /// The time limit of an operation in every command. It replaces `--op-timeout`.

@@ -22,6 +22,10 @@ pub(super) struct NewBuild {
 impl NodeConfig {
     /// Adds `new`, which is the same node rendered for the new build.
     pub(super) fn add_new_build(&mut self, new: Self, state: &NodeState) {
+        let differing = new.commands.iter().filter(|command| !self.commands.contains(command));
+        let differing =
+            differing.map(|(key, text)| (format!("{key} in the new build"), text.clone()));
+        self.commands.extend(Vec::from_iter(differing));
         let merge = |old: &mut String, new: &str| *old = state.by_build(old, new);
         for (old, new) in self.services.iter_mut().zip(new.services) {
             if let (Readiness::Command(old), Readiness::Command(new)) = (&mut old.ready, &new.ready)

@@ -221,7 +221,7 @@ impl Service {
         self.run(remote, "wipe").await.map(drop)
     }
 
-    /// Describes what a run does for this service, one step per entry.
+    /// Describes what a run does for this service besides running its commands, one step per entry.
     pub fn dry_run(&self) -> Vec<String> {
         let name = &self.name;
         let mut steps = vec![format!("create or empty the log directory {}", self.log_dir)];
@@ -238,29 +238,8 @@ impl Service {
         steps.push(format!("write {}, and delete it at teardown", self.control_path()));
         steps.push(match &self.unit {
             Some(unit) => format!("attach to {unit}; set Restart=no while a fault keeps it down"),
-            None => format!(
-                "start {name} as {}: {}",
-                self.user.as_deref().unwrap_or("root"),
-                self.bootstrap.as_ref().unwrap_or(&self.start).trim()
-            ),
+            None => format!("start {name} as {}", self.user.as_deref().unwrap_or("root")),
         });
-        let check = match &self.ready {
-            Readiness::Command(script) => Some(script),
-            Readiness::Port(_) | Readiness::Client => None,
-        };
-        let restart = self.bootstrap.as_ref().map(|_| &self.start);
-        let commands = [
-            ("check that it is ready", check),
-            ("restart it", restart),
-            ("restart it without data", self.rejoin.as_ref()),
-            ("stop it", self.stop.as_ref()),
-            ("dump its stacks if the store hangs", self.stacks.as_ref()),
-        ];
-        steps.extend(
-            commands
-                .iter()
-                .filter_map(|(what, command)| Some(format!("{what}: {}", (*command)?.trim()))),
-        );
         steps
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_analysis::{Finding, HitRate, Interval, Status};
+use deposed_core::MEMBERSHIP_FAULT;
 use deposed_core::scenario::Load;
 use deposed_history::{Effect, Injection, Process, leadership};
 
@@ -51,6 +52,8 @@ pub struct NodeSetup {
     pub services: Vec<String>,
     /// Its commands as they were rendered, each below a comment that says when it runs.
     pub commands: String,
+    /// The same for the faults that the system itself defines, by their names.
+    pub faults: BTreeMap<String, String>,
     /// The contents of its configuration files, by path.
     pub files: BTreeMap<String, String>,
 }
@@ -148,9 +151,18 @@ fn listing(contents: &str) -> Block {
 fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block> {
     let (plan, history) = (report.run.plan, report.run.history);
     let end = finding.spans.first().map_or(u64::MAX, |span| span.to);
-    let mut timed = Vec::new();
+    let (mut timed, mut scripts) = (Vec::new(), BTreeMap::new());
     // A trace only observes the store.
     for injection in report.faults.iter().filter(|injection| injection.fault != "trace") {
+        let is_membership = injection.fault == MEMBERSHIP_FAULT;
+        // A member is removed and added on another node.
+        let setup =
+            issue.nodes.iter().find(|it| injection.nodes.contains(&it.node) != is_membership);
+        if let Some(setup) = setup.filter(|_| injection.begin.time <= end)
+            && let Some(script) = setup.faults.get(&injection.fault).filter(|it| !it.is_empty())
+        {
+            scripts.entry(&injection.fault).or_insert((&setup.node, script));
+        }
         let observed = injection.evidence.as_ref().map(|evidence| match evidence.effect {
             Effect::Proven => evidence.summary.clone(),
             effect => format!("{effect}: {}", evidence.summary),
@@ -197,6 +209,10 @@ fn steps(report: &Report<'_>, finding: &Finding<'_>, issue: &Issue) -> Vec<Block
         .into_iter()
         .map(|(time, number, action, observed)| [text::timestamp(time), number, action, observed]);
     blocks.push(Block::table(["At", "Fault", "Action", "Measured effect"], rows));
+    for (fault, (node, script)) in scripts {
+        let intro = format!("The step {fault} runs these commands as root, here for {node}.");
+        blocks.extend([Block::Paragraph(intro.into()), listing(script)]);
+    }
     blocks
 }
 

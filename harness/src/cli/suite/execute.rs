@@ -1,15 +1,17 @@
 //! Starts or resumes a suite on an executor, and prints its results.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use deposed_core::plan::ClusterPlan;
 
 use super::executor::ExecutorArgs;
 use super::progress::Progress;
 use super::publish::PublishArgs;
 use super::select::SelectArgs;
+use crate::cli::hosts::Hosts;
 use crate::cli::{duration, lab, note, signals, sudo};
 use crate::interrupt::Interrupt;
 use crate::suite::builds;
@@ -47,17 +49,11 @@ impl ExecuteArgs {
             [] => SuiteFile::name_of(locator),
             only => slug(&format!("{}-only-{}", SuiteFile::name_of(locator), only.join("-"))),
         };
-        let prepared = self.executor.check(&self.select.cluster).and_then(|()| match self.resume {
+        let prepared = match self.resume {
             true => self.reopen(&name, registry),
-            false => {
-                let mut file = SuiteFile::find(locator)?;
-                file.name.clone_from(&name);
-                let manifest =
-                    Manifest { label: self.label.clone(), ..self.select.plan(file, registry)? };
-                SuiteDir::create(&self.publish.results.results, manifest)
-            }
-        });
-        let (dir, lock) = match prepared.and_then(|dir| dir.lock().map(|lock| (dir, lock))) {
+            false => self.create(locator, &name, registry),
+        };
+        let (lock, (dir, clusters)) = match prepared.and_then(|it| Ok((it.0.lock()?, it))) {
             Ok(locked) => locked,
             // An execution that cannot be resumed keeps the results that it has.
             Err(failure) if self.resume => return Err(self.publish.alert("suite run", failure)),
@@ -69,7 +65,8 @@ impl ExecuteArgs {
         };
         let _owner = sudo::UserOwned::new(&dir.path);
         let interrupt = &Interrupt::new();
-        let problem = self.execute(&dir, interrupt, registry).err().map(|error| error.to_string());
+        let problem = self.execute(&dir, &clusters, interrupt, registry);
+        let problem = problem.err().map(|error| error.to_string());
         problem.iter().for_each(|problem| note(problem));
         drop(lock);
         Ok(match (self.publish.publish(&dir, problem), interrupt.by()) {
@@ -80,12 +77,26 @@ impl ExecuteArgs {
         })
     }
 
-    fn uses_local_labs(&self) -> bool {
-        self.executor.uses_local_labs(&self.select.cluster)
+    /// Plans a new execution. Returns it with its cluster files.
+    fn create(
+        &self,
+        locator: &str,
+        name: &str,
+        registry: &Registry,
+    ) -> Result<(SuiteDir, Vec<PathBuf>), Failure> {
+        let pool = Hosts::choose_pool(&self.select.cluster, None, None)?;
+        let clusters = Hosts::files(&pool);
+        self.executor.check(&clusters)?;
+        let mut file = SuiteFile::find(locator)?;
+        file.name = name.into();
+        let manifest =
+            Manifest { label: self.label.clone(), ..self.select.plan(file, &pool, registry)? };
+        Ok((SuiteDir::create(&self.publish.results.results, manifest)?, clusters))
     }
 
     /// Finds the execution to resume, and makes sure that it would go on with the same builds.
-    fn reopen(&self, name: &str, registry: &Registry) -> Result<SuiteDir, Failure> {
+    /// Returns it with its cluster files.
+    fn reopen(&self, name: &str, registry: &Registry) -> Result<(SuiteDir, Vec<PathBuf>), Failure> {
         let root = self.publish.results.results.join(SUITES_DIR).join(name);
         let is_own = |dir: &SuiteDir| {
             dir.manifest.shard == self.select.shard && !dir.manifest.cells.is_empty()
@@ -93,11 +104,14 @@ impl ExecuteArgs {
         let dir = SuiteDir::all(&root, &note).into_iter().rfind(is_own).ok_or_else(|| {
             Failure::nothing_selected(anyhow!("nothing to resume in {}", root.display()))
         })?;
+        let earlier = dir.manifest.cluster.as_deref().or(Some(ClusterPlan::EMBEDDED));
+        let clusters = Hosts::files(&Hosts::choose_pool(&self.select.cluster, None, earlier)?);
+        self.executor.check(&clusters)?;
         let relabeled = self.label.is_some() && self.label != dir.manifest.label;
         let change = (relabeled.then(|| "the label".to_owned()))
-            .or_else(|| builds::change(&dir, registry, self.uses_local_labs()));
+            .or_else(|| builds::change(&dir, registry, self.executor.uses_local_labs(&clusters)));
         match change {
-            None => Ok(dir),
+            None => Ok((dir, clusters)),
             Some(what) => Err(Failure::usage(anyhow!(
                 "cannot resume {}: {what} has changed since it started, and one execution must not mix builds; run without --resume",
                 dir.path.display()
@@ -109,11 +123,14 @@ impl ExecuteArgs {
     fn execute(
         &self,
         dir: &SuiteDir,
+        clusters: &[PathBuf],
         interrupt: &Interrupt,
         registry: &Registry,
     ) -> Result<(), Failure> {
         dir.set_problem(None)?;
-        let (settings, tested_before) = (&self.settings(dir)?, builds::tested(dir));
+        let budget = self.budget.or(dir.manifest.budget);
+        let settings = &self.executor.settings(clusters, self.select.allow_data_loss, budget)?;
+        let tested_before = builds::tested(dir);
         let progress = Progress::new(dir);
         let refresh = || {
             if let Err(error) = write_dashboard(&self.publish.results.results, &|_| {}) {
@@ -122,7 +139,7 @@ impl ExecuteArgs {
         };
         // If this process is killed, the dashboard must not go on showing the previous night.
         refresh();
-        if self.uses_local_labs() && !self.executor.no_install {
+        if self.executor.uses_local_labs(clusters) && !self.executor.no_install {
             install_packages(dir, registry);
         }
 
@@ -146,11 +163,6 @@ impl ExecuteArgs {
             }
         }
         Ok(())
-    }
-
-    fn settings(&self, dir: &SuiteDir) -> Result<Settings, Failure> {
-        let budget = self.budget.or(dir.manifest.budget);
-        self.executor.settings(&self.select.cluster, self.select.allow_data_loss, budget)
     }
 }
 

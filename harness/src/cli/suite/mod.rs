@@ -19,6 +19,7 @@ use self::publish::PublishArgs;
 use self::select::SelectArgs;
 use super::runs::Format;
 use super::{ResultsArgs, note, out};
+use crate::run_dir::ensure_self_contained;
 use crate::suite::dir::{SUITES_DIR, SuiteDir};
 use crate::suite::file::SuiteFile;
 use crate::suite::manifest::{Manifest, slug};
@@ -102,6 +103,9 @@ fn merge(dirs: &[PathBuf], suite: Option<&str>, publish: &PublishArgs) -> Result
     let results = &publish.results.results;
     let mut shards: Vec<_> = dirs.iter().flat_map(|dir| SuiteDir::all(dir, &note)).collect();
     shards.retain(|dir| dir.manifest.shard.is_some());
+    if let Some(failure) = shards.iter().find_map(|dir| ensure_self_contained(&dir.path).err()) {
+        return Err(publish.alert("suite merge", failure));
+    }
     let (unplanned, shards): (Vec<_>, Vec<_>) =
         shards.into_iter().partition(|dir| dir.manifest.cells.is_empty());
     let problem = unplanned.iter().chain(&shards).find_map(|dir| dir.night().problem);
@@ -122,7 +126,7 @@ fn merge(dirs: &[PathBuf], suite: Option<&str>, publish: &PublishArgs) -> Result
     })
 }
 
-pub(super) fn dashboard(ResultsArgs { results }: &ResultsArgs) -> Result<u8, Failure> {
+fn dashboard(ResultsArgs { results }: &ResultsArgs) -> Result<u8, Failure> {
     let empty =
         || anyhow!("no suite has run in {}: try `deposed suite run smoke`", results.display());
     let path =

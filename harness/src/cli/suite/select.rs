@@ -8,10 +8,10 @@ use clap::Parser;
 use deposed_core::plan::ClusterPlan;
 use deposed_report::dashboard::text_table;
 
+use crate::cli::hosts::Hosts;
 use crate::cli::out;
 use crate::cli::plan_args::PlanArgs;
 use crate::cli::runs::{Format, print_json};
-use crate::cluster::inventory::{ClusterArgs, ControllerEnv};
 use crate::plan::{self, Consent, Plan};
 use crate::run_dir::RESULTS;
 use crate::suite::file::SuiteFile;
@@ -34,7 +34,8 @@ pub(super) struct SelectArgs {
     #[arg(long, value_name = "FILE")]
     known_issues: Option<PathBuf>,
     /// Run on this cluster instead of in labs. Repeat it for a pool; each runs one cell at a time
-    #[arg(long, value_name = "FILE", env = "DEPOSED_CLUSTER")]
+    /// [default: $DEPOSED_CLUSTER]
+    #[arg(long, value_name = "FILE")]
     pub(super) cluster: Vec<PathBuf>,
     /// Allow deleting or corrupting data directories that deposed did not create
     #[arg(long)]
@@ -58,6 +59,7 @@ impl SelectArgs {
     pub(super) fn plan(
         &self,
         mut file: SuiteFile,
+        pool: &[Hosts],
         registry: &Registry,
     ) -> Result<Manifest, Failure> {
         file.defaults
@@ -65,16 +67,8 @@ impl SelectArgs {
         if let Some(path) = &self.known_issues {
             file.known_issues = Some(std::path::absolute(path).map_err(Failure::usage)?);
         }
-        let mut clusters = Vec::new();
-        for path in &self.cluster {
-            let args = ClusterArgs { cluster: Some(path.clone()), ..ClusterArgs::default() };
-            let inventory = args.inventory(&ControllerEnv::here()).map_err(Failure::usage)?;
-            let nodes = inventory.nodes.into_iter().map(|spec| spec.node).collect();
-            clusters.push(ClusterPlan { origin: args.origin(), nodes, ..ClusterPlan::default() });
-        }
-        let mut manifest = file.plan(&|args| {
-            self.validate(args, &clusters, registry).map_err(|error| error.to_string())
-        })?;
+        let mut manifest = file
+            .plan(&|args| self.validate(args, pool, registry).map_err(|error| error.to_string()))?;
         let unmatched =
             self.only.iter().find(|word| !manifest.cells.iter().any(|cell| cell.matches(word)));
         if let Some(word) = unmatched {
@@ -86,6 +80,7 @@ impl SelectArgs {
             .cells
             .retain(|cell| self.only.is_empty() || self.only.iter().any(|word| cell.matches(word)));
         manifest.shard = self.shard;
+        manifest.cluster = pool.first().map(|hosts| hosts.plan.origin.clone());
         if manifest.own_cells().next().is_none() {
             return Err(Failure::nothing_selected(anyhow!(
                 "nothing to run: {} has {} cells",
@@ -99,7 +94,7 @@ impl SelectArgs {
     fn validate(
         &self,
         args: &[String],
-        clusters: &[ClusterPlan],
+        pool: &[Hosts],
         registry: &Registry,
     ) -> Result<Plan, Failure> {
         let args = CellArgs::try_parse_from(args).map_err(|error| {
@@ -120,11 +115,11 @@ impl SelectArgs {
         let on = |cluster: &ClusterPlan| {
             plan::validate(Plan { cluster: cluster.clone(), ..plan.clone() }, registry, consent)
         };
-        for cluster in clusters.iter().skip(1) {
-            on(cluster)?;
+        for hosts in pool.iter().skip(1) {
+            on(&hosts.plan)?;
         }
         let lab = args.lab_nodes.map(plan::embedded_lab).unwrap_or_default();
-        Ok(on(clusters.first().unwrap_or(&lab))?.plan)
+        Ok(on(pool.first().map_or(&lab, |hosts| &hosts.plan))?.plan)
     }
 
     pub(super) fn list(
@@ -133,7 +128,8 @@ impl SelectArgs {
         format: Format,
         registry: &Registry,
     ) -> Result<u8, Failure> {
-        let manifest = self.plan(file, registry)?;
+        let manifest =
+            self.plan(file, &Hosts::choose_pool(&self.cluster, None, None)?, registry)?;
         let cells: Vec<_> = manifest.own_cells().collect();
         if format == Format::Json {
             return print_json(&cells);

@@ -13,9 +13,10 @@ use deposed_report::scorecard::Scorecard;
 
 use self::progress::Progress;
 use self::target::{Target, TargetArgs};
+use super::hosts::Hosts;
 use super::suite::ExecutorArgs;
+use super::values::parse;
 use super::{ResultsArgs, duration, lab, note, out, sudo};
-use crate::cluster::inventory::ClusterArgs;
 use crate::interrupt::Interrupt;
 use crate::plan::{Consent, Test};
 use crate::suite::dir::{SuiteDir, write};
@@ -69,7 +70,9 @@ pub(super) struct Args {
     #[arg(long, value_name = "DIR", hide_short_help = true)]
     run_dir: Option<PathBuf>,
     /// Run on this cluster instead of in labs. Repeat it for a pool of clusters of equal size
-    #[arg(long, value_name = "FILE", env = "DEPOSED_CLUSTER", conflicts_with = "lab_nodes")]
+    ///
+    /// The default is the file in DEPOSED_CLUSTER, unless --lab-nodes is given.
+    #[arg(long, value_name = "FILE")]
     cluster: Vec<PathBuf>,
     /// Allow deleting or corrupting data directories that deposed did not create
     #[arg(long)]
@@ -79,13 +82,24 @@ pub(super) struct Args {
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
-    let (test, store) = args.prepare(registry)?;
-    let mut dir = args.open(&test)?;
+    let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, None)?;
+    let (test, store) = args.prepare(&pool, registry)?;
+    let (mut dir, clusters) = (args.open(&test)?, Hosts::files(&pool));
+    // The validation to resume is found by its plan, so only now is it known where it ran.
+    if args.resume && args.cluster.is_empty() {
+        let earlier = &dir.manifest.plan.cluster.origin;
+        if Hosts::choose_pool(&[], args.target.lab_nodes, Some(earlier))?.len() != pool.len() {
+            return Err(Failure::usage(anyhow!(
+                "{} ran in labs, but DEPOSED_CLUSTER names hosts: unset it, or pass --cluster",
+                dir.path.display()
+            )));
+        }
+    }
     let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
     (dir.manifest.target, dir.manifest.focus) = (args.target.words()?, None);
     dir.start_clock(|_| args.budget)?;
-    let jobs = args.executor.jobs(args.cluster.len()).unwrap_or_else(|| args.default_jobs());
-    execute(args, &store, dir, jobs).map(|(_, code)| code)
+    let jobs = args.executor.jobs(clusters.len()).unwrap_or_else(|| args.default_jobs(&clusters));
+    execute(args, &clusters, &store, dir, jobs).map(|(_, code)| code)
 }
 
 /// Gives the validation in `path` more time, for the follow-ups of one finding alone. `flags` are
@@ -98,11 +112,18 @@ pub(super) fn reduce(
     registry: &Registry,
 ) -> Result<u8, Failure> {
     let mut dir = ValidationDir::open(path)?;
-    // The validation may come from elsewhere. It must bring no consent, and no commands to run as root.
-    parse::<TargetArgs>(&dir.manifest.target)?;
-    crate::plan::ensure_trusted(&dir.manifest.plan, &dir.manifest.plan, registry)?;
-    let args: Args = parse(&[&dir.manifest.target, flags].concat())?;
-    let (test, store) = args.prepare(registry)?;
+    // The validation may come from elsewhere. It must bring no consent, no hosts, and no commands to
+    // run as root, whether in its plan or in its arguments.
+    let mut named = parse::<TargetArgs>("validate", &dir.manifest.target)?.plan()?;
+    named.system.set.retain(|_, value| !value.contains("${"));
+    let args: Args = parse("validate", &[&dir.manifest.target, flags].concat())?;
+    let earlier = Some(&*dir.manifest.plan.cluster.origin);
+    let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, earlier)?;
+    args.executor.check(&Hosts::files(&pool))?;
+    for plan in [&dir.manifest.plan, &named] {
+        crate::plan::ensure_trusted(plan, plan, registry)?;
+    }
+    let (test, store) = args.prepare(&pool, registry)?;
     if !dir.manifest.tests_same_store(&test.plan) {
         return Err(Failure::usage(anyhow!(
             "the description, build or cluster has changed since {}: validate again, or shrink the \
@@ -113,27 +134,24 @@ pub(super) fn reduce(
     let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
     dir.manifest.focus = Some(finding);
     dir.start_clock(|used| Some(used + time))?;
-    let (card, _) = execute(&args, &store, dir, 1)?;
+    let (card, _) = execute(&args, &Hosts::files(&pool), &store, dir, 1)?;
     let mut own = card.findings.iter().filter(|it| it.first_trial == finding);
     Ok(if own.all(|it| it.repeats.hits > 0) { exit::VALID } else { exit::UNKNOWN })
-}
-
-fn parse<A: clap::Args>(words: &[String]) -> Result<A, Failure> {
-    let command = A::augment_args(clap::Command::new("validate")).no_binary_name(true);
-    let parsed = command.try_get_matches_from(words).and_then(|it| A::from_arg_matches(&it));
-    parsed.map_err(|error| Failure::usage(anyhow!("cannot continue the validation: {error}")))
 }
 
 /// Runs the workers, and shows the scorecard. The exit code is that of a validation.
 fn execute(
     args: &Args,
+    clusters: &[PathBuf],
     store: &Store,
     mut dir: ValidationDir,
     jobs: usize,
 ) -> Result<(Scorecard, u8), Failure> {
     let interrupt = &Interrupt::new();
     let workers = &args.plan_workers(&dir, jobs)?;
-    let (path, run_flags) = (&relative(&dir.path), &args.run_flags());
+    // These flags repeat a trial. Consent is left for the user to give again.
+    let run_flags = clusters.iter().take(1).map(|file| format!("--cluster={}", file.display()));
+    let (path, run_flags) = (&relative(&dir.path), &Vec::from_iter(run_flags));
     let publish = |dir: &ValidationDir, interrupted: Option<String>| {
         let ValidationDir { manifest, records, .. } = dir;
         let validation = Validation { store, manifest, records, path, run_flags };
@@ -144,7 +162,7 @@ fn execute(
 
     let _runtime = super::suite::listen(interrupt)?;
     let limit = dir.manifest.remaining() + OVERRUN;
-    let settings = &args.executor.settings(&args.cluster, args.allow_data_loss, Some(limit))?;
+    let settings = &args.executor.settings(clusters, args.allow_data_loss, Some(limit))?;
     let progress = Progress::new(&dir, path);
     let worker = Worker { dir: workers, settings, interrupt, warn: &|line| progress.note(line) };
     let executed = progress.show_while(
@@ -183,30 +201,30 @@ fn execute(
 
 impl Args {
     /// Checks the user's choices against every cluster, and fetches the store and what a lab needs.
-    fn prepare(&self, registry: &Registry) -> Result<(Test, Store), Failure> {
-        self.executor.check(&self.cluster)?;
+    fn prepare(&self, pool: &[Hosts], registry: &Registry) -> Result<(Test, Store), Failure> {
+        let clusters = Hosts::files(pool);
+        self.executor.check(&clusters)?;
         let consent =
             Consent { install: !self.executor.no_install, data_loss: self.allow_data_loss };
-        let on = |file: Option<&PathBuf>| {
-            let cluster = ClusterArgs { cluster: file.cloned(), ..ClusterArgs::default() };
-            let Target { test, store, nodes, .. } =
-                self.target.resolve(&cluster, registry, consent, None)?;
-            nodes.and_then(|nodes| test.exposure_warning(&nodes)).inspect(|warning| note(warning));
+        let on = |hosts: Option<&Hosts>| {
+            let Target { test, store, .. } = self.target.resolve(hosts, registry, consent, None)?;
+            hosts.and_then(|it| test.exposure_warning(&it.nodes)).inspect(|warning| note(warning));
             Ok::<_, Failure>((test, store))
         };
-        let (mut test, store) = on(self.cluster.first())?;
-        for file in self.cluster.iter().skip(1) {
-            if on(Some(file))?.0.plan.cluster.nodes.len() != test.plan.cluster.nodes.len() {
+        let (mut test, store) = on(pool.first())?;
+        for hosts in pool.iter().skip(1) {
+            on(Some(hosts))?;
+            if hosts.nodes.len() != pool[0].nodes.len() {
                 return Err(Failure::usage(anyhow!(
                     "{} and {} differ in size, but any trial may run on either: pass clusters of equal size",
-                    self.cluster[0].display(),
-                    file.display()
+                    pool[0].plan.origin,
+                    hosts.plan.origin
                 )));
             }
         }
         self.target.refuse_literal_secrets(&test)?;
         test.plan.seed = self.seed.unwrap_or(test.plan.seed);
-        if self.executor.uses_local_labs(&self.cluster) {
+        if self.executor.uses_local_labs(&clusters) {
             lab::ensure(&runner::lab_requirements(test.system.info()), self.executor.no_install)?;
         }
         Ok((test, store))
@@ -230,8 +248,8 @@ impl Args {
 
     /// Returns the number of labs that this machine can carry. A walk needs most of a core, and
     /// without that to spare its store would be too slow to judge.
-    fn default_jobs(&self) -> usize {
-        if !self.executor.uses_local_labs(&self.cluster) {
+    fn default_jobs(&self, clusters: &[PathBuf]) -> usize {
+        if !self.executor.uses_local_labs(clusters) {
             return 1;
         }
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -251,11 +269,6 @@ impl Args {
         let manifest =
             Manifest { id: dir.manifest.plan.id.clone(), cells, ..Manifest::new("workers") };
         SuiteDir::create(&dir.path, manifest)
-    }
-
-    /// The flags with which a trial can be repeated. Consent is left for the user to give again.
-    fn run_flags(&self) -> Vec<String> {
-        self.cluster.iter().take(1).map(|file| format!("--cluster={}", file.display())).collect()
     }
 }
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use deposed_lab::MAX_NODES;
 
+use crate::cli::hosts::Hosts;
 use crate::cli::values::{GuaranteeArgs, image, pair, upgrade_to};
-use crate::cluster::inventory::{ClusterArgs, ControllerEnv, NodeSpec};
 use crate::plan::{self, Consent, Plan, Test};
 use crate::suite::manifest::expand_variables;
 use crate::validate::store::Store;
@@ -40,7 +40,7 @@ pub(super) struct TargetArgs {
     guarantees: GuaranteeArgs,
     /// Nodes in each lab [default: the system's or 3, and also 5]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
-    lab_nodes: Option<u8>,
+    pub(super) lab_nodes: Option<u8>,
 }
 
 /// The user's choices on one cluster.
@@ -50,40 +50,42 @@ pub(super) struct Target {
     /// The same plan resolved, without faults other than an upgrade.
     pub(super) test: Test,
     pub(super) store: Store,
-    /// The login details of the nodes, or `None` for a lab.
-    pub(super) nodes: Option<Vec<NodeSpec>>,
 }
 
 impl TargetArgs {
+    /// Returns a plan with the store that the flags name. Variables in options are not expanded.
+    pub(super) fn plan(&self) -> Result<Plan, Failure> {
+        let mut plan = Plan::new(&self.system, plan::random_seed());
+        plan.system.set = self.set.iter().cloned().collect();
+        plan.system.version.clone_from(&self.store_version);
+        plan.system.path = self.store_path.as_deref().map(absolute).transpose()?;
+        plan.system.image.clone_from(&self.store_image);
+        plan.system.upgrade = upgrade_to(self.upgrade_to.as_deref())?;
+        Ok(plan)
+    }
+
     /// Builds the plan, and fetches the store unless it is cached. `begun` is the plan of a validation
     /// that is under way, whose images are kept even if their tags have moved.
     pub(super) fn resolve(
         &self,
-        cluster: &ClusterArgs,
+        hosts: Option<&Hosts>,
         registry: &Registry,
         consent: Consent,
         begun: Option<&Plan>,
     ) -> Result<Target, Failure> {
-        let mut base = Plan::new(&self.system, plan::random_seed());
+        let mut base = self.plan()?;
         let (names, values): (Vec<_>, Vec<_>) = self.set.iter().cloned().unzip();
         let values = expand_variables(&values).map_err(|error| Failure::usage(anyhow!(error)))?;
         base.system.set = names.into_iter().zip(values).collect();
-        base.system.version.clone_from(&self.store_version);
-        base.system.path = self.store_path.as_deref().map(absolute).transpose()?;
-        base.system.image.clone_from(&self.store_image);
         base.system.build = begun.and_then(|plan| plan.system.build.clone());
         base.system.other_images =
             begun.map(|plan| plan.system.other_images.clone()).unwrap_or_default();
         let second = begun.and_then(|plan| plan.system.upgrade.clone());
-        base.system.upgrade = second.or(upgrade_to(self.upgrade_to.as_deref())?);
+        base.system.upgrade = second.or(base.system.upgrade);
         base.faults.faults = vec!["none".into()];
 
-        let mut nodes = None;
-        if cluster.name_a_cluster() {
-            let specs = cluster.inventory(&ControllerEnv::here()).map_err(Failure::usage)?.nodes;
-            base.cluster.origin = cluster.origin();
-            base.cluster.nodes = specs.iter().map(|spec| spec.node.clone()).collect();
-            nodes = Some(specs);
+        if let Some(hosts) = hosts {
+            base.cluster = hosts.plan.clone();
         } else {
             let declared = registry.system(&self.system)?.summary()?.info.defaults.nodes;
             let declared = declared.map(|size| size.clamp(1, MAX_NODES.into()) as u8);
@@ -103,12 +105,12 @@ impl TargetArgs {
         for one in &base.system.guarantee_overrides {
             test.plan.system.guarantees.apply(one).map_err(|why| refuse(one, &why.to_string()))?;
         }
-        let store = Store::new(&test, &base, consent, nodes.is_none() && self.lab_nodes.is_none());
+        let store = Store::new(&test, &base, consent, hosts.is_none() && self.lab_nodes.is_none());
         match base.system.guarantee_overrides.iter().find(|one| !store.can_check(one)) {
             Some(one) => {
                 Err(refuse(one, "none of the workloads that the client supports checks it"))
             }
-            None => Ok(Target { base, test, store, nodes }),
+            None => Ok(Target { base, test, store }),
         }
     }
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use super::target::{Target, TargetArgs};
+use crate::cli::hosts::Hosts;
 use crate::cli::{lab, note, run_log, signals, sudo};
-use crate::cluster::inventory::ClusterArgs;
 use crate::event::{Event, Events};
 use crate::interrupt::Interrupt;
 use crate::plan::Consent;
@@ -30,14 +30,14 @@ pub(in crate::cli) struct Args {
 }
 
 pub(in crate::cli) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
-    let cluster = ClusterArgs { cluster: args.cluster.clone(), ..ClusterArgs::default() };
+    let hosts = Hosts::choose_pool(args.cluster.as_slice(), args.target.lab_nodes, None)?.pop();
     let consent = Consent { install: !args.no_install, data_loss: args.allow_data_loss };
     let mut dir = ValidationDir::open(&args.dir)?;
     let begun = Some(&dir.manifest.plan);
-    let Target { base, test, store, nodes } =
-        args.target.resolve(&cluster, registry, consent, begun)?;
-    let (nodes, _lab) = match nodes {
-        Some(nodes) => (nodes, None),
+    let Target { base, test, store } =
+        args.target.resolve(hosts.as_ref(), registry, consent, begun)?;
+    let (nodes, _lab) = match hosts {
+        Some(hosts) => (hosts.nodes, None),
         None => {
             sudo::ensure_root()?;
             lab::ensure(&runner::lab_requirements(test.system.info()), args.no_install)?;

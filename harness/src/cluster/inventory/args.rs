@@ -11,8 +11,8 @@ use super::{ControllerEnv, HostKeyPolicy, Inventory, InventoryError, cluster_fil
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Cluster")]
 pub struct ClusterArgs {
-    /// A cluster.toml with nodes and logins
-    #[arg(long, value_name = "FILE", env = "DEPOSED_CLUSTER")]
+    /// A cluster.toml with nodes and logins [default: $DEPOSED_CLUSTER]
+    #[arg(long, value_name = "FILE")]
     pub cluster: Option<PathBuf>,
     /// Nodes as `[NAME=][USER@]HOST[:PORT]`
     ///
@@ -33,11 +33,10 @@ impl ClusterArgs {
         self.cluster.is_some() || !self.nodes.is_empty()
     }
 
-    /// Describes the source of the node list.
+    /// Describes the source of the node list: the absolute path of the file, or `--nodes`.
     pub fn origin(&self) -> String {
-        self.cluster
-            .as_ref()
-            .map_or_else(|| "--nodes".to_owned(), |file| file.display().to_string())
+        let Some(file) = &self.cluster else { return "--nodes".into() };
+        std::path::absolute(file).as_ref().unwrap_or(file).display().to_string()
     }
 
     /// Builds the inventory. Blocks to read files, resolve host names and prompt for secrets.

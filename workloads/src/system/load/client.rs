@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use deposed_core::{ClientKind, Endpoint, Node, OpSet, SystemSource};
+use deposed_core::{ClientKind, Endpoint, Node, OpSet, SystemSource, quote};
 
 use super::options::SystemOptions;
 use super::template::Renderer;
@@ -59,10 +59,16 @@ pub(super) fn render(
             r.error("client", at, "`--clients on-nodes` needs `on_nodes`, the command on a node");
         }
         supports.extend(probes(file).map(str::to_owned));
+        let on_node =
+            Vec::from_iter(section.on_nodes.iter().map(|word| r.text("client.on_nodes", word)));
+        if options.clients_on_nodes {
+            let words = Vec::from_iter(on_node.iter().map(|word| quote(word)));
+            r.commands.push(("client.on_nodes".into(), words.join(" ")));
+        }
         ClientSource::Program {
             argv: section.run.iter().map(|word| r.text("client.run", word)).collect(),
             dir: source.dir.clone(),
-            on_node: section.on_nodes.iter().map(|word| r.text("client.on_nodes", word)).collect(),
+            on_node,
             log,
         }
     };

@@ -101,6 +101,11 @@ pub(super) fn render(
             r.define("member", node_value((index, member)));
             let mut script = |step: &str, template| {
                 let command = r.command(&format!("membership.{step}"), template);
+                // One command for each member would otherwise have the same key.
+                r.commands
+                    .last_mut()
+                    .into_iter()
+                    .for_each(|(key, _)| *key += &format!(" {}", member.name));
                 add_case(&format!("membership/{step}/{index}"), command)
             };
             scripts.remove.insert(member.name.to_string(), script("remove", &section.remove));

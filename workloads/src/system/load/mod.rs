@@ -159,6 +159,7 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         supports: client::supports(file, &options.client_kinds),
         packages: file.install.packages.clone(),
         uploads: BTreeSet::new(),
+        client_files: file.client.get_ref().files.clone(),
         crash_patterns: file.logs.crash.iter().map(|pattern| pattern.get_ref().clone()).collect(),
         shutdown_patterns: file
             .logs
@@ -288,6 +289,7 @@ fn render_node(
         node_probe: Default::default(),
         starting: Default::default(),
         new_build: Default::default(),
+        commands: std::mem::take(&mut r.commands),
         services,
         files,
         install,

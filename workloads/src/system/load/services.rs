@@ -127,6 +127,7 @@ fn commands(
         let value = r.scalar(&format!("{field}.env.{name}"), value);
         exports += &format!("export {}={}\n", quote(name), quote(&value));
     }
+    r.commands.extend((!exports.is_empty()).then(|| (format!("{field}.env"), exports.clone())));
     let mut command = |key: &str, template: &Option<Template>| {
         Some(exports.clone() + &r.command(&format!("{field}.{key}"), template.as_ref()?))
     };

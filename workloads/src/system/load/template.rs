@@ -17,6 +17,9 @@ pub(super) struct Renderer<'a> {
     pub(super) node: &'a Node,
     /// The byte offset and the message of each error.
     pub(super) errors: BTreeSet<(usize, String)>,
+    /// Every command that has been rendered, after its field. A dry run shows these, so it cannot
+    /// miss one.
+    pub(super) commands: Vec<(String, String)>,
     variables: BTreeMap<&'static str, Value>,
     /// Whether the node has each role.
     roles: BTreeMap<String, bool>,
@@ -46,6 +49,7 @@ impl<'a> Renderer<'a> {
         let mut renderer = Self {
             node,
             errors: BTreeSet::new(),
+            commands: Vec::new(),
             variables: BTreeMap::from([
                 ("nodes", Value::from(all.clone())),
                 ("peers", socket_list(nodes.iter())),
@@ -162,7 +166,9 @@ impl<'a> Renderer<'a> {
 
     /// Renders a shell command that finds the programs of the selected store build first.
     pub(super) fn command(&mut self, field: &str, template: &Template) -> String {
-        self.prelude.clone() + &self.shell(field, template)
+        let command = self.prelude.clone() + &self.shell(field, template);
+        self.commands.push((field.into(), command.clone()));
+        command
     }
 
     /// Explains a template's use of something that only the user can know about real hosts.

@@ -72,7 +72,9 @@ fn the_documented_example_loads() {
     let system = load_source(&source(&text), &nodes, &SystemOptions::default()).unwrap();
     assert_eq!(system.info().secrets, ["change me"]);
     assert!(!system.serves_clients(&nodes[0]) && system.serves_clients(&nodes[1]));
-    let steps = |index: usize| system.dry_run(&nodes[index]).join("\n");
+    let steps = |index: usize| {
+        format!("{:?} {:?}", system.dry_run(&nodes[index]), system.configuration(&nodes[index]))
+    };
     for step in [
         "install curl",
         "/usr/local/bin/mystored",
