@@ -64,6 +64,7 @@ fn spec(generator: Box<dyn Generator>, time_limit: Duration) -> RunSpec {
         nodes: (1..=5).map(node).collect(),
         concurrency: PROCESSES,
         rate: None,
+        timed_threads: Vec::new(),
         op_timeout: Duration::from_secs(5),
         start_limit: RunSpec::START_LIMIT,
         start_time: Duration::ZERO,

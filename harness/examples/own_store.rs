@@ -100,7 +100,8 @@ impl Workload for ReadWrite {
         let read = || once(Invocation::new("read", Value::Nil)).boxed();
         let reads = reserve((1..options.concurrency).map(|_| (1, read())).collect(), read());
         let final_phase = once(Invocation::new("write", Value::Int(0))).then(reads).boxed();
-        Generators { main: from_iter((1..).flat_map(pair)).boxed(), final_phase }
+        let main = from_iter((1..).flat_map(pair)).boxed();
+        Generators { main, timed_threads: Vec::new(), final_phase }
     }
 
     fn guarantees(&self, _: &Guarantees) -> Vec<Guarantee> {

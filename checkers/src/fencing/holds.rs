@@ -6,15 +6,19 @@
 //! 8 s, that is a `lease-overlap` of 1.9 s; without a lease it is called `mutual-exclusion`.
 //!
 //! The sweep visits holds in the order in which they begin, and compares each with the longest
-//! lasting earlier hold of another client.
+//! lasting earlier hold of another client. A renewal is not compared with holds of its own token,
+//! since a holder may have reconnected as another client.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use deposed_history::{ClientId, Position};
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::explain::{duration, seconds};
 use super::facts::{Facts, Granted, Resource, ServiceEntry, TokenOp};
 use super::findings::SweepResults;
-use super::lookup::{Acquires, BestOfOthers, MultiMap, last_before};
+use super::lookup::{Acquires, MultiMap, last_before};
 use crate::AnomalyKind::{LeaseOverlap, MutualExclusion};
 use crate::{EdgeKind, Exhausted};
 
@@ -188,7 +192,8 @@ fn check_overlaps(
         Some(*now)
     });
     let begins_ns = Vec::from_iter(begins_ns);
-    let mut longest = BestOfOthers::new();
+    // The reach and index of the longest lasting hold of each client and token, and those in order.
+    let (mut longest, mut by_reach) = (FxHashMap::default(), BTreeSet::new());
     for (index, hold) in holds.iter().enumerate() {
         // The number of holds that begin before this one ends puts positions and times on one scale.
         let by_time = begins_ns.partition_point(|&ns| ns < hold.end_ns);
@@ -197,12 +202,20 @@ fn check_overlaps(
             // The hold may have ended before its reply arrived.
             continue;
         }
-        if let Some((earlier_reach, earlier)) = longest.get(hold.holder)
-            && earlier_reach > index
-        {
+        let token = hold.granted.grant.token;
+        let is_rival = |other: &&Hold<'_>| {
+            let is_renewed = hold.granted.is_renewal && other.granted.grant.token == token;
+            other.holder != hold.holder && !is_renewed
+        };
+        let in_force = by_reach.iter().rev().take_while(|&&(reach, _)| reach > index);
+        if let Some(earlier) = in_force.map(|&(_, Reverse(at))| &holds[at]).find(is_rival) {
             report_overlap(facts, lock, [earlier, hold], findings);
         }
-        longest.add(hold.holder, reach, hold);
+        let entry = (reach, Reverse(index));
+        let own = longest.entry((hold.holder, token)).or_insert(entry);
+        by_reach.remove(own);
+        *own = entry.max(*own);
+        by_reach.insert(*own);
     }
 }
 

@@ -24,7 +24,10 @@ const LARGE_SIZE_BITS: Range<f64> = 10.0..19.0;
 const PADDING_MAX: usize = 16 << 20;
 
 /// Passes on the operations of a workload that the current [`Load`] allows, and paces them.
-pub(super) struct Steered(Stagger<Filtered>);
+pub(super) struct Steered {
+    paced: Stagger<Filtered>,
+    timed_threads: Vec<Thread>,
+}
 
 struct Filtered {
     workload: Box<dyn Generator>,
@@ -44,18 +47,33 @@ impl Steered {
     pub(super) fn new(
         workload: Box<dyn Generator>,
         rate: Option<f64>,
+        timed_threads: Vec<Thread>,
         control: LoadControl,
         nodes: Vec<Arc<str>>,
     ) -> Self {
         let (order, writer, written, padded) = Default::default();
         let filtered = Filtered { workload, control, nodes, order, writer, written, padded };
-        Self(filtered.stagger(rate.unwrap_or(f64::INFINITY)))
+        Self { paced: filtered.stagger(rate.unwrap_or(f64::INFINITY)), timed_threads }
+    }
+
+    /// Returns an operation of a timed thread as soon as it is due, and otherwise one at the rate.
+    fn next_of_normal_load(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        let mut free = cx.free.to_vec();
+        free.retain(|thread| self.timed_threads.contains(thread));
+        let timer = match self.paced.unpaced().next(&Context { free: &free, ..*cx }, rng) {
+            Next::Pending { until } => until,
+            other => return other,
+        };
+        match self.paced.next(cx, rng) {
+            Next::Pending { until } => Next::Pending { until: until.into_iter().chain(timer).min() },
+            other => other,
+        }
     }
 }
 
 impl Generator for Steered {
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
-        let filtered = self.0.unpaced();
+        let filtered = self.paced.unpaced();
         let order = filtered.control.order();
         if order.number != filtered.order.number {
             (filtered.order, filtered.writer, filtered.written) = (order, None, 0);
@@ -63,12 +81,13 @@ impl Generator for Steered {
         }
         match filtered.order.load {
             Load::Full | Load::Large | Load::Burst(_) | Load::Idle => filtered.next(cx, rng),
-            Load::Normal | Load::Reads | Load::Writes(_) => self.0.next(cx, rng),
+            Load::Reads | Load::Writes(_) => self.paced.next(cx, rng),
+            Load::Normal => self.next_of_normal_load(cx, rng),
         }
     }
 
     fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
-        self.0.update(cx, thread, event);
+        self.paced.update(cx, thread, event);
     }
 }
 
@@ -155,13 +174,17 @@ mod tests {
 
     /// Returns the function and the node of each operation in one second of a load on two nodes.
     fn invoked(load: Load, nodes: Option<&str>) -> Vec<(String, u32)> {
+        invoked_with(load, nodes, Vec::new())
+    }
+
+    fn invoked_with(load: Load, nodes: Option<&str>, timed: Vec<Thread>) -> Vec<(String, u32)> {
         let control = LoadControl::default();
         control.set(load, nodes.map(|node| vec![node.into()]));
         let workload = from_fn(|_, rng| {
             Some(Invocation::new(if rng.random() { "read" } else { "write" }, Value::Nil))
         });
         let nodes = ["n0", "n1", "n0", "n1"].map(Into::into).into();
-        let steered = Steered::new(workload.boxed(), Some(20.0), control, nodes);
+        let steered = Steered::new(workload.boxed(), Some(20.0), timed, control, nodes);
         let simulation = Simulation { threads: 4, seed: 1, ops_max: 1000 };
         let ops =
             simulate(&mut steered.time_limit(Duration::from_secs(1)), simulation, |op, _, _| {
@@ -181,7 +204,7 @@ mod tests {
             let (control, mut paddings) = (LoadControl::default(), Vec::new());
             control.set(load, None);
             let workload = from_fn(|_, _| Some(Invocation::new(WRITE_TEXT, Value::Nil)));
-            let mut steered = Steered::new(workload.boxed(), None, control, vec!["n0".into()]);
+            let mut steered = Steered::new(workload.boxed(), None, vec![], control, vec!["n0".into()]);
             let simulation = Simulation { threads: 1, seed: 1, ops_max: 1000 };
             simulate(&mut steered, simulation, |op, _, _| {
                 paddings.push(op.padding);
@@ -194,6 +217,15 @@ mod tests {
         let large = paddings(Load::Large);
         assert!(large.iter().any(|&size| size < 4096) && large.iter().any(|&size| size > 250_000));
         assert!((PADDING_MAX..PADDING_MAX + (1 << 19)).contains(&large.iter().sum()));
+    }
+
+    #[test]
+    fn timed_threads_neither_wait_for_the_rate_nor_use_it_up() {
+        let ops = invoked_with(Load::Normal, None, vec![1, 3]);
+        let on = |node| ops.iter().filter(|op| op.1 == node).count();
+        assert_eq!(on(1), 200);
+        assert!((10..40).contains(&on(0)), "{}", on(0));
+        assert!(invoked_with(Load::Idle, None, vec![1, 3]).is_empty());
     }
 
     #[test]

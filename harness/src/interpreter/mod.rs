@@ -83,6 +83,8 @@ pub struct RunSpec {
     pub concurrency: usize,
     /// Total operations per second in the main phase. `None` means unthrottled.
     pub rate: Option<f64>,
+    /// The threads that `rate` does not hold back under the normal load.
+    pub timed_threads: Vec<usize>,
     /// Time after which an operation counts as indeterminate.
     pub op_timeout: Duration,
     /// Time limit for starting a client, which does not count towards `op_timeout`.

@@ -2,7 +2,7 @@
 //!
 //! A paused or isolated leader answers nothing, so within moments every client waits for it. If they
 //! all waited for their timeout, the fault could end before the successor had taken a single write,
-//! and the old leader would have nothing to overwrite.
+//! the old leader would have nothing to overwrite, and no lease would be renewed with the successor.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,11 @@ const PATIENCE_NS: u64 = 500_000_000;
 pub(super) struct Takeovers {
     /// The nodes that claimed each group when it last had a primary.
     claimants: BTreeMap<Option<String>, Vec<String>>,
-    /// The latest takeover, until its successor has acknowledged a write.
-    unused: Option<Release>,
+    /// The next order for the latest takeover.
+    next: Option<Release>,
+    /// Whether its successor has acknowledged a write. That shows only that one client has found it,
+    /// so the first order is given all the same.
+    is_used: bool,
 }
 
 /// The order to give up operations.
@@ -46,7 +49,8 @@ impl Takeovers {
             let Some(former) = self.claimants.insert(group, nodes.clone()) else { continue };
             if let Some(successor) = nodes.into_iter().find(|node| !former.contains(node)) {
                 let due = poll.time + GRACE_NS;
-                self.unused = Some(Release { successor, former, patience: PATIENCE_NS, due });
+                self.next = Some(Release { successor, former, patience: PATIENCE_NS, due });
+                self.is_used = false;
             }
         }
     }
@@ -54,13 +58,15 @@ impl Takeovers {
     /// Notes an acknowledged write.
     pub(super) fn acknowledge(&mut self, write: &AcknowledgedWrite) {
         // A write to another shard does not show that clients have found the successor.
-        self.unused
-            .take_if(|release| write.went_through(Some(&release.successor), &release.former));
+        if let Some(Release { successor, former, .. }) = &self.next {
+            self.is_used |= write.went_through(Some(successor), former);
+        }
     }
 
     /// Returns the order that is due at `now`, in nanoseconds since the start of the run.
     pub(super) fn due(&mut self, now: u64) -> Option<Release> {
-        let next = self.unused.as_mut().filter(|release| release.due <= now)?;
+        self.next.take_if(|release| self.is_used && release.patience > PATIENCE_NS);
+        let next = self.next.as_mut().filter(|release| release.due <= now)?;
         let release = next.clone();
         next.patience = next.patience.saturating_mul(2);
         next.due = now.saturating_add(next.patience + GRACE_NS);
@@ -77,6 +83,18 @@ mod tests {
     use super::*;
 
     const SECOND: u64 = 1_000_000_000;
+
+    #[test]
+    fn one_client_that_has_found_the_successor_does_not_leave_the_others_waiting() {
+        let mut takeovers = Takeovers::default();
+        for node in ["n1", "n2"] {
+            let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
+            takeovers.observe(&Leadership { leaders, ..Default::default() });
+        }
+        let (client_node, primary) = ("n3".into(), Some("n2".into()));
+        takeovers.acknowledge(&AcknowledgedWrite { invoked: Instant::now(), client_node, primary });
+        assert!(takeovers.due(SECOND).is_some() && takeovers.due(60 * SECOND).is_none());
+    }
 
     #[test]
     fn clients_are_freed_after_a_takeover_until_a_write_succeeds() {

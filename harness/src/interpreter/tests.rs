@@ -186,6 +186,7 @@ fn spec(generator: Box<dyn Generator>, clients: Arc<dyn ClientFactory>) -> RunSp
         nodes: (1..=3).map(node).collect(),
         concurrency: 1,
         rate: None,
+        timed_threads: Vec::new(),
         op_timeout: LONG,
         start_limit: LONG,
         start_time: Duration::ZERO,

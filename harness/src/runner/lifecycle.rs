@@ -433,6 +433,7 @@ impl Runner<'_> {
             nodes,
             concurrency,
             rate: plan.load.rate,
+            timed_threads: generators.timed_threads,
             op_timeout: plan.limits.op_timeout,
             start_limit: RunSpec::START_LIMIT,
             start_time,

@@ -70,6 +70,7 @@ async fn record(
         nodes: vec![Node::new("n1", [127, 0, 0, 1].into())],
         concurrency: 20,
         rate: None,
+        timed_threads: Vec::new(),
         op_timeout: Duration::from_secs(5),
         start_limit: RunSpec::START_LIMIT,
         start_time: Duration::ZERO,

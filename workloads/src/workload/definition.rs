@@ -27,6 +27,7 @@ pub(super) enum Property {
     Keyed,
     TestsFailover,
     TwoClientsPerNode,
+    ThreeClientsPerNode,
     NeedsAuditLog,
     WritesText,
 }
@@ -57,7 +58,12 @@ impl Workload for Definition {
     }
 
     fn clients_per_node(&self) -> usize {
-        if self.properties.contains(&Property::TwoClientsPerNode) { 2 } else { 1 }
+        let count = |property: &Property| match property {
+            Property::TwoClientsPerNode => Some(2),
+            Property::ThreeClientsPerNode => Some(3),
+            _ => None,
+        };
+        self.properties.iter().find_map(count).unwrap_or(1)
     }
 
     fn needs_audit_log(&self) -> bool {

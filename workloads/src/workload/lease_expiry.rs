@@ -1,7 +1,6 @@
 //! The `lease-expiry` workload: keys under leases that are never renewed.
 //!
-//! A client puts a key, reads it halfway through its lease, and from the end of the lease polls it
-//! until it is gone.
+//! A client puts a key, and from halfway through its lease polls it until it is gone.
 
 use deposed_checkers::{Guarantee, LeaseExpiry};
 use deposed_core::{
@@ -44,11 +43,12 @@ fn generators(options: &WorkloadOptions) -> Generators {
         _ => None,
     };
     let leases = |prefix| PerThread::new(Leases { prefix, lease_ms, last_key: 0 });
-    let Generators { main, final_phase } =
+    let Generators { main, final_phase, .. } =
         with_final_phase(options, leases("leased-"), script, None);
     let patience_ns = u64::from(lease_ms) * MS + 2 * MAX_LATE_NS;
     let last = UntilOneExpires { leases: leases("leased-last-"), patience_ns, end: None };
-    Generators { main, final_phase: final_phase.then(last).boxed() }
+    let timed_threads = (0..options.concurrency).collect();
+    Generators { main, timed_threads, final_phase: final_phase.then(last).boxed() }
 }
 
 /// Takes leases until one has expired. Every fault may extend all leases, so in a run with one fault
@@ -111,7 +111,7 @@ impl Script for Leases {
                 *state = None;
                 RETRY_NS
             }
-            Some((_, end)) => end.saturating_sub(time).max(POLL_NS),
+            Some(_) => POLL_NS,
         }
     }
 }

@@ -1,16 +1,20 @@
 //! The `lock` workload: clients acquire a lock, write to the resource it guards, and release it.
 //!
-//! A resource has the same key as its lock. Some holders are suspended, heartbeats included, and
-//! then carry on writing like a process after a long GC pause. See [`Suspension`].
+//! A resource has the same key as its lock. Locks are used in two ways:
+//!
+//! - [`Contenders`] pass one around. Some holders are suspended, heartbeats included, and then carry
+//!   on writing like a process after a long GC pause. See [`Suspension`].
+//! - [`Keepers`] hold one for as long as they can, like an elected leader. A fault comes without
+//!   warning, and only such a lock is sure to be held when it begins and contended when it ends.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use deposed_checkers::{Fencing, Guarantee};
-use deposed_core::generator::independent;
+use deposed_core::generator::{independent, reserve};
 use deposed_core::recovery::is_refusal;
 use deposed_core::{
-    Context, Generator, Generators, Invocation, Next, SUSPENSION_OPTION, Thread, WorkloadOption,
+    Answer, Context, Generator, Generators, Invocation, Next, SUSPENSION_OPTION, Thread, WorkloadOption,
     WorkloadOptions,
 };
 use deposed_history::{Op, OpType, Value};
@@ -19,11 +23,12 @@ use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
-use super::definition::Property::Keyed;
+use super::definition::Property::{Keyed, ThreeClientsPerNode};
 use super::definition::{
     Definition, MS, Sequence, int_field, numbered_keys, ops_per_key, option, script_key,
 };
 use super::final_phase::with_final_phase;
+use super::per_thread::{PerThread, Script};
 
 const CLIENTS: WorkloadOption = option("clients-per-key", 5, 2, "Clients that contend for a lock");
 const OPS_PER_KEY: WorkloadOption = ops_per_key(400);
@@ -41,13 +46,17 @@ const RETRY_NS: u64 = 100 * MS;
 const TIMED_LEASES: Range<f64> = 0.1..16.0;
 /// The number of leases after which a holder stops waiting for a successor. Some locks never expire.
 const SUCCESSOR_LEASES: u64 = 32;
+/// The time between two requests for a lock that another client keeps.
+const RIVAL_NS: u64 = 250 * MS;
+/// The failed requests after which a lock that nobody renews is left. Some locks never expire.
+const ORPHAN_REQUESTS: usize = 100;
 
 pub(super) const LOCK: Definition = Definition {
     name: "lock",
     about: "a lock must have one holder, and a suspended holder must be fenced off",
     options: &[CLIENTS, OPS_PER_KEY, WRITES, SUSPEND_ONE_IN, SUSPEND_MS],
     requires: &["acquire", "renew", "release", "fenced-write"],
-    properties: &[Keyed],
+    properties: &[Keyed, ThreeClientsPerNode],
     generators,
     guarantees: |_| vec![Guarantee::MutualExclusion, Guarantee::Fencing],
     checkers: |guarantees| vec![Box::new(Fencing::new(guarantees).without_final_reads())],
@@ -56,9 +65,17 @@ pub(super) const LOCK: Definition = Definition {
 fn generators(options: &WorkloadOptions) -> Generators {
     let ids = Sequence::default();
     let contenders = Contenders::new(options, ids.clone());
-    let main = independent(options.get(CLIENTS), numbered_keys("lock-"), move |_| {
+    let passed = independent(options.get(CLIENTS), numbered_keys("lock-"), move |_| {
         contenders.clone().boxed()
     });
+    let keepers = Keepers { ids: ids.clone(), failed_requests: 0 };
+    let kept = independent(2, numbered_keys("lock-kept-"), move |_| {
+        PerThread::new(keepers.clone()).boxed()
+    });
+    // Consecutive threads are on different nodes. With a pair for each node, whichever node a fault
+    // hits, some pairs have a client on it and the others go on. At least two clients pass a lock.
+    let keeping = 2 * options.nodes.min(options.concurrency.saturating_sub(2) / 2);
+    let main = reserve(vec![(keeping, kept.boxed())], passed.boxed());
     // The locks of the main phase may still be held.
     let mut locks = numbered_keys("lock-final-");
     let script = move |done: &[Op]| {
@@ -72,11 +89,93 @@ fn generators(options: &WorkloadOptions) -> Generators {
         };
         Some(Invocation::new(name, Value::pair(script_key(done, &mut locks)?, argument)))
     };
-    with_final_phase(options, main, script, None)
+    let timed_threads = (0..keeping).collect();
+    Generators { timed_threads, ..with_final_phase(options, main, script, None) }
 }
 
 fn guarded_write(token: i64, n: i64) -> serde_json::Value {
     json!({ "token": token, "id": format!("g{n}"), "value": n })
+}
+
+/// Returns the length of the lease that an `acquire` or a `renew` was granted.
+fn lease_ns(grant: &Op) -> u64 {
+    let lease = int_field(grant, "lease_ms").and_then(|ms| u32::try_from(ms).ok());
+    lease.map_or(DEFAULT_LEASE_MS, u64::from) * MS
+}
+
+/// The operations of a pair of clients on a lock that one of them keeps while the other asks for it.
+#[derive(Clone)]
+struct Keepers {
+    ids: Sequence,
+    /// The requests for the lock that have failed since it was last granted or renewed.
+    failed_requests: usize,
+}
+
+/// The state of one of the [`Keepers`]. Times are in nanoseconds.
+#[derive(Default)]
+struct Keeper {
+    next: Step,
+    token: i64,
+    invoked_at: u64,
+    /// The start and the length of its latest lease.
+    leased_at: u64,
+    lease_ns: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+enum Step {
+    #[default]
+    Acquire,
+    Write,
+    Renew,
+    /// A write under a lock that is lost, as by a thread of the application that has not noticed.
+    LastWrite,
+}
+
+impl Script for Keepers {
+    type State = Keeper;
+
+    fn invoke(&mut self, client: &mut Keeper, time: u64, _: &mut ChaCha8Rng) -> Invocation {
+        client.invoked_at = time;
+        match client.next {
+            Step::Acquire => Invocation::new("acquire", Value::Nil),
+            Step::Renew => Invocation::new("renew", json!({ "token": client.token }).into()),
+            Step::Write | Step::LastWrite => {
+                Invocation::new("fenced-write", guarded_write(client.token, self.ids.next()).into())
+            }
+        }
+    }
+
+    fn complete(&mut self, client: &mut Keeper, time: u64, event: &Op) -> u64 {
+        let is_lost = Answer::of_completion(event) == Answer::Declined
+            || time > client.leased_at + client.lease_ns;
+        let (next, idle) = match (client.next, event.kind) {
+            (Step::Acquire | Step::Renew, OpType::Ok) => {
+                client.token = int_field(event, "token").unwrap_or(client.token);
+                (client.leased_at, client.lease_ns) = (client.invoked_at, lease_ns(event));
+                self.failed_requests = 0;
+                (Step::Write, 0)
+            }
+            (Step::Acquire, _) => {
+                self.failed_requests += 1;
+                (Step::Acquire, RIVAL_NS)
+            }
+            (Step::Write, _) => {
+                (Step::Renew, (client.leased_at + client.lease_ns / 3).saturating_sub(time))
+            }
+            (Step::Renew, OpType::Fail) if is_lost => (Step::LastWrite, 0),
+            // A new leader may extend every lease, so a timeout is no reason to give up. Trying again
+            // also keeps a request waiting at a node that is suspended.
+            (Step::Renew, _) | (Step::LastWrite, OpType::Info) => (client.next, RETRY_NS),
+            (Step::LastWrite, _) => (Step::Acquire, RIVAL_NS),
+        };
+        client.next = next;
+        idle
+    }
+
+    fn is_done(&self) -> bool {
+        self.failed_requests >= ORPHAN_REQUESTS
+    }
 }
 
 /// The time for which a holder is suspended, from the moment of its grant.
@@ -89,7 +188,7 @@ enum Suspension {
     Timed { leases: f64 },
 }
 
-/// The operations on one lock. [`independent`] adds the key to their values.
+/// The operations on a lock that is passed around. [`independent`] adds the key to their values.
 #[derive(Clone)]
 struct Contenders {
     options: WorkloadOptions,
@@ -182,8 +281,7 @@ impl Contenders {
         }
         match (&*event.f, event.kind) {
             ("acquire" | "renew", OpType::Ok) => {
-                let lease = int_field(event, "lease_ms").and_then(|ms| u32::try_from(ms).ok());
-                let lease_ns = lease.map_or(DEFAULT_LEASE_MS, u64::from) * MS;
+                let lease_ns = lease_ns(event);
                 // Like a careful application, trust only the first 70 % of a lease.
                 client.valid_until = client.invoked_at + lease_ns / 10 * 7;
                 if client.token.is_none() {

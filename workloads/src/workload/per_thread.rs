@@ -19,6 +19,11 @@ pub(super) trait Script: Send {
 
     /// Handles a completion and returns the time for which the thread then stays idle.
     fn complete(&mut self, state: &mut Self::State, time: u64, event: &Op) -> u64;
+
+    /// Whether the script has ended for all threads.
+    fn is_done(&self) -> bool {
+        false
+    }
 }
 
 /// Runs a script on every thread.
@@ -36,6 +41,9 @@ impl<S: Script> PerThread<S> {
 
 impl<S: Script> Generator for PerThread<S> {
     fn next(&mut self, cx: &Context<'_>, rng: &mut ChaCha8Rng) -> Next {
+        if self.script.is_done() {
+            return Next::Done;
+        }
         let idle_until = |thread: &Thread| self.threads.get(thread).map_or(0, |(_, until)| *until);
         let ready: Vec<_> = cx.free.iter().copied().filter(|t| idle_until(t) <= cx.time).collect();
         let Some(&thread) = ready.choose(rng) else {

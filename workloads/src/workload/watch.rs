@@ -1,8 +1,8 @@
 //! The `watch` workload: some clients write unique values to a key or delete it, and the others watch it.
 //!
-//! A watcher resumes from the last revision it received, also after it reconnects. Now and then it
-//! replays the past from an earlier revision, which must give the same events or be refused. The final
-//! phase writes one more value and waits for every watcher to receive it.
+//! A watcher always resumes from the last revision it received, so its subscription stays open through
+//! every fault. Other clients make [`Excursions`] to the past and the future, which must give the same
+//! events or be refused. The final phase writes one more value and waits for every watcher to receive it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -17,7 +17,7 @@ use rand::seq::IteratorRandom;
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
-use super::definition::Property::{Keyed, TwoClientsPerNode};
+use super::definition::Property::{Keyed, ThreeClientsPerNode};
 use super::definition::{Definition, delete, distance, int_field, key_and_payload, option};
 
 const WATCHERS: WorkloadOption = option("watchers-per-node", 1, 1, "Watching clients on each node");
@@ -26,10 +26,13 @@ const KEY: &str = "watched";
 const FINAL_RATE: f64 = 50.0;
 /// The chance that a write is followed by a delete, if the client has them.
 const DELETE_CHANCE: f64 = 0.6;
-/// The chance that a watcher begins a replay after a poll.
-const REPLAY_CHANCE: f64 = 0.15;
+/// The chance that an excursion replays the past.
+const REPLAY_CHANCE: f64 = 0.75;
 /// The most polls of a replay. One may be refused, and a store needs a moment to find old events.
 const REPLAY_POLLS: u32 = 4;
+/// The most revisions by which a watch starts ahead, and the most polls for which it then waits.
+const AHEAD_MAX: i64 = 1000;
+const AHEAD_POLLS: u32 = 40;
 /// The events that replays may add to the history for each operation in it.
 const REPLAYED_EVENTS_PER_OP: i64 = 5;
 
@@ -38,7 +41,7 @@ pub(super) const WATCH: Definition = Definition {
     about: "change events must be ordered, complete and not duplicated",
     options: &[WATCHERS],
     requires: &["write", "watch"],
-    properties: &[Keyed, TwoClientsPerNode],
+    properties: &[Keyed, ThreeClientsPerNode],
     generators,
     guarantees: |_| vec![Guarantee::ChangeEvents],
     checkers: |_| vec![Box::new(Watch)],
@@ -48,23 +51,23 @@ fn generators(options: &WorkloadOptions) -> Generators {
     let watchers =
         (options.get(WATCHERS) * options.nodes).min(options.concurrency.saturating_sub(1));
     let can_delete = options.supports.contains("delete");
-    let main = Phase { watchers, can_delete, ..Phase::default() };
+    let first_writer = watchers + options.nodes.min((options.concurrency - watchers) / 2);
+    let main = Phase { watchers, first_writer, can_delete, ..Phase::default() };
     let last = Phase { is_final: true, ..main.clone() };
     let last = last.stagger(FINAL_RATE).time_limit(options.limits.convergence_time());
-    Generators { main: main.boxed(), final_phase: last.boxed() }
+    Generators { main: main.boxed(), timed_threads: Vec::new(), final_phase: last.boxed() }
 }
 
 #[derive(Clone, Default)]
 struct Phase {
-    /// The threads below this number watch.
+    /// The threads below this number watch, and the further ones below `first_writer` make excursions.
     watchers: usize,
+    first_writer: Thread,
     can_delete: bool,
     progress: Arc<Mutex<Progress>>,
     /// Whether the last change that was acknowledged in this phase is a delete.
     has_deleted: bool,
-    replays: Replays,
-    /// The watchers whose last poll succeeded, and was no replay.
-    following: BTreeSet<Thread>,
+    excursions: Excursions,
     is_final: bool,
     /// The value of the final write, once it is acknowledged, and its revision, once that is known.
     final_value: Option<Value>,
@@ -80,10 +83,10 @@ struct Progress {
     revisions: BTreeMap<Thread, i64>,
 }
 
-/// The watches that start in the past.
+/// The watches that start before or beyond the store's revision. Each ends with its first events.
 #[derive(Clone, Default)]
-struct Replays {
-    /// For each thread in a replay, the revision after which it watches and the polls that it has left.
+struct Excursions {
+    /// For each thread, the revision after which it watches and the polls that it has left.
     current: BTreeMap<Thread, (i64, u32)>,
     /// The last revision that the store has reported to be gone.
     gone: i64,
@@ -91,18 +94,26 @@ struct Replays {
     credit: i64,
 }
 
-impl Replays {
-    /// Sometimes has a thread that has got as far as `reached` begin a replay.
-    fn maybe_begin(&mut self, thread: Thread, reached: i64, rng: &mut ChaCha8Rng) {
-        if self.credit > 0 && reached > 0 && rng.random_bool(REPLAY_CHANCE) {
-            let after = match rng.random_range(0..3) {
-                // A store that refuses this names the oldest revision it has, and the replay goes on there.
-                0 => 0,
-                1 => (self.gone + rng.random_range(-1..=1)).clamp(0, reached),
-                _ => reached - distance(rng, reached),
-            };
-            self.current.insert(thread, (after, REPLAY_POLLS));
+impl Excursions {
+    /// Returns the revision after which a thread polls next. `reached` is the newest that was seen.
+    fn poll(&mut self, thread: Thread, reached: i64, rng: &mut ChaCha8Rng) -> i64 {
+        let unfinished = self.current.remove(&thread).filter(|&(_, polls)| polls > 0);
+        let (after, polls) = unfinished.unwrap_or_else(|| self.draw(reached, rng));
+        self.current.insert(thread, (after, polls - 1));
+        after
+    }
+
+    fn draw(&self, reached: i64, rng: &mut ChaCha8Rng) -> (i64, u32) {
+        if self.credit <= 0 || reached <= 0 || !rng.random_bool(REPLAY_CHANCE) {
+            return (reached.saturating_add(distance(rng, AHEAD_MAX)), AHEAD_POLLS);
         }
+        let after = match rng.random_range(0..3) {
+            // A store that refuses this names the oldest revision it has, and the replay goes on there.
+            0 => 0,
+            1 => (self.gone + rng.random_range(-1..=1)).clamp(0, reached),
+            _ => reached - distance(rng, reached),
+        };
+        (after, REPLAY_POLLS)
     }
 }
 
@@ -122,14 +133,12 @@ impl Generator for Phase {
         };
         let mut progress = self.progress.lock().expect("not poisoned");
         let may_delete = self.can_delete && !self.has_deleted;
+        let watch = |after: i64| Invocation::new("watch", json!([KEY, { "after": after }]).into());
         let op = if thread < self.watchers {
-            let reached = progress.revisions.get(&thread).copied().unwrap_or(0);
-            // Between two replays a watcher returns to the present, so that its subscription stays open.
-            if self.following.remove(&thread) && !self.is_final {
-                self.replays.maybe_begin(thread, reached, rng);
-            }
-            let after = self.replays.current.get(&thread).map_or(reached, |replay| replay.0);
-            Invocation::new("watch", json!([KEY, { "after": after }]).into())
+            watch(progress.revisions.get(&thread).copied().unwrap_or(0))
+        } else if thread < self.first_writer && !self.is_final {
+            let reached = progress.revisions.values().copied().max().unwrap_or(0);
+            watch(self.excursions.poll(thread, reached, rng))
         } else if may_delete && (self.is_final || rng.random_bool(DELETE_CHANCE)) {
             delete(KEY)
         } else {
@@ -144,7 +153,7 @@ impl Generator for Phase {
         if event.kind != OpType::Ok {
             return;
         }
-        self.replays.credit += REPLAYED_EVENTS_PER_OP;
+        self.excursions.credit += REPLAYED_EVENTS_PER_OP;
         let Some(events) = result.get("events").and_then(Value::as_list) else {
             self.has_deleted = result.is_nil();
             self.final_value = (self.is_final && !self.has_deleted).then(|| result.clone());
@@ -153,22 +162,21 @@ impl Generator for Phase {
         let pairs = || events.iter().filter_map(Value::as_list);
         let after = int_field(event, "after").unwrap_or(0);
         let revision = pairs().filter_map(|pair| pair.first()?.as_int()).fold(after, i64::max);
-        let asked = match self.replays.current.remove(&thread) {
+        let asked = match self.excursions.current.get_mut(&thread) {
             Some((asked, polls)) => {
-                self.replays.credit -= events.len() as i64;
-                if events.is_empty() && polls > 1 {
-                    self.replays.current.insert(thread, (revision, polls - 1));
+                self.excursions.credit -= events.len() as i64;
+                if !events.is_empty() {
+                    *polls = 0;
                 }
-                asked
+                std::mem::replace(asked, revision)
             }
             None => {
-                self.following.insert(thread);
                 let mut progress = self.progress.lock().expect("not poisoned");
                 progress.revisions.insert(thread, revision).unwrap_or(0)
             }
         };
         if after > asked {
-            self.replays.gone = after;
+            self.excursions.gone = after;
         }
         if let Some(pair) = pairs().find(|pair| pair.last() == self.final_value.as_ref()) {
             self.final_revision = pair.first().and_then(Value::as_int);

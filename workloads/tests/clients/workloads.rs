@@ -1,9 +1,11 @@
 //! Tests of the workloads, through the stdio protocol and the reference client.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use deposed_checkers::Verdict;
-use deposed_core::{Client, ClientError, WorkloadOptions};
+use deposed_core::generator::{Reply, Simulation, simulate};
+use deposed_core::{Client, ClientError, Generator, WorkloadOptions};
 use deposed_history::{Op, OpType, Value};
 use deposed_workloads::client::{ClientSource, exercise};
 use deposed_workloads::{PYTHON_CLIENT, workload, workloads};
@@ -75,7 +77,7 @@ async fn the_conformance_check_covers_every_operation_and_explains_mismatches() 
     let all = workloads().iter().flat_map(|workload| workload.requires()).collect();
     let buggy = REFERENCE.replace("+= amount", "+= 1");
     let results =
-        exercise(&mut *python(&buggy).await, &all, std::time::Duration::from_secs(5)).await;
+        exercise(&mut *python(&buggy).await, &all, Duration::from_secs(5)).await;
     assert_eq!(all, results.iter().map(|(name, _)| name.to_string()).collect());
     let failures: Vec<_> = results
         .into_iter()
@@ -186,12 +188,39 @@ fn a_watch_from_an_old_revision_may_be_refused_but_must_have_no_gap() {
             let gone = log.len().saturating_sub(100) / 100 * 100;
             let after = gone.max(asked as usize);
             let first = if gone > 0 { after.max(gone + excess) } else { after };
-            let events = if after > asked as usize { &[] } else { &log[first..] };
+            let events = if after > asked as usize { &[] } else { &log[first.min(log.len())..] };
             refusals += usize::from(after > asked as usize);
             Ok(Value::pair(key.clone(), json!({ "after": after, "events": events })))
         });
         assert!(refusals > 0);
         assert_eq!(check("watch", &ops, &[]).verdict, verdict, "{excess}");
+    }
+}
+
+#[test]
+fn watchers_keep_their_subscriptions_while_other_watches_start_ahead() {
+    // The store starts a watch of the future at its present revision, or stops serving one watcher.
+    for (defect, verdict) in
+        [("", Verdict::Valid), ("starts early", Verdict::Invalid), ("dies", Verdict::Unknown)]
+    {
+        let (mut log, mut dead) = (Vec::new(), None);
+        let ops = run_on_nodes("watch", 2000, |op, request| {
+            let [key, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
+            let Some(after) = argument.get("after").and_then(Value::as_int) else {
+                log.push(Value::pair(log.len() as i64 + 1, argument.clone()));
+                return Ok(op.value.clone());
+            };
+            if defect == "dies" && request.node == 1 && after > 100 {
+                dead.get_or_insert(after);
+            }
+            let first = match after as usize {
+                _ if request.node == 1 && dead == Some(after) => log.len(),
+                ahead if ahead > log.len() && defect == "starts early" => log.len().max(1) - 1,
+                after => after.min(log.len()),
+            };
+            Ok(Value::pair(key.clone(), json!({ "after": after, "events": &log[first..] })))
+        });
+        assert_eq!(check("watch", &ops, &[]).verdict, verdict, "{defect}");
     }
 }
 
@@ -427,14 +456,14 @@ fn waivers_permit_only_the_matching_counter_errors() {
 
 #[test]
 fn a_suspended_holder_outlasts_a_lock_that_is_freed_long_after_its_lease() {
-    // A lock is freed only after 150 requests for it, which takes longer than any timed suspension.
+    // A lock is freed only after 50 requests for it, which takes longer than any timed suspension.
     let (mut locks, mut written, mut token, mut stale) = (BTreeMap::new(), BTreeMap::new(), 0, 0);
     run("lock", 3000, |op| {
         let [lock, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
         let (holder, requests) = locks.entry(lock.clone()).or_insert((None, 0));
         let own = argument.get("token").and_then(Value::as_int);
         match &*op.f {
-            "acquire" if holder.is_some() && *requests < 150 => {
+            "acquire" if holder.is_some() && *requests < 50 => {
                 *requests += 1;
                 return Err(ClientError::Definite(deposed_core::LOCKED.into()));
             }
@@ -456,10 +485,65 @@ fn a_suspended_holder_outlasts_a_lock_that_is_freed_long_after_its_lease() {
     assert!(stale > 3, "{stale}");
 }
 
+/// Simulates `lock` on three nodes, of which `victim` is suspended from 10 s to 20 s. The others
+/// answer nothing for the first two of those seconds, and then extend every lease.
+fn locks_under_a_pause(victim: usize, seed: u64) -> Vec<Op> {
+    const SECOND: u64 = 1_000_000_000;
+    let options = WorkloadOptions { concurrency: 9, nodes: 3, ..WorkloadOptions::default() };
+    let mut main = workload("lock").unwrap().generators(&options).main.time_limit(Duration::from_secs(23));
+    let (mut locks, mut tokens) = (BTreeMap::<Value, (i64, u64)>::new(), 0);
+    simulate(&mut main, Simulation { threads: 9, seed, ops_max: 100_000 }, |op, (thread, now), _| {
+        let reply = |ms, kind, value| Reply { after: Duration::from_millis(ms), kind, value };
+        if (10..if thread % 3 == victim { 20 } else { 12 }).contains(&(now / SECOND)) {
+            locks.values_mut().filter(|_| now < 12 * SECOND).for_each(|lock| lock.1 = 14 * SECOND);
+            return reply(500, OpType::Info, op.value.clone());
+        }
+        let [key, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
+        let (token, end) = locks.entry(key.clone()).or_default();
+        let is_own = argument.get("token").and_then(Value::as_int) == Some(*token);
+        match &*op.f {
+            "acquire" if now >= *end => {
+                tokens += 1;
+                (*token, *end) = (tokens, now + SECOND);
+            }
+            "renew" if is_own && now < *end => *end = now + SECOND,
+            "release" if is_own => *end = 0,
+            "fenced-write" if is_own => return reply(5, OpType::Ok, op.value.clone()),
+            _ => return reply(5, OpType::Fail, op.value.clone()),
+        }
+        reply(5, OpType::Ok, Value::pair(key.clone(), json!({ "token": token, "lease_ms": 1000 })))
+    })
+}
+
+#[test]
+fn whichever_node_is_paused_a_lock_is_kept_and_contended_throughout() {
+    let mut stale_writes = 0;
+    for (victim, seed) in [(0, 1), (1, 2), (2, 3), (0, 4), (1, 5), (2, 6)] {
+        let ops = locks_under_a_pause(victim, seed);
+        // The locks, with the tokens in the requests, of some operations that ended in one second.
+        let seen = |second: u64, f: &str, kind| {
+            let is_match = |op: &&Op| (op.time / 1_000_000_000, &*op.f, op.kind) == (second, f, kind);
+            let pairs = ops.iter().filter(is_match).map(|op| op.value.as_list().unwrap());
+            BTreeSet::from_iter(pairs.map(|it| (it[0].clone(), it[1].get("token").cloned())))
+        };
+        let is_kept = |held: &(Value, Option<Value>)| {
+            (13..22).all(|second| {
+                seen(second, "renew", OpType::Ok).contains(held)
+                    && seen(second, "acquire", OpType::Fail).contains(&(held.0.clone(), None))
+            })
+        };
+        assert!(seen(9, "renew", OpType::Ok).iter().any(is_kept), "{victim} {seed}");
+        let rejected = seen(20, "fenced-write", OpType::Fail);
+        stale_writes += rejected.intersection(&seen(9, "renew", OpType::Ok)).count();
+    }
+    assert!(stale_writes > 0, "a holder on the paused node writes with its old token");
+}
+
 #[test]
 fn lease_expiry_finds_early_and_late_expiry() {
-    // A key is read halfway through its lease, at its end, and then every 400 ms.
-    for (reads, verdict) in [(0, Verdict::Invalid), (2, Verdict::Valid), (30, Verdict::Invalid)] {
+    // A key is read every 400 ms from halfway through its lease.
+    use Verdict::{Invalid, Valid};
+    for (reads, verdict) in [(0, Invalid), (2, Invalid), (5, Valid), (30, Invalid)] {
         let mut counts = BTreeMap::new();
         let ops = run("lease-expiry", 600, |op| {
             let key = &op.value.as_list().unwrap()[0];

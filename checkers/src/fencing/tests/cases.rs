@@ -52,6 +52,16 @@ fn an_empty_history_proves_nothing() {
 }
 
 #[test]
+fn a_holder_may_renew_its_lease_after_it_has_reconnected() {
+    let renewed = || {
+        let timed_out = start().acquire(1, (0, 2), lease(33, 50)).write(1, (3, 5), 33, "a", INFO);
+        timed_out.renew(2, (6, 7), lease(33, 50))
+    };
+    good(renewed().write(2, (8, 9), 33, "b", OK).line(9, 1, 33, "b", true));
+    bad(renewed().acquire(3, (52, 53), lease(34, 50)), &["lease-overlap"]);
+}
+
+#[test]
 fn an_orderly_handover_is_fine() {
     good(
         start()

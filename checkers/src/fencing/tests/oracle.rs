@@ -453,7 +453,8 @@ impl<'h> Resource<'h> {
         let (mut mutex, mut lease) = (0, 0);
         for second in holds.iter().filter(|second| in_force(second, second)) {
             let others = holds.iter().filter(|first| {
-                owner(first).0 != owner(second).0 && first.complete < second.complete
+                let is_renewed = second.f == "renew" && first.token() == second.token();
+                owner(first).0 != owner(second).0 && !is_renewed && first.complete < second.complete
             });
             let clash: Vec<bool> = others
                 .filter(|first| in_force(first, first) && in_force(first, second))

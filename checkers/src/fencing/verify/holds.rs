@@ -111,6 +111,7 @@ impl Verifier<'_> {
         };
         require(first.resource == second.resource, Rejection::DifferentResources)?;
         require(self.holder(first).0 != self.holder(second).0, Rejection::SameHolder)?;
+        require(second.f != "renew" || first.token() != second.token(), Rejection::SameHolder)?;
         let leased = |event: &Event<'_>| event.grant().and_then(|grant| grant.lease_ms);
         require(
             leased(first).is_some() == (*kind == Kind::LeaseOverlap),

@@ -86,15 +86,19 @@ impl Workload for MixedWorkload {
     fn generators(&self, options: &WorkloadOptions) -> Generators {
         let shares = Self::divide(&self.0, options.concurrency, options.nodes);
         let (mut main, mut final_phase) = (Vec::new(), Vec::new());
+        let (mut timed_threads, mut first_thread) = (Vec::new(), 0);
         for ((part, share), index) in self.0.iter().zip(shares).zip(0..) {
             let (concurrency, first_number) = (share.threads as usize, index * NUMBERS_PER_PART);
             let own =
                 part.generators(&WorkloadOptions { concurrency, first_number, ..options.clone() });
+            timed_threads.extend(own.timed_threads.iter().map(|thread| first_thread + thread));
+            first_thread += concurrency;
             main.push((concurrency, own.main));
             final_phase.push((concurrency, own.final_phase));
         }
         Generators {
             main: side_by_side(main).boxed(),
+            timed_threads,
             final_phase: side_by_side(final_phase).boxed(),
         }
     }

@@ -9,7 +9,7 @@ use deposed_checkers::{Checker, Guarantee, Guarantees};
 
 pub use self::mixed::MixedWorkload;
 use crate::limits::Limits;
-use crate::{Generator, InputError, OpSet};
+use crate::{Generator, InputError, OpSet, Thread};
 
 /// A kind of test: generators of client operations, and checkers for the resulting history.
 pub trait Workload: Send + Sync {
@@ -83,6 +83,9 @@ pub trait Workload: Send + Sync {
 pub struct Generators {
     /// The main phase. It is endless; the runner stops it at the time limit.
     pub main: Box<dyn Generator>,
+    /// The threads whose operations `main` spaces by timers of its own, as it does the renewals of a
+    /// lease. They would be late if they waited for their turn, so they come on top of the run's rate.
+    pub timed_threads: Vec<Thread>,
     /// The operations to perform after all faults are healed and the store is ready. To demonstrate
     /// recovery, every kind of operation has to succeed in it and every serving node has to answer.
     /// It does not get the threads of nodes that are known to be down.

@@ -62,6 +62,7 @@ fn endpoint(config: EndpointConfig) -> Result<Arc<dyn Endpoint>, SettingError> {
         sessions: flag("session")?,
         lease_churn: flag("lease_churn")?,
         members,
+        held: Arc::default(),
     };
     let probe = kv.connection.clone().into();
     Ok(Arc::new(EtcdEndpoint { kv, locks, probe, timeout: config.timeout }))

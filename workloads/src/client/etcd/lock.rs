@@ -6,6 +6,7 @@
 //! task keeps alive, as most applications do.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use deposed_core::ClientError;
@@ -13,20 +14,26 @@ use deposed_history::Value;
 use deposed_history::fencing::STALE_TOKEN;
 use serde_json::json;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::connection::Connection;
 use super::errors::definite;
 use super::kv::Keyspace;
 use super::messages::{
-    Compare, Delete, GrantLease, KeepAlive, Lease, Lock, Put, Range, RequestOp, Txn,
+    Compare, Delete, GrantLease, KeepAlive, Lease, Lock, Put, Range, RequestOp, RevokeLease, Txn,
 };
 
 /// etcd grants no lease shorter than one and a half election timeouts.
 const LOCK_LEASE: GrantLease = GrantLease { ttl_seconds: 2 };
 const SESSION_LEASE: GrantLease = GrantLease { ttl_seconds: 3 };
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(400);
+/// The time for which a client stays in the queue of a lock that another one holds.
+const LOCK_WAIT: Duration = Duration::from_secs(1);
 
-/// The settings for locks.
+/// The key and lease of each held lock, by token.
+type Held = BTreeMap<i64, (String, i64)>;
+
+/// The settings for locks, and the state that the clients of a node share.
 #[derive(Clone, Default)]
 pub(super) struct LockConfig {
     /// Whether a guarded resource rejects tokens older than the newest it has seen.
@@ -36,14 +43,14 @@ pub(super) struct LockConfig {
     pub(super) lease_churn: bool,
     /// The members that heartbeats try in turn.
     pub(super) members: Vec<Connection>,
+    /// Shared, so that the client that replaces one after a timeout can renew its lock.
+    pub(super) held: Arc<Mutex<Held>>,
 }
 
 /// The locks of one client.
 #[derive(Default)]
 pub(super) struct Locks {
     config: LockConfig,
-    /// The key and lease of each held lock, by token.
-    held: BTreeMap<i64, (String, i64)>,
     session: Option<i64>,
     heartbeat: JoinSet<()>,
 }
@@ -51,6 +58,10 @@ pub(super) struct Locks {
 impl Locks {
     pub(super) fn new(config: LockConfig) -> Self {
         Self { config, ..Self::default() }
+    }
+
+    fn held(&self) -> MutexGuard<'_, Held> {
+        self.config.held.lock().expect("not poisoned")
     }
 
     pub(super) fn stop_heartbeats(&mut self) {
@@ -87,14 +98,20 @@ impl Locks {
                     .ok_or_else(|| definite(deposed_core::LOCKED))?,
             )
         } else {
-            let key = connection.mutate(Lock { name, lease: lease.id }).await?.key;
+            let (mut waiting, request) = (connection.clone(), Lock { name, lease: lease.id });
+            let Ok(granted) = timeout(LOCK_WAIT, waiting.mutate(request)).await else {
+                // Without its lease, the request can no longer obtain the lock.
+                connection.mutate(RevokeLease { id: lease.id }).await?;
+                return Err(definite(deposed_core::LOCKED));
+            };
+            let key = granted?.key;
             // etcd 3.4 also grants the lock to a waiter whose lease has expired
             // (https://github.com/etcd-io/etcd/issues/11456), so check that the key still exists.
             let found = connection.mutate(Range { key: key.clone(), ..Range::default() }).await?;
             // If it does not, others held the lock for as long as this client could wait.
             (key, found.kvs.first().ok_or_else(|| definite(deposed_core::LOCKED))?.mod_revision)
         };
-        self.held.insert(token, (key, lease.id));
+        self.held().insert(token, (key, lease.id));
         Ok(grant(token, &lease))
     }
 
@@ -121,12 +138,17 @@ impl Locks {
         kv: &mut Keyspace,
         token: i64,
     ) -> Result<Value, ClientError> {
-        let (key, id) = self.held.remove(&token).ok_or_else(expired)?;
+        let (_, id) = self.held().get(&token).cloned().ok_or_else(expired)?;
         let lease = kv.connection.mutate(KeepAlive { id }).await?;
         if lease.ttl_seconds <= 0 {
+            self.held().remove(&token);
             return Err(expired());
         }
-        self.held.insert(token, (key, id));
+        if self.config.sessions && self.session != Some(id) {
+            self.stop_heartbeats();
+            self.session = Some(id);
+            self.start_heartbeats();
+        }
         Ok(grant(token, &lease))
     }
 
@@ -135,7 +157,7 @@ impl Locks {
         kv: &mut Keyspace,
         token: i64,
     ) -> Result<Value, ClientError> {
-        let (key, _) = self.held.remove(&token).ok_or_else(expired)?;
+        let (key, _) = self.held().remove(&token).ok_or_else(expired)?;
         let still_held = Compare::revision_is(&key, token);
         let delete = RequestOp { delete: Some(Delete { key }), ..RequestOp::default() };
         kv.connection.mutate(Txn::when(still_held, delete)).await.map(|_| Value::Nil)
@@ -180,5 +202,5 @@ fn grant(token: i64, lease: &Lease) -> Value {
 }
 
 fn expired() -> ClientError {
-    definite("the lease has expired")
+    definite(STALE_TOKEN)
 }

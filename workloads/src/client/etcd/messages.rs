@@ -33,6 +33,7 @@ methods! {
     "/etcdserverpb.KV/Txn": Txn => TxnResponse,
     "/etcdserverpb.Watch/Watch": Watch => WatchResponse,
     "/etcdserverpb.Lease/LeaseGrant": GrantLease => Lease,
+    "/etcdserverpb.Lease/LeaseRevoke": RevokeLease => (),
     "/etcdserverpb.Lease/LeaseKeepAlive": KeepAlive => Lease,
     "/etcdserverpb.Maintenance/Status": Status => StatusResponse,
     "/etcdserverpb.Auth/Authenticate": Authenticate => AuthenticateResponse,
@@ -103,6 +104,7 @@ messages! {
         #[prost(message, required, tag = "2")] kv: KeyValue,
     }
     GrantLease { #[prost(int64, tag = "1")] ttl_seconds: i64, }
+    RevokeLease { #[prost(int64, tag = "1")] id: i64, }
     KeepAlive { #[prost(int64, tag = "1")] id: i64, }
     Lease {
         #[prost(int64, tag = "2")] id: i64,

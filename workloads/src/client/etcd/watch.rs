@@ -14,10 +14,9 @@ use super::messages::{CreateWatch, Watch, WatchResponse};
 /// The time for which one operation collects events.
 const POLL: Duration = Duration::from_millis(100);
 
-/// A client's open streams in the order of their last use, each with its key and the revision up to
-/// which it has been read. There are at most two, so that one stays open while another replays the past.
+/// A client's open stream, with its key and the revision up to which it has been read.
 #[derive(Default)]
-pub(super) struct Watcher(Vec<(Streaming<WatchResponse>, String, i64)>);
+pub(super) struct Watcher(Option<(Streaming<WatchResponse>, String, i64)>);
 
 impl Watcher {
     /// Returns the events after a revision exactly as etcd delivers them.
@@ -27,11 +26,9 @@ impl Watcher {
         key: &str,
         after: i64,
     ) -> Result<Value, ClientError> {
-        let open = self.0.iter().position(|(_, name, position)| name == key && *position == after);
-        let mut stream = match open {
-            Some(index) => self.0.remove(index).0,
-            None => {
-                self.0.drain(..self.0.len().saturating_sub(1));
+        let mut stream = match self.0.take() {
+            Some((stream, name, position)) if name == key && position == after => stream,
+            _ => {
                 let create = CreateWatch { key: kv.key(key), start_revision: after + 1 };
                 kv.connection.subscribe(Watch { create }).await?
             }
@@ -52,7 +49,7 @@ impl Watcher {
                 events.push(Value::pair(event.kv.mod_revision, value));
             }
         }
-        self.0.push((stream, key.into(), position));
+        self.0 = Some((stream, key.into(), position));
         Ok(batch(after, events))
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn with_final_phase(
         Some(read_back) => operations.then(FinalReads::new(notes.clone(), read_back)).boxed(),
         None => operations.boxed(),
     };
-    Generators { main: Noted(main, notes).boxed(), final_phase }
+    Generators { main: Noted(main, notes).boxed(), timed_threads: Vec::new(), final_phase }
 }
 
 /// A script of one operation.
