@@ -97,6 +97,19 @@ fn an_empty_disk_loses_writes_only_beside_a_node_that_is_behind() {
     run("wipe:at-once", "", heal).exits(1).prints(&["Damage is not served or spread", "lost"]);
 }
 
+#[test]
+fn a_store_that_repeats_a_failed_sync_loses_its_data() {
+    let sandbox = Sandbox::new();
+    let steps = r#"steps = [
+        { wait = "writes:5" }, { inject = "failed-call:eio:n1 before sync journal", name = "error" },
+        { wait = "fired:error" }, { wait = "writes:5" }, { heal = "error" }, { wait = "writes:5" },
+    ]"#;
+    sandbox.write("sync.toml", steps);
+    let store = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/end_to_end/retried_sync");
+    let run = format!("run {store} --rate 40 --scenario sync.toml --time 5m");
+    sandbox.run(&run).exits(1).prints(&["lost"]);
+}
+
 /// The store's own fencing kills a paused leader. The pause must still count as proven and healed.
 #[test]
 fn a_paused_leader_has_its_power_cut() {

@@ -12,6 +12,7 @@ use fastrand::Rng;
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
+use super::unwritten::Unwritten;
 use super::{Call, CallFailure};
 use crate::sys::ptrace::{self, SyscallStop, Tid};
 
@@ -22,6 +23,8 @@ const SECTOR_SIZES: [usize; 2] = [512, 4096];
 pub(super) enum Interference {
     /// The call does nothing and returns this error.
     Error(Errno),
+    /// The sync returns `EIO`, and these blocks never reach the disk.
+    LostSync(Unwritten),
     /// The call writes this many bytes, and says so.
     Short(PendingWrite, usize),
     /// These ranges of the call's data reach the file. The thread must not run again.
@@ -35,11 +38,14 @@ impl Interference {
         call: Call,
         tid: Tid,
         entry: SyscallStop,
+        threads: &[Tid],
         rng: &mut Rng,
     ) -> Option<Self> {
         match failure {
             _ if !failure.applies_to(call) => None,
-            CallFailure::Eio => Some(Self::Error(Errno::EIO)),
+            CallFailure::Eio => Some(
+                Unwritten::of(tid, entry, threads).map_or(Self::Error(Errno::EIO), Self::LostSync),
+            ),
             CallFailure::Enospc => Some(Self::Error(Errno::ENOSPC)),
             CallFailure::Short => {
                 // The rest of a direct write would not be aligned.
@@ -63,6 +69,10 @@ impl Interference {
         let error = |errno: Errno| -(errno as i64);
         match self {
             Self::Error(errno) => ptrace::skip_syscall(tid, error(*errno)),
+            Self::LostSync(blocks) => {
+                ptrace::skip_syscall(tid, error(Errno::EIO))?;
+                blocks.lose()
+            }
             Self::Short(write, length) => {
                 // If the tracer dies halfway, the thread must not write the same data again.
                 ptrace::skip_syscall(tid, error(Errno::EIO))?;
@@ -90,6 +100,12 @@ impl fmt::Display for Interference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (write, written) = match self {
             Self::Error(errno) => return write!(f, "the call failed with {errno:?}"),
+            Self::LostSync(_) => {
+                return write!(
+                    f,
+                    "the call failed with EIO, and blocks that were never synced are zeros"
+                );
+            }
             Self::Short(write, length) => (write, format!("the first {length}")),
             Self::Torn(write, parts) => match parts[..] {
                 [Range { start: 0, end }] => (write, format!("the first {end}")),

@@ -13,6 +13,7 @@ mod service;
 pub(crate) mod subject;
 mod tracer;
 mod untried;
+mod unwritten;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

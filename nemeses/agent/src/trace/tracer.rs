@@ -296,7 +296,9 @@ impl Tracer {
             }
             Action::Fail { failures, seed, .. } => {
                 let rng = &mut Rng::with_seed(*seed);
-                let possible = |&failure| Interference::failure(failure, call, tid, entry, rng);
+                let threads = Vec::from_iter(state.threads.keys().copied());
+                let possible =
+                    |&failure| Interference::failure(failure, call, tid, entry, &threads, rng);
                 Some(failures.iter().find_map(possible)?)
             }
             _ => None,
