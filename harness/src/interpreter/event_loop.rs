@@ -141,7 +141,8 @@ impl Interpreter {
         let load = lanes.load.clone().unwrap_or_default();
         Self {
             slots,
-            generator: Steered::new(spec.generator, spec.rate, spec.timed_threads, load, nodes).boxed(),
+            generator: Steered::new(spec.generator, spec.rate, spec.timed_threads, load, nodes)
+                .boxed(),
             cut_short: spec.cut_short,
             failure: None,
             final_generator: spec.final_generator,

@@ -65,7 +65,9 @@ impl Steered {
             other => return other,
         };
         match self.paced.next(cx, rng) {
-            Next::Pending { until } => Next::Pending { until: until.into_iter().chain(timer).min() },
+            Next::Pending { until } => {
+                Next::Pending { until: until.into_iter().chain(timer).min() }
+            }
             other => other,
         }
     }
@@ -204,7 +206,8 @@ mod tests {
             let (control, mut paddings) = (LoadControl::default(), Vec::new());
             control.set(load, None);
             let workload = from_fn(|_, _| Some(Invocation::new(WRITE_TEXT, Value::Nil)));
-            let mut steered = Steered::new(workload.boxed(), None, vec![], control, vec!["n0".into()]);
+            let mut steered =
+                Steered::new(workload.boxed(), None, vec![], control, vec!["n0".into()]);
             let simulation = Simulation { threads: 1, seed: 1, ops_max: 1000 };
             simulate(&mut steered, simulation, |op, _, _| {
                 paddings.push(op.padding);

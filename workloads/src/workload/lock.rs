@@ -14,8 +14,8 @@ use deposed_checkers::{Fencing, Guarantee};
 use deposed_core::generator::{independent, reserve};
 use deposed_core::recovery::is_refusal;
 use deposed_core::{
-    Answer, Context, Generator, Generators, Invocation, Next, SUSPENSION_OPTION, Thread, WorkloadOption,
-    WorkloadOptions,
+    Answer, Context, Generator, Generators, Invocation, Next, SUSPENSION_OPTION, Thread,
+    WorkloadOption, WorkloadOptions,
 };
 use deposed_history::{Op, OpType, Value};
 use rand::RngExt;

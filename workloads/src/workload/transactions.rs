@@ -79,9 +79,14 @@ pub(super) const REPLICA_READS: Definition = Definition {
 const REPLICA_TXN: &str = "replica-txn";
 
 /// Weakens a store's level to what remains of it when replicas are read. They lag, so nothing about
-/// real time or sessions remains, and they take no part in the primary's checks for serializability.
+/// real time remains, and they take no part in the primary's checks for serializability. A level that
+/// names sessions is a promise that they can keep: a client's reads never go back in time.
 fn level_with_replicas(declared: Consistency) -> Consistency {
     let level = |name| Consistency::parse(name).expect("the level exists");
+    let sessions = level("strong-session-snapshot-isolation");
+    if declared.implies(sessions) && !declared.implies(level("strong-snapshot-isolation")) {
+        return sessions;
+    }
     let mut levels = ["snapshot-isolation", "read-committed"].into_iter().map(level);
     levels.find(|&it| declared.implies(it)).unwrap_or_else(|| level("read-uncommitted"))
 }

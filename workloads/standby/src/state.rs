@@ -100,7 +100,7 @@ impl State {
                 if let Some(holder) = self.locks.get(lock)
                     && Some(holder.renewed) != *expired
                 {
-                    return Outcome::Held(format!("held by {}", holder.owner));
+                    return Outcome::Held("locked".into());
                 }
                 let token = token.unwrap_or(index);
                 let owner = owner.clone();
@@ -113,14 +113,14 @@ impl State {
                     holder.renewed = index;
                     Outcome::Done
                 }
-                _ => Outcome::Held("it is not held with this token".into()),
+                _ => Outcome::Held("stale-token".into()),
             },
             Op::Release { lock, token } => match self.locks.get(lock) {
                 Some(holder) if holder.token == *token => {
                     self.locks.remove(lock);
                     Outcome::Done
                 }
-                _ => Outcome::Held("it is not held with this token".into()),
+                _ => Outcome::Held("stale-token".into()),
             },
         }
     }

@@ -76,8 +76,7 @@ async fn each_workload_passes_a_correct_store_and_fails_a_buggy_one() {
 async fn the_conformance_check_covers_every_operation_and_explains_mismatches() {
     let all = workloads().iter().flat_map(|workload| workload.requires()).collect();
     let buggy = REFERENCE.replace("+= amount", "+= 1");
-    let results =
-        exercise(&mut *python(&buggy).await, &all, Duration::from_secs(5)).await;
+    let results = exercise(&mut *python(&buggy).await, &all, Duration::from_secs(5)).await;
     assert_eq!(all, results.iter().map(|(name, _)| name.to_string()).collect());
     let failures: Vec<_> = results
         .into_iter()
@@ -250,6 +249,36 @@ fn replicas_may_be_stale_but_must_not_fork() {
         let analysis = check("replica-reads", &ops, &[]);
         assert_eq!(analysis.verdict, verdict, "{analysis:?}");
         assert_eq!(analysis.anomalies.iter().any(|it| it.kind == "G-nonadjacent-item"), forks);
+    }
+}
+
+#[test]
+fn a_replica_must_not_go_back_in_time_at_a_session_level() {
+    // The replicas lack the last five transactions, or else any number up to twenty.
+    for (goes_back, verdict) in [(false, Verdict::Valid), (true, Verdict::Invalid)] {
+        let (mut log, mut reads) = (Vec::<Vec<Value>>::new(), 0);
+        let ops = run("replica-reads", 600, |op| {
+            let steps = op.value.as_list().unwrap();
+            let part = |step: &Value, index: usize| step.as_list().unwrap()[index].clone();
+            if !part(&steps[0], 2).is_nil() {
+                log.push(steps.to_vec());
+                return Ok(op.value.clone());
+            }
+            reads += 1;
+            let lag = if goes_back { reads * 7 % 20 } else { 5 };
+            let lag = if &*op.name == "replica-txn" { lag } else { 0 };
+            let read = |step| {
+                let visible = log[..log.len().saturating_sub(lag)].iter().flatten();
+                let appends = visible.filter(|append| part(append, 1) == part(step, 1));
+                json!(["r", part(step, 1), Vec::from_iter(appends.map(|append| part(append, 2)))])
+            };
+            Ok(json!(Vec::from_iter(steps.iter().map(read))).into())
+        });
+        for level in ["strong-session-snapshot-isolation", "strong-session-serializable"] {
+            let analysis = check("replica-reads", &ops, &[&format!("consistency={level}")]);
+            assert_eq!(analysis.verdict, verdict, "{analysis:?}");
+        }
+        assert_eq!(check("replica-reads", &ops, &[]).verdict, Verdict::Valid);
     }
 }
 
@@ -490,29 +519,41 @@ fn a_suspended_holder_outlasts_a_lock_that_is_freed_long_after_its_lease() {
 fn locks_under_a_pause(victim: usize, seed: u64) -> Vec<Op> {
     const SECOND: u64 = 1_000_000_000;
     let options = WorkloadOptions { concurrency: 9, nodes: 3, ..WorkloadOptions::default() };
-    let mut main = workload("lock").unwrap().generators(&options).main.time_limit(Duration::from_secs(23));
+    let mut main =
+        workload("lock").unwrap().generators(&options).main.time_limit(Duration::from_secs(23));
     let (mut locks, mut tokens) = (BTreeMap::<Value, (i64, u64)>::new(), 0);
-    simulate(&mut main, Simulation { threads: 9, seed, ops_max: 100_000 }, |op, (thread, now), _| {
-        let reply = |ms, kind, value| Reply { after: Duration::from_millis(ms), kind, value };
-        if (10..if thread % 3 == victim { 20 } else { 12 }).contains(&(now / SECOND)) {
-            locks.values_mut().filter(|_| now < 12 * SECOND).for_each(|lock| lock.1 = 14 * SECOND);
-            return reply(500, OpType::Info, op.value.clone());
-        }
-        let [key, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
-        let (token, end) = locks.entry(key.clone()).or_default();
-        let is_own = argument.get("token").and_then(Value::as_int) == Some(*token);
-        match &*op.f {
-            "acquire" if now >= *end => {
-                tokens += 1;
-                (*token, *end) = (tokens, now + SECOND);
+    simulate(
+        &mut main,
+        Simulation { threads: 9, seed, ops_max: 100_000 },
+        |op, (thread, now), _| {
+            let reply = |ms, kind, value| Reply { after: Duration::from_millis(ms), kind, value };
+            if (10..if thread % 3 == victim { 20 } else { 12 }).contains(&(now / SECOND)) {
+                locks
+                    .values_mut()
+                    .filter(|_| now < 12 * SECOND)
+                    .for_each(|lock| lock.1 = 14 * SECOND);
+                return reply(500, OpType::Info, op.value.clone());
             }
-            "renew" if is_own && now < *end => *end = now + SECOND,
-            "release" if is_own => *end = 0,
-            "fenced-write" if is_own => return reply(5, OpType::Ok, op.value.clone()),
-            _ => return reply(5, OpType::Fail, op.value.clone()),
-        }
-        reply(5, OpType::Ok, Value::pair(key.clone(), json!({ "token": token, "lease_ms": 1000 })))
-    })
+            let [key, argument] = op.value.as_list().unwrap() else { panic!("{op:?}") };
+            let (token, end) = locks.entry(key.clone()).or_default();
+            let is_own = argument.get("token").and_then(Value::as_int) == Some(*token);
+            match &*op.f {
+                "acquire" if now >= *end => {
+                    tokens += 1;
+                    (*token, *end) = (tokens, now + SECOND);
+                }
+                "renew" if is_own && now < *end => *end = now + SECOND,
+                "release" if is_own => *end = 0,
+                "fenced-write" if is_own => return reply(5, OpType::Ok, op.value.clone()),
+                _ => return reply(5, OpType::Fail, op.value.clone()),
+            }
+            reply(
+                5,
+                OpType::Ok,
+                Value::pair(key.clone(), json!({ "token": token, "lease_ms": 1000 })),
+            )
+        },
+    )
 }
 
 #[test]
@@ -522,7 +563,8 @@ fn whichever_node_is_paused_a_lock_is_kept_and_contended_throughout() {
         let ops = locks_under_a_pause(victim, seed);
         // The locks, with the tokens in the requests, of some operations that ended in one second.
         let seen = |second: u64, f: &str, kind| {
-            let is_match = |op: &&Op| (op.time / 1_000_000_000, &*op.f, op.kind) == (second, f, kind);
+            let is_match =
+                |op: &&Op| (op.time / 1_000_000_000, &*op.f, op.kind) == (second, f, kind);
             let pairs = ops.iter().filter(is_match).map(|op| op.value.as_list().unwrap());
             BTreeSet::from_iter(pairs.map(|it| (it[0].clone(), it[1].get("token").cloned())))
         };
