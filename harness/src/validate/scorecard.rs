@@ -239,6 +239,11 @@ impl Validation<'_> {
             let why = "the store showed none; writes through mmap or io_uring are invisible";
             omissions.push(Omission { what: "crash points".into(), why: why.into() });
         }
+        if self.faults().any(|fault| fault.family == FaultFamily::PowerLoss) {
+            let why = "the disk model keeps an unsynced directory entry once any file is synced, \
+                       and keeps overwritten blocks when their sync fails";
+            omissions.push(Omission { what: "some losses on disk".into(), why: why.into() });
+        }
         let waits = Vec::from_iter(self.records.iter().flat_map(Record::snapshot_waits));
         if !waits.is_empty() && !waits.contains(&true) {
             let why = "every wait for enough writes was given up, so perhaps no node needed a \

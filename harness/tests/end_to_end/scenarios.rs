@@ -62,7 +62,7 @@ fn a_cluster_that_shrinks_and_grows_again_exposes_a_wrong_majority() {
           { inject = "remove-member:running:victim", name = "first" },
           { wait = "fired:first" },
           { victim = "follower" },
-          { inject = "remove-member:stopped:victim", name = "second" },
+          { inject = "remove-member:stopped+restarted:victim", name = "second" },
           { wait = "fired:second" },
           { inject = "kill:all" },
           { heal = "first" },
@@ -79,7 +79,11 @@ fn a_cluster_that_shrinks_and_grows_again_exposes_a_wrong_majority() {
     let store = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv");
     let flags = "--lab-nodes 5 --time 5m --op-timeout 1s --rate 60";
     let run = format!("run {store} --scenario shrink.toml {flags}");
-    sandbox.run(&run).exits(0).prints(&["removed while running", "joined without its data"]);
+    sandbox.run(&run).exits(0).prints(&[
+        "removed while running",
+        "restarted with its old data",
+        "joined without its data",
+    ]);
     sandbox.assert_proven_and_healed(&["remove-member", "kill"]);
     assert_eq!(targets(&sandbox)["kill:all"].as_array().unwrap().len(), 3);
     // The partition lasts until the defect has shown.

@@ -105,6 +105,17 @@ impl Change {
         }
     }
 
+    /// Starts the removed node with its old data, as a supervisor or a reboot would, and gives it the
+    /// time to disturb the members. Returns a clause for the evidence.
+    pub(super) async fn restart_outside(&self) -> String {
+        // A node may refuse to start once it is out, which does not undo its removal.
+        if let Err(error) = self.stop().await.and(self.start().await) {
+            return format!("; it did not restart with its old data: {error}");
+        }
+        sleep(self.cx.system.info().failover_time.unwrap_or_default()).await;
+        "; it was restarted with its old data".into()
+    }
+
     /// Goes on until the node is a member. Returns the evidence.
     pub(super) async fn bring_back(&self, way_back: &mut WayBack) -> Result<String> {
         let deadline = Instant::now() + ATTEMPT_TIME;

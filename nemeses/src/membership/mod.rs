@@ -32,13 +32,14 @@ use crate::shared::Removed;
 use crate::syntax::{Keyword, log_uniform, option_index};
 use crate::target::Target;
 
-const OPTIONS: [Keyword; 3] = [
+const OPTIONS: [Keyword; 4] = [
     ("running", "remove the node while it runs"),
     ("stopped", "kill the node first, as if it had failed"),
+    ("restarted", "once it is out, start it again with its old data"),
     ("interrupted", "kill it while it joins; combine options with +"),
 ];
-/// The share of a walk's removals in which the node is killed while it joins.
-const INTERRUPTED_IN_WALK: f64 = 0.3;
+/// The share of a walk's removals that have `restarted`, and the share that have `interrupted`.
+const SHARE_IN_WALK: f64 = 0.3;
 /// The figure in the evidence of healing that names a node which the store did not take back.
 const FAILED_JOIN: &str = "failed_join";
 
@@ -74,10 +75,13 @@ fn build(args: &FaultArgs<'_>) -> Built {
     }
     let (option, target) = args.option_and_target(&OPTIONS);
     let mut stopped = None;
-    let mut interrupted = if args.shared.is_walk { INTERRUPTED_IN_WALK } else { 0.0 };
+    let mut interrupted = if args.shared.is_walk { SHARE_IN_WALK } else { 0.0 };
+    // A system with `stop_first` says that a node must not run once it is out.
+    let mut restarted = if membership.stop_first { 0.0 } else { interrupted };
     for word in option.iter().flat_map(|text| text.split('+')) {
         match OPTIONS[option_index(word, &OPTIONS)?].0 {
             "interrupted" => interrupted = 1.0,
+            "restarted" => restarted = 1.0,
             state => stopped = Some(state == "stopped"),
         }
     }
@@ -102,6 +106,7 @@ fn build(args: &FaultArgs<'_>) -> Built {
     }
     Ok(Box::new(RemoveMember {
         start_scripts,
+        restarted,
         interrupted,
         stopped: stopped.or(membership.stop_first.then_some(true)),
         membership: Arc::new(membership.clone()),
@@ -116,6 +121,8 @@ struct RemoveMember {
     target: Option<Target>,
     /// Whether the node is killed first, unless each injection draws that.
     stopped: Option<bool>,
+    /// The probability that the node is restarted with its old data once it is out.
+    restarted: f64,
     /// The probability that the node is killed while it joins.
     interrupted: f64,
     /// The script that starts the services of each node.
@@ -128,6 +135,8 @@ struct RemoveMember {
 struct Parameters {
     target: String,
     stopped: bool,
+    #[serde(default)]
+    restarted: bool,
     /// The place among the other members at which the turns to run a command begin.
     first_turn: usize,
     /// The time after which the node is killed, if it has been added and is not yet ready.
@@ -197,6 +206,7 @@ impl Nemesis for RemoveMember {
         let parameters = json!(Parameters {
             target: target.to_string(),
             stopped: self.stopped.unwrap_or_else(|| rng.random()),
+            restarted: rng.random_bool(self.restarted),
             first_turn: rng.random_range(0..replicas.len() - 1),
             kill_after_ms: rng
                 .random_bool(self.interrupted)
@@ -216,7 +226,7 @@ impl Nemesis for RemoveMember {
     }
 
     async fn inject(&mut self, cx: &FaultContext, choice: &Choice, name: &str) -> Result<()> {
-        let Parameters { stopped, first_turn, kill_after_ms, .. } =
+        let Parameters { stopped, restarted, first_turn, kill_after_ms, .. } =
             Parameters::deserialize(&choice.parameters)?;
         let replicas = &self.membership.scripts;
         let node = match &choice.nodes[..] {
@@ -229,7 +239,10 @@ impl Nemesis for RemoveMember {
         let (membership, removed) = (self.membership.clone(), self.removed.clone());
         let change = Arc::new(Change::new(cx.clone(), membership, removed, node, first_turn));
         let (mut removal, remover) = (JoinSet::new(), change.clone());
-        removal.spawn(async move { remover.remove(stopped).await });
+        removal.spawn(async move {
+            let evidence = remover.remove(stopped).await?;
+            Ok(if restarted { evidence + &remover.restart_outside().await } else { evidence })
+        });
         let evidence = Err(FaultError::Contradicted("the removal was cut off".into()));
         let way_back = WayBack::new(kill_after_ms.map(Duration::from_millis));
         self.active = Some(MembershipInjection { change, removal, evidence, way_back });
