@@ -130,6 +130,9 @@ pub enum Usage {
     Links(&'static [&'static str]),
     /// On one node of three or more, which is then made to lead, unless the system waives `damage`.
     Damage,
+    /// Like [`Self::Damage`], for a fault that leaves no data at all. With this option it starts the
+    /// node even if the others lack writes that it had, which only some stores claim to survive.
+    Erasure(&'static str),
     /// Only at crash points.
     AtCrashPoints,
     /// Once for each replica, without a target, and each time while the cluster is otherwise healthy.

@@ -290,6 +290,8 @@ pub struct SystemInfo {
     pub alternatives: BTreeMap<String, Vec<String>>,
     /// The time the store normally needs to replace a failed leader.
     pub failover_time: Option<Duration>,
+    /// The longest other time that the store measures, such as the lease of a lock.
+    pub longest_timer: Option<Duration>,
     /// The number of writes after which a replica that has missed them needs a snapshot.
     pub snapshot_after: Option<usize>,
     /// Values, such as passwords, that must not appear in any output. None is empty.

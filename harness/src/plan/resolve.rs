@@ -10,7 +10,7 @@ use deposed_core::plan::{ClusterPlan, PLAN_SCHEMA, Plan, WorkloadPlan};
 use deposed_core::scenario::{Load, Step};
 use deposed_core::text_value::{READ_TEXT, WRITE_TEXT};
 use deposed_core::{
-    BuildChoice, MixedWorkload, Node, RunDefaults, StoreBuild, System, Workload, WorkloadOptions,
+    BuildChoice, MixedWorkload, Node, StoreBuild, System, SystemInfo, Workload, WorkloadOptions,
 };
 use deposed_history::UPGRADE_FAULT;
 use deposed_lab::{LabSpec, MAX_NODES};
@@ -28,6 +28,8 @@ use crate::{Failure, RegisteredSystem, Registry};
 /// The workloads for a system that names none: the first that its client supports.
 const DEFAULT_WORKLOADS: [&str; 2] = ["register", "overwrite"];
 const DEFAULT_FAULTS: [&str; 3] = ["partition", "kill", "pause"];
+/// One more in a lab. On real hosts it may set a machine's clock, or stamp data that outlives the run.
+const DEFAULT_CLOCK_FAULT: &str = "clock:jump";
 const CLIENTS_PER_NODE: usize = 3;
 
 /// The user's permissions for one run. They are not part of the plan, so that repeating someone
@@ -183,7 +185,7 @@ pub fn validate(mut plan: Plan, registry: &Registry, consent: Consent) -> Result
             .is_some_and(|it| it.requires().is_subset(&summary.info.supports))
     };
     let fallback = DEFAULT_WORKLOADS.into_iter().find(is_supported).unwrap_or(DEFAULT_WORKLOADS[0]);
-    apply_defaults(&mut plan, &summary.info.defaults, fallback);
+    apply_defaults(&mut plan, &summary.info, fallback);
     plan.limits.op_timeout = summary.info.op_timeout.unwrap_or(plan.limits.op_timeout);
     if plan.workload.name != WorkloadPlan::ALL {
         registry.workload(&plan.workload.name)?;
@@ -243,7 +245,8 @@ pub(super) fn find_system(plan: &Plan, registry: &Registry) -> Result<Registered
     })
 }
 
-fn apply_defaults(plan: &mut Plan, defaults: &RunDefaults, fallback_workload: &str) {
+fn apply_defaults(plan: &mut Plan, info: &SystemInfo, fallback_workload: &str) {
+    let defaults = &info.defaults;
     plan.schema = PLAN_SCHEMA;
     plan.id = format!("{:06x}", rand::random::<u32>() >> 8);
     plan.created = Utc::now();
@@ -257,7 +260,9 @@ fn apply_defaults(plan: &mut Plan, defaults: &RunDefaults, fallback_workload: &s
         && plan.faults.scenario.is_none()
     {
         plan.faults.faults = if defaults.faults.is_empty() {
-            DEFAULT_FAULTS.map(Into::into).into()
+            let is_lab = plan.cluster.nodes.is_empty() || plan.cluster.is_embedded();
+            let clock = (is_lab && !info.attached).then_some(DEFAULT_CLOCK_FAULT);
+            DEFAULT_FAULTS.into_iter().chain(clock).map(Into::into).collect()
         } else {
             defaults.faults.clone()
         };
@@ -495,7 +500,7 @@ mod tests {
             let test = validate(plan, &Registry::builtin(), Consent::default());
             test.map_or_else(|error| error.to_string(), |test| test.plan.faults.faults.join(","))
         };
-        assert_eq!(faults(""), "upgrade,partition,kill,pause");
+        assert_eq!(faults(""), "upgrade,partition,kill,pause,clock:jump");
         assert_eq!(faults("none"), "upgrade");
         assert_eq!(faults("kill"), "upgrade,kill");
         for specs in ["kill,upgrade:rollback", "upgrade:abort:primaries", "upgrade:n2+n3@etcd"] {

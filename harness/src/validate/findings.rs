@@ -105,12 +105,6 @@ impl<'a> FindingGroup<'a> {
         self.first.applied_around(self.main)
     }
 
-    /// Estimates the chance that a trial with the finding's faults would only show it again.
-    pub(super) fn frequency(&self) -> f64 {
-        let sightings = self.sightings_in_search() as f64;
-        sightings / (sightings + 0.5)
-    }
-
     pub(super) fn sightings_in_search(&self) -> usize {
         let is_search = |it: &&&Record| !matches!(it.trial.purpose, Purpose::FollowUp { .. });
         self.sightings.iter().filter(is_search).count()

@@ -1,9 +1,11 @@
-//! The record of what the walks have tried, from which the next one is planned.
+//! The record of what the walks have achieved, from which the next one is planned.
 //!
-//! Crash points are tried in rounds, for each fault and situation on their own. In round 0 a trigger
+//! Each choice of the planner has a [`Tally`], and the planner takes the one that has had the least.
+//!
+//! Crash points are tried in rounds, for each fault and phase on their own. In round 0 a trigger
 //! passes over every point at which that fault has struck anywhere, so each distinct point comes
 //! before any repetition. In round `n` it passes over those at which it has struck `n` times in this
-//! situation. A round ends when the situation is played through and the trigger does not fire.
+//! phase. A round ends when the phase is played through and the trigger does not fire.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,36 +15,34 @@ use deposed_checkers::Verdict;
 use deposed_core::{CrashPoint, Effect};
 use serde::{Deserialize, Serialize};
 
-use super::trial::Record;
+use super::trial::{Entry, Outcome, Record, Site, Topic};
 
-/// The time that any move costs besides injecting and healing its fault.
-const BASE_OVERHEAD: Duration = Duration::from_millis(300);
-
-/// The moves, pairs of moves and crash points that have been tried.
+/// The choices and crash points that have been tried.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Ledger {
-    pub(super) moves: BTreeSet<String>,
-    pub(super) pairs: BTreeSet<String>,
+    /// The tally of each choice, by its name.
+    pub(super) tallies: BTreeMap<Topic, BTreeMap<String, Tally>>,
     pub(super) sweeps: Vec<Sweep>,
     /// The crash points that the store has been seen to pass.
     pub(super) seen: BTreeSet<CrashPoint>,
     /// Those at which a fault has struck in a trial that was not `unknown`.
     pub(super) tested: BTreeSet<CrashPoint>,
     /// How often each kind of file was damaged, by the option of `corrupt` that does so.
-    #[serde(default)]
     pub(super) corruptions: BTreeMap<String, u32>,
-    /// For each fault, its injections and the milliseconds that it took to apply and heal them.
-    overheads: BTreeMap<String, (u64, u64)>,
-    /// For each kind of excursion, how many were played and the milliseconds that they took.
-    #[serde(default)]
-    excursions: BTreeMap<String, (u64, u64)>,
+    /// For each situation, how many were played to their end and the milliseconds that they took.
+    times: BTreeMap<String, (u64, u64)>,
 }
 
-/// One fault at the crash points of one situation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Site {
-    pub(super) fault: String,
-    pub(super) situation: String,
+/// The outcomes of one choice.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Tally {
+    /// The number of times that a trial got to its step.
+    pub(super) tried: u32,
+    /// The number of those in which its fault took effect, and the trial was not `unknown`.
+    pub(super) proven: u32,
+    /// The number of those in which the fault challenged some guarantee.
+    pub(super) challenges: u32,
 }
 
 /// The progress at one site.
@@ -50,142 +50,108 @@ pub(crate) struct Site {
 pub(super) struct Sweep {
     pub(super) site: Site,
     pub(super) round: u32,
-    /// How often the situation has been brought about for this fault.
-    #[serde(default)]
-    pub(super) visits: u32,
     /// The points at which the fault has struck, once for each time.
     pub(super) hits: Vec<CrashPoint>,
 }
 
-/// The meaning of one step of a walk for the ledger.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Entry {
-    /// The first step of an excursion.
-    Excursion { kind: String },
-    Move {
-        name: String,
-        /// Its name together with the move before it.
-        pair: Option<String>,
-    },
-    CrashPoint {
-        site: Site,
-        round: u32,
-        /// Whether the situation is sure to occur. A later link of a chain needs the one before.
-        is_first: bool,
-    },
+impl Tally {
+    /// The turns that the choice has had. One that challenged nothing counts half, so the planner
+    /// tries it again sooner, but never gets stuck on it.
+    pub(super) fn turns(self) -> f64 {
+        f64::from(self.tried + self.challenges) / 2.0
+    }
 }
 
 impl Ledger {
-    /// Adds what some trials have tried. One that is `unknown` may have hidden what its moves did, so
-    /// only its crash points count, lest a point that hangs the store be tried for ever.
+    /// Adds what some trials have achieved. One that is `unknown` may have hidden what its faults did,
+    /// so those only count as tried. Its crash points count, lest one that hangs be tried for ever.
     pub(crate) fn with(mut self, records: &[Record]) -> Self {
         for record in records {
             let (Some(outcome), Some(verdict)) = (&record.outcome, record.verdict()) else {
                 continue;
             };
+            let is_conclusive = verdict != Verdict::Unknown;
             self.seen.extend(outcome.crash_points.iter().cloned());
-            if verdict != Verdict::Unknown {
+            if is_conclusive {
                 self.tested.extend(outcome.injections.iter().filter_map(Injected::point));
             }
-            self.time_excursions(record);
-            let last_step = outcome.injections.iter().map(|injection| injection.step).max();
-            for injection in &outcome.injections {
-                if injection.effect != Effect::Skipped && injection.hit.is_none() {
-                    let (count, ms) = self.overheads.entry(injection.fault.clone()).or_default();
-                    (*count, *ms) = (*count + 1, *ms + injection.overhead_ms);
-                }
-                if let Some(option) = &injection.corruption {
-                    *self.corruptions.entry(option.clone()).or_default() += 1;
-                }
-                let entry = record.trial.entries.get(&injection.step);
-                if let Some(Entry::CrashPoint { site, is_first: true, .. }) = entry {
-                    self.sweep_mut(site).visits += 1;
-                }
-                match (entry, injection.point()) {
-                    (Some(Entry::CrashPoint { site, .. }), Some(point)) => {
-                        self.sweep_mut(site).hits.push(point);
-                    }
-                    // The last situation of a walk may have been cut short.
-                    (Some(Entry::CrashPoint { site, round, is_first: true }), None)
-                        if injection.effect == Effect::Skipped
-                            && Some(injection.step) != last_step =>
-                    {
-                        let sweep = self.sweep_mut(site);
-                        sweep.round = sweep.round.max(round + 1);
-                    }
-                    (Some(entry @ Entry::Move { .. }), _)
-                        if injection.effect == Effect::Proven && verdict != Verdict::Unknown =>
-                    {
-                        self.expect(entry);
-                    }
-                    _ => {}
-                }
+            for option in outcome.injections.iter().filter_map(|it| it.corruption.clone()) {
+                *self.corruptions.entry(option).or_default() += 1;
+            }
+            self.time_situations(&record.trial.entries, outcome);
+            for (step, entry) in record.trial.entries.iter().filter(|it| it.0 < outcome.steps_taken)
+            {
+                let injection = outcome.injections.iter().find(|it| it.step == *step);
+                self.add(entry, injection, outcome, is_conclusive);
             }
         }
         self
     }
 
-    /// An excursion lasts from its first injection to that of the next.
-    fn time_excursions(&mut self, record: &Record) {
-        let injections = || record.outcome.iter().flat_map(|outcome| &outcome.injections);
-        let begin = |step| injections().filter(|it| it.step >= step).map(|it| it.begin_ms).min();
-        let starts = record.trial.excursions().map_while(|(step, kind)| Some((kind, begin(step)?)));
-        for pair in Vec::from_iter(starts).windows(2) {
-            let (count, ms) = self.excursions.entry(pair[0].0.into()).or_default();
+    fn add(&mut self, entry: &Entry, injection: Option<&Injected>, of: &Outcome, counts: bool) {
+        match (entry, injection) {
+            (Entry::Choice { topic, name }, _) => {
+                let proven = injection.filter(|it| counts && it.effect == Effect::Proven);
+                let tally = self.tally_mut(*topic, name);
+                tally.tried += 1;
+                tally.proven += u32::from(proven.is_some());
+                tally.challenges += u32::from(proven.is_some_and(|it| !it.challenged.is_empty()));
+            }
+            (Entry::CrashPoint { site, round, is_first }, Some(injection)) => {
+                // The last phase of a walk may have been cut short.
+                let is_last = of.injections.iter().all(|it| it.step <= injection.step);
+                let sweep = self.sweep_mut(site);
+                sweep.hits.extend(injection.point());
+                if *is_first && injection.effect == Effect::Skipped && !is_last {
+                    sweep.round = sweep.round.max(round + 1);
+                }
+            }
+            (Entry::CrashPoint { .. }, None) => {}
+        }
+    }
+
+    /// A situation lasts from its first injection to that of the next.
+    fn time_situations(&mut self, entries: &[(usize, Entry)], outcome: &Outcome) {
+        let mut starts = Vec::new();
+        for (step, entry) in entries {
+            let begins = outcome.injections.iter().filter(|it| it.step >= *step);
+            if let Entry::Choice { topic: Topic::Situation, name } = entry {
+                starts.extend(begins.map(|it| it.begin_ms).min().map(|begin| (name, begin)));
+            }
+        }
+        for pair in starts.windows(2) {
+            let (count, ms) = self.times.entry(pair[0].0.clone()).or_default();
             (*count, *ms) = (*count + 1, *ms + pair[1].1.saturating_sub(pair[0].1));
         }
     }
 
-    /// The number of the excursions of a kind that have been played.
-    pub(super) fn played(&self, kind: &str) -> usize {
-        self.excursions.get(kind).map_or(0, |&(count, _)| count as usize)
+    /// The mean time of a situation. `guess` counts as one more measurement.
+    pub(super) fn usual_time(&self, situation: &str, guess: Duration) -> Duration {
+        let (count, ms) = self.times.get(situation).copied().unwrap_or_default();
+        (guess + Duration::from_millis(ms)) / (count as u32 + 1)
     }
 
-    /// The mean time of the excursions of a kind, if any has been played.
-    pub(super) fn usual_time(&self, kind: &str) -> Option<Duration> {
-        self.excursions
-            .get(kind)
-            .map(|(count, ms)| BASE_OVERHEAD + Duration::from_millis(ms / count))
+    pub(super) fn tally(&self, topic: Topic, name: &str) -> Tally {
+        self.tallies.get(&topic).and_then(|all| all.get(name)).copied().unwrap_or_default()
     }
 
-    /// Counts a move as tried. At which crash point a trigger will fire cannot be expected.
-    pub(super) fn expect(&mut self, entry: &Entry) {
-        match entry {
-            Entry::Move { name, pair } => {
-                self.moves.insert(name.clone());
-                self.pairs.extend(pair.clone());
-            }
-            Entry::CrashPoint { site, is_first: true, .. } => self.sweep_mut(site).visits += 1,
-            _ => {}
-        }
+    pub(super) fn tally_mut(&mut self, topic: Topic, name: &str) -> &mut Tally {
+        self.tallies.entry(topic).or_default().entry(name.into()).or_default()
     }
 
-    pub(super) fn has_move(&self, name: &str) -> bool {
-        self.moves.contains(name)
-    }
-
-    pub(super) fn has_pair(&self, name: &str) -> bool {
-        self.pairs.contains(name)
-    }
-
-    /// The time that a move with this fault usually costs, apart from the fault's duration.
-    pub(super) fn overhead(&self, fault: &str) -> Duration {
-        let (count, ms) = self.overheads.get(fault).copied().unwrap_or((1, 0));
-        BASE_OVERHEAD + Duration::from_millis(ms / count.max(1))
+    /// The names of the choices of one topic whose fault has taken effect.
+    pub(super) fn proven(&self, topic: Topic) -> impl Iterator<Item = &String> {
+        let all = self.tallies.get(&topic).into_iter().flatten();
+        all.filter(|(_, tally)| tally.proven > 0).map(|(name, _)| name)
     }
 
     pub(super) fn round(&self, site: &Site) -> u32 {
         self.sweeps.iter().find(|sweep| sweep.site == *site).map_or(0, |sweep| sweep.round)
     }
 
-    pub(super) fn visits(&self, site: &Site) -> u32 {
-        self.sweeps.iter().find(|sweep| sweep.site == *site).map_or(0, |sweep| sweep.visits)
-    }
-
     /// Returns the name and the contents of the list of points that a trigger passes over.
     pub(super) fn list(&self, site: &Site, round: u32) -> (String, BTreeSet<CrashPoint>) {
-        let Site { fault, situation } = site;
+        let Site { fault, phase } = site;
         let of_fault = self.sweeps.iter().filter(|sweep| sweep.site.fault == *fault);
         if round == 0 {
             return (fault.clone(), of_fault.flat_map(|sweep| sweep.hits.clone()).collect());
@@ -194,13 +160,13 @@ impl Ledger {
         let is_done =
             |point: &&&CrashPoint| hits.iter().filter(|it| it == point).count() >= round as usize;
         let done = hits.iter().filter(is_done).map(|&point| point.clone());
-        (format!("{fault}-{situation}-{round}"), done.collect())
+        (format!("{fault}-{phase}-{round}"), done.collect())
     }
 
     fn sweep_mut(&mut self, site: &Site) -> &mut Sweep {
         let known = self.sweeps.iter().position(|sweep| sweep.site == *site);
         let position = known.unwrap_or_else(|| {
-            self.sweeps.push(Sweep { site: site.clone(), round: 0, visits: 0, hits: Vec::new() });
+            self.sweeps.push(Sweep { site: site.clone(), round: 0, hits: Vec::new() });
             self.sweeps.len() - 1
         });
         &mut self.sweeps[position]

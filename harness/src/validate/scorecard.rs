@@ -15,10 +15,10 @@ use deposed_report::scorecard::{self, Depth, Omission, SCORECARD_SCHEMA, Scoreca
 use super::dir::{Manifest, ValidationDir};
 use super::findings::{FindingGroup, group};
 use super::follow_up::{Investigation, investigate};
-use super::ledger::Site;
+use super::layout::Fault;
 use super::store::Store;
-use super::trial::{End, Outcome, Purpose, Record};
-use super::walk::{Fault, situations};
+use super::trial::{End, Outcome, Purpose, Record, Site, Topic};
+use super::walk::Phase;
 
 /// A validation, finished or not.
 pub(crate) struct Validation<'a> {
@@ -65,7 +65,7 @@ impl Validation<'_> {
             investigate(finding, self.records, self.store);
         let played = record.played().and_then(|played| {
             // Of a whole walk, only the moves around the violation are worth naming.
-            let is_whole_walk = record.trial.purpose == Purpose::Walk;
+            let is_whole_walk = matches!(record.trial.purpose, Purpose::Floor | Purpose::Walk);
             played.within(if is_whole_walk {
                 played.steps_around(finding.main, 0)
             } else {
@@ -136,7 +136,7 @@ impl Validation<'_> {
         let guarantees = self.store.workloads.iter().flat_map(|workload| &workload.guarantees);
         let mut guarantees = BTreeSet::from_iter(guarantees.copied());
         // A guarantee that needs a failover cannot be tested where none can be seen.
-        if !self.store.layouts[0].can_move_leader() {
+        if !self.store.layouts[0].can_move_leader {
             guarantees.remove(&deposed_checkers::Guarantee::OneLeader);
         }
         Scope { columns, guarantees }
@@ -164,11 +164,11 @@ impl Validation<'_> {
 
         let layout = &self.store.layouts[0];
         let crash = layout.plain(FaultFamily::Crash).filter(|fault| fault.at_crash_points);
-        let is_open = |situation: &String| {
-            let site = |it: &Fault| Site { fault: it.name.clone(), situation: situation.clone() };
+        let is_open = |phase: &String| {
+            let site = |it: &Fault| Site { fault: it.name.clone(), phase: phase.clone() };
             crash.is_some_and(|fault| ledger.round(&site(fault)) == 0)
         };
-        let open_situations = situations(layout).into_iter().map(|it| it.name()).filter(is_open);
+        let open_situations = Phase::all(layout).into_iter().map(|it| it.name()).filter(is_open);
         let sizes =
             self.records.iter().filter(|it| it.verdict().is_some()).map(|it| it.trial.recipe.nodes);
         Depth {
@@ -176,14 +176,14 @@ impl Validation<'_> {
             disruptive: count(|injection| injection.family.is_disruptive()),
             overlapping: count(|injection| injection.overlapped),
             at_crash_points: count(|injection| injection.hit.is_some()),
-            moves_tried: ledger.moves.intersection(&moves).count() as u64,
+            moves_tried: ledger.proven(Topic::Move).filter(|it| moves.contains(*it)).count() as u64,
             moves: moves.len() as u64,
-            pairs_tried: ledger.pairs.len() as u64,
+            pairs_tried: ledger.proven(Topic::Pair).count() as u64,
             crash_points_tried: ledger.tested.len() as u64,
             crash_points_seen: ledger.seen.union(&ledger.tested).count() as u64,
             open_situations: open_situations.collect(),
             cluster_sizes: BTreeSet::from_iter(sizes).into_iter().collect(),
-            continues_earlier: !self.manifest.earlier.moves.is_empty(),
+            continues_earlier: !self.manifest.earlier.tallies.is_empty(),
         }
     }
 

@@ -1,54 +1,61 @@
 //! Chooses the next trial from the trials so far.
 //!
-//! Nearly all trials are walks. They differ in their cluster, workloads, settings and families of
-//! faults, since a test that leaves some features out reaches states that one with all of them does
-//! not (Groce et al., "Swarm testing", 2012). Trials under a full load and the follow-ups of findings
-//! run in between, each within a share of the time.
+//! The [floor] comes first. After it, nearly all trials are walks. They differ in their cluster,
+//! workloads, settings and families of faults, since a test that leaves some features out reaches
+//! states that one with all of them does not (Groce et al., "Swarm testing", 2012). Trials under a full
+//! load and the follow-ups of findings run in between, each within a share of the time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_analysis::Standing;
-use deposed_analysis::validation::Column;
+use deposed_analysis::validation::{Column, Scope};
 use deposed_checkers::Verdict;
 use deposed_core::scenario::{Load, Step};
 use deposed_core::{ChaCha8Rng, FaultFamily};
 use deposed_nemeses::{AT_CRASH_POINTS, Usage};
-use rand::seq::IteratorRandom;
+use rand::seq::{IteratorRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
+use super::alternatives;
+use super::avoidance::Avoidance;
 use super::findings::{FindingGroup, group};
+use super::floor::{self, FLOOR_PARTS, LongFault};
 use super::follow_up::{REPEATS, investigate};
+use super::layout::{Fault, Layout};
 use super::ledger::Ledger;
-use super::store::{Layout, Store, StoreWorkload};
-use super::trial::{End, FindingKey, Purpose, Record, Trial};
-use super::walk::{self, Fault, Request, log_uniform};
+use super::store::{Store, StoreWorkload};
+use super::trial::{End, Entry, FindingKey, Purpose, Record, Topic, Trial};
+use super::walk::{self, Request, log_uniform};
 use crate::shrink::Recipe;
 
 /// The part of the budget after which follow-ups come before everything else.
 const SEARCH_UNTIL: f64 = 0.8;
-/// The part of the time that follow-ups may take until then.
+/// The parts of the time for what is left of the floor, for follow-ups until the end is near, and for
+/// attempts to make a lapse of progress recur.
+const FLOOR_SHARE: f64 = 0.4;
 const FOLLOW_UP_SHARE: f64 = 0.3;
-/// The parts of the time for trials under a full load, until each workload has had one and afterwards.
-const FULL_LOAD_SHARE: (f64, f64) = (0.2, 0.04);
-/// The part of the time that attempts to make a lapse of progress recur may take.
 const LAPSE_SHARE: f64 = 0.15;
-/// The number of times that such an attempt plays the steps which led to the lapse.
+/// The parts of the time for trials under a full load, until each workload has had one and afterwards.
+const FULL_LOAD_SHARE: (f64, f64) = (0.15, 0.04);
+/// The number of times that the steps which led to a lapse are played again.
 const LAPSE_ROUNDS: usize = 8;
-/// The part of the time of all walks that those which sweep crash points may take.
-const SWEEP_SHARE: f64 = 0.4;
 /// The time for the user's size of cluster, relative to that for each other size.
 const OWN_SIZE_WEIGHT: u32 = 4;
 /// The number of walks of the usual length that fit into the budget of one worker.
 const WALKS_PER_BUDGET: u32 = 12;
-/// The bounds of that length, unless the store needs longer for a few failovers.
+/// The bounds of that length, unless the store needs longer for a few long faults.
 const WALK_TIME: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(180));
 /// The bounds of the length of a trial under a full load. No trial is shorter.
 const FULL_LOAD_TIME: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(15));
+/// The bounds of the operations per second in other trials.
+const RATE: (f64, f64) = (80.0, 320.0);
 /// The time that a trial needs besides its workload, until some have shown it.
 const OVERHEAD: Duration = Duration::from_secs(4);
-/// More moves than any store gets through in a second.
-const MOVES_PER_SECOND: f64 = 1.5;
+/// More faults than any store gets through in a second.
+const INJECTIONS_PER_SECOND: f64 = 1.5;
+
+const UPGRADES: Column = Column::Family(FaultFamily::Upgrade);
 
 /// The inputs of a choice.
 pub(crate) struct Search<'a> {
@@ -72,33 +79,83 @@ impl<'a> Search<'a> {
             findings.retain(|finding| finding.key() == key);
             return self.follow_up(&findings);
         }
-        let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
+        let rng = &mut ChaCha8Rng::seed_from_u64(self.seed);
         rng.set_stream(self.records.len() as u64);
-        let has_share = |share, is_counted: fn(&Purpose) -> bool| {
-            self.spent(|trial| is_counted(&trial.purpose)) <= self.spent(|_| true).mul_f64(share)
-        };
+        let avoided = &Avoidance::draw(&findings, self.records, self.store, rng);
+        // What keeps recurring cannot be avoided, or not yet. It must not end every trial.
+        let goes_on = findings.iter().any(|finding| finding.sightings_in_search() > 1);
+        let time_left = self.remaining.saturating_sub(self.overhead());
+
+        let is_early = self.budget.saturating_sub(self.remaining) < self.budget / FLOOR_PARTS;
+        if (is_early || self.has_share(FLOOR_SHARE, |it| it.purpose == Purpose::Floor))
+            && let Some(trial) = self.floor(avoided, time_left, rng)
+        {
+            return Some(Trial { goes_on, ..trial });
+        }
         let is_late = self.remaining < self.budget.mul_f64(1.0 - SEARCH_UNTIL);
-        if (is_late || has_share(FOLLOW_UP_SHARE, |it| matches!(it, Purpose::FollowUp { .. })))
+        let is_follow_up = |it: &Trial| matches!(it.purpose, Purpose::FollowUp { .. });
+        if (is_late || self.has_share(FOLLOW_UP_SHARE, is_follow_up))
             && let Some(trial) = self.follow_up(&findings)
         {
             return Some(trial);
         }
-        let time_left = self.remaining.checked_sub(self.overhead())?;
         if time_left < FULL_LOAD_TIME.0 {
             return None;
         }
-        if self.spent(|trial| trial.repeats.is_some()) <= self.spent(|_| true).mul_f64(LAPSE_SHARE)
+        if self.has_share(LAPSE_SHARE, |it| it.repeats.is_some())
             && let Some(trial) = self.repeat_lapse(time_left)
         {
             return Some(trial);
         }
-        let full_loads = self.records.iter().filter(|it| it.trial.purpose == Purpose::FullLoad);
-        let is_first_round = full_loads.count() <= self.store.workloads.len();
+        let is_full_load = |it: &Trial| it.purpose == Purpose::FullLoad;
+        let full_loads = self.trials().filter(|it| is_full_load(it)).count();
+        let is_first_round = full_loads <= self.store.workloads.len();
         let share = if is_first_round { FULL_LOAD_SHARE.0 } else { FULL_LOAD_SHARE.1 };
-        Some(match has_share(share, |it| *it == Purpose::FullLoad) {
-            true => self.full_load(&findings, time_left, &mut rng),
-            false => self.walk(&findings, time_left, &mut rng),
-        })
+        // A share of the floor's time too would keep the first walk waiting.
+        let after_floor = self.spent(|it| it.purpose != Purpose::Floor);
+        if self.spent(is_full_load) <= after_floor.mul_f64(share) {
+            return Some(self.full_load(avoided, time_left, rng));
+        }
+        Some(Trial { goes_on, ..self.walk(avoided, time_left, rng) })
+    }
+
+    /// The next part of the floor. A long fault is done once it has taken effect or been tried twice.
+    fn floor(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Option<Trial> {
+        let (layout, timers) = (&self.usable(&self.store.layouts[0]), self.store.timers);
+        let ledger = Ledger::default().with(self.records);
+        let running = self.records.iter().filter(|record| record.outcome.is_none());
+        let running = Vec::from_iter(running.flat_map(|it| &it.trial.entries).map(|it| &it.1));
+        let is_open = |name: &String| {
+            let tally = ledger.tally(Topic::Floor, name);
+            let entry = Entry::Choice { topic: Topic::Floor, name: name.clone() };
+            tally.proven == 0 && tally.tried < 2 && !running.contains(&&entry)
+        };
+        let (setup, mut faults) =
+            floor::trials(self.store, layout).into_iter().find_map(|(setup, all)| {
+                let named =
+                    all.into_iter().map(|long| (format!("{}: {}", setup.name, long.name()), long));
+                let open = Vec::from_iter(named.filter(|(name, _)| is_open(name)));
+                (!open.is_empty()).then_some((setup, open))
+            })?;
+        let each = LongFault::time(timers);
+        if each > most {
+            return None;
+        }
+        faults
+            .truncate((most.min(self.budget / FLOOR_PARTS).div_duration_f64(each) as usize).max(1));
+        let (walk, estimate) =
+            (walk::floor(layout, timers, &faults, rng), each * faults.len() as u32);
+        let recipe = Recipe {
+            workloads: self.unspoilt(setup.workloads, avoided, rng),
+            settings: setup.settings,
+            nodes: layout.nodes,
+            faults: walk.faults,
+            concurrency: 0,
+            rate: Some(log_uniform(rng, RATE.0, RATE.1).round()),
+            // The scenario ends the trial. This limit is for a store that recovers slowly.
+            time: Duration::from_secs((estimate * 3).min(most).as_secs()),
+        };
+        Some(Trial { entries: walk.entries, ..Trial::new(Purpose::Floor, recipe, estimate) })
     }
 
     /// The next follow-up of the finding that has had the fewest.
@@ -119,7 +176,7 @@ impl<'a> Search<'a> {
     fn repeat_lapse(&self, most: Duration) -> Option<Trial> {
         let is_repeated = |number| self.records.iter().any(|it| it.trial.repeats == Some(number));
         let is_open = |it: &&Record| {
-            it.trial.purpose == Purpose::Walk
+            matches!(it.trial.purpose, Purpose::Floor | Purpose::Walk)
                 && it.trial.repeats.is_none()
                 && it.violations().next().is_none()
                 && !is_repeated(it.number)
@@ -144,126 +201,148 @@ impl<'a> Search<'a> {
 
     /// A trial at the full rate: first of all workloads together, then of each on its own. Those meet
     /// the store's operations too, since few of a mix's operations are those of any one workload.
-    fn full_load(
-        &self,
-        findings: &[FindingGroup<'_>],
-        most: Duration,
-        rng: &mut ChaCha8Rng,
-    ) -> Trial {
-        let is_own = |trial: &Trial| trial.purpose == Purpose::FullLoad;
-        let layout = &self.store.layouts[0];
+    fn full_load(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Trial {
+        let layout = &self.usable(&self.store.layouts[0]);
         let time = (self.budget / 100).clamp(FULL_LOAD_TIME.0, FULL_LOAD_TIME.1).min(most);
         let (settings, nodes) = (self.store.stress.clone(), layout.nodes);
         let mut recipe = Recipe { settings, nodes, time, ..Recipe::default() };
-        if self.records.iter().any(|it| is_own(&it.trial)) {
-            (recipe.workloads, recipe.concurrency) = self.one_workload(is_own, layout, rng);
-            let mut operations = self.usable(layout);
-            let is_suspect = |it: &FindingGroup<'_>| {
-                it.suspects() == [Column::Family(FaultFamily::Operation)].into()
-                    && it.sightings_in_search() > 1
-            };
-            operations.retain(|_| !findings.iter().any(is_suspect));
-            recipe.faults = walk::only_operations(&operations, time, rng);
+        // Each group of workloads needs a trial without any fault.
+        let has_run = |group: &Vec<String>| {
+            let mut plain = self.trials().filter(|it| it.recipe.faults.is_empty());
+            plain.any(|it| it.purpose == Purpose::FullLoad && it.runs_any_of(group))
+        };
+        if let Some(group) = self.store.groups().into_iter().find(|group| !has_run(group)) {
+            recipe.workloads = self.unspoilt(group, avoided, rng);
         } else {
-            recipe.workloads = self.workloads(findings, false, rng);
+            (recipe.workloads, recipe.concurrency) =
+                self.one_workload(Purpose::FullLoad, layout, rng);
+            if !avoided.families.contains(&FaultFamily::Operation) {
+                recipe.faults = walk::only_operations(layout, time, rng);
+            }
         }
         Trial::new(Purpose::FullLoad, recipe, time)
     }
 
-    fn walk(&self, findings: &[FindingGroup<'_>], most: Duration, rng: &mut ChaCha8Rng) -> Trial {
-        let (layout, failover_time) = (self.layout(), self.store.failover_time);
+    fn walk(&self, avoided: &Avoidance, most: Duration, rng: &mut ChaCha8Rng) -> Trial {
+        let (layout, timers) = (&self.usable(self.layout()), self.store.timers);
         let usual = (self.budget / WALKS_PER_BUDGET).clamp(WALK_TIME.0, WALK_TIME.1);
-        let time = usual.max(failover_time * 10).mul_f64(log_uniform(rng, 0.6, 1.7));
+        let time = usual.max(LongFault::time(timers) * 4).mul_f64(log_uniform(rng, 0.6, 1.7));
         // No time is left that is too short for another walk.
         let time = if time + WALK_TIME.0 / 2 > most { most } else { time };
         let time = Duration::from_secs(time.as_secs());
-        let is_walk = |trial: &Trial| trial.purpose == Purpose::Walk;
-        let is_first = self.records.iter().filter(|it| is_walk(&it.trial)).count() < 2;
 
-        // Two sweeps at once would try the same points.
-        let sweeps = !self.records.iter().any(|it| it.trial.sweeps && it.outcome.is_none())
-            && self.spent(|trial| trial.sweeps) <= self.spent(is_walk).mul_f64(SWEEP_SHARE);
-        let mut columns = self.columns(layout, findings, is_first, rng);
-        if sweeps {
-            columns.insert(Column::CrashPoints);
-        }
-        let with_crash_points = columns.contains(&Column::CrashPoints);
-        let faults = self.usable(layout);
-        let mut faults = Vec::from_iter(faults.iter().cloned());
-        for fault in faults.iter_mut().filter(|it| !columns.contains(&Column::Family(it.family))) {
-            fault.targets.clear();
-            // A power loss at a crash point has the effects of any other.
-            fault.at_crash_points &= fault.family != FaultFamily::PowerLoss;
-        }
-        // A finding at many crash points rules out only its own fault there.
-        for finding in findings.iter().filter(|it| it.sightings_in_search() > 1) {
-            let suspect = finding.suspect_injections().into_iter().rfind(|it| it.hit.is_some());
-            if let Some(fault) =
-                faults.iter_mut().find(|it| suspect.is_some_and(|hit| hit.fault == it.name))
-            {
-                fault.at_crash_points &= !rng.random_bool(finding.frequency());
-            }
-        }
-        faults
-            .retain(|it| it.usage != Usage::Series || columns.contains(&Column::Family(it.family)));
+        let (workloads, concurrency) = if rng.random_ratio(1, 8) {
+            self.one_workload(Purpose::Walk, layout, rng)
+        } else {
+            (self.unspoilt(self.neediest_group(), avoided, rng), 0)
+        };
+        // A cell without a challenge keeps the verdict open, so those get up to half of the walk.
+        let (fewest, mut aims) = self.least_challenged(&workloads, layout);
+        let room = (time / 2).div_duration_f64(LongFault::time(timers)) as usize;
+        aims.retain(
+            |it| !matches!(it, Column::Family(family) if avoided.families.contains(family)),
+        );
+        let may_upgrade = rng.random_ratio(if aims.contains(&UPGRADES) { 3 } else { 1 }, 4);
+        aims.retain(|column| *column != UPGRADES);
+        aims.shuffle(rng);
+        aims.truncate(if fewest == 0 { room.max(1) } else { 1 });
+
+        let mut faults = self.faults(layout, &aims, avoided, rng);
+        let may_upgrade = may_upgrade && layout.nodes == self.store.layouts[0].nodes;
+        faults.retain(|fault| fault.usage != Usage::Series || may_upgrade);
         let is_upgrade = faults.iter().any(|fault| fault.usage == Usage::Series);
-        let moves = match is_upgrade {
-            // An unfinished upgrade is inconclusive, so this walk ends with its moves.
-            true => (time.div_duration_f64(failover_time * 2) as usize).max(layout.replicas * 3),
-            false => (time.as_secs_f64() * MOVES_PER_SECOND) as usize,
+        let injections = match is_upgrade {
+            // An unfinished upgrade is inconclusive, so this walk ends with its steps.
+            true => (time.div_duration_f64(timers.failover * 2) as usize).max(layout.replicas * 3),
+            false => (time.as_secs_f64() * INJECTIONS_PER_SECOND) as usize,
         };
-        let layout = &Layout { faults: self.usable(layout), ..layout.clone() };
-        let faults = faults.iter().collect();
-        let request = Request { layout, faults, with_crash_points, sweeps, failover_time, moves };
-        let walk = walk::plan(&request, &self.earlier.clone().with(self.records), rng);
-
-        let (workloads, concurrency) = match is_first || rng.random_bool(0.85) {
-            true => (self.workloads(findings, true, rng), 0),
-            false => self.one_workload(is_walk, layout, rng),
-        };
-        let mut settings = self.store.stress.clone();
-        if !is_first && rng.random_bool(0.2) {
-            settings.retain(|_, _| rng.random());
-        }
-        for (name, values) in &self.store.alternatives {
-            if !is_first
-                && rng.random()
-                && let Some(value) = values.iter().choose(rng)
-            {
-                settings.insert(name.clone(), value.clone());
-            }
-        }
-        self.avoid_findings(&mut settings, findings, rng);
+        // Two sweeps at once would try the same points.
+        let sweeps = !self.records.iter().any(|it| it.trial.sweeps && it.outcome.is_none());
+        let request = Request { layout, faults: &faults, timers, aims: &aims, sweeps, injections };
+        let walk = walk::plan(&request, self.earlier.clone().with(self.records), rng);
         let recipe = Recipe {
             workloads,
-            settings,
+            settings: self.settings(avoided, rng),
             nodes: layout.nodes,
             faults: walk.faults,
             concurrency,
-            rate: Some(log_uniform(rng, 80.0, 320.0).round()),
+            rate: Some(log_uniform(rng, RATE.0, RATE.1).round()),
             time: if is_upgrade { time * 3 } else { time },
         };
         Trial { entries: walk.entries, sweeps, ..Trial::new(Purpose::Walk, recipe, time) }
     }
 
-    /// Often leaves out a setting without which a finding did not recur, so that it hides no other.
-    fn avoid_findings(
-        &self,
-        settings: &mut BTreeMap<String, String>,
-        findings: &[FindingGroup<'_>],
-        rng: &mut ChaCha8Rng,
-    ) {
-        for finding in findings {
-            let known = investigate(finding, self.records, self.store);
-            let with_defaults = known.reduction.with_defaults;
-            // Most walks avoid one that needs faults by leaving those out.
-            let chance =
-                finding.frequency() * if finding.suspects().is_empty() { 1.0 } else { 0.4 };
-            if with_defaults.runs > 0 && with_defaults.hits == 0 && rng.random_bool(chance) {
-                let suspects = known.simplest.trial.recipe.settings.keys();
-                suspects.choose(rng).map(|name| settings.remove(name));
+    /// Returns the fewest challenges that any guarantee of some workloads has had in this validation,
+    /// and the columns of a layout in which it has had so few.
+    fn least_challenged(&self, workloads: &[String], layout: &Layout) -> (usize, Vec<Column>) {
+        let valid = self.records.iter().filter(|it| it.verdict() == Some(Verdict::Valid));
+        let valid = Vec::from_iter(valid);
+        let own = self.store.workloads.iter().filter(|it| workloads.contains(&it.name));
+        let mut guarantees = BTreeSet::from_iter(own.flat_map(|it| it.guarantees.clone()));
+        // Some guarantees belong to no workload. Those are known once they have been challenged.
+        let alike = valid.iter().filter(|it| it.trial.recipe.workloads == workloads);
+        guarantees.extend(alike.flat_map(|it| it.applied()).flat_map(|it| &it.challenged));
+        for result in valid.iter().flat_map(|it| &it.outcome).flat_map(|it| &it.guarantees) {
+            if matches!(result.standing, Standing::Waived { .. }) {
+                guarantees.remove(&result.guarantee);
             }
         }
+        if !layout.can_move_leader {
+            guarantees.remove(&deposed_checkers::Guarantee::OneLeader);
+        }
+        let scope = Scope { columns: layout.columns(), guarantees };
+        let fewest_in = |column: Column| {
+            let all = valid.iter().flat_map(|record| record.applied());
+            let own = Vec::from_iter(all.filter(|it| it.columns().any(|own| own == column)));
+            let guarantees = scope.guarantees.iter().filter(|&&it| scope.applies(it, column));
+            guarantees.map(|it| own.iter().filter(|one| one.challenged.contains(it)).count()).min()
+        };
+        let counts =
+            Vec::from_iter(scope.columns.iter().filter_map(|&it| Some((fewest_in(it)?, it))));
+        let fewest = counts.iter().map(|it| it.0).min().unwrap_or(usize::MAX);
+        (fewest, counts.into_iter().filter(|it| it.0 == fewest).map(|it| it.1).collect())
+    }
+
+    /// Draws the faults of a walk. Half of the walks leave out some families that they do not aim at.
+    fn faults(
+        &self,
+        layout: &Layout,
+        aims: &[Column],
+        avoided: &Avoidance,
+        rng: &mut ChaCha8Rng,
+    ) -> Vec<Fault> {
+        let mut left_out = layout.columns();
+        let is_swarm = rng.random_bool(0.5);
+        left_out.retain(|column| is_swarm && !aims.contains(column) && rng.random_ratio(1, 3));
+        left_out.extend(avoided.families.iter().map(|&family| Column::Family(family)));
+        // A clock beyond the store's bound excuses what follows it, so most walks stay within that.
+        let stays_in_bound = !self.store.timers.clock_error.is_zero() && rng.random_ratio(2, 3);
+        let mut faults = layout.faults.clone();
+        for fault in &mut faults {
+            if left_out.contains(&Column::Family(fault.family)) {
+                fault.targets.clear();
+                // A power loss at a crash point has the effects of any other.
+                fault.at_crash_points &= fault.family != FaultFamily::PowerLoss;
+            }
+            fault.at_crash_points &= !left_out.contains(&Column::CrashPoints)
+                && !avoided.at_crash_points.contains(&fault.name);
+            fault.skews.retain(|skew| skew.is_small() || !stays_in_bound);
+        }
+        faults.retain(|it| it.usage != Usage::Series || !avoided.families.contains(&it.family));
+        faults
+    }
+
+    /// Draws the settings of a walk: mostly all stress values, and the next of the alternatives.
+    fn settings(&self, avoided: &Avoidance, rng: &mut ChaCha8Rng) -> BTreeMap<String, String> {
+        let mut settings = self.store.stress.clone();
+        if rng.random_ratio(1, 5) {
+            settings.retain(|_, _| rng.random());
+        }
+        let walks = self.trials().filter(|it| it.purpose == Purpose::Walk);
+        let earlier = Vec::from_iter(walks.map(|it| &it.recipe.settings));
+        settings.extend(alternatives::choose(&self.store.alternatives, &earlier, rng));
+        settings.retain(|name, _| !avoided.settings.contains(name));
+        settings
     }
 
     /// The size of cluster that has had the least of its share of the time.
@@ -276,7 +355,8 @@ impl<'a> Search<'a> {
         };
         let used = |layout: &&Layout| {
             let is_own = layout.nodes == own.nodes;
-            let time = self.spent(|trial| trial.recipe.nodes == layout.nodes);
+            let time =
+                self.spent(|it| it.purpose == Purpose::Walk && it.recipe.nodes == layout.nodes);
             // The other sizes begin once the user's has had a walk or two.
             if is_own { time / OWN_SIZE_WEIGHT } else { time + WALK_TIME.0 }
         };
@@ -284,86 +364,45 @@ impl<'a> Search<'a> {
         [own].into_iter().chain(others).min_by_key(used).unwrap_or(own)
     }
 
-    /// The faults of a layout, without what an earlier walk has found not to work on these nodes.
-    fn usable(&self, layout: &Layout) -> Vec<Fault> {
+    /// A layout without the faults that an earlier trial has found not to work on these nodes.
+    fn usable(&self, layout: &Layout) -> Layout {
         let outcomes = self.records.iter().filter(|it| it.trial.recipe.nodes == layout.nodes);
         let outcomes = outcomes.filter_map(|record| record.outcome.as_ref());
         let unsupported = BTreeSet::from_iter(outcomes.flat_map(|it| it.unsupported.keys()));
-        let mut faults = layout.faults.clone();
-        faults.retain(|fault| !unsupported.contains(&fault.name));
-        for fault in &mut faults {
+        let mut layout = layout.clone();
+        layout.faults.retain(|fault| !unsupported.contains(&fault.name));
+        for fault in &mut layout.faults {
             fault.at_crash_points &=
                 !unsupported.contains(&format!("{}{AT_CRASH_POINTS}", fault.name));
         }
-        faults
+        layout
     }
 
-    /// Draws the families of a walk's faults. A walk that ends at a known finding shows nothing new
-    /// and no guarantee to hold, so most leave out something that the finding seems to need.
-    fn columns(
-        &self,
-        layout: &Layout,
-        findings: &[FindingGroup<'_>],
-        is_first: bool,
-        rng: &mut ChaCha8Rng,
-    ) -> BTreeSet<Column> {
-        let families = layout.faults.iter().map(|fault| Column::Family(fault.family));
-        let all = BTreeSet::from_iter(families.chain([Column::CrashPoints]));
-        let valid = self.records.iter().filter(|record| record.verdict() == Some(Verdict::Valid));
-        let tested = BTreeSet::from_iter(valid.flat_map(Record::columns));
-        let (mut chosen, is_swarm) = (all.clone(), !is_first && rng.random_bool(0.5));
-        chosen.retain(|column| match column {
-            Column::Family(FaultFamily::Upgrade) => {
-                layout.nodes == self.store.layouts[0].nodes
-                    && rng.random_bool(if tested.contains(column) { 0.2 } else { 0.7 })
-            }
-            Column::Family(family) if family.is_disruptive() => !is_swarm || rng.random_bool(0.75),
-            _ => !is_swarm || !tested.contains(column) || rng.random_bool(0.4),
-        });
-        for finding in findings {
-            let suspects = finding.suspects();
-            // The ledger goes on to other crash points by itself.
-            let is_avoided =
-                suspects.contains(&Column::CrashPoints) && finding.sightings_in_search() < 2;
-            if suspects.is_subset(&chosen) && !is_avoided && rng.random_bool(finding.frequency()) {
-                let families = suspects.iter().filter(|it| **it != Column::CrashPoints);
-                families.choose(rng).map(|suspect| chosen.remove(suspect));
-            }
-        }
-        if chosen.is_empty() { all } else { chosen }
+    /// The group of workloads that has had the least time for its size. One that has a cell without a
+    /// challenge counts as the largest.
+    fn neediest_group(&self) -> Vec<String> {
+        let layout = &self.usable(&self.store.layouts[0]);
+        let used = |group: &Vec<String>| {
+            let is_open = self.least_challenged(group, layout).0 == 0;
+            let size = if is_open { self.store.workloads.len() } else { group.len() };
+            self.spent(|it| it.purpose == Purpose::Walk && it.runs_any_of(group)) / size as u32
+        };
+        self.store.groups().into_iter().min_by_key(used).unwrap_or_default()
     }
 
-    /// The workloads that can run together, without most of those that spoil a trial.
-    fn workloads(
+    /// A group of workloads, mostly without those that would spoil the trial for the others.
+    fn unspoilt(
         &self,
-        findings: &[FindingGroup<'_>],
-        has_faults: bool,
+        group: Vec<String>,
+        avoided: &Avoidance,
         rng: &mut ChaCha8Rng,
     ) -> Vec<String> {
-        let names = |select: &mut dyn FnMut(&StoreWorkload) -> bool| {
-            Vec::from_iter(
-                self.store.workloads.iter().filter(|it| select(it)).map(|it| it.name.clone()),
-            )
-        };
-        // One that cannot be mixed takes its turn like the mix of all others.
-        let solitary = self.store.workloads.iter().filter(|workload| !workload.mixes);
-        let mut groups = vec![names(&mut |workload| workload.mixes)];
-        groups.extend(solitary.map(|workload| vec![workload.name.clone()]));
-        groups.retain(|group| !group.is_empty());
-        let used = |group: &Vec<String>| {
-            self.spent(|trial| trial.recipe.workloads.iter().any(|it| group.contains(it)))
-                / group.len() as u32
-        };
-        let group = groups.into_iter().min_by_key(used).unwrap_or_default();
-        let mut spoils = |workload: &StoreWorkload| {
-            let shows = |it: &&FindingGroup<'_>| {
-                it.suspects().is_empty() && it.main.workload.as_ref() == Some(&workload.name)
-            };
-            findings.iter().filter(shows).any(|finding| rng.random_bool(finding.frequency()))
-                || has_faults && !workload.is_conclusive && rng.random_bool(0.9)
-                || self.was_inconclusive(workload) && rng.random_bool(0.7)
-        };
-        let kept = names(&mut |workload| group.contains(&workload.name) && !spoils(workload));
+        let mut kept = Vec::new();
+        for workload in self.store.workloads.iter().filter(|it| group.contains(&it.name)) {
+            let spoils = avoided.workloads.contains(&workload.name)
+                || self.was_inconclusive(workload) && rng.random_ratio(4, 5);
+            kept.extend((!spoils).then(|| workload.name.clone()));
+        }
         if kept.is_empty() { group } else { kept }
     }
 
@@ -383,17 +422,17 @@ impl<'a> Search<'a> {
             && lacking.any(|it| workload.guarantees.contains(&it.guarantee))
     }
 
-    /// Draws a workload that has run alone in the fewest of some trials, and a number of clients. On
+    /// Draws a workload that has run alone in the fewest trials of one purpose, and a number of clients. On
     /// its own it gets contention and batches that it lacks in a mix.
     fn one_workload(
         &self,
-        is_counted: impl Fn(&Trial) -> bool,
+        purpose: Purpose,
         layout: &Layout,
         rng: &mut ChaCha8Rng,
     ) -> (Vec<String>, usize) {
         let turns = |workload: &StoreWorkload| {
             let alone = |trial: &Trial| trial.recipe.workloads == [&*workload.name];
-            self.records.iter().filter(|it| is_counted(&it.trial) && alone(&it.trial)).count()
+            self.trials().filter(|it| it.purpose == purpose && alone(it)).count()
         };
         let least = self.store.workloads.iter().map(turns).min();
         let next = self.store.workloads.iter().filter(|it| Some(turns(it)) == least).choose(rng);
@@ -409,6 +448,15 @@ impl<'a> Search<'a> {
         let mut times = Vec::from_iter(whole.map(|it| it.cost().saturating_sub(it.trial.estimate)));
         times.sort_unstable();
         times.get(times.len() / 2).copied().unwrap_or(OVERHEAD)
+    }
+
+    fn trials(&self) -> impl Iterator<Item = &'a Trial> {
+        self.records.iter().map(|record| &record.trial)
+    }
+
+    /// Whether some trials have had no more than their share of the time so far.
+    fn has_share(&self, share: f64, is_counted: impl Fn(&Trial) -> bool) -> bool {
+        self.spent(is_counted) <= self.spent(|_| true).mul_f64(share)
     }
 
     fn spent(&self, on: impl Fn(&Trial) -> bool) -> Duration {

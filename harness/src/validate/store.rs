@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_checkers::{Guarantee, Guarantees};
+use deposed_core::FaultFamily;
 use deposed_core::plan::{Plan, WorkloadPlan};
-use deposed_core::scenario::{Scenario, Step, Victim};
-use deposed_core::{FaultFamily, FaultPlan};
-use deposed_nemeses::{NemesisKind, Usage};
 use deposed_report::scorecard::Omission;
 
-use super::walk::{Fault, Target};
+use super::layout::Layout;
+use super::timers::Timers;
 use crate::plan::{self, Consent, Test};
 use crate::shrink::Recipe;
 
@@ -32,7 +31,7 @@ pub(crate) struct Store {
     pub(super) alternatives: BTreeMap<String, Vec<String>>,
     /// The clusters to test, that of the user's size first.
     pub(super) layouts: Vec<Layout>,
-    pub(super) failover_time: Duration,
+    pub(super) timers: Timers,
     /// The workloads and faults that cannot be used.
     pub(super) left_out: Vec<Omission>,
 }
@@ -48,129 +47,22 @@ pub(super) struct StoreWorkload {
     pub(super) guarantees: Vec<Guarantee>,
     /// Whether it can run beside others.
     pub(super) mixes: bool,
-    /// Whether it can be `valid` under faults. A dequeue that times out may have taken any element,
-    /// unless dequeues are acknowledged.
-    pub(super) is_conclusive: bool,
     /// Whether its writes add values, and never replace one.
     pub(super) keeps_values: bool,
 }
 
-/// The store on a cluster of one size.
+/// The workloads of a trial, and the options with which it uses the store.
 #[derive(Debug, Clone)]
-pub(super) struct Layout {
-    pub(super) nodes: usize,
-    /// The number of nodes that run the store itself.
-    pub(super) replicas: usize,
-    pub(super) has_leader: bool,
-    /// The time within which the store must make progress, if it promises to.
-    pub(super) progress_bound: Option<Duration>,
-    /// As [`Guarantees::survives_amnesia`].
-    pub(super) survives_amnesia: bool,
-    pub(super) faults: Vec<Fault>,
+pub(super) struct Setup {
+    /// The name in the ledger.
+    pub(super) name: String,
+    pub(super) workloads: Vec<String>,
+    pub(super) settings: BTreeMap<String, String>,
 }
 
 impl StoreWorkload {
     fn can_check(&self, assignment: &str) -> bool {
         Guarantees::unchecked(assignment, &self.guarantees).is_none()
-    }
-}
-
-impl Layout {
-    /// Finds the faults that a test's cluster allows. Each of the others gets an entry in `left_out`.
-    fn new(test: &Test, left_out: &mut BTreeMap<String, Vec<String>>) -> Self {
-        let Test { plan, system, registry, .. } = test;
-        let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
-        let has_leader = system.primaries().is_some();
-        let progress_bound = plan.progress_bound().filter(|_| plan.system.guarantees.progress);
-        let mut layout = Self {
-            nodes: plan.cluster.nodes.len(),
-            replicas,
-            has_leader,
-            progress_bound,
-            survives_amnesia: plan.system.guarantees.survives_amnesia,
-            faults: Vec::new(),
-        };
-        for kind in registry.nemeses.kinds_for(&**system) {
-            match layout.describe(test, &kind) {
-                Ok(fault) => layout.faults.extend(fault),
-                Err(reason) => left_out.entry(reason).or_default().push(kind.name),
-            }
-        }
-        layout
-    }
-
-    /// Tries the specifications that a walk would use. The error is the reason why none is accepted.
-    fn describe(&self, test: &Test, kind: &NemesisKind) -> Result<Option<Fault>, String> {
-        let Test { plan, system, registry, .. } = test;
-        let check = |spec: &str, victim: Option<Victim>| {
-            let (steps, victim) = (vec![Step::inject(spec)], victim.unwrap_or_default());
-            let scenario = Some(Scenario { steps, victim, ..Scenario::default() });
-            let faults = FaultPlan { scenario, ..FaultPlan::default() };
-            let checked = registry.nemeses.validate(
-                &faults,
-                &plan.cluster.nodes,
-                &**system,
-                plan.limits.time,
-            );
-            checked.map(drop).map_err(|error| {
-                let message = &error.messages()[0];
-                message.strip_prefix(&format!("`{spec}`: ")).unwrap_or(message).to_owned()
-            })
-        };
-        let accepts = |target: &Target| check(&target.spec(&kind.name), target.victim());
-        let own = system.custom_faults().iter().find(|fault| fault.name == kind.name);
-        let mut targets = match own {
-            Some(own) if own.target.as_deref() == Some("primaries") && self.replicas == 1 => {
-                return Err("a lone node has nobody to hand its leadership to".into());
-            }
-            Some(own) if own.destructive && self.replicas == 1 => {
-                return Err("a lone node has the only copy of the data".into());
-            }
-            Some(own) if own.target.as_deref() == Some("primaries") => {
-                vec![Target::Node(Victim::Leader)]
-            }
-            Some(own) if own.scripts.len() < self.replicas => vec![Target::Default],
-            _ => Target::all_for(kind.usage, self.replicas),
-        };
-        let operation = own.and_then(|own| own.operation).filter(|_| kind.instantaneous);
-        if operation.is_some() && targets.contains(&Target::Node(Victim::Follower)) {
-            targets.push(Target::SameNode);
-        }
-        let at_crash_points = check(&format!("{}:victim after untried any", kind.name), None);
-        match kind.usage {
-            Usage::NoFault => return Ok(None),
-            Usage::Damage if !plan.system.guarantees.damage => {
-                return Err("the guarantee `damage` is waived".into());
-            }
-            Usage::Damage if self.replicas < 3 => {
-                return Err("only a minority is damaged, which takes three replicas".into());
-            }
-            Usage::Series => check(&kind.name, None)?,
-            Usage::AtCrashPoints => at_crash_points.clone()?,
-            _ if targets.iter().any(|target| accepts(target).is_ok()) => {}
-            _ => targets.iter().rev().try_for_each(accepts)?,
-        }
-        targets.retain(|target| accepts(target).is_ok());
-        Ok(Some(Fault {
-            name: kind.name.clone(),
-            family: kind.family,
-            usage: kind.usage,
-            targets,
-            is_event: kind.instantaneous,
-            operation,
-            at_crash_points: at_crash_points.is_ok(),
-            at_first_start: check(&format!("{}:first-start after untried any", kind.name), None)
-                .is_ok(),
-        }))
-    }
-
-    /// Returns the first fault of a family that can hit any one node.
-    pub(super) fn plain(&self, family: FaultFamily) -> Option<&Fault> {
-        self.faults.iter().find(|fault| fault.is_plain() && fault.family == family)
-    }
-
-    pub(super) const fn can_move_leader(&self) -> bool {
-        self.has_leader && self.replicas > 1
     }
 }
 
@@ -181,19 +73,19 @@ impl Store {
         let Test { plan, system, registry, .. } = test;
         let (info, nodes) = (system.info(), plan.cluster.nodes.len());
         let (mut workloads, mut no_workloads) = (Vec::new(), BTreeMap::<String, Vec<_>>::new());
+        let mut longest = info.longest_timer.unwrap_or_default();
         for (&name, workload) in &registry.workloads {
             let obstacle = if !workload.requires().is_subset(&info.supports) {
                 "the client does not support their operations"
             } else if workload.needs_audit_log() && system.records().is_none() {
                 "the system has no resource with an audit log"
             } else {
+                longest = longest.max(workload.longest_timer());
                 let guarantees = workload.guarantees(&plan.system.guarantees);
                 workloads.push(StoreWorkload {
                     name: name.into(),
                     guarantees,
                     mixes: workload.mixes(),
-                    is_conclusive: !workload.requires().contains("dequeue")
-                        || info.supports.contains("ack"),
                     keeps_values: ADDING_OPS.iter().any(|&op| workload.requires().contains(op)),
                 });
                 continue;
@@ -226,12 +118,45 @@ impl Store {
         }
         let services = plan.cluster.nodes.iter().flat_map(|node| system.services(node));
         let spared = BTreeSet::from_iter(services.flat_map(|service| service.unverified));
-        if !spared.is_empty() && layouts[0].faults.iter().any(|it| it.usage == Usage::Damage) {
+        let has_damage = layouts[0].faults.iter().any(|it| it.family == FaultFamily::Damage);
+        if has_damage && !spared.is_empty() {
             let what = format!("damage to {}", Vec::from_iter(spared).join(", "));
             left_out.push(Omission { what, why: "the store does not verify these files".into() });
         }
-        let failover_time = info.failover_time.unwrap_or(DEFAULT_FAILOVER_TIME);
-        Self { workloads, stress, alternatives, layouts, failover_time, left_out }
+        let timers = Timers {
+            failover: info.failover_time.unwrap_or(DEFAULT_FAILOVER_TIME),
+            longest,
+            clock_error: Duration::from_millis(plan.system.guarantees.clock_error_ms),
+        };
+        Self { workloads, stress, alternatives, layouts, timers, left_out }
+    }
+
+    /// Returns the names of the workloads that can run together, then of each that runs alone.
+    pub(super) fn groups(&self) -> Vec<Vec<String>> {
+        let (mixing, solitary): (Vec<_>, Vec<_>) = self.workloads.iter().partition(|it| it.mixes);
+        let mut groups = vec![Vec::from_iter(mixing.iter().map(|it| it.name.clone()))];
+        groups.extend(solitary.iter().map(|it| vec![it.name.clone()]));
+        groups.retain(|group| !group.is_empty());
+        groups
+    }
+
+    /// Returns the setups of the floor: each group of workloads, and the first once more with the
+    /// first alternative of every option.
+    pub(super) fn setups(&self) -> Vec<Setup> {
+        let setup = |workloads: Vec<String>| Setup {
+            name: workloads[0].clone(),
+            workloads,
+            settings: self.stress.clone(),
+        };
+        let mut setups = Vec::from_iter(self.groups().into_iter().map(setup));
+        if let Some(main) = setups.first().filter(|_| !self.alternatives.is_empty()) {
+            let mut other = Setup { name: "alternatives".into(), ..main.clone() };
+            for (name, values) in &self.alternatives {
+                other.settings.extend(values.first().map(|value| (name.clone(), value.clone())));
+            }
+            setups.push(other);
+        }
+        setups
     }
 
     /// The number of nodes that the trials need.

@@ -12,12 +12,15 @@ use deposed_report::scorecard::Scorecard;
 
 use super::dir::Manifest;
 use super::findings::{FindingGroup, group};
+use super::floor;
 use super::follow_up::investigate;
-use super::ledger::{Ledger, Site};
+use super::layout::Target;
+use super::ledger::Ledger;
 use super::scorecard::Validation;
 use super::search::Search;
 use super::store::Store;
-use super::trial::{End, Outcome, Purpose, Record, Trial};
+use super::trial::{End, Outcome, Purpose, Record, Topic, Trial};
+use super::walk::Phase;
 use crate::Registry;
 use crate::plan::{self, Consent, Plan, Test};
 use crate::shrink::Recipe;
@@ -58,7 +61,7 @@ fn store_of(system: &str) -> Store {
 
 /// The number of steps that a simulated trial gets through, at one a second.
 const STEPS_MAX: usize = 250;
-/// The files that the simulated store syncs in every situation.
+/// The files that the simulated store syncs in every phase.
 const FILES: usize = 12;
 
 /// Plays a recipe on a store on which every fault works.
@@ -80,7 +83,7 @@ fn play(store: &Store, Recipe { faults, .. }: &Recipe) -> Outcome {
         }
         let fault = spec.split([':', ' ']).next().unwrap().to_owned();
         let (family, begin_ms) = (store.family_of(&fault), step as u64 * 1000);
-        let (overlapped, overhead_ms) = (false, 100);
+        let overlapped = injections.last().is_some_and(|it: &Injected| it.step + 1 == step);
         injections.push(Injected {
             step,
             fault,
@@ -89,9 +92,10 @@ fn play(store: &Store, Recipe { faults, .. }: &Recipe) -> Outcome {
             hit,
             corruption: None,
             overlapped,
-            challenged: BTreeSet::new(),
+            challenged: BTreeSet::from_iter(
+                Guarantee::ALL.into_iter().filter(|_| effect == Effect::Proven),
+            ),
             begin_ms,
-            overhead_ms,
         });
     }
     let (end, crash_points) = (End::Checked { verdict: Verdict::Valid }, points.collect());
@@ -121,11 +125,21 @@ fn simulate_with(
     earlier: &Ledger,
     react: impl Fn(&Trial, &mut Outcome),
 ) -> Vec<Record> {
+    simulate_seed(1, store, budget, earlier, react)
+}
+
+fn simulate_seed(
+    seed: u64,
+    store: &Store,
+    budget: Duration,
+    earlier: &Ledger,
+    react: impl Fn(&Trial, &mut Outcome),
+) -> Vec<Record> {
     let (mut records, mut now) = (Vec::new(), Duration::ZERO);
     loop {
         let remaining = budget.saturating_sub(now);
         let search =
-            Search { store, seed: 1, records: &records, earlier, budget, remaining, focus: None };
+            Search { store, seed, records: &records, earlier, budget, remaining, focus: None };
         let Some(trial) = search.next() else { return records };
         let took = trial.estimate + Duration::from_secs(2);
         now += took;
@@ -170,6 +184,130 @@ fn every_trial_for_every_bundled_store_has_a_valid_plan() {
                 panic!("{name}, {:?}: {error}", trial.purpose);
             }
         }
+    }
+}
+
+/// Returns the specification of each fault in some trials, with the rule for its victim, if it stays
+/// for at least `time` without a change of the load.
+fn faults_longer_than(time: Duration, records: &[Record]) -> Vec<String> {
+    let mut found = Vec::new();
+    for scenario in records.iter().filter_map(|it| it.trial.recipe.faults.scenario.as_ref()) {
+        let (mut victim, mut active) = ("", Vec::new());
+        for step in &scenario.steps {
+            match step {
+                Step::Victim(rule) => victim = Target::Node(*rule).name(),
+                Step::Inject { fault, .. } => active.push(fault.replace("victim", victim)),
+                Step::Heal { .. } | Step::Load(_) => active.clear(),
+                Step::Wait { any, .. } if matches!(any[..], [Condition::Time(it)] if it >= time) => {
+                    found.extend((!active.is_empty()).then(|| active.join(" + ")));
+                }
+                _ => {}
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn any_seed_covers_the_floor_in_the_first_third_of_the_default_budget() {
+    let store = store_of("etcd");
+    // etcd fails over in 3 s, and a lease of 3 s may end 5 s late. It tolerates clocks 100 ms apart.
+    let (timers, budget) = (Duration::from_secs(11), floor::estimate(&store, 1).budget());
+    let families = ["pause", "partition", "kill", "disk-power-loss", "packets", "disk-full"];
+    let mut expected = vec!["disk-power-loss:all".to_owned()];
+    for fault in families.into_iter().chain(["clock:jump=-125000ms", "clock:jump=125000ms"]) {
+        expected.extend(["leader", "follower"].map(|node| format!("{fault}:{node}")));
+    }
+    let on_leader = [
+        "clock:jump=-100ms",
+        "clock:jump=100ms",
+        "clock:drift=-90%",
+        "clock:drift=90%",
+        "clock:jump=-125000ms:leader + partition",
+        "clock:drift=-90%:leader + pause",
+        deposed_core::MEMBERSHIP_FAULT,
+    ];
+    expected.extend(on_leader.map(|fault| format!("{fault}:leader")));
+    for seed in 0..3 {
+        let mut records = simulate_seed(seed, &store, budget, &Ledger::default(), |_, _| {});
+        records.retain(|it| it.outcome.as_ref().unwrap().ended_after <= budget / 3);
+        let played = faults_longer_than(timers, &records);
+        assert_eq!(played[0], "pause:leader");
+        for fault in &expected {
+            assert!(played.contains(fault), "seed {seed}: {fault} is not in {played:#?}");
+        }
+    }
+}
+
+#[test]
+fn the_floor_follows_the_timers_and_is_shared_by_the_workers() {
+    let mut store = store_of("toy");
+    let quick = floor::estimate(&store, 1);
+    assert!(floor::estimate(&store, 2).time < quick.time.mul_f64(0.6));
+    (store.timers.failover, store.timers.longest) = (MINUTE, 2 * MINUTE);
+    let slow = floor::estimate(&store, 1);
+    assert!(slow.length > 3 * MINUTE && slow.budget() >= slow.length * slow.faults as u32 * 3);
+
+    // The first trial is still running when the second is chosen.
+    let (mut records, earlier, budget) = (Vec::new(), &Ledger::default(), slow.budget());
+    for number in 1..=2 {
+        let (store, remaining) = (&store, budget);
+        let search =
+            Search { store, seed: 1, records: &records, earlier, budget, remaining, focus: None };
+        records.push(Record { number, trial: search.next().unwrap(), outcome: None });
+    }
+    assert!(records.iter().all(|it| it.trial.purpose == Purpose::Floor));
+    assert_ne!(records[0].trial.entries, records[1].trial.entries);
+}
+
+#[test]
+fn the_floor_gets_past_a_finding_and_comes_before_its_follow_ups() {
+    let records = simulate(|_, outcome| {
+        violate(outcome, "lease-overlap", |it| it.family == FaultFamily::Pause);
+        if let Some(last) = outcome.injections.last().filter(|_| !outcome.findings.is_empty()) {
+            outcome.steps_taken = last.step + 1;
+        }
+    });
+    let before = records.iter().position(|it| is_follow_up(&it)).unwrap();
+    let ledger = Ledger::default().with(&records[..before]);
+    assert_eq!(ledger.tallies[&Topic::Floor].len(), floor::estimate(&store_of("toy"), 1).faults);
+}
+
+#[test]
+fn most_walks_get_past_a_finding_that_needs_no_fault() {
+    let records = simulate(|trial, outcome| {
+        if trial.recipe.workloads.iter().any(|it| it == "register") {
+            let found =
+                FindingRecord::new(Signature::new("toy", "stale-read"), Severity::Violation);
+            let (workload, first_ms) = (Some("register".into()), Some(0));
+            outcome.findings = vec![FindingRecord { workload, first_ms, ..found }];
+            outcome.end = End::Checked { verdict: Verdict::Invalid };
+            if !trial.goes_on {
+                (outcome.injections, outcome.steps_taken) = (Vec::new(), 1);
+            }
+        }
+    });
+    let walks = Vec::from_iter(records.iter().filter(|it| it.trial.purpose == Purpose::Walk));
+    let valid = walks.iter().filter(|it| it.verdict() == Some(Verdict::Valid)).count();
+    assert!(valid * 2 > walks.len(), "{valid} of {}", walks.len());
+    assert!(walks.iter().all(|it| it.applied().count() > 0));
+}
+
+#[test]
+fn walks_begin_with_the_column_that_lacks_a_challenge() {
+    let mut store = store_of("toy");
+    store.layouts.truncate(1);
+    let records = simulate_with(&store, 60 * MINUTE, &Ledger::default(), |_, outcome| {
+        for injection in
+            outcome.injections.iter_mut().filter(|it| it.family == FaultFamily::Packets)
+        {
+            injection.challenged.remove(&Guarantee::Durability);
+        }
+    });
+    let walks = records.iter().filter(|it| it.trial.purpose == Purpose::Walk);
+    for walk in walks.skip(2).filter(|it| it.trial.recipe.workloads.len() > 1) {
+        let first = walk.applied().find(|it| it.step > 0).unwrap();
+        assert_eq!(first.family, FaultFamily::Packets, "trial {}", walk.number);
     }
 }
 
@@ -228,7 +366,7 @@ fn walks_use_both_the_default_and_the_alternative_of_an_option() {
     let records = simulate(|_, _| {});
     let walks = records.iter().filter(|record| record.trial.purpose == Purpose::Walk);
     let uses = Vec::from_iter(walks.map(|it| it.trial.recipe.settings.contains_key("session")));
-    assert!(!uses[0] && uses.contains(&true) && uses[1..].contains(&false), "{uses:?}");
+    assert!(uses[0] != uses[1], "{uses:?}");
 }
 
 #[test]
@@ -254,11 +392,11 @@ fn every_action_is_tried_at_crash_points_and_the_first_start_is_swept() {
     for action in ["kill", "hold", "torn-write", "failed-call", "disk-power-loss-on-all"] {
         assert!(sites.iter().any(|site| site.fault == action), "{action}");
     }
-    assert!(sites.iter().any(|site| site.situation == "first-start"));
+    assert!(sites.iter().any(|site| site.phase == "first-start"));
 }
 
 #[test]
-fn a_sweep_gets_to_every_situation_although_none_runs_out_of_points() {
+fn a_sweep_gets_to_every_phase_although_none_runs_out_of_points() {
     let mut store = store_of("toy");
     store.layouts.truncate(1);
     let records = simulate_with(&store, 60 * MINUTE, &Ledger::default(), |trial, outcome| {
@@ -270,9 +408,9 @@ fn a_sweep_gets_to_every_situation_although_none_runs_out_of_points() {
         }
     });
     let ledger = Ledger::default().with(&records);
-    for situation in super::walk::situations(&store.layouts[0]) {
-        let site = Site { fault: "kill".into(), situation: situation.name() };
-        assert!(ledger.visits(&site) > 0, "{site:?}");
+    for phase in Phase::all(&store.layouts[0]) {
+        let site = format!("kill in {}", phase.name());
+        assert!(ledger.tally(Topic::Variant, &site).tried > 0, "{site}");
     }
 }
 
@@ -424,7 +562,9 @@ fn a_log_tells_apart_the_defects_that_look_alike_in_a_register() {
 fn an_anomaly_under_a_load_alone_is_not_put_down_to_another_that_needs_faults() {
     let records = simulate(|trial, outcome| match trial.purpose {
         Purpose::FullLoad => violate(outcome, "G-nonadjacent-item", |it| it.fault == "vacuum"),
-        Purpose::Walk => violate(outcome, "G2-item", |it| it.family == FaultFamily::Partition),
+        Purpose::Floor | Purpose::Walk => {
+            violate(outcome, "G2-item", |it| it.family == FaultFamily::Partition);
+        }
         Purpose::FollowUp { .. } => {}
     });
     let names =

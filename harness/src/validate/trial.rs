@@ -10,7 +10,6 @@ use deposed_core::scenario::{Condition, Step};
 use deposed_core::{CrashPoint, Effect};
 use serde::{Deserialize, Serialize};
 
-use super::ledger::Entry;
 use crate::shrink::{Played, Recipe};
 
 /// A trial that the search has chosen.
@@ -21,12 +20,15 @@ pub(crate) struct Trial {
     /// The expected duration of its workload.
     #[serde(with = "humantime_serde")]
     pub(crate) estimate: Duration,
-    /// The ledger's entries for the steps of a walk, by position.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) entries: BTreeMap<usize, Entry>,
-    /// Whether it is a walk that spends most of its time on untried crash points.
+    /// The ledger's entries for the steps of a walk, each with the step's position.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) entries: Vec<(usize, Entry)>,
+    /// Whether it is a walk that may sweep the crash points at which the store was never killed.
     #[serde(default)]
     pub(crate) sweeps: bool,
+    /// Whether it goes on after a violation, which would probably be a known one.
+    #[serde(default)]
+    pub(crate) goes_on: bool,
     /// The number of the walk whose lapse of progress it is meant to make recur.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) repeats: Option<usize>,
@@ -34,16 +36,51 @@ pub(crate) struct Trial {
 
 impl Trial {
     pub(super) const fn new(purpose: Purpose, recipe: Recipe, estimate: Duration) -> Self {
-        Self { purpose, recipe, estimate, entries: BTreeMap::new(), sweeps: false, repeats: None }
+        let entries = Vec::new();
+        Self { purpose, recipe, estimate, entries, sweeps: false, goes_on: false, repeats: None }
     }
 
-    /// The position of the first step of each excursion of a walk, and its kind.
-    pub(super) fn excursions(&self) -> impl Iterator<Item = (usize, &str)> {
-        self.entries.iter().filter_map(|(&step, entry)| match entry {
-            Entry::Excursion { kind } => Some((step, &**kind)),
-            _ => None,
-        })
+    pub(super) fn runs_any_of(&self, workloads: &[String]) -> bool {
+        self.recipe.workloads.iter().any(|it| workloads.contains(it))
     }
+}
+
+/// The meaning of one step of a walk for the [ledger](super::ledger).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Entry {
+    /// The step follows from this choice of the planner.
+    Choice { topic: Topic, name: String },
+    /// The step arms a trigger for an untried crash point.
+    CrashPoint {
+        site: Site,
+        round: u32,
+        /// Whether the phase is sure to occur. A later link of a chain needs the one before.
+        is_first: bool,
+    },
+}
+
+/// The kinds of choices that the ledger counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Topic {
+    /// A long fault of the floor, in one setup.
+    Floor,
+    /// A row of the table of situations.
+    Situation,
+    /// A family of faults in its relation to the move before, or to an operation.
+    Pair,
+    /// A fault on a target.
+    Move,
+    /// The direction, size or length of a move, or the phase in which it strikes.
+    Variant,
+}
+
+/// One fault at the crash points of one phase in a node's life.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Site {
+    pub(super) fault: String,
+    pub(super) phase: String,
 }
 
 /// The question that a trial answers.
@@ -52,6 +89,8 @@ impl Trial {
 pub(crate) enum Purpose {
     /// Does the store keep its guarantees under a full load, and its own administrative operations?
     FullLoad,
+    /// Does it keep them through each fault that outlasts its timers?
+    Floor,
     /// Does it keep them through many faults?
     Walk,
     /// Does a finding recur with this trial's recipe?

@@ -95,7 +95,8 @@ impl Worker<'_> {
         nodes: &[NodeSpec],
     ) -> Result<End, Failure> {
         let seed = dir.manifest.plan.seed.wrapping_add(*number as u64);
-        let plan = self.store.plan(&trial.recipe, self.base, seed);
+        let mut plan = self.store.plan(&trial.recipe, self.base, seed);
+        plan.fail_fast &= !trial.goes_on;
         let test: Test = match plan::validate(plan, self.registry, self.consent) {
             Ok(test) => Test { reports: Reports::UnlessValid, ..test },
             Err(refusal) => return Ok(End::Unsupported { reason: refusal.to_string() }),

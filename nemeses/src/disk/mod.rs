@@ -84,7 +84,8 @@ pub(crate) fn kinds() -> Vec<Kind> {
         ),
         (
             FaultImpact::CorruptsData,
-            wipe.with_options(&damage::WIPE_OPTIONS).used_as(FaultFamily::Damage, Usage::Damage),
+            wipe.with_options(&damage::WIPE_OPTIONS)
+                .used_as(FaultFamily::Damage, Usage::Erasure(damage::WIPE_OPTIONS[0].0)),
         ),
     ];
     let declare = |(impact, kind): (FaultImpact, Kind)| {

@@ -89,13 +89,15 @@ impl TargetLocks {
         let mut state = self.state();
         let overlaps = |lock: &Lock| lock.nodes.iter().any(|node| nodes.contains(node));
         // A clock fault is proven and healed by running code in the store. A frozen process runs none,
-        // and one that is paused must not run. Nor can a process have two wrong clocks.
+        // and one that is paused must not run. So a plain pause may only come second, and the director
+        // ends it first. Nor can a process have two wrong clocks.
         let disturbs_clock = |lock: &Lock| {
             use FaultFamily::{Clock, Pause};
-            matches!(
-                (lock.family, kind.family),
-                (Some(Clock), Pause | Clock) | (Some(Pause), Clock)
-            )
+            match (lock.family, kind.family) {
+                (Some(Clock), Pause) => !kind.is_outage || kind.exclusion != Exclusion::Nodes,
+                (Some(Clock | Pause), Clock) => true,
+                _ => false,
+            }
         };
         // A change of membership stops, wipes and starts its node in an order that must not be disturbed.
         let disturbs_change = |lock: &Lock| {

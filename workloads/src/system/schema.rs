@@ -60,6 +60,8 @@ pub(super) struct SystemFile {
     pub(super) version: Option<Template>,
     /// The time that replacing a failed leader normally takes, such as `10s`.
     pub(super) failover_time: Option<Template>,
+    /// The longest other time that the store measures, such as a lock's lease. Long faults outlast it.
+    pub(super) longest_timer: Option<Template>,
     /// The number of writes after which a replica that has missed them needs a snapshot.
     pub(super) snapshot_after: Option<Template>,
     /// Whether anyone who can reach the store can use it. A run on real hosts then warns.

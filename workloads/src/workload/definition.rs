@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use deposed_checkers::{Checker, Guarantee, Guarantees};
 use deposed_core::{Generators, Invocation, OpSet, Workload, WorkloadOption, WorkloadOptions};
@@ -30,6 +31,7 @@ pub(super) enum Property {
     ThreeClientsPerNode,
     NeedsAuditLog,
     WritesText,
+    LongestTimer(Duration),
 }
 
 impl Workload for Definition {
@@ -64,6 +66,12 @@ impl Workload for Definition {
             _ => None,
         };
         self.properties.iter().find_map(count).unwrap_or(1)
+    }
+
+    fn longest_timer(&self) -> Duration {
+        let timer =
+            |it: &Property| if let Property::LongestTimer(time) = *it { Some(time) } else { None };
+        self.properties.iter().find_map(timer).unwrap_or_default()
     }
 
     fn needs_audit_log(&self) -> bool {

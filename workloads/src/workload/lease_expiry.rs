@@ -2,6 +2,8 @@
 //!
 //! A client puts a key, and from halfway through its lease polls it until it is gone.
 
+use std::time::Duration;
+
 use deposed_checkers::{Guarantee, LeaseExpiry};
 use deposed_core::{
     Context, Generator, Generators, Invocation, Next, Thread, WorkloadOption, WorkloadOptions,
@@ -10,7 +12,7 @@ use deposed_history::{Op, OpType, Value};
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
-use super::definition::Property::Keyed;
+use super::definition::Property::{Keyed, LongestTimer};
 use super::definition::{Definition, MS, int_field, key_and_payload, numbered_keys, option, read};
 use super::final_phase::with_final_phase;
 use super::per_thread::{PerThread, Script};
@@ -29,7 +31,7 @@ pub(super) const LEASE_EXPIRY: Definition = Definition {
     about: "a leased key must expire with its lease, neither early nor much later",
     options: &[LEASE_MS],
     requires: &["put-leased", "read"],
-    properties: &[Keyed],
+    properties: &[Keyed, LongestTimer(Duration::from_nanos(LEASE_MS.default * MS + MAX_LATE_NS))],
     generators,
     guarantees: |_| vec![Guarantee::LeaseExpiry],
     checkers: |_| vec![Box::new(LeaseExpiry { late_max_ns: MAX_LATE_NS })],

@@ -36,8 +36,6 @@ pub struct Injected {
     pub challenged: BTreeSet<Guarantee>,
     /// Its start, in milliseconds since the start of the trial's workload.
     pub begin_ms: u64,
-    /// The time that it took to apply and to heal, in milliseconds.
-    pub overhead_ms: u64,
 }
 
 impl Injected {
@@ -53,8 +51,6 @@ impl Injected {
         let summarize = |injection: &Injection| {
             let (effect, (from, to)) = (injection.effect(), span(injection));
             let overlaps = |&(id, (start, end))| id != injection.id && start < to && from < end;
-            let applying = injection.applied.map_or(0, |applied| applied.time.saturating_sub(from));
-            let healing = injection.heal.zip(injection.healed).map_or(0, |(a, b)| b.time - a.time);
             let withstood = results.iter().filter(|it| it.standing.withstood(injection));
             Some(Self {
                 step: injection.step()?,
@@ -66,7 +62,6 @@ impl Injected {
                 overlapped: effect == Effect::Proven && spans.iter().any(overlaps),
                 challenged: withstood.map(|result| result.guarantee).collect(),
                 begin_ms: injection.begin.time / NS_PER_MS,
-                overhead_ms: (applying + healing) / NS_PER_MS,
             })
         };
         injections.iter().filter_map(summarize).collect()

@@ -57,7 +57,6 @@ fn trial(guarantee: Guarantee, news: News, families: &[FaultFamily]) -> Trial {
         overlapped: false,
         challenged: [guarantee, Guarantee::NoCrash].into(),
         begin_ms: 0,
-        overhead_ms: 0,
     };
     let signature = Signature::new("toy", "lost-element");
     Trial {

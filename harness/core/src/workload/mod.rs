@@ -4,6 +4,7 @@ mod mixed;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use deposed_checkers::{Checker, Guarantee, Guarantees};
 
@@ -41,6 +42,12 @@ pub trait Workload: Send + Sync {
     /// [`Figures::challenges`](deposed_checkers::Figures::challenges).
     fn guarantees(&self, _settings: &Guarantees) -> Vec<Guarantee> {
         vec![Guarantee::Other]
+    }
+
+    /// The longest time that the workload has the store measure with its default options, such as a
+    /// lease and the lateness that it allows. The long faults of a validation outlast it.
+    fn longest_timer(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// The number of clients that the workload needs on each node when it runs beside others.

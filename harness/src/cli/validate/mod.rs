@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use deposed_checkers::Verdict;
+use deposed_report::counted;
 use deposed_report::scorecard::Scorecard;
 
 use self::progress::Progress;
@@ -23,11 +24,13 @@ use crate::suite::dir::{SuiteDir, write};
 use crate::suite::manifest::{Cell, Manifest};
 use crate::suite::worker::Worker;
 use crate::validate::dir::ValidationDir;
+use crate::validate::floor;
 use crate::validate::scorecard::Validation;
 use crate::validate::store::Store;
 use crate::validate::trial::FindingKey;
 use crate::{Failure, Registry, exit, runner};
 
+/// The default budget, unless the floor needs more.
 const DEFAULT_BUDGET: Duration = Duration::from_secs(20 * 60);
 /// The time by which the last trials may overrun the budget before they are stopped.
 const OVERRUN: Duration = Duration::from_secs(30);
@@ -38,9 +41,9 @@ const DEFAULT_JOBS_MAX: usize = 8;
 
 /// Search for a store's bugs, knowing nothing but its description.
 ///
-/// Runs all workloads at once through long walks of faults: alone, in quick succession,
-/// overlapping, and at the store's crash points. Findings are repeated and reduced, and the
-/// result is a scorecard on one page.
+/// Runs all workloads at once through a floor of faults that outlast the store's timers, and then
+/// through walks of faults: alone, in quick succession, overlapping, and at the store's crash points.
+/// Findings are repeated and reduced, and the result is a scorecard on one page.
 ///
 ///   deposed validate etcd
 ///   deposed validate etcd --store-version 3.4.16 --budget 1h
@@ -52,7 +55,7 @@ const DEFAULT_JOBS_MAX: usize = 8;
 pub(super) struct Args {
     #[command(flatten)]
     target: TargetArgs,
-    /// Total time [default: 20m, or with --resume what it was]
+    /// Total time [default: three times the floor and at least 20m, or with --resume what it was]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     budget: Option<Duration>,
     /// Continue the latest validation of the same build and settings
@@ -84,7 +87,10 @@ pub(super) struct Args {
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let pool = Hosts::choose_pool(&args.cluster, args.target.lab_nodes, None)?;
     let (test, store) = args.prepare(&pool, registry)?;
-    let (mut dir, clusters) = (args.open(&test)?, Hosts::files(&pool));
+    let clusters = Hosts::files(&pool);
+    let jobs = args.executor.jobs(clusters.len()).unwrap_or_else(|| args.default_jobs(&clusters));
+    let floor = floor::estimate(&store, jobs);
+    let mut dir = args.open(&test, floor.budget().max(DEFAULT_BUDGET))?;
     // The validation to resume is found by its plan, so only now is it known where it ran.
     if args.resume && args.cluster.is_empty() {
         let earlier = &dir.manifest.plan.cluster.origin;
@@ -98,8 +104,28 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     let (_lock, _owner) = (dir.lock()?, sudo::UserOwned::new(&dir.path));
     (dir.manifest.target, dir.manifest.focus) = (args.target.words()?, None);
     dir.start_clock(|_| args.budget)?;
-    let jobs = args.executor.jobs(clusters.len()).unwrap_or_else(|| args.default_jobs(&clusters));
+    if !args.resume {
+        announce(&floor, jobs, dir.manifest.budget);
+    }
     execute(args, &clusters, &store, dir, jobs).map(|(_, code)| code)
+}
+
+/// Says how long the floor will take, and whether the budget allows for it.
+fn announce(floor: &floor::Estimate, jobs: usize, budget: Duration) {
+    note(&format!(
+        "the floor comes first: {} of {:.1} s each, in about {} minutes with {}",
+        counted(floor.faults as u64, "long fault"),
+        floor.length.as_secs_f64(),
+        progress::clock(floor.time),
+        counted(jobs as u64, "job"),
+    ));
+    if budget < floor.budget() {
+        note(&format!(
+            "that is more than a third of the budget, so a part of it may be left out; --budget {} \
+             allows for all of it",
+            humantime::format_duration(floor.budget()).to_string().replace(' ', "")
+        ));
+    }
 }
 
 /// Gives the validation in `path` more time, for the follow-ups of one finding alone. `flags` are
@@ -231,10 +257,10 @@ impl Args {
     }
 
     /// Starts a new validation, or finds the one to resume.
-    fn open(&self, test: &Test) -> Result<ValidationDir, Failure> {
+    fn open(&self, test: &Test, default_budget: Duration) -> Result<ValidationDir, Failure> {
         let (results, plan) = (&self.results.results, test.plan.clone());
         if !self.resume {
-            let budget = self.budget.unwrap_or(DEFAULT_BUDGET);
+            let budget = self.budget.unwrap_or(default_budget);
             return ValidationDir::create(results, self.run_dir.as_deref(), plan, budget);
         }
         ValidationDir::latest(results, &plan).ok_or_else(|| {

@@ -101,12 +101,13 @@ fn status(dir: &ValidationDir) -> String {
 fn describe(Trial { purpose, recipe, .. }: &Trial) -> String {
     match purpose {
         Purpose::FullLoad => "full load".into(),
+        Purpose::Floor => "long faults".into(),
         Purpose::Walk => format!("walk on {}", counted(recipe.nodes as u64, "node")),
         Purpose::FollowUp { finding } => format!("following up trial {finding}"),
     }
 }
 
 /// Formats a duration as `MM:SS`.
-fn clock(time: Duration) -> String {
+pub(super) fn clock(time: Duration) -> String {
     format!("{:02}:{:02}", time.as_secs() / 60, time.as_secs() % 60)
 }

@@ -1,38 +1,26 @@
-//! The moves that strike at a crash point.
+//! The situations in which a fault strikes at a crash point.
 //!
-//! Most of a store's file operations are rare, and happen only in some situation, such as catching
-//! up. A move arms a trigger for the first point that the ledger lacks, and then brings a situation
-//! about. So the points need not be known in advance. Once the trigger has fired, the walk goes on as
-//! after any other fault.
+//! Most of a store's file operations are rare, and happen only in some [phase](Phase), such as
+//! catching up. A walk arms a trigger for the first point that the ledger lacks, and then brings the
+//! phase about. So the points need not be known in advance. Each visit has four parts:
+//!
+//! 1. The fault strikes in the phase.
+//! 2. A phase that is quick to bring about is repeated, for the points that come later in it.
+//! 3. After a kill, further kills strike in the recovery from it.
+//! 4. The walk goes on as after any other fault.
 
-use deposed_core::scenario::{Condition, Load, Role, Step, Victim};
-use deposed_core::{FaultFamily, Operation, PointCall};
+use deposed_core::FaultFamily::{Crash, Disk, Pause, PowerLoss};
+use deposed_core::PointCall;
+use deposed_core::scenario::{Condition, Load, Role};
 use deposed_nemeses::Usage;
 use rand::seq::IndexedRandom;
 
-use super::dwell::Approach;
-use super::{Fault, Made, Planner, Target};
-use crate::validate::ledger::{Entry, Site};
-use crate::validate::store::Layout;
-
-/// A period in the life of one node, the victim, in which it does something that it rarely does.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::validate) enum Situation<'a> {
-    /// It does its background work under a full load.
-    Serving(Victim),
-    /// It starts after a short absence.
-    Restart,
-    /// It starts after so long an absence that it needs a snapshot.
-    CatchUp,
-    /// It needs a snapshot after a partition. Unlike one that starts, it takes commands meanwhile.
-    Reconnect,
-    /// It follows while the leader is replaced.
-    Election,
-    /// It leads, is cut off, and learns of its successor.
-    StepDown,
-    /// It runs an administrative operation. On an idle store, no later write covers up a loss.
-    Operation { fault: &'a Fault, idle: bool },
-}
+use super::moves::{self, weight};
+use super::operations;
+use super::phase::Phase;
+use super::planner::{Injection, Planner};
+use crate::validate::layout::{Fault, Target};
+use crate::validate::trial::{Entry, Site, Topic};
 
 /// The faults that strike at a crash point. The ledger counts the points of each action on their own.
 #[derive(Clone, Copy)]
@@ -42,337 +30,172 @@ struct Action<'a> {
     outage: Option<&'a Fault>,
 }
 
-impl Action<'_> {
-    fn name(self) -> String {
-        self.outage.map_or(self.fault.name.clone(), |outage| format!("{}-on-all", outage.name))
-    }
-
-    fn site(self, situation: Situation<'_>) -> Site {
-        Site { fault: self.name(), situation: situation.name() }
-    }
-}
-
-/// Returns the situations that can be brought about on a cluster.
-pub(in crate::validate) fn situations(layout: &Layout) -> Vec<Situation<'_>> {
-    let [can_kill, can_cut] =
-        [FaultFamily::Crash, FaultFamily::Partition].map(|family| layout.plain(family).is_some());
-    let (is_replicated, can_elect) = (layout.replicas > 1, layout.can_move_leader());
-    let possible = [
-        (Situation::Serving(Victim::Follower), true),
-        (Situation::Serving(Victim::Leader), can_elect),
-        (Situation::Restart, can_kill),
-        (Situation::CatchUp, can_kill && is_replicated),
-        (Situation::Reconnect, can_cut && is_replicated),
-        (Situation::Election, can_kill && can_elect && layout.replicas > 2),
-        (Situation::StepDown, can_cut && can_elect),
-    ];
-    let mut all = Vec::from_iter(possible.into_iter().filter(|it| it.1).map(|it| it.0));
-    for fault in &layout.faults {
-        if fault.operation.is_some() && fault.is_event && fault.targets != [Target::Default] {
-            all.extend([false, true].map(|idle| Situation::Operation { fault, idle }));
-        }
-    }
-    all
-}
-
-impl Situation<'_> {
-    pub(in crate::validate) fn name(self) -> String {
-        match self {
-            Self::Serving(Victim::Leader) => "leading".into(),
-            Self::Serving(_) => "serving".into(),
-            Self::Restart => "restart".into(),
-            Self::CatchUp => "catch-up".into(),
-            Self::Reconnect => "reconnect".into(),
-            Self::Election => "election".into(),
-            Self::StepDown => "step-down".into(),
-            Self::Operation { fault, idle: false } => fault.name.clone(),
-            Self::Operation { fault, idle: true } => format!("{}-idle", fault.name),
-        }
-    }
-}
-
-impl<'a> Planner<'a> {
-    /// Whether some situation may still have a point at which the store has never crashed.
-    pub(super) fn has_untried_crash_points(&self) -> bool {
-        let crash = self.request.layout.plain(FaultFamily::Crash);
-        crash.filter(|fault| fault.at_crash_points).is_some_and(|fault| {
-            situations(self.request.layout).iter().any(|situation| {
-                let site = Site { fault: fault.name.clone(), situation: situation.name() };
-                self.ledger.round(&site) == 0
-            })
-        })
-    }
-
-    /// Makes an excursion to a crash point, if this walk has any.
-    pub(super) fn crash_point(&mut self) {
-        if !self.request.with_crash_points {
-            return;
-        }
-        let mut options = Vec::new();
-        for action in self.actions() {
-            for situation in situations(self.request.layout) {
-                let site = action.site(situation);
-                let round = self.ledger.round(&site);
-                // A plain crash at every point comes before anything else at any.
-                let is_swept = self.request.sweeps && action.fault.family == FaultFamily::Crash;
-                let mut urgency = if is_swept { 30.0 } else { 1.0 };
-                // The points of everyday work would fire first anywhere, and are cheapest to reach here.
-                if round == 0 && matches!(situation, Situation::Serving(_)) {
-                    urgency *= 4.0;
-                }
-                // A store has some new log line to offer in almost any situation, so few rounds end.
-                // Without this, a validation may never get to some situations.
-                urgency /= f64::from(self.ledger.visits(&site) + 1).powi(2);
-                options.push((action, situation, round, urgency / f64::from(round + 1).powi(3)));
-            }
-        }
-        let Ok(&(action, situation, round, _)) = options.choose_weighted(self.rng, |it| it.3)
-        else {
-            return;
-        };
-        let (mut made, family) = (self.provoke(action, situation), action.fault.family);
-        // A short situation is brought about again, for the points that come later in it.
-        if round == 0
-            && !matches!(family, FaultFamily::Pause)
-            && matches!(situation, Situation::Serving(_) | Situation::Operation { .. })
-        {
-            for _ in 1..self.count(2, if self.request.sweeps { 8 } else { 4 }) {
-                self.heal_where(|_| true);
-                for name in std::mem::take(&mut self.running) {
-                    self.wait([Condition::Done(name)], self.patience());
-                }
-                self.wait([Condition::Ready(Role::Victim)], self.patience());
-                made = self.provoke(action, situation);
-            }
-        }
-        // Recovery has crash points too, and each costs only one more start.
-        let needs_snapshot = matches!(situation, Situation::CatchUp | Situation::Reconnect);
-        let is_start = needs_snapshot || matches!(situation, Situation::Restart);
-        if family == FaultFamily::Crash && (is_start || self.chance(0.2)) {
-            let links = match round {
-                // That absence was costly, and the node still needs the snapshot after each crash.
-                0 if needs_snapshot => self.count(16, 40),
-                0 if self.request.sweeps => self.count(3, 16),
-                _ => self.count(1, 5),
-            };
-            for _ in 1..links {
-                let next = self.arm(action, Situation::Restart, false);
-                self.bring_back(&made, &next);
-                made = next;
-            }
-        }
-        if let Some(outage) = action.outage {
-            self.inject(outage, Target::All, "", None);
-            return self.pause_briefly();
-        }
-        if family == FaultFamily::Pause && self.chance(0.6) {
-            // The other threads go on, so the node may keep its role until one of its timeouts expires.
-            self.set_load(Load::Normal);
-            let time = self.time(0.7, 5.0);
-            self.steps.push(Step::wait(Condition::Time(time)));
-        } else if family == FaultFamily::Disk || self.chance(0.5) {
-            self.dwell(&made, Approach::Usual);
-        }
-        // Healing a failed call restarts the node, which would undo any other fault on it.
-        if family == FaultFamily::Disk {
-            self.recover();
-        }
-        match situation {
-            Situation::Operation { .. } => self.use_again(),
-            _ => self.further_moves(0.5),
-        }
-    }
-
-    /// Strikes at a point of the present victim's everyday work, and returns whether any fault can.
-    pub(super) fn strike_at_work(&mut self) -> bool {
-        let mut actions = self.actions();
-        actions.retain(|action| action.outage.is_none() && self.request.with_crash_points);
-        let Some(&action) = actions.choose(self.rng) else { return false };
-        let made = self.arm(action, Situation::Serving(Victim::Follower), false);
-        let count = self.count(100, 1000);
-        self.unless_fired(&made, Condition::Writes(count));
-        self.pause_briefly();
-        true
-    }
-
-    /// Perhaps has the setup strike at a point of one node's very first start. It is the first step.
-    pub(super) fn interrupt_first_start(&mut self) {
-        if !self.request.with_crash_points {
-            return;
-        }
-        let mut options = Vec::new();
-        for action in self.actions() {
-            if action.fault.at_first_start && action.outage.is_none() {
-                let site = Site { fault: action.name(), situation: Role::FirstStart.to_string() };
-                // That start creates the files which any other finds, so a point that has been tried
-                // elsewhere is still new here.
-                let round = self.ledger.round(&site).max(1);
-                // A walk has only one such start. The actions that leave files incomplete come first.
-                let urgency = match (action.fault.family, action.fault.usage) {
-                    (FaultFamily::Crash, _) | (FaultFamily::PowerLoss, Usage::AtCrashPoints) => 4.0,
-                    _ => 1.0,
-                };
-                options.push((action.fault, site, round, urgency / f64::from(round).powi(3)));
-            }
-        }
-        if let Ok((fault, site, round, _)) = options.choose_weighted(self.rng, |it| it.3).cloned() {
-            let trigger = self.untried(&site, round);
-            let spec = format!("{}:{}{trigger}", fault.name, Role::FirstStart);
-            self.entries
-                .insert(self.steps.len(), Entry::CrashPoint { site, round, is_first: true });
-            self.steps.push(Step::inject(spec));
-        }
-    }
-
-    fn actions(&self) -> Vec<Action<'a>> {
+impl<'a> Action<'a> {
+    fn all(p: &Planner<'a>) -> Vec<Self> {
+        let outage = p.plain(PowerLoss).filter(|_| p.layout.replicas > 1);
         let mut actions = Vec::new();
-        for &fault in self.request.faults.iter().filter(|fault| fault.at_crash_points) {
-            actions.push(Action { fault, outage: None });
-            if fault.family == FaultFamily::Pause
-                && self.request.layout.replicas > 1
-                && let Some(outage) = self.plain(FaultFamily::PowerLoss)
-            {
-                actions.push(Action { fault, outage: Some(outage) });
+        for fault in p.faults.iter().filter(|fault| fault.at_crash_points) {
+            actions.push(Self { fault, outage: None });
+            if fault.family == Pause && outage.is_some() {
+                actions.push(Self { fault, outage });
             }
         }
         actions
     }
 
-    /// Arms an action on a victim and takes that through a situation, or until the fault strikes.
-    fn provoke(&mut self, action: Action<'a>, situation: Situation<'a>) -> Made<'a> {
-        let layout = self.request.layout;
-        let victim = match situation {
-            Situation::Serving(victim) => victim,
-            Situation::StepDown => Victim::Leader,
-            Situation::Election => Victim::Follower,
-            Situation::Operation { fault, .. } => match fault.targets[..] {
-                [Target::Node(only)] => only,
-                _ if layout.can_move_leader() && self.chance(0.4) => Victim::Leader,
-                _ => Victim::Follower,
-            },
-            _ if layout.can_move_leader() && self.chance(0.3) => Victim::Leader,
-            _ => Victim::Follower,
+    fn name(self) -> String {
+        self.outage.map_or(self.fault.name.clone(), |outage| format!("{}-on-all", outage.name))
+    }
+
+    fn site(self, phase: Phase<'_>) -> Site {
+        Site { fault: self.name(), phase: phase.name() }
+    }
+}
+
+/// Any fault strikes in any phase.
+pub(super) fn any(p: &mut Planner<'_>) {
+    let describe = |action: &Action<'_>| (format!("{} at a crash point", action.name()), 1.0);
+    if let Some(action) = p.deal(Topic::Variant, Action::all(p), describe) {
+        visit(p, action, u32::MAX);
+    }
+}
+
+/// A kill strikes in a phase that may still have a point at which the store was never killed.
+pub(super) fn sweep(p: &mut Planner<'_>) {
+    if let Some(kill) = Action::all(p).into_iter().find(|action| action.fault.family == Crash) {
+        visit(p, kill, 0);
+    }
+}
+
+/// Has an action strike in one of the phases that are not beyond `last_round`.
+fn visit<'a>(p: &mut Planner<'a>, action: Action<'a>, last_round: u32) {
+    let with_round = |phase: Phase<'a>| (phase, p.ledger.round(&action.site(phase)));
+    let mut phases = Vec::from_iter(Phase::all(p.layout).into_iter().map(with_round));
+    phases.retain(|&(_, round)| round <= last_round);
+    // The points of everyday work would fire first in any phase, and are cheapest to reach there.
+    let describe = |&(phase, round): &(Phase<'_>, u32)| {
+        let is_first = round == 0 && matches!(phase, Phase::Serving(_));
+        (format!("{} in {}", action.name(), phase.name()), weight(is_first) / f64::from(round + 1))
+    };
+    let Some((phase, round)) = p.deal(Topic::Variant, phases, describe) else { return };
+    let (family, mut choice) = (action.fault.family, std::mem::take(&mut p.pending));
+    let mut strike = |p: &mut Planner<'a>| {
+        phase.bring_about(p, |p| {
+            p.pending.append(&mut choice);
+            arm(p, action, phase, true)
+        })
+    };
+    let mut armed = strike(p);
+    let is_quick = matches!(phase, Phase::Serving(_) | Phase::Operation { .. });
+    if round == 0 && is_quick && family != Pause {
+        for _ in 1..p.count(2, 8) {
+            p.restore();
+            armed = strike(p);
+        }
+    }
+    if family == Crash {
+        let kills = match phase {
+            // That absence was costly, and the node still needs the snapshot after each kill.
+            Phase::CatchUp | Phase::Reconnect if round == 0 => p.count(16, 40),
+            Phase::CatchUp | Phase::Reconnect | Phase::Restart => p.count(2, 16),
+            _ if p.sometimes() => p.count(1, 8),
+            _ => 0,
         };
-        self.steps.push(Step::Victim(victim));
-        let plain = |family| layout.plain(family).expect("the situation is possible");
-        let target = Target::Node(victim);
-        match situation {
-            Situation::Serving(_) => {
-                let made = self.arm(action, situation, true);
-                self.set_load(Load::Full);
-                let count = self.count(200, 2000);
-                self.unless_fired(&made, Condition::Writes(count));
-                made
-            }
-            Situation::Restart | Situation::CatchUp | Situation::Reconnect => {
-                let absence = match situation {
-                    Situation::Reconnect => self.any_partition(),
-                    _ => plain(FaultFamily::Crash),
-                };
-                let absence = self.inject(absence, target, "", None);
-                match situation {
-                    Situation::Restart if layout.replicas == 1 => {}
-                    Situation::Restart => self.await_writes(1, 30),
-                    _ => self.outrun_log(),
-                }
-                self.set_load(Load::Normal);
-                // With the spares down, a later swap makes the victim's own data decide.
-                if layout.replicas > 2
-                    && layout.plain(FaultFamily::Crash).is_some()
-                    && self.chance(0.3)
-                {
-                    self.kill_role(Role::Spares);
-                }
-                let made = self.arm(action, situation, true);
-                self.bring_back(&absence, &made);
-                made
-            }
-            Situation::Election => {
-                let made = self.arm(action, situation, true);
-                self.kill_role(Role::Successor);
-                self.unless_fired(&made, Condition::Failover);
-                self.settle(&made)
-            }
-            Situation::StepDown => {
-                let made = self.arm(action, situation, true);
-                let cut = self.inject(plain(FaultFamily::Partition), target, "", None);
-                self.unless_fired(&made, Condition::Failover);
-                self.heal_where(|it| it.name == cut.name);
-                self.settle(&made)
-            }
-            Situation::Operation { fault: operation, idle } => {
-                if idle {
-                    self.set_load(Load::Idle);
-                    self.wait([Condition::Drained], self.failovers(1));
-                }
-                // The operation needs something to work on.
-                for earlier in [Operation::Load, Operation::Delete] {
-                    if Some(earlier) < operation.operation && (idle || self.chance(0.5)) {
-                        self.run_operations(earlier, Role::Victim);
-                    }
-                }
-                let made = self.arm(action, situation, true);
-                let running = self.inject(operation, target, "", None);
-                self.unless_fired(&made, Condition::Done(running.name));
-                self.settle(&made)
-            }
+        for _ in 0..kills {
+            // The walk skips this if the kill before it never struck.
+            let next = arm(p, action, Phase::Restart, false);
+            p.heal(&armed);
+            p.wait_unless_fired(&next, Condition::Ready(Role::Victim), p.patience());
+            p.wait([Condition::Fired(next.name.clone())], p.timers.failover / 4);
+            armed = next;
         }
     }
+    go_on(p, action, phase, &armed);
+}
 
-    fn arm(&mut self, action: Action<'a>, situation: Situation<'_>, is_first: bool) -> Made<'a> {
-        let site = action.site(situation);
-        let round = self.ledger.round(&site);
-        let trigger = self.untried(&site, round);
-        // Log lines are many, and only mark the gaps between file operations. Kills try those first.
-        if round == 0 && action.fault.family != FaultFamily::Crash {
-            let lines = self.ledger.seen.iter().filter(|point| point.call == PointCall::Log);
-            self.tried.entry(site.fault.clone()).or_default().extend(lines.cloned());
+/// Lets the fault that has struck do its harm.
+fn go_on<'a>(p: &mut Planner<'a>, action: Action<'a>, phase: Phase<'_>, struck: &Injection<'a>) {
+    if let Some(outage) = action.outage {
+        p.inject(outage, Target::All);
+        return p.sleep_briefly();
+    }
+    match action.fault.family {
+        // The other threads go on, so the node may keep its role until one of its timers runs out.
+        Pause if p.coin() => {
+            p.set_load(Load::Normal);
+            p.sleep(p.timers.long());
         }
-        let entry = Entry::CrashPoint { site, round, is_first };
-        self.inject(action.fault, Target::Node(Victim::Follower), &trigger, Some(entry))
+        // Healing a failed call restarts the node, which would undo any other fault on it.
+        Disk => {
+            moves::dwell(p, struck, None, false);
+            p.recover();
+        }
+        _ if p.coin() => moves::dwell(p, struck, None, false),
+        _ => {}
     }
+    match phase {
+        Phase::Operation { .. } => operations::use_again(p),
+        _ => moves::carry_on(p),
+    }
+}
 
-    /// Returns the trigger for the points that a site lacks in a round, with a leading space.
-    fn untried(&mut self, site: &Site, round: u32) -> String {
-        let (list, points) = self.ledger.list(site, round);
-        // A crash before a call is much like one after the call before it, so that side comes later.
-        let side = if round > 0 && round.is_multiple_of(2) { "before" } else { "after" };
-        let trigger = format!(" {side} untried {list}");
-        self.tried.insert(list, points);
-        trigger
-    }
+/// Strikes at a point of the present victim's everyday work, and returns whether any fault can.
+pub(super) fn strike_at_work(p: &mut Planner<'_>) -> bool {
+    let mut actions = Action::all(p);
+    actions.retain(|action| action.outage.is_none());
+    let Some(&action) = actions.choose(p.rng) else { return false };
+    let armed = arm(p, action, Phase::Serving(Target::FOLLOWER), false);
+    let count = p.count(100, 1000);
+    p.wait_unless_fired(&armed, Condition::Writes(count), p.failovers(3));
+    p.sleep_briefly();
+    true
+}
 
-    /// Ends the victim's absence, and waits until it serves or the armed fault strikes.
-    fn bring_back(&mut self, absence: &Made<'a>, armed: &Made<'a>) {
-        self.heal_where(|it| it.name == absence.name);
-        let fired = Condition::Fired(armed.name.clone());
-        self.wait([fired, Condition::Ready(Role::Victim)], self.patience());
-        self.settle(armed);
-    }
+/// Has the setup strike at a point of one node's very first start, if any fault can. It must be the
+/// first step.
+pub(super) fn interrupt_first_start(p: &mut Planner<'_>) {
+    let faults = p.faults.iter().filter(|fault| fault.at_crash_points && fault.at_first_start);
+    // A walk has only one such start. The faults that leave files incomplete come first.
+    let describe = |fault: &&Fault| {
+        let tears = fault.family == PowerLoss && fault.usage == Usage::AtCrashPoints;
+        (format!("{} in the first start", fault.name), weight(tears || fault.family == Crash))
+    };
+    let Some(fault) = p.deal(Topic::Variant, faults, describe) else { return };
+    let site = Site { fault: fault.name.clone(), phase: Role::FirstStart.to_string() };
+    // That start creates the files which any other finds, so a point that has been tried elsewhere is
+    // still new here.
+    let round = p.ledger.round(&site).max(1);
+    let trigger = trigger(p, site, round, true);
+    p.inject_with(fault, Target::Role(Role::FirstStart), None, &trigger);
+    // The setup heals it too.
+    (p.active, p.last) = (Vec::new(), None);
+}
 
-    /// Leaves time for the work that a store does after it has answered.
-    fn settle(&mut self, armed: &Made<'a>) -> Made<'a> {
-        let time = self.time(0.1, 0.5);
-        self.wait([Condition::Fired(armed.name.clone())], time);
-        self.last = Some(armed.clone());
-        armed.clone()
+/// Arms an action on the victim, for a point that it lacks in a phase.
+fn arm<'a>(
+    p: &mut Planner<'a>,
+    action: Action<'a>,
+    phase: Phase<'_>,
+    is_first: bool,
+) -> Injection<'a> {
+    let site = action.site(phase);
+    let (round, list) = (p.ledger.round(&site), site.fault.clone());
+    let trigger = trigger(p, site, round, is_first);
+    // Log lines are many, and only mark the gaps between file operations. Kills try those first.
+    if round == 0 && action.fault.family != Crash {
+        let lines = p.ledger.seen.iter().filter(|point| point.call == PointCall::Log);
+        p.tried.entry(list).or_default().extend(lines.cloned());
     }
+    p.inject_with(action.fault, Target::FOLLOWER, None, &trigger)
+}
 
-    fn unless_fired(&mut self, armed: &Made<'a>, condition: Condition) {
-        self.wait([Condition::Fired(armed.name.clone()), condition], self.failovers(3));
-    }
-
-    fn kill_role(&mut self, role: Role) {
-        let fault = self.request.layout.plain(FaultFamily::Crash).expect("the store can be killed");
-        self.take_away(fault, role);
-    }
-
-    /// Connections that merely stall deliver what a node has missed, and those that are reset do not.
-    fn any_partition(&mut self) -> &'a Fault {
-        let mut cuts = Vec::from_iter(&self.request.layout.faults);
-        cuts.retain(|it| {
-            it.family == FaultFamily::Partition && matches!(it.usage, Usage::Links(_))
-        });
-        cuts.choose(self.rng).expect("the situation is possible")
-    }
+/// Returns the next injection's trigger, for the points that a site lacks in a round.
+fn trigger(p: &mut Planner<'_>, site: Site, round: u32, is_first: bool) -> String {
+    let (list, points) = p.ledger.list(&site, round);
+    // A crash before a call is much like one after the call before it, so that side comes later.
+    let side = if round > 0 && round.is_multiple_of(2) { "before" } else { "after" };
+    let trigger = format!(" {side} untried {list}");
+    p.tried.insert(list, points);
+    p.pending.push(Entry::CrashPoint { site, round, is_first });
+    trigger
 }

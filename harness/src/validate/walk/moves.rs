@@ -1,47 +1,23 @@
-//! The moves of a walk: a fault, its target, and its relation to the move before.
+//! The moves of a walk: a fault on a target, in some relation to the move before, and the work that
+//! the cluster does meanwhile.
+//!
+//! Under an even load a majority always outgrows a leader that is cut off, and later writes cover up
+//! what a fault has lost. So the load varies as much as the faults do.
 
-use deposed_core::scenario::Victim;
-use deposed_core::{FaultFamily, Operation};
+use std::collections::BTreeSet;
+
+use deposed_core::FaultFamily;
+use deposed_core::scenario::{Condition, Load, Role};
 use deposed_nemeses::Usage;
+use rand::seq::IndexedRandom;
 
-/// A kind of fault that can be used on one cluster.
-#[derive(Debug, Clone)]
-pub(in crate::validate) struct Fault {
-    pub(in crate::validate) name: String,
-    pub(in crate::validate) family: FaultFamily,
-    pub(in crate::validate) usage: Usage,
-    /// The targets that it accepts there.
-    pub(in crate::validate) targets: Vec<Target>,
-    /// Whether it is a single event, which ends by itself.
-    pub(in crate::validate) is_event: bool,
-    /// The kind of administrative operation that it is, if it is one.
-    pub(in crate::validate) operation: Option<Operation>,
-    pub(in crate::validate) at_crash_points: bool,
-    /// Whether that includes those of a node's very first start.
-    pub(in crate::validate) at_first_start: bool,
-}
+use super::planner::{Injection, Planner};
+use crate::validate::layout::{Fault, Target};
+use crate::validate::trial::Topic;
 
-/// The nodes that a move hits, by their role at that moment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::validate) enum Target {
-    /// One node that no fault holds.
-    Node(Victim),
-    /// The node of the move before, while that fault is still active.
-    SameNode,
-    /// All nodes but the leader.
-    Followers,
-    /// All nodes but one follower.
-    Majority,
-    /// The one node that [`Self::Followers`] or [`Self::Majority`] has left.
-    LastNode,
-    All,
-    /// The links from a follower to the leader and, among five nodes, to one more.
-    Link,
-    /// An argument that the fault declares, such as `bridge`.
-    Shape(&'static str),
-    /// The default target of a fault that only some nodes can have.
-    Default,
-}
+/// The weight of what matters most to a replicated store: the faults that take nodes away, and the
+/// leader as their target. Everything else has the weight 1.
+const PREFERRED: f64 = 4.0;
 
 /// The way in which a move follows the one before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,143 +33,197 @@ pub(super) enum Relation {
     Swap,
 }
 
-impl Target {
-    /// The rules for choosing one node.
-    const NODES: [Victim; 5] = [
-        Victim::Leader,
-        Victim::Follower,
-        Victim::Returned,
-        Victim::FurthestBehind,
-        Victim::FormerLeader,
-    ];
+/// The things that the cluster can do while a fault lasts.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Work {
+    /// Nothing in particular, for less time than an election takes.
+    Moment,
+    /// A few writes, after which the store is idle.
+    FewWrites,
+    Writes,
+    ManyWrites,
+    /// As many writes as it takes to force a snapshot, and the store's own bulk load.
+    Snapshot,
+    /// This load, for about as long as a timer.
+    Time(Load),
+}
 
-    /// Returns the targets that a usage allows among this many replicas.
-    pub(in crate::validate) fn all_for(usage: Usage, replicas: usize) -> Vec<Self> {
-        let mut targets = Vec::from(Self::NODES.map(Self::Node));
-        match usage {
-            Usage::NoFault | Usage::AtCrashPoints | Usage::Series => {
-                return Vec::new();
-            }
-            Usage::Alone | Usage::Damage => targets.truncate(2),
-            Usage::OneNode => {}
-            Usage::Minority => targets = vec![targets[0], targets[1], Self::SameNode],
-            Usage::AnyNodes => targets.extend([
-                Self::SameNode,
-                Self::Followers,
-                Self::Majority,
-                Self::LastNode,
-                Self::All,
-            ]),
-            Usage::Links(shapes) => {
-                targets.extend([Self::SameNode, Self::Link]);
-                targets.extend(shapes.iter().map(|shape| Self::Shape(shape)));
-            }
-        }
-        if replicas == 1 {
-            targets
-                .retain(|target| matches!(target, Self::Node(Victim::Follower) | Self::SameNode));
-        }
-        targets
-    }
+/// Each kind of work with its weight.
+const WORK: [(Work, f64); 9] = [
+    (Work::Moment, 10.0),
+    (Work::FewWrites, 12.0),
+    (Work::Writes, 12.0),
+    (Work::ManyWrites, 4.0),
+    (Work::Snapshot, 1.0),
+    (Work::Time(Load::Normal), 6.0),
+    (Work::Time(Load::Large), 2.0),
+    (Work::Time(Load::Reads), 2.0),
+    (Work::Time(Load::Idle), 1.0),
+];
 
-    /// The rule for the victim that the target refers to, unless it keeps the one there is.
-    pub(in crate::validate) const fn victim(self) -> Option<Victim> {
-        match self {
-            Self::Node(rule) => Some(rule),
-            Self::Followers => Some(Victim::Leader),
-            Self::SameNode | Self::LastNode => None,
-            _ => Some(Victim::Follower),
-        }
-    }
+pub(super) const fn weight(is_preferred: bool) -> f64 {
+    if is_preferred { PREFERRED } else { 1.0 }
+}
 
-    /// The specification of a fault on this target.
-    pub(in crate::validate) fn spec(self, fault: &str) -> String {
-        let argument = match self {
-            Self::Node(_) | Self::SameNode | Self::LastNode => "victim",
-            Self::Followers | Self::Majority => "others",
-            Self::All => "all",
-            Self::Link => "victim/partners",
-            Self::Shape(shape) => shape,
-            Self::Default => return fault.into(),
-        };
-        format!("{fault}:{argument}")
-    }
-
-    /// The number of replicas that a disruptive fault on this target takes out of service.
-    pub(super) const fn size(self, replicas: usize) -> usize {
-        match self {
-            Self::Node(_) | Self::LastNode | Self::Default => 1,
-            Self::Followers | Self::Majority => replicas - 1,
-            Self::All => replicas,
-            Self::SameNode | Self::Link | Self::Shape(_) => 0,
-        }
-    }
-
-    /// How often the target is chosen, relative to others. A fault on the leader changes the most,
-    /// and the roles that follow events are often one of the first two.
-    pub(super) const fn weight(self) -> f64 {
-        match self {
-            Self::Node(Victim::Leader) => 5.0,
-            Self::Node(Victim::Follower) | Self::Default | Self::SameNode | Self::Followers => 1.5,
-            Self::Node(Victim::Returned) | Self::LastNode | Self::All | Self::Link => 1.0,
-            Self::Node(_) | Self::Majority | Self::Shape(_) => 0.5,
-        }
-    }
-
-    /// The target's name in the ledger.
-    pub(in crate::validate) const fn name(self) -> &'static str {
-        match self {
-            Self::Node(Victim::Leader) => "leader",
-            Self::Node(Victim::Follower) => "follower",
-            Self::Node(Victim::Returned) => "returned",
-            Self::Node(Victim::FurthestBehind) => "furthest-behind",
-            Self::Node(Victim::FormerLeader) => "former-leader",
-            Self::SameNode => "same-node",
-            Self::Followers => "followers",
-            Self::Majority => "majority",
-            Self::LastNode => "last-node",
-            Self::All => "all",
-            Self::Link => "link",
-            Self::Shape(shape) => shape,
-            Self::Default => "default",
-        }
+/// The situation of any faults, in any relation to each other.
+pub(super) fn mix(p: &mut Planner<'_>) {
+    if make(p, Relation::AfterRecovery, None, |_, _| true) {
+        while !p.sometimes() && make_close(p) {}
     }
 }
 
-impl Relation {
-    /// The relations within an excursion, with how often each is chosen where it is possible.
-    pub(super) const CLOSE: [(Self, u32); 3] =
-        [(Self::AtOnce, 1), (Self::Overlap, 1), (Self::Swap, 1)];
+/// Makes further moves without a recovery in between, one on average.
+pub(super) fn carry_on(p: &mut Planner<'_>) {
+    while p.coin() && make_close(p) {}
+}
 
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::AfterRecovery => "after recovery from",
-            Self::AtOnce => "at once after",
-            Self::Overlap => "during",
-            Self::Swap => "in exchange for",
+fn make_close(p: &mut Planner<'_>) -> bool {
+    let mut relations = vec![Relation::AtOnce, Relation::Overlap, Relation::Swap];
+    relations.retain(|&relation| !possible(p, relation).is_empty());
+    let relation = relations.choose(p.rng).copied();
+    relation.is_some_and(|relation| make(p, relation, None, |_, _| true))
+}
+
+/// Makes one of the possible moves that `allows` accepts, and returns whether there was any. Without
+/// `work`, that is dealt too.
+pub(super) fn make(
+    p: &mut Planner<'_>,
+    relation: Relation,
+    work: Option<Work>,
+    allows: impl Fn(&Fault, Target) -> bool,
+) -> bool {
+    let mut moves = possible(p, relation);
+    moves.retain(|&(fault, target)| allows(fault, target));
+    let Some((fault, target)) = deal(p, relation, moves) else { return false };
+    let is_in_the_way = |it: &Injection<'_>| fault.holds_network() && it.fault.holds_network();
+    if relation == Relation::AtOnce {
+        p.heal_where(|it| !it.fault.lingers() || is_in_the_way(it));
+        p.sleep_briefly();
+    }
+    p.aim_at(target);
+    // A leader that is cut off takes writes that nobody else gets, and keeps them if few follow.
+    let isolates_leader = fault.family == FaultFamily::Partition && target == Target::LEADER;
+    let has_burst = isolates_leader && (p.coin() || work.is_some() && p.coin());
+    if has_burst {
+        p.set_load(Load::Burst(Role::Victim));
+    } else if relation == Relation::AfterRecovery && p.coin() {
+        let load = if p.sometimes() { Load::Idle } else { Load::Full };
+        p.set_load(load);
+    }
+    p.heal_where(is_in_the_way);
+    let injection = p.inject(fault, target);
+    if relation == Relation::Swap {
+        p.heal_where(|it| !it.fault.lingers() && it.step != injection.step);
+    }
+    dwell(p, &injection, work, has_burst);
+    true
+}
+
+/// Deals one of some moves: first its family, for what came before, and then its fault and target.
+pub(super) fn deal<'a>(
+    p: &mut Planner<'a>,
+    relation: Relation,
+    mut moves: Vec<(&'a Fault, Target)>,
+) -> Option<(&'a Fault, Target)> {
+    let last = p.last.as_ref().map(|it| format!("{:?} on {}", it.fault.family, it.target.name()));
+    let families = BTreeSet::from_iter(moves.iter().map(|(fault, _)| fault.family));
+    let family = p.deal(Topic::Pair, families, |family| {
+        let name = format!("{}, {relation:?}: {family:?}", last.as_deref().unwrap_or("Start"));
+        (name, weight(family.is_disruptive()))
+    })?;
+    moves.retain(|(fault, _)| fault.family == family);
+    p.deal(Topic::Move, moves, |&(fault, target)| {
+        (fault.move_name(target), weight(target == Target::LEADER))
+    })
+}
+
+/// Returns each fault of the walk that `suits` on one target.
+pub(super) fn on<'a>(
+    p: &Planner<'a>,
+    target: Target,
+    suits: impl Fn(&Fault) -> bool,
+) -> Vec<(&'a Fault, Target)> {
+    let faults = p.faults.iter().filter(|fault| fault.targets.contains(&target) && suits(fault));
+    faults.map(|fault| (fault, target)).collect()
+}
+
+/// Returns the moves that can follow the active faults. Damage and changes of membership take long,
+/// so they have situations of their own.
+fn possible<'a>(p: &Planner<'a>, relation: Relation) -> Vec<(&'a Fault, Target)> {
+    let is_quick =
+        |it: &&Fault| !matches!(it.family, FaultFamily::Damage | FaultFamily::Membership);
+    let faults = p.faults.iter().filter(is_quick);
+    let all = faults.flat_map(|fault| fault.targets.iter().map(move |&target| (fault, target)));
+    all.filter(|&(fault, target)| is_possible(p, relation, fault, target)).collect()
+}
+
+fn is_possible(p: &Planner<'_>, relation: Relation, fault: &Fault, target: Target) -> bool {
+    let needs_earlier = target == Target::SameNode;
+    let Some(last) = p.last.as_ref().filter(|_| relation != Relation::AfterRecovery) else {
+        return relation == Relation::AfterRecovery && !needs_earlier;
+    };
+    if [fault.usage, last.fault.usage].contains(&Usage::Alone) {
+        return false;
+    }
+    let has_place = match target {
+        // A process that is stopped, or whose disk is replaced, cannot take a second fault.
+        Target::SameNode => {
+            matches!(last.fault.usage, Usage::Links(_) | Usage::AtCrashPoints)
+                && matches!(last.target, Target::Node(_))
+                && last.fault.family != fault.family
+                && relation == Relation::Overlap
         }
+        Target::Followers | Target::Majority | Target::All => {
+            p.has_majority() && p.active.iter().all(|it| it.fault.usage != Usage::OneNode)
+        }
+        _ => p.has_majority(),
+    };
+    let shares_network =
+        fault.holds_network() && p.active.iter().any(|it| it.fault.holds_network());
+    match relation {
+        Relation::AfterRecovery | Relation::AtOnce => {
+            !needs_earlier && p.active.iter().any(|it| !it.fault.lingers())
+        }
+        Relation::Overlap => has_place && !shares_network && p.active.len() + p.running.len() > 0,
+        Relation::Swap => has_place && p.away() > 0 && fault.family.is_disruptive(),
     }
 }
 
-impl Fault {
-    /// The name of this fault's move on a target in the ledger: `kill on leader`.
-    pub(in crate::validate) fn move_name(&self, target: Target) -> String {
-        format!("{} on {}", self.name, target.name())
+/// Lets the cluster spend some time with a fault. After a burst, it waits for the successor first.
+pub(super) fn dwell(p: &mut Planner<'_>, of: &Injection<'_>, work: Option<Work>, has_burst: bool) {
+    let Injection { fault, target, .. } = *of;
+    if fault.is_event {
+        // Otherwise the next move finds the operation under way.
+        if !p.sometimes() {
+            p.wait([Condition::Done(of.name.clone())], p.failovers(2));
+        }
+        return;
     }
-
-    /// Whether the fault can hit any nodes, whatever else happens to them.
-    pub(in crate::validate) const fn is_plain(&self) -> bool {
-        matches!(self.usage, Usage::AnyNodes | Usage::Links(_))
+    // Without a majority there is no election and no write to wait for.
+    if !p.has_majority() && p.layout.replicas != 2 {
+        return if p.sometimes() { p.sleep_a_while() } else { p.sleep_briefly() };
     }
-
-    /// Whether the fault needs the network for itself. Its healing is proven with pings, which a
-    /// second such fault would hold up.
-    pub(super) const fn holds_network(&self) -> bool {
-        matches!(self.usage, Usage::Links(_))
+    let describe = |&(work, weight): &_| (format!("{:?}: {work:?}", fault.family), weight);
+    let work = work.or_else(|| p.deal(Topic::Variant, WORK, describe).map(|(work, _)| work));
+    p.credit(of.step);
+    let deposes = fault.family.is_disruptive() && target == Target::LEADER;
+    if deposes && (has_burst || !matches!(work, Some(Work::Moment))) {
+        p.wait([Condition::Failover], p.failovers(2));
     }
-
-    /// Whether the fault leaves its nodes serving, so that it can stay while other moves come and go.
-    pub(super) const fn lingers(&self) -> bool {
-        matches!(self.family, FaultFamily::Clock | FaultFamily::Packets)
+    match work {
+        None | Some(Work::Moment) => p.sleep_briefly(),
+        Some(Work::FewWrites) => {
+            let count = p.count(1, 5);
+            p.set_load(Load::Writes(count));
+            p.await_progress();
+            p.wait([Condition::Drained], p.failovers(2));
+        }
+        Some(Work::Writes) => p.write(Load::Normal, 3, 100),
+        Some(Work::ManyWrites) => p.write(Load::Full, 100, 3000),
+        Some(Work::Snapshot) => p.outrun_log(),
+        Some(Work::Time(load)) => {
+            p.set_load(load);
+            p.sleep_a_while();
+        }
     }
 }

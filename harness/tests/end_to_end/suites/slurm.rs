@@ -77,7 +77,7 @@ fn a_validation_goes_on_when_one_of_its_two_workers_is_lost() {
     let mut validate = slurm.command(&format!("{} {words}", env!("CARGO_BIN_EXE_deposed")));
     let child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let file = |name: &str| sandbox.dir.path().join(name);
-    // The first trial is short, and might end before its worker does. The second is a long walk.
+    // Each worker begins with one long fault, which lasts long enough for its worker to be found.
     let history = file("v/trials/0002/history.jsonl");
     until("the second trial", || history.exists());
     let node = node_that_has_open(&history.canonicalize().unwrap());

@@ -187,6 +187,9 @@ impl<'a> Director<'a> {
     async fn heal(&mut self, position: usize, index: usize) {
         let injection = &self.injections[&position][index];
         let held = injection.holding();
+        for pause in Vec::from_iter(self.handles().filter(|it| it.holds_up(injection))) {
+            pause.end().await;
+        }
         injection.end().await;
         if !held.is_empty() {
             self.cast.returned = held;

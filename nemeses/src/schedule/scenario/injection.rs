@@ -35,6 +35,8 @@ pub(super) enum Stage {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Progress {
     pub(super) stage: Stage,
+    /// The nodes that the fault hits.
+    nodes: Vec<String>,
     /// The nodes that the fault takes out of service while it is active.
     pub(super) disabled: Vec<String>,
     /// The nodes that it keeps entirely out of the cluster, if that is all that it does.
@@ -63,8 +65,7 @@ pub(super) struct Handle {
     /// Whether the fault is a single event, which ends by itself.
     pub(super) is_operation: bool,
     pub(super) is_exploring: bool,
-    /// Whether healing needs a quorum, which only a later step may restore.
-    heals_in_background: bool,
+    family: FaultFamily,
     exclusion: Exclusion,
     pub(super) orders: watch::Sender<Orders>,
     pub(super) progress: watch::Receiver<Progress>,
@@ -84,7 +85,7 @@ impl Handle {
             names_primaries: fault.names_primaries,
             is_operation: fault.kind.instantaneous,
             is_exploring: fault.is_exploring,
-            heals_in_background: fault.kind.family == FaultFamily::Membership,
+            family: fault.kind.family,
             exclusion: fault.kind.exclusion,
             progress: progress.subscribe(),
             orders,
@@ -130,6 +131,14 @@ impl Handle {
             && self.progress.borrow().stage == Stage::Active
     }
 
+    /// Returns whether this is a pause of a process that must run for `clock` to be healed.
+    pub(super) fn holds_up(&self, clock: &Self) -> bool {
+        let wrong = clock.progress.borrow().clone();
+        (self.family, clock.family) == (FaultFamily::Pause, FaultFamily::Clock)
+            && wrong.stage == Stage::Active
+            && self.holding().iter().any(|node| wrong.nodes.contains(node))
+    }
+
     /// Returns whether the fault is still waiting for an untried crash point.
     pub(super) fn is_still_armed(&self) -> bool {
         self.is_exploring && self.progress.borrow().stage == Stage::Pending
@@ -148,7 +157,7 @@ impl Handle {
     /// Heals or skips the injection, and waits until its fault is gone, unless that needs a quorum.
     pub(super) async fn end(&self) {
         self.orders.send_modify(|orders| orders.end = true);
-        if !self.heals_in_background {
+        if self.family != FaultFamily::Membership {
             self.reached(Stage::Removed).await;
         }
     }
@@ -218,6 +227,7 @@ impl Task<'_> {
         let disabled = driver.fault.nemesis.disabled_nodes(&view, &planned.choice);
         let absent = driver.absent_nodes(&planned.choice);
         link.progress.send_modify(|it| (it.disabled, it.absent) = (disabled, absent));
+        link.progress.send_modify(|it| it.nodes.clone_from(&planned.choice.nodes));
         if driver.fault.kind.impact == FaultImpact::CorruptsData {
             link.progress.send_modify(|it| it.damaged.clone_from(&planned.choice.nodes));
         }

@@ -174,6 +174,7 @@ fn summarize(file: &SystemFile, options: &SystemOptions) -> SystemSummary {
         stress: options::stress(file),
         alternatives: options::alternatives(file),
         failover_time: None,
+        longest_timer: None,
         snapshot_after: None,
         secrets: options::secrets(file, &options.set, &[]),
         unauthenticated: file.unauthenticated,
@@ -212,12 +213,15 @@ fn render_shared(
             "the file's own name must be literal, without a template or a pattern",
         );
     }
-    if let Some(template) = &file.failover_time {
-        let text = r.text("failover_time", template);
+    let mut duration = |key, template: &Option<_>| {
+        let template = template.as_ref()?;
+        let text = r.text(key, template);
         let time = humantime::parse_duration(&text)
             .map_err(|_| format!("`{text}` is not a duration such as 10s"));
-        info.failover_time = r.check("failover_time", template, time);
-    }
+        r.check(key, template, time)
+    };
+    info.failover_time = duration("failover_time", &file.failover_time);
+    info.longest_timer = duration("longest_timer", &file.longest_timer);
     if let Some(template) = &file.snapshot_after {
         let text = r.text("snapshot_after", template);
         let count = text.trim().parse().map_err(|_| format!("`{text}` is not a number of writes"));

@@ -1,0 +1,65 @@
+//! Gets the search past the findings that it knows.
+//!
+//! A trial that runs into a known finding shows nothing new, and no guarantee to hold. So a trial
+//! mostly leaves out one thing that each finding needs: the fault, or else the workload and a setting.
+//! The more often a finding has been seen, the more surely it is avoided.
+
+use std::collections::BTreeSet;
+
+use deposed_core::{ChaCha8Rng, FaultFamily};
+use rand::RngExt;
+use rand::seq::{IndexedRandom, IteratorRandom};
+
+use super::findings::FindingGroup;
+use super::follow_up::investigate;
+use super::store::Store;
+use super::trial::Record;
+
+/// The things that one trial leaves out.
+#[derive(Default)]
+pub(super) struct Avoidance {
+    pub(super) families: BTreeSet<FaultFamily>,
+    /// The names of the faults that do not strike at crash points.
+    pub(super) at_crash_points: BTreeSet<String>,
+    pub(super) workloads: BTreeSet<String>,
+    pub(super) settings: BTreeSet<String>,
+}
+
+impl Avoidance {
+    /// Draws what the next trial leaves out.
+    pub(super) fn draw(
+        findings: &[FindingGroup<'_>],
+        records: &[Record],
+        store: &Store,
+        rng: &mut ChaCha8Rng,
+    ) -> Self {
+        let mut avoided = Self::default();
+        for finding in findings {
+            let sightings = finding.sightings_in_search() as u32;
+            if !rng.random_ratio(2 * sightings, 2 * sightings + 1) {
+                continue;
+            }
+            let (known, suspects) =
+                (investigate(finding, records, store), finding.suspect_injections());
+            if let Some(at_point) = suspects.iter().rfind(|it| it.hit.is_some()) {
+                // After one sighting, the ledger goes on to other points by itself.
+                if sightings > 1 {
+                    avoided.at_crash_points.insert(at_point.fault.clone());
+                }
+            } else if suspects.is_empty() {
+                avoided.workloads.extend(finding.main.workload.clone());
+                let with_defaults = known.reduction.with_defaults;
+                if with_defaults.runs > 0 && with_defaults.hits == 0 {
+                    let settings = known.simplest.trial.recipe.settings.keys();
+                    avoided.settings.extend(settings.choose(rng).cloned());
+                }
+            } else if known.reduction.is_complete {
+                // It needs them all. Partitions and crashes sort first, and most situations need those.
+                avoided.families.extend(suspects.iter().map(|it| it.family).max());
+            } else {
+                avoided.families.extend(suspects.choose(rng).map(|it| it.family));
+            }
+        }
+        avoided
+    }
+}

@@ -1,0 +1,278 @@
+//! A store on a cluster of one size: the faults that it allows, and the targets of each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use deposed_analysis::validation::Column;
+use deposed_core::scenario::{Role, Scenario, Step, Victim};
+use deposed_core::{FaultFamily, FaultPlan, Operation};
+use deposed_nemeses::{NemesisKind, Usage};
+
+use super::timers::Skew;
+use crate::plan::Test;
+
+/// The store on a cluster of one size.
+#[derive(Debug, Clone)]
+pub(super) struct Layout {
+    pub(super) nodes: usize,
+    /// The number of nodes that run the store itself.
+    pub(super) replicas: usize,
+    /// Whether the store names its leader, and has another node to take over.
+    pub(super) can_move_leader: bool,
+    /// The time within which the store must make progress, if it promises to.
+    pub(super) progress_bound: Option<Duration>,
+    /// As [`deposed_checkers::Guarantees::survives_amnesia`].
+    pub(super) survives_amnesia: bool,
+    pub(super) faults: Vec<Fault>,
+}
+
+/// A kind of fault that can be used on one cluster.
+#[derive(Debug, Clone)]
+pub(super) struct Fault {
+    pub(super) name: String,
+    pub(super) family: FaultFamily,
+    pub(super) usage: Usage,
+    /// The targets that it accepts there.
+    pub(super) targets: Vec<Target>,
+    /// Whether it is a single event, which ends by itself.
+    pub(super) is_event: bool,
+    /// The kind of administrative operation that it is, if it is one.
+    pub(super) operation: Option<Operation>,
+    /// The directions and sizes that it can have, if it is a clock fault.
+    pub(super) skews: Vec<Skew>,
+    pub(super) at_crash_points: bool,
+    /// Whether that includes those of a node's very first start.
+    pub(super) at_first_start: bool,
+}
+
+/// The nodes that a fault hits, by their role at that moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Target {
+    /// One node that no fault holds. It becomes the victim.
+    Node(Victim),
+    /// The victim of the fault before, while that is still active.
+    SameNode,
+    /// All nodes but the leader.
+    Followers,
+    /// All nodes but one follower.
+    Majority,
+    All,
+    /// The links from a follower to the leader and, among five nodes, to one more.
+    Link,
+    /// An argument that the fault declares, such as `bridge`.
+    Shape(&'static str),
+    /// The nodes that have a role around the present victim.
+    Role(Role),
+    /// The default target of a fault that only some nodes can have.
+    Default,
+}
+
+impl Layout {
+    /// Finds the faults that a test's cluster allows. Each of the others gets an entry in `left_out`.
+    pub(super) fn new(test: &Test, left_out: &mut BTreeMap<String, Vec<String>>) -> Self {
+        let Test { plan, system, registry, .. } = test;
+        let replicas = plan.cluster.nodes.iter().filter(|node| system.is_replica(node)).count();
+        let mut faults = Vec::new();
+        for kind in registry.nemeses.kinds_for(&**system) {
+            match Fault::new(&kind, test, replicas) {
+                Ok(fault) => faults.extend(fault),
+                Err(reason) => left_out.entry(reason).or_default().push(kind.name),
+            }
+        }
+        Self {
+            nodes: plan.cluster.nodes.len(),
+            replicas,
+            can_move_leader: system.primaries().is_some() && replicas > 1,
+            progress_bound: plan.progress_bound().filter(|_| plan.system.guarantees.progress),
+            survives_amnesia: plan.system.guarantees.survives_amnesia,
+            faults,
+        }
+    }
+
+    /// Returns the columns of a scorecard in which the faults count.
+    pub(super) fn columns(&self) -> BTreeSet<Column> {
+        let mut columns = BTreeSet::from([Column::Mixes]);
+        for fault in &self.faults {
+            let has_moves = !fault.targets.is_empty() || fault.usage == Usage::Series;
+            columns.extend(has_moves.then_some(Column::Family(fault.family)));
+            columns.extend(fault.at_crash_points.then_some(Column::CrashPoints));
+        }
+        columns
+    }
+
+    /// Returns the first fault of a family that can hit any one node.
+    pub(super) fn plain(&self, family: FaultFamily) -> Option<&Fault> {
+        self.faults.iter().find(|fault| fault.is_plain() && fault.family == family)
+    }
+}
+
+impl Fault {
+    /// Tries the specifications that a walk would use. The error is the reason why none is accepted.
+    fn new(kind: &NemesisKind, test: &Test, replicas: usize) -> Result<Option<Self>, String> {
+        let Test { plan, system, registry, .. } = test;
+        let check = |spec: &str, victim: Option<Victim>| {
+            let (steps, victim) = (vec![Step::inject(spec)], victim.unwrap_or_default());
+            let scenario = Some(Scenario { steps, victim, ..Scenario::default() });
+            let faults = FaultPlan { scenario, ..FaultPlan::default() };
+            let (nodes, time) = (&plan.cluster.nodes, plan.limits.time);
+            registry.nemeses.validate(&faults, nodes, &**system, time).map(drop).map_err(|error| {
+                let message = &error.messages()[0];
+                message.strip_prefix(&format!("`{spec}`: ")).unwrap_or(message).to_owned()
+            })
+        };
+        let takes = |arguments: &str| check(&format!("{}:{arguments}", kind.name), None);
+        let accepts = |target: &Target| check(&target.spec(&kind.name), target.victim());
+        let own = system.custom_faults().iter().find(|fault| fault.name == kind.name);
+        let mut targets = match own {
+            Some(own) if own.target.as_deref() == Some("primaries") && replicas == 1 => {
+                return Err("a lone node has nobody to hand its leadership to".into());
+            }
+            Some(own) if own.destructive && replicas == 1 => {
+                return Err("a lone node has the only copy of the data".into());
+            }
+            Some(own) if own.target.as_deref() == Some("primaries") => vec![Target::LEADER],
+            Some(own) if own.scripts.len() < replicas => vec![Target::Default],
+            _ => Target::all_for(kind.usage, replicas),
+        };
+        let operation = own.and_then(|own| own.operation).filter(|_| kind.instantaneous);
+        if operation.is_some() && targets.contains(&Target::FOLLOWER) {
+            targets.push(Target::SameNode);
+        }
+        let at_crash_points = takes("victim after untried any");
+        match kind.usage {
+            Usage::NoFault => return Ok(None),
+            Usage::Damage | Usage::Erasure(_) if !plan.system.guarantees.damage => {
+                return Err("the guarantee `damage` is waived".into());
+            }
+            Usage::Damage | Usage::Erasure(_) if replicas < 3 => {
+                return Err("only a minority is damaged, which takes three replicas".into());
+            }
+            Usage::Series => check(&kind.name, None)?,
+            Usage::AtCrashPoints => at_crash_points.clone()?,
+            _ if targets.iter().any(|target| accepts(target).is_ok()) => {}
+            _ => targets.iter().rev().try_for_each(accepts)?,
+        }
+        targets.retain(|target| accepts(target).is_ok());
+        let takes_skew = kind.family == FaultFamily::Clock && takes("jump=1s:victim").is_ok();
+        Ok(Some(Self {
+            name: kind.name.clone(),
+            family: kind.family,
+            usage: kind.usage,
+            targets,
+            is_event: kind.instantaneous,
+            operation,
+            skews: if takes_skew { Skew::ALL.into() } else { Vec::new() },
+            at_crash_points: at_crash_points.is_ok(),
+            at_first_start: takes("first-start after untried any").is_ok(),
+        }))
+    }
+
+    /// The name of this fault's move on a target in the ledger: `kill on leader`.
+    pub(super) fn move_name(&self, target: Target) -> String {
+        format!("{} on {}", self.name, target.name())
+    }
+
+    /// Whether the fault can hit any nodes, whatever else happens to them.
+    pub(super) const fn is_plain(&self) -> bool {
+        matches!(self.usage, Usage::AnyNodes | Usage::Links(_))
+    }
+
+    /// Whether the fault needs the network for itself. Its healing is proven with pings, which a
+    /// second such fault would hold up.
+    pub(super) const fn holds_network(&self) -> bool {
+        matches!(self.usage, Usage::Links(_))
+    }
+
+    /// Whether the fault leaves its nodes serving, so that it can stay while other moves come and go.
+    pub(super) const fn lingers(&self) -> bool {
+        matches!(self.family, FaultFamily::Clock | FaultFamily::Packets)
+    }
+
+    /// Whether the fault lasts, and leaves its node's machine able to take a command.
+    pub(super) fn leaves_machine_up(&self) -> bool {
+        !self.is_event && (self.is_plain() || self.usage == Usage::OneNode)
+    }
+}
+
+impl Target {
+    pub(super) const LEADER: Self = Self::Node(Victim::Leader);
+    pub(super) const FOLLOWER: Self = Self::Node(Victim::Follower);
+
+    /// Returns the targets that a usage allows among this many replicas.
+    fn all_for(usage: Usage, replicas: usize) -> Vec<Self> {
+        let by_events = [Victim::Returned, Victim::FurthestBehind, Victim::FormerLeader];
+        let mut targets = vec![Self::LEADER, Self::FOLLOWER];
+        match usage {
+            Usage::NoFault | Usage::AtCrashPoints | Usage::Series => {
+                targets.clear();
+            }
+            Usage::Alone | Usage::Damage | Usage::Erasure(_) => {}
+            Usage::OneNode => targets.extend(by_events.map(Self::Node)),
+            Usage::Minority => targets.push(Self::SameNode),
+            Usage::AnyNodes => {
+                targets.extend(by_events.map(Self::Node));
+                targets.extend([Self::SameNode, Self::Followers, Self::Majority, Self::All]);
+            }
+            Usage::Links(shapes) => {
+                targets.extend(by_events.map(Self::Node));
+                targets.extend([Self::SameNode, Self::Link]);
+                targets.extend(shapes.iter().map(|shape| Self::Shape(shape)));
+            }
+        }
+        if replicas == 1 {
+            targets.retain(|target| matches!(*target, Self::FOLLOWER | Self::SameNode));
+        }
+        targets
+    }
+
+    /// The rule for the victim that the target refers to, unless it keeps the one there is.
+    pub(super) const fn victim(self) -> Option<Victim> {
+        match self {
+            Self::Node(rule) => Some(rule),
+            Self::Followers => Some(Victim::Leader),
+            Self::SameNode | Self::Role(_) => None,
+            _ => Some(Victim::Follower),
+        }
+    }
+
+    /// The specification of a fault on this target. `fault` may end with an option.
+    pub(super) fn spec(self, fault: &str) -> String {
+        let argument = match self {
+            Self::Node(_) | Self::SameNode => "victim",
+            Self::Followers | Self::Majority => "others",
+            Self::Link => "victim/partners",
+            Self::All | Self::Shape(_) | Self::Role(_) => self.name(),
+            Self::Default => return fault.into(),
+        };
+        format!("{fault}:{argument}")
+    }
+
+    /// The number of replicas that a disruptive fault on this target is known to take out of service.
+    pub(super) const fn size(self, replicas: usize) -> usize {
+        match self {
+            Self::Node(_) | Self::Default => 1,
+            Self::Followers | Self::Majority => replicas - 1,
+            Self::All => replicas,
+            Self::SameNode | Self::Link | Self::Shape(_) | Self::Role(_) => 0,
+        }
+    }
+
+    /// The target's name in the ledger.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Node(Victim::Leader) => "leader",
+            Self::Node(Victim::Follower) => "follower",
+            Self::Node(Victim::Returned) => "returned",
+            Self::Node(Victim::FurthestBehind) => "furthest-behind",
+            Self::Node(Victim::FormerLeader) => "former-leader",
+            Self::SameNode => "same-node",
+            Self::Followers => "followers",
+            Self::Majority => "majority",
+            Self::All => "all",
+            Self::Link => "link",
+            Self::Shape(shape) => shape,
+            Self::Role(role) => role.keyword(),
+            Self::Default => "default",
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The situation in which a fault outlasts every timer, under a load that goes on as usual.
+
+use deposed_core::FaultFamily;
+use deposed_core::scenario::Condition;
+
+use super::moves::weight;
+use super::planner::Planner;
+use crate::validate::floor::{LongFault, Part};
+use crate::validate::layout::{Fault, Target};
+use crate::validate::trial::Topic;
+
+/// Plays one of the floor's long faults again.
+pub(super) fn any(p: &mut Planner<'_>) {
+    one_of(p, |_| true);
+}
+
+/// Plays one of the long faults that `suits` accepts, and returns whether the walk has any. Unlike in
+/// the floor, every fault of a family gets its turn, and a follower's partition can have any shape.
+pub(super) fn one_of(p: &mut Planner<'_>, suits: impl Fn(&LongFault) -> bool) -> bool {
+    let mut all = LongFault::all(p.layout);
+    all.retain(|long| suits(long) && long.parts.iter().all(|it| !moves(p, *it, long).is_empty()));
+    let describe = |long: &LongFault| (long.name(), weight(long.target != Target::FOLLOWER));
+    let Some(long) = p.deal(Topic::Variant, all, describe) else { return false };
+    play(p, &long, true);
+    true
+}
+
+/// Plays a long fault and the calm after it. Unless it `varies`, each family has its plainest fault.
+pub(super) fn play(p: &mut Planner<'_>, long: &LongFault, varies: bool) {
+    p.aim_at(long.target);
+    for &(family, skew) in &long.parts {
+        let mut moves = moves(p, (family, skew), long);
+        if !varies || long.parts.len() > 1 {
+            moves.sort_by_key(|&(fault, _)| !fault.is_plain());
+            moves.truncate(1);
+        }
+        let describe = |(fault, target): &(&Fault, _)| (fault.move_name(*target), 1.0);
+        let Some((fault, target)) = p.deal(Topic::Move, moves, describe) else { continue };
+        let option = skew.and_then(|skew| p.timers.option(skew));
+        let injection = p.inject_with(fault, target, option, "");
+        // A removal and a return both go on in the background.
+        if family == FaultFamily::Membership {
+            p.wait([Condition::Fired(injection.name.clone())], p.failovers(4));
+            p.running.push(injection.name);
+        }
+    }
+    p.sleep(p.timers.long());
+    p.await_progress();
+    while let Some(latest) = p.active.last().cloned() {
+        p.heal(&latest);
+    }
+    p.recover();
+    p.sleep(p.timers.calm());
+}
+
+/// Returns the moves that can be one part of a long fault.
+fn moves<'a>(p: &Planner<'a>, part: Part, long: &LongFault) -> Vec<(&'a Fault, Target)> {
+    let mut moves = Vec::new();
+    for fault in p.faults.iter().filter(|it| long.can_use(it, part)) {
+        moves.push((fault, long.target));
+        if long.target == Target::FOLLOWER {
+            let cuts =
+                fault.targets.iter().filter(|it| matches!(it, Target::Link | Target::Shape(_)));
+            moves.extend(cuts.map(|&target| (fault, target)));
+        }
+    }
+    moves
+}

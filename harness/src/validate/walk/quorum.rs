@@ -1,0 +1,119 @@
+//! The situations that put a quorum to the test.
+//!
+//! Moves that are dealt one by one rarely form these sequences, because the chances of their parts
+//! multiply. So a situation fixes the shape of a few moves, and leaves the rest open.
+
+use deposed_core::FaultFamily::{Crash, Partition, Pause, PowerLoss};
+use deposed_core::scenario::{Condition, Load, Role};
+use rand::seq::IndexedRandom;
+
+use super::crash_points;
+use super::moves::{self, Relation, Work};
+use super::planner::Planner;
+use crate::validate::layout::{Fault, Target};
+
+/// One leader after another is removed, and each returns only when its successor has gone. With two
+/// leaders in a row that never meet, the node in between is all that links their majorities. This is
+/// the shape of figure 8 in the Raft paper (Ongaro and Ousterhout, 2014).
+pub(super) fn succession(p: &mut Planner<'_>) {
+    // Only a leader that is cut off goes on taking requests.
+    let mut families = vec![(Partition, 4), (Crash, 2), (Pause, 1), (PowerLoss, 1)];
+    families.retain(|&(family, _)| p.plain(family).is_some() && p.layout.can_move_leader);
+    // With only a few writes in each term, none covers up another.
+    let work = (!p.sometimes()).then_some(Work::FewWrites);
+    let mut relation = Relation::AfterRecovery;
+    for _ in 0..p.count(2, 7) {
+        let Ok(&(family, _)) = families.choose_weighted(p.rng, |it| it.1) else { return };
+        // There is only one partition at a time, so a crash keeps its victim away until the next.
+        let is_cut_off = p.active.iter().any(|it| it.fault.holds_network());
+        if let Some(kill) = p.plain(Crash).filter(|_| family == Partition && is_cut_off) {
+            p.inject(kill, Target::LEADER);
+            p.heal_where(|it| it.fault.holds_network());
+        }
+        moves::make(p, relation, work, |fault, target| {
+            fault.is_plain() && fault.family == family && target == Target::LEADER
+        });
+        relation = Relation::Swap;
+    }
+}
+
+/// A majority goes down at once, and mostly has to carry on from what it comes back with. Data that
+/// only a minority loses would be replaced by the others.
+pub(super) fn outage(p: &mut Planner<'_>) {
+    let may_pause = p.sometimes();
+    let is_outage = |fault: &Fault, target| {
+        (matches!(fault.family, Crash | PowerLoss) || may_pause && fault.family.is_disruptive())
+            && matches!(target, Target::Followers | Target::Majority | Target::All)
+    };
+    if !moves::make(p, Relation::AfterRecovery, None, is_outage) {
+        return;
+    }
+    // The one node that is left goes before the others return.
+    let mut swaps = moves::on(p, Target::Majority, |it| it.family.is_disruptive());
+    swaps.retain(|_| p.away() < p.layout.replicas);
+    if let Some(&(fault, _)) = swaps.choose(p.rng).filter(|_| !p.sometimes()) {
+        let last = p.inject(fault, Target::FOLLOWER);
+        p.heal_all_but(&last);
+        moves::dwell(p, &last, None, false);
+    }
+    moves::carry_on(p);
+}
+
+/// Nodes that lag have to learn from one that has just been through a fault. The harm to one follower
+/// rarely shows, because the leader has the same data and repairs it. Here the leader goes first:
+///
+/// ```text
+/// laggard  ──×                         ┌──  learns from the victim
+/// victim   ──────── fault ── writes ───┴──
+/// leader   ─────────────────────────×
+/// ```
+pub(super) fn relay(p: &mut Planner<'_>) {
+    let is_possible = p.layout.can_move_leader && p.layout.replicas > 2;
+    let Some(kill) = p.plain(Crash).filter(|_| is_possible) else { return };
+    // With all spares down, every write needs the victim. With one, the victim can miss some too.
+    let is_bare_quorum = p.layout.replicas < 5 || p.coin();
+    p.aim_at(Target::FOLLOWER);
+    let lag =
+        p.inject(kill, if is_bare_quorum { Target::Role(Role::Spares) } else { Target::FOLLOWER });
+    if !is_bare_quorum {
+        p.aim_at(Target::FOLLOWER);
+    }
+    p.write(Load::Normal, 3, 100);
+    for _ in 0..p.count(1, 4) {
+        if !(p.sometimes() && crash_points::strike_at_work(p)) {
+            trouble_victim(p, is_bare_quorum);
+        }
+        p.heal_all_but(&lag);
+        p.await_ready(Role::Victim);
+        if p.coin() {
+            p.write(Load::Normal, 1, 50);
+        }
+    }
+    if !is_bare_quorum {
+        p.lead(Role::Victim);
+        return p.sleep_briefly();
+    }
+    // Memory may hold what the disk lacks.
+    if let Some(power_loss) = p.plain(PowerLoss).filter(|_| p.coin()) {
+        p.inject(power_loss, Target::FOLLOWER);
+    }
+    let partners = p.inject(kill, Target::Role(Role::Partners));
+    p.heal_all_but(&partners);
+    p.await_ready(Role::Spares);
+    p.write(Load::Normal, 3, 50);
+}
+
+/// Injects a fault on the victim, and keeps it for some writes if there can be any.
+fn trouble_victim(p: &mut Planner<'_>, is_bare_quorum: bool) {
+    let troubles = moves::on(p, Target::FOLLOWER, |it| it.leaves_machine_up() || it.is_event);
+    let Some((fault, target)) = moves::deal(p, Relation::Overlap, troubles) else { return };
+    let trouble = p.inject(fault, target);
+    if fault.is_event {
+        p.wait([Condition::Done(trouble.name)], p.failovers(2));
+    } else if is_bare_quorum && fault.family.is_disruptive() {
+        p.sleep_briefly();
+    } else {
+        let count = p.count(1, 100);
+        p.wait([Condition::Writes(count)], p.failovers(1));
+    }
+}
