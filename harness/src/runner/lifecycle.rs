@@ -25,8 +25,10 @@ use super::deployment::{Deployment, all, connect, on_each};
 use super::follower::{Follower, Observed};
 use super::machines::Machines;
 use super::monitor::Monitor;
+use super::result::{FAIL_FAST, RunResult};
 use super::shutdown::{self, CheckedRun};
 use super::{audit_logs, evidence, first_start, node_lock};
+use crate::Failure;
 use crate::analysis::online;
 use crate::cluster::inventory::{ClockOwner, NodeSpec};
 use crate::event::{Event, Events};
@@ -37,10 +39,6 @@ use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::panic::catch_async_panic;
 use crate::plan::Test;
 use crate::run_dir::{RunDir, RunRecord, RunStatus, SystemFiles};
-use crate::{Failure, exit};
-
-/// The cause of a run's early end when the online checker has found a violation.
-pub(crate) const FAIL_FAST: &str = "a violation";
 
 /// The condition under which the system is left running after a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -51,34 +49,6 @@ pub enum Keep {
     OnViolation,
     /// Always keep it
     Always,
-}
-
-/// The result of a run.
-#[derive(Debug, Default)]
-pub struct RunResult {
-    /// The way in which the run ended.
-    pub ending: Ending,
-    /// The verdict, if the history was checked.
-    pub verdict: Option<Verdict>,
-    /// The summary for a terminal.
-    pub summary: Vec<Line>,
-    /// Whether the run was refused because one of its faults cannot work on these nodes. The
-    /// ending has the reason.
-    pub unsupported: bool,
-}
-
-impl RunResult {
-    /// The process exit code. A violation takes precedence over the way the run ended.
-    pub fn exit_code(&self) -> u8 {
-        match (&self.ending, self.verdict) {
-            (_, Some(Verdict::Invalid)) => exit::INVALID,
-            (Ending::Bug { .. }, _) => exit::BUG,
-            (Ending::Infrastructure { .. }, _) => exit::INFRASTRUCTURE,
-            (Ending::Interrupted { by }, _) if by == "SIGTERM" => exit::TERMINATED,
-            (Ending::Interrupted { by }, _) if by != FAIL_FAST => exit::INTERRUPTED,
-            (_, verdict) => verdict.map_or(exit::UNKNOWN, exit::of),
-        }
-    }
 }
 
 /// Runs a test on `nodes`, records it in `dir`, checks it and cleans up.

@@ -15,6 +15,7 @@ mod machines;
 mod monitor;
 mod node_lock;
 mod replicas;
+mod result;
 mod shutdown;
 
 pub use crate::plan::lab_requirements;
@@ -22,5 +23,6 @@ pub use conformance::{Conformance, ConformanceCheck, check_conformance};
 pub use deployment::connect;
 pub use heal::heal;
 pub use lab::start_lab;
-pub(crate) use lifecycle::FAIL_FAST;
-pub use lifecycle::{Keep, RunResult, heal_advice, run};
+pub use lifecycle::{Keep, heal_advice, run};
+pub(crate) use result::FAIL_FAST;
+pub use result::RunResult;

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 
 use super::deployment::{Deployment, on_each};
 use super::follower::Follower;
-use super::lifecycle::RunResult;
+use super::result::RunResult;
 use crate::Failure;
 use crate::analysis::analyze;
 use crate::event::Events;

@@ -3,12 +3,16 @@
 //! A [`Night`] is one execution of a suite, at whatever hour. [`Triage`] compares the nights of one
 //! suite, and every report on a suite is rendered from it.
 
+mod cell;
 mod known_issue;
 mod night;
+mod reopen;
 #[cfg(test)]
 mod tests;
 mod triage;
 
-pub use known_issue::{KnownIssue, Occurrence, reopen_known_issues};
-pub use night::{CellResult, CellStatus, Night, RunSummary, TestedConfig};
+pub use cell::{CellResult, CellStatus, RunSummary, TestedConfig};
+pub use known_issue::{KnownIssue, Occurrence};
+pub use night::Night;
+pub use reopen::reopen_known_issues;
 pub use triage::{FindingState, Sighting, TrackedFinding, Triage};

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::known_issue::{KnownIssue, Occurrence, first_without_faults, growth};
-use super::night::{CellResult, CellStatus, Night, RunSummary};
+use super::cell::{CellResult, CellStatus, RunSummary};
+use super::known_issue::{KnownIssue, Occurrence};
+use super::night::Night;
+use super::reopen::{first_without_faults, growth};
 use crate::{FindingRecord, HitRate, Signature};
 
 /// The state of a finding after a night, most urgent first.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::error::{SystemError, run_step};
 use super::image::ServiceImage;
 use super::node_state::NodeState;
 use super::port::ServicePort;
+use super::status::Process;
 use super::termination::Termination;
 use crate::{Command, Node, ProbeError, Remote, quote};
 
@@ -88,15 +88,6 @@ pub enum Readiness {
     Command(String),
     /// [`crate::System::probe`] succeeds.
     Client,
-}
-
-/// A process on a node. The start time distinguishes it from later users of the same pid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Process {
-    /// The pid in the node's pid namespace.
-    pub pid: u32,
-    /// The start time in clock ticks since boot: field 22 of `/proc/PID/stat`.
-    pub start_ticks: u64,
 }
 
 /// The live processes of a service.

@@ -13,12 +13,12 @@ mod port;
 mod status;
 mod termination;
 
-pub use control::{Process, ProcessSet, Readiness, Service};
+pub use control::{ProcessSet, Readiness, Service};
 pub use error::{SystemError, run_step};
 pub use image::{ImageMount, ServiceImage};
 pub use lifecycle::preflight_services;
 pub use node_state::NodeState;
 pub use packages::Package;
 pub use port::ServicePort;
-pub use status::{Exit, ExitStatus, ServiceStatus};
+pub use status::{Exit, ExitStatus, Process, ServiceStatus};
 pub use termination::Termination;
