@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::findings::{Finding, Status};
-use crate::{Assessment, Signature};
+use crate::{Assessment, Impact, Signature};
 
 /// All occurrences in one run that have the same signature.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -16,6 +16,8 @@ pub struct FindingRecord {
     pub signature: Signature,
     /// The effect on the verdict.
     pub severity: Severity,
+    /// The harm to the store's users.
+    pub impact: Impact,
     /// The number of occurrences.
     pub count: u64,
     /// The names of the faults that can have caused the first occurrence, because they began
@@ -44,8 +46,9 @@ pub enum Severity {
 
 impl FindingRecord {
     /// Creates the record of one occurrence, of whose circumstances nothing is known.
-    pub const fn new(signature: Signature, severity: Severity) -> Self {
-        Self { signature, severity, count: 1, faults: Vec::new(), workload: None, first_ms: None }
+    pub fn new(signature: Signature, severity: Severity) -> Self {
+        let (impact, faults) = (Impact::of_kind(&signature.anomaly.as_str().into()), Vec::new());
+        Self { signature, severity, impact, count: 1, faults, workload: None, first_ms: None }
     }
 
     /// Returns whether the finding makes its run `invalid`.
@@ -89,6 +92,7 @@ impl Assessment<'_> {
                 Status::Waived(_) => Severity::Waived,
                 Status::Permitted => Severity::Permitted,
             },
+            impact: self.impact(finding),
             count: finding.count,
             workload: finding.workload.map(Into::into),
             first_ms: dated.map(|time| time / 1_000_000),

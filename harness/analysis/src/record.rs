@@ -35,6 +35,9 @@ pub struct RunRecord {
     /// The disks that were full without a fault, each as a noun phrase.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub full_disks: Vec<String>,
+    /// The files with the stack traces of a store that had stopped serving, relative to the run directory.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stacks: Vec<String>,
     /// The load of the busiest machine in the last minute of the run, if every node told its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<MachineLoad>,

@@ -71,33 +71,6 @@ impl Signature {
             && (self.message.is_some() || self.guarantee() == other.guarantee())
     }
 
-    /// Returns whether another has the same symptom, or may follow from this one. A store that has
-    /// lost data serves stale reads too, but a stale read explains no loss.
-    pub fn accounts_for(&self, other: &Self) -> bool {
-        let (own, others) = (self.depth(), other.depth());
-        self.has_symptom_of(other) || own.zip(others).is_some_and(|(own, others)| own < others)
-    }
-
-    /// Returns a key that puts the worst first, and a cause before its consequences.
-    pub fn rank(&self) -> (u8, Guarantee) {
-        (self.depth().unwrap_or(1), self.guarantee())
-    }
-
-    /// Orders the symptoms in the data by their distance from a cause. Others have no such relation.
-    fn depth(&self) -> Option<u8> {
-        use Guarantee::*;
-        match self.guarantee() {
-            Durability => Some(0),
-            Convergence | OneLeader => Some(1),
-            LinearizableReads | WritesOnce | Integrity => Some(2),
-            Linearizability | Isolation | CounterBounds | Fifo | ChangeEvents | MutualExclusion => {
-                Some(3)
-            }
-            Fencing => Some(4),
-            _ => None,
-        }
-    }
-
     /// Returns whether a word that the user gave is the anomaly's name or the id.
     pub fn matches(&self, name_or_id: &str) -> bool {
         self.anomaly == name_or_id || self.id() == name_or_id

@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_checkers::DualLeaderWindow;
+use deposed_core::FaultFamily;
 use deposed_history::fencing::STALE_TOKEN;
 use deposed_history::{
-    Call, Failover, History, Injection, Leadership, Position, Server, failovers, groups, leadership,
+    Call, Failover, History, Injection, Leadership, Outcome, Position, Server, failovers, groups,
+    leadership,
 };
 
+use crate::faults::acts_as;
 use crate::interval::{Interval, SECOND};
 use crate::leadership::{
     DoubleClaim, EpochRegression, GroupWrites, acknowledged_writes, double_claims,
@@ -172,7 +175,7 @@ impl Timeline {
             let is_outage = |gap| group.as_ref().is_some_and(|group| group.is_outage(gap));
             timeline.add_failover(change, next, faults, gaps, is_outage, through_successor);
         }
-        timeline.attribute_losses();
+        timeline.attribute_losses(history, faults);
         timeline
     }
 
@@ -224,14 +227,31 @@ impl Timeline {
         });
     }
 
-    /// Assigns each lost write to the failover that deposed the leader that acknowledged it.
-    fn attribute_losses(&mut self) {
-        for write in self.lost.values() {
+    /// Assigns each lost write to the failover that deposed the leader that acknowledged it, unless a
+    /// later fault is the likelier cause: one that destroys data, and up to which the successor's writes
+    /// of the same kind were lost as well.
+    fn attribute_losses(&mut self, history: &History, faults: &[Injection]) {
+        let kind = |at: Position| (history.op(at).workload(), history.op(at).f());
+        let mut survivors: BTreeMap<_, Vec<u64>> = BTreeMap::new();
+        for call in history.calls().iter().filter(|call| call.outcome() == Outcome::Ok) {
+            let at = call.invocation();
+            if !self.lost.is_empty() && !self.lost.contains_key(&at) {
+                survivors.entry(kind(at)).or_default().push(history.op(at).time());
+            }
+        }
+        let destroys = |fault: &&Injection| {
+            acts_as(fault, FaultFamily::PowerLoss) || acts_as(fault, FaultFamily::Damage)
+        };
+        for (&at, write) in &self.lost {
             let failover = (self.failovers.iter_mut())
                 .filter(|f| !write.named_by_reply || f.change.from.node == write.node)
                 .filter(|f| f.tenure.distance(write.time) <= POLL_LAG)
                 .min_by_key(|f| f.tenure.distance(write.time));
-            if let Some(failover) = failover {
+            let Some(failover) = failover else { continue };
+            let survivors = survivors.get(&kind(at)).map_or(&[][..], Vec::as_slice);
+            let next = survivors.partition_point(|&time| time < failover.change.time);
+            let all_lost = failover.change.time..survivors.get(next).copied().unwrap_or(u64::MAX);
+            if !faults.iter().filter(destroys).any(|fault| all_lost.contains(&fault.begin.time)) {
                 failover.lost.push(write.time);
             }
         }

@@ -38,7 +38,8 @@ pub(super) struct Args {
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     if let Some((path, finding)) = find_finding(&args.replay.results.results, &args.run) {
         let flags = &args.replay.run_args;
-        return super::validate::reduce(&path, finding.first_trial, args.budget, flags, registry);
+        let key = crate::validate::trial::FindingKey::of(&finding);
+        return super::validate::reduce(&path, key, args.budget, flags, registry);
     }
     args.replay.with_run(&args.run, registry, |dir, run_args, cluster, interrupt| {
         let (finding, runs) = (args.replay.finding.clone(), args.runs.into());

@@ -64,14 +64,14 @@ pub(super) fn is_hung(results: &Results) -> bool {
 }
 
 /// Saves the stacks of each running service that declares how, as
-/// `evidence/<node>/<service>-stacks.txt`. Returns their number, and a message for each failure.
+/// `evidence/<node>/<service>-stacks.txt`. Returns those paths, and a message for each failure.
 ///
 /// All nodes are asked, because the one that fails its clients may be waiting for another.
 pub(super) async fn keep_stacks(
     Deployment { cluster, system }: &Deployment,
     dir: &RunDir,
     redactor: &Redactor,
-) -> (usize, Vec<String>) {
+) -> (Vec<String>, Vec<String>) {
     let results = on_each(cluster, |remote| async move {
         let mut results = Vec::new();
         for service in system.services(remote.node()) {
@@ -81,12 +81,16 @@ pub(super) async fn keep_stacks(
                 Ok(Some(text)) => save(remote, dir, &name, redactor.text(&text).as_bytes()),
                 Err(error) => Err(error.into()),
             };
-            results.push(saved.map_err(|error| format!("{name} was not kept: {error}")));
+            let path = format!("evidence/{}/{name}", remote.node().name);
+            results.push(saved.map(|()| path).map_err(|it| format!("{name} was not kept: {it}")));
         }
         results
     });
     let results: Vec<_> = results.await.into_values().flatten().collect();
-    (results.iter().flatten().count(), results.into_iter().filter_map(Result::err).collect())
+    (
+        results.iter().flatten().cloned().collect(),
+        results.into_iter().filter_map(Result::err).collect(),
+    )
 }
 
 async fn archive(remote: &dyn Remote, service: &Service, dir: &RunDir) -> anyhow::Result<()> {

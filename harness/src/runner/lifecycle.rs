@@ -225,7 +225,7 @@ impl Runner<'_> {
             return self.events.warn(format!("{name} was left running because of --keep"));
         }
         if result.verdict != Some(Verdict::Valid) {
-            self.keep_stacks().await;
+            self.keep_stacks(result).await;
         }
         let Deployment { cluster, system } = &self.deployment;
         if let Some(run) = self.checked.take() {
@@ -553,22 +553,29 @@ impl Runner<'_> {
         done(&format!("data directories kept in evidence/: {kept}"));
     }
 
-    /// Saves the stacks of a store that has stopped serving, until the next interrupt.
-    async fn keep_stacks(&mut self) {
+    /// Saves the stacks of a store that has stopped serving, until the next interrupt, and writes the
+    /// reports again so that they name the files.
+    async fn keep_stacks(&mut self, result: &mut RunResult) {
         let Deployment { cluster, system } = &self.deployment;
         let is_declared =
             cluster.nodes().flat_map(|node| system.services(node)).any(|it| it.stacks.is_some());
         if !is_declared || !self.dir.results().is_ok_and(|results| evidence::is_hung(&results)) {
             return;
         }
-        // A dump can look like a crash, or end the process, so the logs are not checked again.
-        self.checked = None;
+        // A dump can look like a crash, or end the process, so no more of the logs is collected.
+        let run = self.checked.take();
         let done = self.events.step("stacks");
         let keeping = evidence::keep_stacks(&self.deployment, self.dir, &self.test.redactor);
         let (kept, problems) =
             self.interrupt.unless(InterruptLevel::HealOnly, keeping).await.unwrap_or_default();
         problems.into_iter().for_each(|problem| self.events.warn(problem));
-        done(&format!("stack dumps kept in evidence/: {kept}"));
+        done(&format!("stack dumps kept in evidence/: {}", kept.len()));
+        let Some(run) = run.filter(|_| !kept.is_empty()) else { return };
+        let events = self.events.clone();
+        match spawn_blocking(move || run.add_stacks(kept, &events)).await {
+            Ok(Ok(again)) => *result = again,
+            _ => self.events.warn("the reports could not be updated to name the stack dumps"),
+        }
     }
 
     /// Completes the run directory, then checks it exactly as `deposed check` would.

@@ -40,6 +40,17 @@ impl CheckedRun {
         };
         Ok(RunResult { ending, verdict: Some(verdict), summary, ..RunResult::default() })
     }
+
+    /// Records the files with stack traces, and checks the run again.
+    pub(super) fn add_stacks(
+        &self,
+        stacks: Vec<String>,
+        events: &Events,
+    ) -> Result<RunResult, Failure> {
+        let record = RunRecord { stacks, ..self.dir.record()? };
+        self.dir.write_json("run.json", &record)?;
+        self.check(record.ending, events)
+    }
 }
 
 /// Stops the services with their `stop` commands, and adds what they logged to the `run`. If

@@ -87,6 +87,7 @@ fn summarize_scorecard(card: &Scorecard) -> RunSummary {
         let names = finding.faults.iter().filter_map(|spec| spec.split([':', '@', ' ']).next());
         FindingRecord {
             faults: BTreeSet::from_iter(names).into_iter().map(String::from).collect(),
+            impact: finding.impact,
             // How far a reduction gets differs from night to night.
             ..FindingRecord::new(
                 Signature { needs: None, ..finding.signature.clone() },
@@ -101,7 +102,7 @@ fn summarize_scorecard(card: &Scorecard) -> RunSummary {
         reason: card.title(),
         complete: card.judgement.interrupted.as_ref().is_none_or(|by| by == FAIL_FAST),
         is_validation: true,
-        gap: (card.verdict() == Verdict::Unknown).then(|| card.title()),
+        gap: card.shortfall(),
         findings: card.findings.iter().map(record).collect(),
         ..RunSummary::default()
     }

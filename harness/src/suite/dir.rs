@@ -189,7 +189,7 @@ impl SuiteDir {
     }
 
     fn evaluate_attempts(&self, cell: &Cell, attempts: &[Attempt]) -> Evaluation {
-        let Manifest { retries, known_issues, started, .. } = &self.manifest;
+        let Manifest { retries, known_issues, fail_on, started, .. } = &self.manifest;
         if cell.task == Task::Trials
             && attempts.last().is_some_and(|last| last.exit == Some(ChildExit::Code(exit::VALID)))
         {
@@ -202,7 +202,13 @@ impl SuiteDir {
         cell.expect.evaluate(attempts, *retries, |found, run| {
             let (subject, run) = (&cell.subject, Some(run));
             let occurrence = Occurrence { found, subject, run, date: started.date_naive() };
-            known_issues.iter().any(|issue| issue.covers(occurrence))
+            if known_issues.iter().any(|issue| issue.covers(occurrence)) {
+                CellStatus::Known
+            } else if fail_on.includes(found.impact) {
+                CellStatus::Failed
+            } else {
+                CellStatus::Tolerated
+            }
         })
     }
 
@@ -225,7 +231,7 @@ impl SuiteDir {
     pub(crate) fn exit_code(&self, status: CellStatus) -> u8 {
         let is_bug = |attempt: Attempt| attempt.exit == Some(ChildExit::Code(exit::BUG));
         match status {
-            CellStatus::Passed | CellStatus::Known => exit::VALID,
+            CellStatus::Passed | CellStatus::Known | CellStatus::Tolerated => exit::VALID,
             CellStatus::Failed | CellStatus::Missed => exit::INVALID,
             CellStatus::Unknown | CellStatus::NotRun => exit::UNKNOWN,
             CellStatus::Error
@@ -284,6 +290,7 @@ impl SuiteDir {
             in_progress,
             cells,
             known_issues: known_issues.clone(),
+            fail_on: self.manifest.fail_on,
         }
     }
 }

@@ -116,12 +116,13 @@ impl Expectation {
         if self.finds.is_empty() { "valid".into() } else { self.finds.join(" or ") }
     }
 
-    /// Evaluates attempts in order. `is_known` says whether a known issue covers an anomaly of a run.
+    /// Evaluates attempts in order. `status_of` says whether an unexpected anomaly of a run is `Known`,
+    /// `Tolerated` or `Failed`.
     pub(super) fn evaluate(
         &self,
         attempts: &[Attempt],
         retries: u32,
-        is_known: impl Fn(&FindingRecord, &RunSummary) -> bool,
+        status_of: impl Fn(&FindingRecord, &RunSummary) -> CellStatus,
     ) -> Evaluation {
         let mut state = Evaluation { detail: "never started".into(), ..Evaluation::default() };
         let mut cut_off = 0;
@@ -131,9 +132,12 @@ impl Expectation {
                 state.retries.push(state.detail.clone());
             }
             state.unexpected = run.iter().flat_map(|run| self.unexpected(run)).collect();
+            let worst =
+                run.iter().flat_map(|run| state.unexpected.iter().map(|it| status_of(it, run)));
+            let worst = worst.max().unwrap_or(CellStatus::Passed);
             (state.status, state.detail, state.finished) = match (run, exit) {
                 // A violation stands however the run ended, and no retry may replace it.
-                (Some(run), _) if state.unexpected.iter().any(|found| !is_known(found, run)) => {
+                _ if worst == CellStatus::Failed => {
                     (CellStatus::Failed, counts(&state.unexpected), true)
                 }
                 (
@@ -141,7 +145,10 @@ impl Expectation {
                     None | Some(ChildExit::Stopped | ChildExit::Code(..=exit::UNKNOWN)),
                 ) if run.complete => {
                     state.trials += 1;
-                    let (status, mut detail) = self.compare(run, &state.unexpected);
+                    let (mut status, mut detail) = self.compare(run, &state.unexpected);
+                    if status == CellStatus::Known {
+                        status = worst;
+                    }
                     if state.trials > 1 {
                         detail += &format!(" (run {} of {})", state.trials, self.trials_max());
                     }
@@ -204,7 +211,7 @@ impl Expectation {
         availability.into_iter().chain(failover).max_by_key(|(status, _)| *status)
     }
 
-    /// Evaluates a complete run whose only unexpected anomalies are the `known` ones.
+    /// Evaluates a complete run whose unexpected anomalies are `known`, or at least no failure.
     fn compare(&self, run: &RunSummary, known: &[FindingRecord]) -> (CellStatus, String) {
         let found =
             counts(run.findings.iter().filter(|one| self.finds.contains(&one.signature.anomaly)));
@@ -297,6 +304,9 @@ mod tests {
             ("", "bug", CellStatus::Error, true),
             ("", "a+cut valid", CellStatus::Failed, true),
             ("", "known", CellStatus::Known, true),
+            ("", "known+mild", CellStatus::Tolerated, true),
+            ("", "mild+gap", CellStatus::Unknown, true),
+            ("", "mild+a", CellStatus::Failed, true),
             ("", "known+a", CellStatus::Failed, true),
             ("", "known+gap", CellStatus::Unknown, true),
             ("", "known+cut", CellStatus::NotRun, false),
@@ -324,7 +334,11 @@ mod tests {
             let expectation: Expectation = toml::from_str(expect).unwrap();
             let parsed: Vec<_> = attempts.split_whitespace().map(attempt).collect();
             let state =
-                expectation.evaluate(&parsed, 1, |found, _| found.signature.anomaly == "known");
+                expectation.evaluate(&parsed, 1, |found, _| match &*found.signature.anomaly {
+                    "known" => CellStatus::Known,
+                    "mild" => CellStatus::Tolerated,
+                    _ => CellStatus::Failed,
+                });
             assert_eq!((state.status, state.finished), (status, finished), "{expect}: {attempts}");
         }
     }
@@ -332,7 +346,8 @@ mod tests {
     #[test]
     fn every_retry_keeps_its_reason() {
         let canary: Expectation = toml::from_str("finds = ['a']\nwithin = 2").unwrap();
-        let state = canary.evaluate(&["hung", "cut", "valid", "a"].map(attempt), 1, |_, _| false);
+        let state = canary
+            .evaluate(&["hung", "cut", "valid", "a"].map(attempt), 1, |_, _| CellStatus::Failed);
         assert_eq!(state.status, CellStatus::Passed);
         assert_eq!(state.retries, ["exceeded its timeout", "cut off before its end"]);
     }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use deposed_analysis::FailOn;
 use deposed_analysis::nightly::{KnownIssue, TestedConfig};
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,7 @@ pub(crate) struct Manifest {
     /// The number of infrastructure failures after which a cell is still tried again.
     pub(crate) retries: u32,
     pub(crate) known_issues: Vec<KnownIssue>,
+    pub(crate) fail_on: FailOn,
     /// The 1-based number of this shard, and the number of shards.
     pub(crate) shard: Option<(usize, usize)>,
     /// The cells of all shards, so that a merge notices a missing shard.
@@ -42,6 +44,7 @@ impl Manifest {
             budget: None,
             retries: 2,
             known_issues: Vec::new(),
+            fail_on: FailOn::Any,
             shard: None,
             cells: Vec::new(),
         }

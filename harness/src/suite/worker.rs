@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::attempt::{Attempt, summarize};
 use super::dir::{SuiteDir, try_lock, write_json};
-use super::manifest::Cell;
+use super::manifest::{Cell, Task};
 use crate::child::{self, ChildExit, GRACE};
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::run_dir::{RunDir, io_failure};
@@ -94,6 +94,9 @@ impl Worker<'_> {
                 .map_err(|error| Failure::usage(anyhow!(error)))?;
             // A cell's size of lab applies only if the suite has no cluster.
             args.retain(|arg| cluster.is_none() || !arg.starts_with("--lab-nodes="));
+            if cell.task == Task::Validate {
+                args.push(format!("--fail-on={}", self.dir.manifest.fail_on.as_str()));
+            }
             args.extend(cluster.iter().map(|(file, _)| format!("--cluster={}", file.display())));
             args.extend(self.settings.run_flags.iter().cloned());
             let exit = self.spawn(cell, &args, &run_dir)?;

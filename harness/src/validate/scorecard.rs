@@ -8,7 +8,7 @@ use std::time::Duration;
 use deposed_analysis::FindingRecord;
 use deposed_analysis::validation::{Column, Injected, Judgement, Scope, TrialResult};
 use deposed_checkers::Verdict;
-use deposed_core::{Effect, FaultFamily, FaultPlan, Operation, quote};
+use deposed_core::{Effect, FaultFamily, FaultPlan, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
 use deposed_report::scorecard::{self, Depth, Omission, SCORECARD_SCHEMA, Scorecard};
 
@@ -74,17 +74,15 @@ impl Validation<'_> {
         });
         let played = played.unwrap_or_default();
         // A bulk load is no fault.
-        let family = |name: &str| {
-            let is_load = |it: &Fault| it.name == name && it.operation == Some(Operation::Load);
-            (!self.faults().any(is_load)).then(|| self.store.family_of(name))
-        };
+        let family =
+            |name: &str| (!self.store.is_bulk_load(name)).then(|| self.store.family_of(name));
         let mut seen = BTreeSet::new();
         let faults = played.faults().filter(|it| family(FaultPlan::name_in(it)).is_some());
         let faults = Vec::from_iter(faults.filter(|it| seen.insert(*it)).map(String::from));
-        let mut symptoms = Vec::from_iter(finding.symptoms.iter().map(|it| &it.signature));
-        symptoms.sort_by_key(|it| (it.rank(), it.anomaly.clone()));
-        let mut symptoms = Vec::from_iter(symptoms.into_iter().map(|it| it.anomaly.clone()));
-        symptoms.dedup();
+        // Causes were added before their consequences.
+        let mut seen = BTreeSet::new();
+        let symptoms = finding.sightings.iter().map(|(_, it)| &it.signature.anomaly);
+        let symptoms = Vec::from_iter(symptoms.filter(|it| seen.insert(*it)).cloned());
         let run = ValidationDir::relative_run_path(record.number);
         let plan = format!("--plan={}", self.path.join(&run).display());
         let flags = [&plan].into_iter().chain(self.run_flags).map(|flag| quote(flag));
@@ -92,9 +90,12 @@ impl Validation<'_> {
         let described = scorecard::ScorecardFinding {
             signature: finding.signature(),
             title: String::new(),
+            impact: finding.impact(self.store),
+            takes: finding.faults_needed(self.store),
             symptoms,
             sighting: record.outcome.iter().map(|outcome| outcome.title.clone()).collect(),
-            first_trial: finding.key(),
+            first_trial: finding.key().trial,
+            position_in_trial: finding.key().position,
             found_after_seconds: finding
                 .first
                 .outcome

@@ -158,17 +158,20 @@ impl<'a> Search<'a> {
         Some(Trial { entries: walk.entries, ..Trial::new(Purpose::Floor, recipe, estimate) })
     }
 
-    /// The next follow-up of the finding that has had the fewest.
+    /// The next follow-up of the worst finding, or of the one among those that has had the fewest.
     fn follow_up(&self, findings: &[FindingGroup<'_>]) -> Option<Trial> {
-        let open = findings.iter().map(|finding| investigate(finding, self.records, self.store));
-        let open = open.filter_map(|open| {
+        let open = findings.iter().filter_map(|finding| {
+            let open = investigate(finding, self.records, self.store);
             // A simplification counts only once it has been repeated.
             let next = open.next?;
             let has_time = (next.estimate + self.overhead()) * (REPEATS as u32) < self.remaining;
-            Some((open.trials, if has_time { next } else { open.confirmation? }))
+            Some((
+                (finding.impact(self.store), open.trials),
+                if has_time { next } else { open.confirmation? },
+            ))
         });
         let fitting = open.filter(|(_, trial)| trial.estimate + self.overhead() <= self.remaining);
-        fitting.min_by_key(|(trials, _)| *trials).map(|(_, trial)| trial)
+        fitting.min_by_key(|(turn, _)| *turn).map(|(_, trial)| trial)
     }
 
     /// A lapse of progress is a violation only if it recurs, and a walk rarely does the same twice.

@@ -192,6 +192,12 @@ impl Store {
         plan
     }
 
+    /// Whether a fault is an operation that only adds load.
+    pub(super) fn is_bulk_load(&self, fault: &str) -> bool {
+        let mut faults = self.layouts.iter().flat_map(|layout| &layout.faults);
+        faults.any(|it| it.name == fault && it.operation == Some(deposed_core::Operation::Load))
+    }
+
     pub(super) fn family_of(&self, fault: &str) -> FaultFamily {
         let mut faults = self.layouts.iter().flat_map(|layout| &layout.faults);
         faults.find(|it| it.name == fault).map_or(FaultFamily::Other, |it| it.family)

@@ -8,28 +8,38 @@ use std::collections::BTreeSet;
 
 use deposed_analysis::FindingRecord;
 use deposed_analysis::validation::Column;
-use deposed_checkers::Guarantee::{self, Durability, LinearizableReads, WritesOnce};
+use deposed_checkers::Guarantee::{self, *};
 use deposed_core::FaultFamily;
 
 use super::store::Store;
 use super::trial::Record;
 
 /// A violation, with the precision of the workload that showed it.
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Symptom<'a> {
     pub(super) violation: &'a FindingRecord,
     /// Whether it is a loss, a duplicate or a stale read that cannot be one of the other two.
-    pub(super) is_exact: bool,
+    is_exact: bool,
 }
+
+/// The guarantees by the distance of their violations from a cause. A violation may follow from one in
+/// an earlier row of the same table: a store that has lost data serves stale reads too, but a stale
+/// read explains no loss.
+const DATA: &[&[Guarantee]] = &[
+    &[WritesOnce],
+    &[Durability],
+    &[Convergence, OneLeader],
+    &[LinearizableReads, Integrity],
+    &[Linearizability, Isolation, CounterBounds, Fifo, ChangeEvents, MutualExclusion, LeaseExpiry],
+    &[Fencing],
+];
+const SERVICE: &[&[Guarantee]] = &[&[NoCrash], &[Damage, Recovery], &[Progress]];
 
 impl<'a> Symptom<'a> {
     /// Returns the violations of a trial.
     pub(super) fn all_in(record: &'a Record, store: &Store) -> Vec<Self> {
         let symptom = |violation: &'a FindingRecord| {
-            let name = match &record.trial.recipe.workloads[..] {
-                [only] => Some(only),
-                _ => violation.workload.as_ref(),
-            };
+            let name = record.workload_of(violation);
             let is_exact = match violation.signature.guarantee() {
                 WritesOnce => true,
                 Durability | LinearizableReads => {
@@ -42,29 +52,40 @@ impl<'a> Symptom<'a> {
         record.violations().map(symptom).collect()
     }
 
-    /// Returns the worst of a trial's symptoms that does not follow from a duplicate beside it.
-    pub(super) fn main(symptoms: &[Self]) -> Option<Self> {
-        let duplicate = symptoms.iter().find(|it| it.guarantee() == WritesOnce);
-        let follows = |other: &Self| duplicate.is_some_and(|it| it.reverts(*other));
-        symptoms.iter().copied().min_by_key(|it| (follows(it), it.violation.signature.rank()))
+    /// Returns a key that puts a cause before its consequences.
+    pub(super) fn rank(self) -> Option<usize> {
+        self.row_in(DATA).or(self.row_in(SERVICE))
+    }
+
+    fn row_in(self, table: &[&[Guarantee]]) -> Option<usize> {
+        table.iter().position(|row| row.contains(&self.guarantee()))
     }
 
     /// Whether another is the same symptom, or may follow from this one. `is_beside` says whether the
     /// other's trial has this symptom too.
     pub(super) fn accounts_for(self, other: Symptom<'_>, is_beside: bool) -> bool {
-        let (own, others) = (&self.violation.signature, &other.violation.signature);
-        // The other's checker would have named this symptom, had it been the cause.
-        let is_ruled_out = other.is_exact && !(self.is_exact && is_beside);
-        own.has_symptom_of(others)
-            || own.accounts_for(others) && !is_ruled_out
-            || self.reverts(other)
+        let precedes = |table| match (self.row_in(table), other.row_in(table)) {
+            (Some(own), Some(others)) => own < others,
+            _ => false,
+        };
+        // Had this been the cause of an exact symptom, that symptom's checker would have named it.
+        let is_ruled_out = other.is_exact && !(self.guarantee() == Durability && is_beside);
+        self.violation.signature.has_symptom_of(&other.violation.signature)
+            || precedes(DATA) && !is_ruled_out
+            || precedes(SERVICE) && is_beside
     }
 
-    /// Whether this is a duplicate, and the other an old value that a duplicate may have put back.
-    pub(super) fn reverts(self, other: Symptom<'_>) -> bool {
-        self.guarantee() == WritesOnce
-            && matches!(other.guarantee(), Durability | LinearizableReads)
-            && !other.is_exact
+    /// Whether another is the same symptom, or an old value that this duplicate may have put back.
+    pub(super) fn is_like(self, other: Symptom<'_>) -> bool {
+        self.violation.signature.has_symptom_of(&other.violation.signature)
+            || self.guarantee() == WritesOnce
+                && matches!(other.guarantee(), Durability | LinearizableReads)
+    }
+
+    /// Returns a key that puts a trial with milder faults first.
+    pub(super) fn harshness_of(record: &Record) -> (usize, Option<Harshness>) {
+        let columns = record.columns();
+        (columns.len(), columns.into_iter().filter_map(Harshness::of).max())
     }
 
     /// Whether `faults` include the family that this symptom needs, or a harsher one with its effects.
@@ -88,7 +109,7 @@ impl<'a> Symptom<'a> {
 
 /// The levels of a fault's effect on a node. Each includes the effects of those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Harshness {
+pub(super) enum Harshness {
     LateMessages,
     NoMessages,
     Stall,

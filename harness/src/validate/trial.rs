@@ -8,6 +8,7 @@ use deposed_analysis::{FindingRecord, Gap, GuaranteeResult};
 use deposed_checkers::Verdict;
 use deposed_core::scenario::{Condition, Step};
 use deposed_core::{CrashPoint, Effect};
+use deposed_report::scorecard::ScorecardFinding;
 use serde::{Deserialize, Serialize};
 
 use crate::shrink::{Played, Recipe};
@@ -97,8 +98,20 @@ pub(crate) enum Purpose {
     FollowUp { finding: FindingKey },
 }
 
-/// The number of the trial that first showed a finding. A trial starts at most one.
-pub(crate) type FindingKey = usize;
+/// The violation that started a finding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct FindingKey {
+    /// The number of its trial.
+    pub(crate) trial: usize,
+    /// Its position among the violations of that trial.
+    pub(crate) position: usize,
+}
+
+impl FindingKey {
+    pub(crate) const fn of(finding: &ScorecardFinding) -> Self {
+        Self { trial: finding.first_trial, position: finding.position_in_trial }
+    }
+}
 
 /// The file `trials/NUMBER.json`, which is written when a trial starts and again when it ends.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -116,6 +129,14 @@ impl Record {
         let checked = self.outcome.iter().filter(|_| self.verdict().is_some());
         let findings = checked.flat_map(|outcome| &outcome.findings);
         findings.filter(|finding| finding.is_violation())
+    }
+
+    /// The workload in which one of its violations showed, if it belongs to one.
+    pub(super) fn workload_of<'a>(&'a self, violation: &'a FindingRecord) -> Option<&'a String> {
+        match &self.trial.recipe.workloads[..] {
+            [only] => Some(only),
+            _ => violation.workload.as_ref(),
+        }
     }
 
     /// The way in which the trial ended, if it has.

@@ -172,6 +172,8 @@ fn writes_that_fail_in_part_after_the_last_fault_are_not_valid() {
         .prints(&["writes kept failing", "read-only shard"]);
     let stacks = fs::read_to_string(sandbox.latest().join("evidence/n1/toy-stacks.txt")).unwrap();
     assert!(stacks.contains("goroutine 1"), "{stacks}");
+    let report = fs::read_to_string(sandbox.latest().join("report.md")).unwrap();
+    assert!(report.contains("evidence/n1/toy-stacks.txt"), "{report}");
     sandbox.run("check latest").exits(2);
 }
 

@@ -16,6 +16,7 @@ use deposed_history::{Coverage, Effect, Injection, coverage, injections};
 use crate::counts::Counts;
 use crate::findings::{self, Finding, Status};
 use crate::gap::Gap;
+use crate::impact::Impact;
 use crate::interval::Interval;
 use crate::metrics::Metrics;
 use crate::recovery::Recovery;
@@ -80,8 +81,11 @@ impl<'a> Assessment<'a> {
             crate::damage::attribute(finding, &run, &faults);
             crate::rollback::attribute(finding, run.plan, &faults);
         }
-        // That may have waived some, and violations come first.
-        findings.sort_by_key(|finding| finding.status != Status::Violation);
+        let recovery = Recovery::new(run.plan, run.record, run.history, run.crashes);
+        findings.sort_by_cached_key(|it| {
+            let status = (it.status != Status::Violation, it.status == Status::Permitted);
+            (status, Impact::in_run(it.kind, &run, &recovery))
+        });
         let service = Service::new(&run);
         let timeline = Timeline::new(&run, &faults, &service);
         let metrics = Metrics::new(&run, &service, &timeline, &findings);
@@ -90,7 +94,7 @@ impl<'a> Assessment<'a> {
             findings,
             guarantees: Vec::new(),
             gaps: Vec::new(),
-            recovery: Recovery::new(run.plan, run.record, run.history, run.crashes),
+            recovery,
             upgrade: Upgrade::new(&faults),
             faults,
             skipped_faults,
@@ -136,6 +140,11 @@ impl<'a> Assessment<'a> {
         let rows = self.guarantees.iter();
         rows.filter(|it| matches!(it.standing, Standing::NotChallenged { .. }))
             .map(|it| it.guarantee)
+    }
+
+    /// Returns the harm that a finding did in this run.
+    pub fn impact(&self, finding: &Finding<'_>) -> Impact {
+        Impact::in_run(finding.kind, &self.run, &self.recovery)
     }
 
     /// Returns the result of each checker.

@@ -15,6 +15,8 @@ pub enum CellStatus {
     Passed,
     /// It found only violations that are listed as known issues.
     Known,
+    /// Its other violations are milder than `--fail-on`.
+    Tolerated,
     /// Its run was inconclusive.
     Unknown,
     /// It has not run to its end.
@@ -30,12 +32,13 @@ pub enum CellStatus {
 
 impl CellStatus {
     /// All statuses, worst first.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Failed,
         Self::Missed,
         Self::Error,
         Self::NotRun,
         Self::Unknown,
+        Self::Tolerated,
         Self::Known,
         Self::Passed,
     ];
@@ -45,6 +48,7 @@ impl CellStatus {
         match self {
             Self::Passed => "passed",
             Self::Known => "known",
+            Self::Tolerated => "tolerated",
             Self::Unknown => "unknown",
             Self::NotRun => "not-run",
             Self::Error => "error",
@@ -55,7 +59,7 @@ impl CellStatus {
 
     /// Whether a suite can succeed with a cell of this status.
     pub fn is_green(self) -> bool {
-        self <= Self::Known
+        self <= Self::Tolerated
     }
 }
 

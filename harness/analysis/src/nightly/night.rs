@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::cell::{CellResult, CellStatus};
 use super::known_issue::{KnownIssue, Occurrence};
+use crate::{FailOn, Impact};
 
 /// One execution of a suite.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -25,6 +26,8 @@ pub struct Night {
     pub cells: Vec<CellResult>,
     /// The known issues that applied.
     pub known_issues: Vec<KnownIssue>,
+    /// The least impact of a finding that failed a cell.
+    pub fail_on: FailOn,
 }
 
 impl Night {
@@ -42,6 +45,11 @@ impl Night {
         let run = cell.runs.last();
         let (subject, date) = (&cell.subject, self.started.date_naive());
         cell.unexpected.iter().map(move |found| Occurrence { found, subject, run, date })
+    }
+
+    /// The impact of the worst finding that no cell expected, known issues included.
+    pub fn worst_impact(&self) -> Option<Impact> {
+        self.cells.iter().flat_map(|cell| &cell.unexpected).map(|found| found.impact).min()
     }
 
     /// Counts the cells that have a status.

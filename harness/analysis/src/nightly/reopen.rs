@@ -50,13 +50,21 @@ pub fn reopen_known_issues(nights: &mut [Night]) {
                 if departures.iter().all(Option::is_some)
                     && let Some(why) = departures.pop().flatten()
                 {
-                    reopened.push((index, position, occurrence.found.signature.clone(), why));
+                    let fails = night.fail_on.includes(occurrence.found.impact);
+                    let status = if fails { CellStatus::Failed } else { CellStatus::Tolerated };
+                    reopened.push((
+                        index,
+                        position,
+                        occurrence.found.signature.clone(),
+                        why,
+                        status,
+                    ));
                 }
             }
         }
     }
-    for (index, position, signature, why) in reopened {
-        reopen(&mut nights[index].cells[position], &signature, why);
+    for (index, position, signature, why, status) in reopened {
+        reopen(&mut nights[index].cells[position], &signature, why, status);
     }
 }
 
@@ -76,11 +84,11 @@ fn precedents_of<'a>(
     if earlier.is_empty() { covered(nights) } else { earlier }
 }
 
-fn reopen(cell: &mut CellResult, signature: &Signature, why: String) {
+fn reopen(cell: &mut CellResult, signature: &Signature, why: String, status: CellStatus) {
     let remark = format!("; {} is listed as known, but {why}", signature.anomaly);
     if cell.reopened.insert(signature.id(), why).is_none() {
         cell.detail += &remark;
-        cell.status = CellStatus::Failed;
+        cell.status = cell.status.max(status);
     }
 }
 

@@ -6,7 +6,7 @@ use super::cell::{CellResult, CellStatus, RunSummary};
 use super::known_issue::{KnownIssue, Occurrence};
 use super::night::Night;
 use super::reopen::{first_without_faults, growth};
-use crate::{FindingRecord, HitRate, Signature};
+use crate::{FindingRecord, HitRate, Impact, Signature};
 
 /// The state of a finding after a night, most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +79,16 @@ pub struct TrackedFinding<'a> {
 }
 
 impl TrackedFinding<'_> {
+    /// The impact of the latest sighting.
+    pub const fn impact(&self) -> Impact {
+        self.last.occurrence.found.impact
+    }
+
+    /// A key that puts the findings first which are still there, and of those the worst and the newest.
+    pub fn urgency(&self) -> impl Ord + use<> {
+        (self.state == FindingState::Gone, self.impact(), self.state, self.is_known())
+    }
+
     /// Whether a known issue tolerates the latest sighting.
     pub fn is_known(&self) -> bool {
         matches!(self.known_issue, Some((_, None)))
@@ -117,7 +127,7 @@ impl<'a> Triage<'a> {
             }
         }
         let mut findings: Vec<_> = groups.values().map(|seen| follow(seen, nights)).collect();
-        findings.sort_by_key(|finding| (finding.state, finding.is_known()));
+        findings.sort_by_key(TrackedFinding::urgency);
         Some(Self { latest, nights, findings })
     }
 

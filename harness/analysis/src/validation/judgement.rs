@@ -145,14 +145,17 @@ impl Judgement {
     /// Returns `invalid` if any trial is. Otherwise the validation is `valid` if it ran to its end,
     /// no trial casts doubt on the store, and every cell that can apply was challenged.
     pub fn verdict(&self) -> Verdict {
+        if self.invalid_trials > 0 { Verdict::Invalid } else { self.verdict_apart_from_findings() }
+    }
+
+    /// Returns `valid` or `unknown`: the verdict for a reader who accepts the violations that were found.
+    pub fn verdict_apart_from_findings(&self) -> Verdict {
         let has_evidence =
             self.guarantees.cells().any(|(.., cell)| matches!(cell, Cell::Held { .. }));
         let is_complete = self.interrupted.is_none()
             && self.untested_families.is_empty()
             && self.unchallenged().next().is_none();
-        if self.invalid_trials > 0 {
-            Verdict::Invalid
-        } else if has_evidence && is_complete && self.doubts.is_empty() {
+        if has_evidence && is_complete && self.doubts.is_empty() {
             Verdict::Valid
         } else {
             Verdict::Unknown

@@ -5,10 +5,12 @@
 
 mod injected;
 mod judgement;
+mod needs;
 mod table;
 #[cfg(test)]
 mod tests;
 
 pub use injected::Injected;
 pub use judgement::{Judgement, Scope, Suspicion, TrialResult, verdict_of_trial};
+pub use needs::FaultsNeeded;
 pub use table::{Cell, Column, GuaranteeTable, Row};

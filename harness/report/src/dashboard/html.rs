@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use deposed_analysis::Impact;
 use deposed_analysis::nightly::{
     CellResult, CellStatus, FindingState, Night, RunSummary, Sighting, TrackedFinding, Triage,
 };
@@ -23,7 +24,7 @@ pub const HEARTBEAT: TimeDelta = TimeDelta::minutes(5);
 /// Renders the dashboard as of the time `now`. Its links are relative to the results directory.
 pub fn dashboard(suites: &[Triage<'_>], now: DateTime<Utc>) -> String {
     let mut findings: Vec<_> = suites.iter().flat_map(|suite| &suite.findings).collect();
-    findings.sort_by_key(|finding| (finding.state, finding.is_known()));
+    findings.sort_by_key(|finding| finding.urgency());
     let cells = || {
         suites.iter().flat_map(|suite| suite.latest.cells.iter().map(|cell| (suite.latest, cell)))
     };
@@ -110,12 +111,15 @@ fn title(suites: &[Triage<'_>], problem_cells: usize) -> String {
         false => format!("The suite {} has a problem", night.suite),
     }));
     let findings = suites.iter().flat_map(|suite| &suite.findings);
-    parts.extend(match findings.filter(|finding| finding.state <= FindingState::Changed).count() {
-        0 if !parts.is_empty() => None,
-        0 if nights().any(|night| night.in_progress) => Some("No new findings so far".into()),
-        0 => Some("No new findings".into()),
-        1 => Some("1 new or changed finding".into()),
-        count => Some(format!("{count} new or changed findings")),
+    let news = findings.filter(|finding| finding.state <= FindingState::Changed);
+    parts.extend(match (news.clone().count(), news.map(TrackedFinding::impact).min()) {
+        (_, None) if !parts.is_empty() => None,
+        (_, None) if nights().any(|it| it.in_progress) => Some("No new findings so far".into()),
+        (_, None) => Some("No new findings".into()),
+        (1, Some(impact)) => Some(format!("1 new or changed finding, of {impact}")),
+        (count, Some(worst)) => {
+            Some(format!("{count} new or changed findings, the worst of {worst}"))
+        }
     });
     parts.extend(match problem_cells {
         0 => None,
@@ -178,6 +182,7 @@ fn square(status: CellStatus) -> Markup {
     let symbol = match status {
         CellStatus::Passed => "✓",
         CellStatus::Known => "K",
+        CellStatus::Tolerated => "T",
         CellStatus::Unknown => "?",
         CellStatus::NotRun => "–",
         CellStatus::Error => "!",
@@ -194,15 +199,17 @@ fn finding_row(finding: &TrackedFinding<'_>) -> Markup {
         FindingState::Gone => CellStatus::Passed,
         FindingState::Changed if finding.is_known() => CellStatus::Unknown,
         _ if finding.is_known() => CellStatus::Known,
+        _ if !night.fail_on.includes(finding.impact()) => CellStatus::Tolerated,
         FindingState::SeenBefore => CellStatus::Unknown,
-        FindingState::New | FindingState::Regressed | FindingState::Changed => CellStatus::Failed,
+        _ if finding.impact() == Impact::Safety => CellStatus::Failed,
+        FindingState::New | FindingState::Regressed | FindingState::Changed => CellStatus::Unknown,
     };
     html! {
         tr data-search={ (night.suite) " " (cell.name) " " (wording::title(finding)) " " (finding.state.as_str()) } data-attention[!colour.is_green()] {
             td.state { span.badge.(colour.as_str()) { (finding.state.as_str()) } }
             td {
                 a href=[href(cell)] { b { (signature.anomaly) } " in " (cell.subject) } " "
-                small { (night.suite) " · " code { (signature.id()) } }
+                small { (finding.impact()) " · " (night.suite) " · " code { (signature.id()) } }
                 @if let Some(detail) = signature.message.as_ref().or(signature.crash_point.as_ref()) {
                     br; code { (detail) }
                 } @else if let Some(entry) = glossary::anomaly(&signature.anomaly.as_str().into()) { br; small { (entry.meaning) } }

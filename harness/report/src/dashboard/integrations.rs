@@ -14,7 +14,7 @@ pub fn junit(triage: &Triage<'_>) -> String {
     for cell in &triage.latest.cells {
         let mut status = match cell.status {
             CellStatus::Passed => TestCaseStatus::success(),
-            CellStatus::Known => TestCaseStatus::skipped(),
+            CellStatus::Known | CellStatus::Tolerated => TestCaseStatus::skipped(),
             CellStatus::Failed | CellStatus::Missed => {
                 TestCaseStatus::non_success(NonSuccessKind::Failure)
             }
@@ -100,7 +100,8 @@ pub fn notification(triage: &Triage<'_>, base: &str) -> Option<String> {
     if lines.is_empty() && matches!(triage.nights, [.., Night { problem: Some(_), .. }, _]) {
         lines.push("the problem of the previous execution is gone".into());
     }
-    let findings = triage.findings.iter().filter(|finding| finding.is_news);
+    let fails = |impact| triage.latest.fail_on.includes(impact);
+    let findings = triage.findings.iter().filter(|it| it.is_news && fails(it.impact()));
     lines.extend(findings.map(|f| {
         format!("{}: {}{}", f.state.as_str(), wording::finding_line(f), link(f.last.cell))
     }));

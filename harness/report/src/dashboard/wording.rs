@@ -2,19 +2,30 @@
 
 use std::collections::BTreeSet;
 
+use deposed_analysis::Impact;
 use deposed_analysis::nightly::{
     CellResult, CellStatus, Night, RunSummary, Sighting, TrackedFinding,
 };
+
+use crate::text::counted;
 
 /// Returns when a night started, in UTC: `2026-01-05 02:00`.
 pub(super) fn date(night: &Night) -> String {
     night.started.format("%Y-%m-%d %H:%M").to_string()
 }
 
-/// Names a night's suite and label, and counts its cells.
+/// Names a night's suite and label, counts its cells, and says how bad its worst finding is.
 pub(super) fn headline(night: &Night) -> String {
     let label = night.label.iter().map(|label| format!(" at {label}"));
-    format!("{}{}: {}", night.suite, String::from_iter(label), tally(night))
+    let runs = night.cells.iter().map(|cell| cell.runs.len() as u64).sum();
+    let none = format!("no unexpected safety violation in {}", counted(runs, "run"));
+    let worst = match night.worst_impact() {
+        _ if runs == 0 => String::new(),
+        Some(Impact::Safety) => "; safety was violated".into(),
+        Some(impact) => format!("; {none}, and the worst finding is one of {impact}"),
+        None => format!("; {none}"),
+    };
+    format!("{}{}: {}{worst}", night.suite, String::from_iter(label), tally(night))
 }
 
 /// Counts the cells by status: `1 failed, 2 not-run, 9 passed`.
@@ -55,7 +66,8 @@ pub(super) fn title(finding: &TrackedFinding<'_>) -> String {
 
 /// Describes a finding and its past in one line.
 pub(super) fn finding_line(finding: &TrackedFinding<'_>) -> String {
-    let mut parts = Vec::from_iter(finding.change.clone());
+    let mut parts = vec![finding.impact().to_string()];
+    parts.extend(finding.change.clone());
     parts.push(finding.rate.with_interval());
     parts.extend(last_good(finding).map(|build| format!("last good {build}")));
     parts.push(format!("first bad {}", seen_in(&finding.first_bad)));

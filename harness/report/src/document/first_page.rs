@@ -117,6 +117,9 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
     }
     if let Some(finding) = report.main_finding() {
         facts.push(("What broke", what_broke(report, finding).into()));
+        if finding.status == Status::Violation {
+            facts.push(("Impact", text::sentence(text::impact(report.impact(finding))).into()));
+        }
         facts.push(("Under which fault", circumstances(report, finding).into()));
         facts.extend(crash_point(report, finding).map(|point| ("Crash point", point.into())));
         facts.push((
@@ -134,6 +137,8 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
         facts
             .extend(protection(report, finding).map(|protection| ("What prevents it", protection)));
     }
+    let stacks = &report.run.record.stacks;
+    facts.extend((!stacks.is_empty()).then(|| ("Stack traces", text::list(stacks).into())));
     facts.extend(report.upgrade_sentence().map(|upgrade| ("Upgrade", upgrade.into())));
     let unshown = report.verdict_caveats();
     facts.extend((!unshown.is_empty()).then(|| ("Not shown", unshown.join(" ").into())));

@@ -93,7 +93,7 @@ impl Report<'_> {
         let findings = self.findings.iter().enumerate();
         for (index, finding) in findings.filter(|(_, f)| f.status == Status::Violation) {
             let failovers = self.failover_sentence().filter(|_| lines.is_empty());
-            let impact = [sentence(&self.impact(finding))].into_iter().chain(failovers);
+            let impact = [sentence(&self.describe(finding))].into_iter().chain(failovers);
             lines.push(line(Vec::from_iter(impact).join(" ")));
             if let Some(example) = finding.examples.first().filter(|_| !self.repeats_witness(index))
             {

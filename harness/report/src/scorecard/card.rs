@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Utc};
-use deposed_analysis::Signature;
-use deposed_analysis::validation::Judgement;
+use deposed_analysis::validation::{FaultsNeeded, Judgement};
+use deposed_analysis::{FailOn, Impact, Signature};
 use deposed_checkers::Verdict;
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub struct Scorecard {
     /// The table of guarantees, and all else from which the verdict follows.
     #[serde(flatten)]
     pub judgement: Judgement,
-    /// The violations, one for each cause, in the order of their discovery.
+    /// The violations, one for each cause, the worst first.
     pub findings: Vec<ScorecardFinding>,
     /// The amount that was tried.
     pub depth: Depth,
@@ -60,12 +60,18 @@ pub struct ScorecardFinding {
     pub signature: Signature,
     /// One sentence that says what breaks and what that takes.
     pub title: String,
+    /// The harm to the store's users.
+    pub impact: Impact,
+    /// The faults that bring it about. Fewer may do, unless it is `reduced`.
+    pub takes: FaultsNeeded,
     /// The names of all anomalies that were counted for it, the worst first.
     pub symptoms: Vec<String>,
     /// The title of the report of its simplest trial, which has the figures.
     pub sighting: String,
     /// The number of the trial that first showed it.
     pub first_trial: usize,
+    /// Its position among the violations of that trial.
+    pub position_in_trial: usize,
     /// The time from the start of the validation to the first sighting, in seconds.
     pub found_after_seconds: u64,
     /// The workload that shows it.
@@ -146,5 +152,18 @@ impl Scorecard {
     /// Returns the verdict of the [`Judgement`].
     pub fn verdict(&self) -> Verdict {
         self.judgement.verdict()
+    }
+
+    /// Returns the verdict if findings that are milder than `fail_on` are accepted.
+    pub fn verdict_for(&self, fail_on: FailOn) -> Verdict {
+        match self.worst_impact() {
+            Some(worst) if !fail_on.includes(worst) => self.judgement.verdict_apart_from_findings(),
+            _ => self.verdict(),
+        }
+    }
+
+    /// Returns the impact of the worst finding, if there is one.
+    pub fn worst_impact(&self) -> Option<Impact> {
+        self.findings.iter().map(|finding| finding.impact).min()
     }
 }

@@ -57,6 +57,15 @@ impl Scorecard {
         }
     }
 
+    /// Says why the validation would not be `valid` even without its findings, if that is so.
+    pub fn shortfall(&self) -> Option<String> {
+        match (self.judgement.verdict_apart_from_findings(), self.verdict()) {
+            (Verdict::Valid, _) => None,
+            (_, Verdict::Unknown) => Some(self.title()),
+            _ => Some("apart from its findings, the store was not tested enough".into()),
+        }
+    }
+
     /// Explains why the search is incomplete, in whole sentences.
     pub(crate) fn caveats(&self) -> Vec<String> {
         let Judgement { interrupted, untested_families, doubts, .. } = &self.judgement;

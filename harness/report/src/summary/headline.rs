@@ -13,7 +13,7 @@ impl Report<'_> {
     /// writes lost when the leader was partitioned`.
     pub fn title(&self) -> String {
         let result = match self.main_finding() {
-            Some(finding) => self.impact(finding),
+            Some(finding) => self.describe(finding),
             None if self.verdict() == Verdict::Valid => {
                 format!("no violation found {}", self.scope())
             }
@@ -52,15 +52,15 @@ impl Report<'_> {
     }
 
     /// Describes the size of a finding and the faults around it.
-    pub(crate) fn impact(&self, finding: &Finding<'_>) -> String {
+    pub(crate) fn describe(&self, finding: &Finding<'_>) -> String {
         let nearby = finding.nearby_faults(&self.faults);
-        let mut impact = phrase(finding);
-        impact.extend(finding.workload.map(|name| format!(" in the {name} workload")));
+        let mut words = phrase(finding);
+        words.extend(finding.workload.map(|name| format!(" in the {name} workload")));
         let damage = self.faults.iter().find(|fault| Some(fault.id) == finding.damage);
         // Damage can show long afterwards, when the faults nearby say little.
         if let Some(damage) = damage {
             let nodes = text::list(&damage.nodes);
-            impact += &match corruption_of(damage).and_then(|option| option.split_once('=')) {
+            words += &match corruption_of(damage).and_then(|option| option.split_once('=')) {
                 Some(("flip", kind)) => format!(" after a bit flipped in {kind} on {nodes}"),
                 Some((_, kind)) => format!(" after {kind} was truncated on {nodes}"),
                 None if damage.fault == "wipe" => format!(" after the disk of {nodes} was emptied"),
@@ -69,12 +69,12 @@ impl Report<'_> {
             // The damage is related by time alone, so the faults nearby may be the cause instead.
             if !nearby.is_empty() && !nearby.contains(&damage) {
                 let active = finding.is_loss() || nearby.iter().any(|it| finding.overlaps(it));
-                impact += &format!(" and {}", text::fault::circumstance(&nearby, active));
+                words += &format!(" and {}", text::fault::circumstance(&nearby, active));
             }
         } else if self.faults.is_empty() {
-            impact += " without any fault";
+            words += " without any fault";
         } else if finding.precedes(&self.faults) {
-            impact += ", starting before the first fault";
+            words += ", starting before the first fault";
         } else if !nearby.is_empty() {
             // A node does not crash while it is down, but when it starts again.
             let is_restart = *finding.kind == AnomalyKind::CannotRestart
@@ -82,12 +82,12 @@ impl Report<'_> {
                     && nearby.iter().all(|fault| acts_as(fault, FaultFamily::Crash));
             let overlaps = nearby.iter().any(|fault| finding.overlaps(fault));
             let active = finding.is_loss() || overlaps && !is_restart;
-            impact += &format!(" {}", text::fault::circumstance(&nearby, active));
+            words += &format!(" {}", text::fault::circumstance(&nearby, active));
         }
         if let Status::Waived(guarantee) = finding.status {
-            impact += &format!("; {guarantee} is waived");
+            words += &format!("; {guarantee} is waived");
         }
-        impact
+        words
     }
 
     /// Returns a sentence for each kind of anomaly that occurred but is waived.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use deposed_analysis::acts_as;
+use deposed_core::FaultFamily;
 use deposed_history::{Build, Evidence, Injection};
 
 use super::{cut, list};
@@ -31,10 +33,23 @@ pub(crate) fn evidence(evidence: Option<&Evidence>) -> String {
 }
 
 /// Describes one or more injections as the end of a headline: `when the leader was partitioned`.
-/// If they were no longer `active`, the phrase starts with `after`.
+/// If they were no longer `active`, the phrase starts with `after`. An operation from the store's
+/// manual is not called a fault.
 pub(crate) fn circumstance(injections: &[&Injection], active: bool) -> String {
-    let kinds: BTreeSet<String> = injections.iter().map(|e| e.fault.clone()).collect();
-    let kinds = list(&Vec::from_iter(kinds));
+    let (operations, faults): (Vec<_>, Vec<_>) =
+        injections.iter().copied().partition(|it| acts_as(it, FaultFamily::Operation));
+    let when = if active { "while" } else { "after" };
+    let operations = (!operations.is_empty()).then(|| format!("{when} {} ran", kinds(&operations)));
+    let faults = (!faults.is_empty()).then(|| under_faults(&faults, active));
+    Vec::from_iter(faults.into_iter().chain(operations)).join(" and ")
+}
+
+fn kinds(injections: &[&Injection]) -> String {
+    list(&Vec::from_iter(BTreeSet::from_iter(injections.iter().map(|it| it.fault.clone()))))
+}
+
+fn under_faults(injections: &[&Injection], active: bool) -> String {
+    let kinds = kinds(injections);
     let on_leader = injections.iter().all(|injection| {
         parameter(injection, "shape").or(parameter(injection, "target")) == Some("primaries")
     });

@@ -4,6 +4,7 @@ pub(crate) mod fault;
 pub(crate) mod operation;
 
 use chrono::{DateTime, Utc};
+use deposed_analysis::Impact;
 use deposed_analysis::round;
 use deposed_checkers::Verdict;
 
@@ -142,6 +143,15 @@ pub(crate) fn sentence(text: &str) -> String {
 pub(crate) fn with_full_stop(text: &str) -> String {
     let text = clean(text.trim());
     if text.ends_with(['.', '!', '?', '…']) { text } else { text + "." }
+}
+
+/// Names an impact and says what it means.
+pub(crate) const fn impact(impact: Impact) -> &'static str {
+    match impact {
+        Impact::Safety => "safety: a wrong answer, lost data or two holders",
+        Impact::Availability => "availability: the store stopped serving",
+        Impact::Operations => "operations: a node crashed or needs an operator",
+    }
 }
 
 #[cfg(test)]

@@ -64,7 +64,7 @@ fn the_dashboard_filters_links_to_reports_and_escapes_text() {
     ];
     let mut browser = Chromium::start();
     browser.open(&dashboard(&[Triage::new(&nights).unwrap()], nights[1].started));
-    assert_eq!(browser.text("h1"), "1 new or changed finding; 2 cells need attention");
+    assert_eq!(browser.text("h1"), "1 new or changed finding, of safety; 2 cells need attention");
     // The page was current when it was written, in 1970.
     assert_eq!(browser.eval("document.querySelector('.overdue').checkVisibility()"), true);
     assert_eq!(browser.text("#findings .badge"), "new");

@@ -118,3 +118,35 @@ fn a_loss_of_register_transactions_is_a_lower_bound() {
     let page = script.check("rw-register", 2, &TxnDurability::default()).file("report.md");
     assert_says(&page, &["at least 1 of 1 acknowledged write lost", "**≥ 1**"], &[]);
 }
+
+#[test]
+fn writes_that_a_later_power_loss_destroyed_are_not_charged_to_a_failover() {
+    let lost_in_failover = |kept_from: u64| {
+        let mut script = Script::default();
+        script.fault("partition", 2_000, 4_000, "n1", &Value::Null);
+        script.fault("disk-power-loss", 7_000, 8_000, "n2", &Value::Null);
+        script.leaders(0, &[("n1", 1)]);
+        script.leaders(3_000, &[("n2", 2)]);
+        let times = [1_000, 1_500, 4_000, 6_000, 9_000];
+        for at in times {
+            let node = if at < 3_000 { "n1" } else { "n2" };
+            script.operation(at, 0, node, "add", [json!(at), json!(at)]);
+        }
+        let kept = Vec::from_iter(times.into_iter().filter(|&at| at >= kept_from));
+        script.operation(9_500, 0, "n2", "read", [Value::Null, json!(kept)]);
+        let sample = script.check("set", 10, &deposed_checkers::SetFull::default());
+        sample.report().timeline.failovers[0].lost.len()
+    };
+    assert_eq!(lost_in_failover(4_000), 2);
+    assert_eq!(lost_in_failover(9_000), 0);
+}
+
+#[test]
+fn a_title_does_not_call_an_operation_of_the_store_a_fault() {
+    let mut script = Script::default();
+    script.fault("operation", 900, 2_000, "n1", &Value::Null);
+    script.operation(1_000, 0, "n1", "add", [json!(1), json!(1)]);
+    script.operation(3_000, 0, "n1", "read", [Value::Null, json!([])]);
+    let title = script.check("set", 3, &deposed_checkers::SetFull::default()).report().title();
+    assert!(title.ends_with("lost while operation ran"), "{title}");
+}

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use deposed_analysis::FailOn;
 use deposed_core::plan::ClusterPlan;
 
 use super::executor::ExecutorArgs;
@@ -35,6 +36,9 @@ pub(super) struct ExecuteArgs {
     /// Stop after this time, and report the remaining cells as not run [default: the suite's]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     budget: Option<Duration>,
+    /// The least impact of a finding that fails a cell and is posted; all are reported
+    #[arg(long, value_name = "safety|availability|any", default_value = "any")]
+    fail_on: FailOn,
     #[command(flatten)]
     executor: ExecutorArgs,
     #[command(flatten)]
@@ -90,7 +94,7 @@ impl ExecuteArgs {
         let mut file = SuiteFile::find(locator)?;
         file.name = name.into();
         let manifest =
-            Manifest { label: self.label.clone(), ..self.select.plan(file, &pool, registry)? };
+            Manifest { label: self.label.clone(), fail_on: self.fail_on, ..self.select.plan(file, &pool, registry)? };
         Ok((SuiteDir::create(&self.publish.results.results, manifest)?, clusters))
     }
 

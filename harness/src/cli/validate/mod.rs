@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::anyhow;
+use deposed_analysis::FailOn;
 use deposed_checkers::Verdict;
 use deposed_report::counted;
 use deposed_report::scorecard::Scorecard;
@@ -61,7 +62,10 @@ pub(super) struct Args {
     /// Continue the latest validation of the same build and settings
     #[arg(long, conflicts_with = "run_dir")]
     resume: bool,
-    /// Stop at the first finding, without reducing it
+    /// The least impact of a finding that makes the exit code 1; all are reported
+    #[arg(long, value_name = "safety|availability|any", default_value = "any")]
+    fail_on: FailOn,
+    /// Stop at the first such finding, without reducing it
     #[arg(long)]
     fail_fast: bool,
     /// Random seed for operations and faults [default: random]
@@ -161,7 +165,7 @@ pub(super) fn reduce(
     dir.manifest.focus = Some(finding);
     dir.start_clock(|used| Some(used + time))?;
     let (card, _) = execute(&args, &Hosts::files(&pool), &store, dir, 1)?;
-    let mut own = card.findings.iter().filter(|it| it.first_trial == finding);
+    let mut own = card.findings.iter().filter(|it| FindingKey::of(it) == finding);
     Ok(if own.all(|it| it.repeats.hits > 0) { exit::VALID } else { exit::UNKNOWN })
 }
 
@@ -197,7 +201,10 @@ fn execute(
         // If this process is killed, the last scorecard must not pass for a complete one.
         |dir| {
             let card = publish(dir, Some("an unknown cause, unless it is still running".into()))?;
-            if args.fail_fast && !card.findings.is_empty() && interrupt.by().is_none() {
+            if args.fail_fast
+                && card.verdict_for(args.fail_on) == Verdict::Invalid
+                && interrupt.by().is_none()
+            {
                 interrupt.raise(runner::FAIL_FAST);
             }
             Ok(card)
@@ -215,7 +222,7 @@ fn execute(
         card.terminal(),
         path.join("scorecard.html").display()
     ))?;
-    let code = match (card.verdict(), interrupt.by()) {
+    let code = match (card.verdict_for(args.fail_on), interrupt.by()) {
         (Verdict::Invalid, _) => exit::INVALID,
         (_, Some("SIGINT")) => exit::INTERRUPTED,
         (_, Some("SIGTERM" | "SIGHUP")) => exit::TERMINATED,

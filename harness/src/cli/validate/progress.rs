@@ -78,11 +78,11 @@ impl Progress {
     }
 
     fn announce(&self, card: &Scorecard, announced: &mut BTreeSet<FindingKey>) {
-        for finding in card.findings.iter().filter(|it| announced.insert(it.first_trial)) {
+        for finding in card.findings.iter().filter(|it| announced.insert(FindingKey::of(it))) {
             let time = clock(Duration::from_secs(finding.found_after_seconds));
             self.note(&format!(
-                "{time} FOUND in trial {}: {}",
-                finding.first_trial, finding.signature
+                "{time} FOUND in trial {}: {} ({})",
+                finding.first_trial, finding.signature, finding.impact
             ));
             self.note(&format!("      {}", finding.sighting));
         }
@@ -103,7 +103,7 @@ fn describe(Trial { purpose, recipe, .. }: &Trial) -> String {
         Purpose::FullLoad => "full load".into(),
         Purpose::Floor => "long faults".into(),
         Purpose::Walk => format!("walk on {}", counted(recipe.nodes as u64, "node")),
-        Purpose::FollowUp { finding } => format!("following up trial {finding}"),
+        Purpose::FollowUp { finding } => format!("following up trial {}", finding.trial),
     }
 }
 
