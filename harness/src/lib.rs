@@ -55,7 +55,6 @@
 //! ```
 
 pub mod analysis;
-mod bisect;
 mod child;
 pub mod cli;
 pub mod cluster;

@@ -36,24 +36,18 @@ pub struct Results {
     /// The overall verdict.
     pub verdict: Verdict,
     /// The result in the system's terms, as the report words it.
-    #[serde(default)]
     pub title: String,
     /// The reason for the verdict, as the report words it.
     pub reason: String,
     /// The anomalies by signature, most important first.
-    #[serde(default)]
     pub findings: Vec<FindingRecord>,
     /// The result for each guarantee.
-    #[serde(default)]
     pub guarantees: Vec<GuaranteeResult>,
     /// The number of times that the primary changed. `None` if no leader was ever observed.
-    #[serde(default)]
     pub failovers: Option<u64>,
     /// The reasons why the run did not test enough to be `valid`.
-    #[serde(default)]
     pub gaps: Vec<Gap>,
     /// The state of each node and kind of operation after all faults were healed.
-    #[serde(default)]
     pub recovery: Recovery,
     /// The way in which the run ended.
     pub ending: Ending,
@@ -61,7 +55,6 @@ pub struct Results {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
     /// The figures by which runs are compared.
-    #[serde(default)]
     pub metrics: Metrics,
     /// The operation counts.
     pub counts: Counts,
@@ -73,7 +66,6 @@ pub struct Results {
     /// The result of each checker.
     pub checks: Vec<Check>,
     /// The crashes, each with its lines from the log.
-    #[serde(default)]
     pub crashes: Crashes,
     /// The nodes' logs around the first finding.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -1,4 +1,4 @@
-//! Reports on runs, as HTML, Markdown, JUnit, JSON and terminal lines.
+//! Reports on runs, as HTML, Markdown, JSON and terminal lines.
 //!
 //! A [`Report`] words and draws the assessment of a run, and every format is one of its methods.
 //! It measures and decides nothing. A [`Comparison`] sets two groups of runs side by side.

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
-use deposed_report::scorecard::{SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard, ScorecardComparison};
+use deposed_report::scorecard::{SCORECARD_FILE, Scorecard, ScorecardComparison};
 use deposed_report::{ComparedRun, Comparison, OutputFile};
 
 use super::offline::Analyzed;
@@ -34,9 +34,13 @@ pub fn compare(
     }
     let (a_dirs, a) = load(results, sides[0], events)?;
     let (b_dirs, b) = load(results, sides[1], events)?;
-    let comparison = Comparison::new(&a, &b);
+    let comparison = Comparison::new(&a, &b).map_err(|setting| {
+        Failure::usage(anyhow!(
+            "the runs of one side differ in their {setting}: pass runs that differ only in their seeds"
+        ))
+    })?;
     let mut examples = Vec::new();
-    if comparison.is_direct() && a_dirs[0].history().exists() && b_dirs[0].history().exists() {
+    if a_dirs[0].history().exists() && b_dirs[0].history().exists() {
         examples = vec![Analyzed::load(&a_dirs[0], events)?, Analyzed::load(&b_dirs[0], events)?];
     }
     let ids = format!("{}-{}", a[0].plan.id, b[0].plan.id).replace('/', "_");
@@ -60,23 +64,10 @@ fn compare_scorecards(
     [a, b]: [&Path; 2],
     out: Option<&Path>,
 ) -> Result<(String, PathBuf), Failure> {
-    let cards = [read_scorecard(a)?, read_scorecard(b)?];
+    let cards: [Scorecard; 2] = [read_json(a)?, read_json(b)?];
     let comparison = ScorecardComparison(cards.each_ref());
     let name = cards.each_ref().map(|card| card.started.format("%Y-%m-%dT%H-%M-%SZ").to_string());
     Ok((comparison.terminal(), write_pages(comparison.files(), results, &name.join("-"), out)?))
-}
-
-fn read_scorecard(path: &Path) -> Result<Scorecard, Failure> {
-    match read_json::<serde_json::Value>(path)?["schema"].as_u64() {
-        Some(schema) if schema != u64::from(SCORECARD_SCHEMA) => {
-            Err(Failure::usage(anyhow::anyhow!(
-                "{} has schema {schema}, and its cells do not mean the same as those of schema \
-             {SCORECARD_SCHEMA}; validate that store again with this version of deposed",
-                path.display()
-            )))
-        }
-        _ => read_json(path),
-    }
 }
 
 /// Writes pages to `out`, or under `name` below `results`. Returns the HTML page's path.
@@ -115,19 +106,13 @@ fn load(
                 events.warn(format!("{} has no results and is left out", dir.path().display()));
                 continue;
             }
-            // A merged suite holds copies of its shards' runs.
-            let plan = dir.plan()?;
-            let is_copy =
-                |run: &ComparedRun| (&run.plan.id, run.plan.created) == (&plan.id, plan.created);
-            if !runs.iter().any(is_copy) {
-                runs.push(ComparedRun { plan, results: dir.results()? });
-                dirs.push(dir);
-            }
+            runs.push(ComparedRun { plan: dir.plan()?, results: dir.results()? });
+            dirs.push(dir);
         }
     }
     if runs.is_empty() {
         return Err(Failure::nothing_selected(anyhow!(
-            "{side:?} has no checked run: expected a run, a suite, or a directory of runs"
+            "{side:?} has no checked run: expected a run or a directory of runs"
         )));
     }
     Ok((dirs, runs))

@@ -68,7 +68,7 @@ pub(super) struct Args {
     /// Print the checkers' results as JSON
     #[arg(long)]
     json: bool,
-    /// Write a diagram of each violation to this directory, as SVG and Graphviz DOT
+    /// Write a diagram of each violation to this directory, as SVG
     #[arg(long, value_name = "DIR")]
     draw: Option<PathBuf>,
     #[command(flatten)]
@@ -276,14 +276,11 @@ impl Args {
         let Some(dir) = &self.draw else { return Ok(exit::of(verdict)) };
         for (number, anomaly) in (1..).zip(analyses.iter().flat_map(|analysis| &analysis.anomalies))
         {
-            let picture = Picture::new(history, anomaly);
-            for (extension, text) in [("svg", picture.svg()), ("dot", picture.dot())] {
-                let path = dir.join(format!("{number}-{}.{extension}", anomaly.kind));
-                let written = write_atomically(&path, |file| file.write_all(text.as_bytes()));
-                written
-                    .with_context(|| format!("write {}", path.display()))
-                    .map_err(Failure::infrastructure)?;
-            }
+            let path = dir.join(format!("{number}-{}.svg", anomaly.kind));
+            let svg = Picture::new(history, anomaly).svg();
+            write_atomically(&path, |file| file.write_all(svg.as_bytes()))
+                .with_context(|| format!("write {}", path.display()))
+                .map_err(Failure::infrastructure)?;
         }
         Ok(exit::of(verdict))
     }

@@ -1,4 +1,4 @@
-//! `deposed compare`: sets two runs, suites or scorecards side by side.
+//! `deposed compare`: sets two runs or scorecards side by side.
 
 use std::path::PathBuf;
 
@@ -6,10 +6,10 @@ use super::output::stderr_events;
 use super::{ResultsArgs, out};
 use crate::{Failure, analysis, exit};
 
-/// Compare two runs, suites or scorecards: settings, anomalies, lost writes, failover time and latency.
+/// Compare two runs or scorecards: settings, anomalies, lost writes, failover time and latency.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The baseline: a scorecard; or a run, a suite or other directory of runs, or a comma-separated list of these
+    /// The baseline: a scorecard; or a run, a directory of runs with the same settings, or a comma-separated list of these
     a: String,
     /// The runs to compare with the baseline, in the same form
     b: String,

@@ -1,6 +1,5 @@
 //! The command line: the only place that reads argv, prints and decides the exit code.
 
-mod bisect;
 mod check;
 mod client;
 mod compare;
@@ -67,7 +66,6 @@ enum Command {
     Validate(Box<validate::Args>),
     Check(check::Args),
     Shrink(shrink::Args),
-    Bisect(bisect::Args),
     Export(export::Args),
     Logs(logs::Args),
     Compare(compare::Args),
@@ -116,7 +114,6 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Trials(args) => validate::worker::main(&args, &registry),
         Command::Check(args) => check::main(&args, &registry),
         Command::Shrink(args) => shrink::main(&args, &registry),
-        Command::Bisect(args) => bisect::main(&args, &registry),
         Command::Export(args) => export::main(&args, &registry),
         Command::Logs(args) => logs::main(&args),
         Command::Compare(args) => compare::main(&args),

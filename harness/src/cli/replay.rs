@@ -1,4 +1,4 @@
-//! The arguments and setup that `deposed shrink` and `deposed bisect` share.
+//! The arguments and setup of the replays of a run.
 
 use deposed_core::plan::ClusterPlan;
 

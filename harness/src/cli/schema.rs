@@ -26,8 +26,6 @@ pub(super) enum Format {
     Cluster,
     /// A suite
     Suite,
-    /// The results.json of a run
-    Results,
 }
 
 impl Format {
@@ -39,7 +37,6 @@ impl Format {
             Self::System => deposed_workloads::system_schema(generator),
             Self::Cluster => cluster_schema(generator),
             Self::Suite => suite_schema(generator, &CellArgs::command()),
-            Self::Results => generator.into_root_schema_for::<deposed_analysis::Results>(),
         };
         format!("{:#}\n", schema.as_value())
     }

@@ -16,9 +16,7 @@ fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_director
     sandbox.assert_proven_and_healed(&["partition", "kill", "pause"]);
     assert!(results["failovers"].as_u64().unwrap() >= 1);
     let dir = sandbox.latest();
-    for file in
-        ["plan.json", "history.jsonl.zst", "report.html", "report.md", "junit.xml", "run.log"]
-    {
+    for file in ["plan.json", "history.jsonl.zst", "report.html", "report.md", "run.log"] {
         assert!(dir.join(file).metadata().unwrap().len() > 0, "{file}");
     }
     assert_eq!(std::fs::read_to_string(dir.join("status")).unwrap().trim(), "analysed");

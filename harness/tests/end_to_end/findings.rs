@@ -24,8 +24,6 @@ fn a_lease_outlives_a_clock_that_is_set_back() {
     assert!(anomalies.iter().any(|anomaly| anomaly["name"] == "lease-outlived"), "{anomalies:?}");
     let page = std::fs::read_to_string(sandbox.latest().join("report.html")).unwrap();
     assert!(page.contains("lease-outlived") && page.contains("clock"));
-    crate::schemas::validate(&sandbox, "results", &[sandbox.latest().join("results.json")])
-        .exits(0);
 }
 
 #[test]

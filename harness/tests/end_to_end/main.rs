@@ -9,7 +9,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop where it stands")]
 
-mod bisection;
 mod bug_search;
 mod clusters;
 mod documentation;

@@ -23,7 +23,7 @@ sys.exit("\n".join(errors) or 0)
 "#;
 
 /// Validates files against the output of `deposed schema FORMAT`.
-pub(crate) fn validate(sandbox: &Sandbox, format: &str, files: &[PathBuf]) -> Finished {
+fn validate(sandbox: &Sandbox, format: &str, files: &[PathBuf]) -> Finished {
     let validator = Requirement { program: None, package: "python3-jsonschema".into() };
     ensure(&[validator], Install::Yes, &mut |_| {}).unwrap();
     assert!(!files.is_empty());
@@ -59,7 +59,6 @@ fn mistakes_do_not_match() {
         ("system", "nmae = 'x'\nmin_nodes = 'two'", ["'nmae'", "'two' is not of type"]),
         ("cluster", "sudo = 'yes'\n[[nodes]]\nadr = 'a'", ["'adr'", "$.sudo"]),
         ("suite", "[[cells]]\nfault = 'kill'\nfail-fast = 1", ["'fault'", "1 is not of type"]),
-        ("results", "verdict = 'fine'", ["$.verdict", "'counts' is a required"]),
     ] {
         validate(&sandbox, format, &[sandbox.write("bad.toml", text)]).exits(1).prints(&messages);
     }

@@ -63,7 +63,7 @@ fn run_store(sandbox: &Sandbox, at_start: &str, before_reply: &str, flags: &str)
 
 #[track_caller]
 fn assert_in_every_report(sandbox: &Sandbox, text: &str) {
-    for file in ["results.json", "report.html", "report.md", "junit.xml"] {
+    for file in ["results.json", "report.html", "report.md"] {
         assert!(
             fs::read_to_string(sandbox.latest().join(file)).unwrap().contains(text),
             "{file} lacks {text:?}"

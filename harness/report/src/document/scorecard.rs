@@ -205,7 +205,7 @@ pub(crate) fn comparison(comparison: &ScorecardComparison<'_>) -> Document {
         [change.guarantee.title().into(), change.family.into(), a, b]
     });
     let caveat = "A finding that one side lacks may be rare there rather than absent. To tell, \
-                  repeat its command with that side's version, or use `deposed bisect`.";
+                  repeat its command with that side's version.";
     let blocks = vec![
         Block::table(["", "A", "B"], overview),
         Block::Section(

@@ -1,7 +1,6 @@
 //! The output formats.
 
 mod html;
-mod junit;
 mod markdown;
 pub(crate) mod picture;
 pub(crate) mod terminal;
@@ -24,13 +23,10 @@ pub struct OutputFile {
 }
 
 impl Report<'_> {
-    /// Renders `results.json`, `junit.xml`, the self-contained `report.html`, and `report.md` with
+    /// Renders `results.json`, the self-contained `report.html`, and `report.md` with
     /// its diagrams `report-*.svg`.
     pub fn files(&self) -> Vec<OutputFile> {
-        let mut files = vec![
-            OutputFile { name: "results.json".into(), text: self.results_json() },
-            OutputFile { name: "junit.xml".into(), text: junit::render(self) },
-        ];
+        let mut files = vec![OutputFile { name: "results.json".into(), text: self.results_json() }];
         files.extend(pages(&document::report(self), "report"));
         files
     }

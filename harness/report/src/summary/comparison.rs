@@ -1,4 +1,4 @@
-//! Pairs up the runs of two sides, and aggregates their metrics.
+//! Aggregates the metrics of two sets of runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,16 +18,9 @@ pub struct ComparedRun {
     pub results: Results,
 }
 
-/// Two sets of runs, A and B, side by side. Runs with different settings are never pooled.
+/// Two sets of runs, A and B, side by side. Neither is empty, and each has one configuration.
 #[derive(Debug)]
-pub struct Comparison<'a> {
-    /// The pairs, by the name of the test that they share.
-    pub(crate) pairs: BTreeMap<String, Pair<'a>>,
-}
-
-/// The runs of one test on each side. One side may be empty.
-#[derive(Debug, Default)]
-pub(crate) struct Pair<'a>(pub(crate) [Vec<&'a ComparedRun>; 2]);
+pub struct Comparison<'a>(pub(crate) [Vec<&'a ComparedRun>; 2]);
 
 /// One metric on both sides.
 pub(crate) struct Row {
@@ -45,33 +38,19 @@ pub(crate) struct Aggregate {
 }
 
 impl<'a> Comparison<'a> {
-    /// Compares two sides directly if each has one configuration. Otherwise, as with suites, runs
-    /// are paired by system, workload, faults and the settings that vary within a side.
-    pub fn new(a: &'a [ComparedRun], b: &'a [ComparedRun]) -> Self {
-        let direct = [a, b].iter().all(|side| varying(side.iter()).is_empty());
-        let mut tests: BTreeMap<String, Pair<'a>> = BTreeMap::new();
-        for (side, run) in a.iter().map(|run| (0, run)).chain(b.iter().map(|run| (1, run))) {
-            let name = format!("{} {}", run.plan.system.name, run.plan.cell());
-            tests.entry(if direct { String::new() } else { name }).or_default().0[side].push(run);
+    /// Compares two sides, each of runs that differ only in their seeds.
+    ///
+    /// # Errors
+    /// With the name of a setting that differs within a side, since such runs cannot be pooled.
+    ///
+    /// # Panics
+    /// If a side is empty.
+    pub fn new(a: &'a [ComparedRun], b: &'a [ComparedRun]) -> Result<Self, String> {
+        assert!(!a.is_empty() && !b.is_empty(), "each side needs a run");
+        match [a, b].iter().find_map(|side| varying(side.iter()).pop_first()) {
+            Some(setting) => Err(setting),
+            None => Ok(Self([a, b].map(Vec::from_iter))),
         }
-        let mut pairs: BTreeMap<String, Pair<'a>> = BTreeMap::new();
-        for (test, Pair(sides)) in tests {
-            let axes: BTreeSet<_> = sides.iter().flat_map(|s| varying(s.iter().copied())).collect();
-            for (side, runs) in sides.into_iter().enumerate() {
-                for run in runs {
-                    let name = (settings::all(&run.plan).into_iter())
-                        .filter(|(name, _)| axes.contains(name))
-                        .fold(test.clone(), |all, (name, value)| format!("{all}, {name}={value}"));
-                    pairs.entry(name).or_default().0[side].push(run);
-                }
-            }
-        }
-        Self { pairs }
-    }
-
-    /// Returns whether there is just one configuration on each side.
-    pub fn is_direct(&self) -> bool {
-        self.pairs.len() == 1
     }
 }
 
@@ -83,16 +62,16 @@ fn varying<'r>(runs: impl Iterator<Item = &'r ComparedRun>) -> BTreeSet<String> 
     names.into_iter().filter(varies).cloned().collect()
 }
 
-impl Pair<'_> {
+impl Comparison<'_> {
     /// Returns each setting that differs, as its name and its values in A and B.
     pub(crate) fn differences(&self) -> Vec<[String; 3]> {
-        let [Some(a), Some(b)] = self.0.each_ref().map(|side| side.first()) else { return vec![] };
+        let [a, b] = self.0.each_ref().map(|side| side[0]);
         let sides = [a, b].map(|run| settings::all(&run.plan));
         let row = |name: String| {
             let [a, b] = sides.each_ref().map(|all| all.get(&name).map_or("not set", |v| v).into());
             [name, a, b]
         };
-        varying([*a, *b].into_iter()).into_iter().map(row).collect()
+        varying([a, b].into_iter()).into_iter().map(row).collect()
     }
 
     /// Returns the metrics that at least one side measured.
@@ -100,8 +79,7 @@ impl Pair<'_> {
         let mut rows = Vec::new();
         let mut add =
             |name: &str, is_key, aggregate: &dyn Fn(&[&ComparedRun]) -> Option<Aggregate>| {
-                let sides =
-                    self.0.each_ref().map(|runs| aggregate(runs).filter(|_| !runs.is_empty()));
+                let sides = self.0.each_ref().map(|runs| aggregate(runs));
                 if sides.iter().any(Option::is_some) {
                     rows.push(Row { name: name.into(), is_key, sides });
                 }

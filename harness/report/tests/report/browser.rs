@@ -89,7 +89,7 @@ fn the_explorer_responds_to_input(browser: &mut Chromium) {
 fn pages_are_legible_and_short(browser: &mut Chromium) {
     let runs = [failover(false, &[]), failover(true, &[]), samples::crowded(), samples::hostile()];
     let (a, b) = ([compared(&runs[0])], [compared(&runs[1])]);
-    let files = Comparison::new(&a, &b).files(&[runs[0].report(), runs[1].report()]);
+    let files = Comparison::new(&a, &b).unwrap().files(&[runs[0].report(), runs[1].report()]);
     let comparison = (samples::find(&files, "comparison.html").to_owned(), 1);
     for (page, max) in runs.iter().map(|run| (run.file("report.html"), 5)).chain([comparison]) {
         browser.open(&page);

@@ -1,4 +1,4 @@
-//! Pairing and aggregation of compared runs.
+//! Aggregation of compared runs.
 
 use deposed_report::{ComparedRun, Comparison};
 
@@ -9,7 +9,7 @@ pub(crate) fn compared(sample: &Sample) -> ComparedRun {
 }
 
 fn assert_rows(a: &[ComparedRun], b: &[ComparedRun], rows: &[&str]) {
-    let files = Comparison::new(a, b).files(&[]);
+    let files = Comparison::new(a, b).unwrap().files(&[]);
     let markdown = samples::find(&files, "comparison.md").replace(['*', '`'], "");
     for row in rows {
         assert!(markdown.contains(row), "{row} is not in\n{markdown}");
@@ -34,17 +34,7 @@ fn every_figure_names_the_runs_behind_it() {
 }
 
 #[test]
-fn suites_are_compared_test_by_test() {
-    let a = [failover(false, &[]), failover(true, &[]), samples::stale_read(0)]
-        .each_ref()
-        .map(compared);
-    let mut b = a[..2].to_vec();
-    b.iter_mut().for_each(|run| run.plan.system.version = Some("4.0".into()));
-    let rows = [
-        "synchronous=false | 1 → 1 | invalid → invalid | 41.7% → 41.7% |",
-        "synchronous=true | 1 → 1 | valid → valid | 0% → 0% |",
-        "| store register+partition:primaries | 1 → 0 | invalid → – | – |",
-        "| version | 3.0 | 4.0 |",
-    ];
-    assert_rows(&a, &b, &rows);
+fn runs_with_different_settings_are_not_pooled() {
+    let mixed = [failover(false, &[]), failover(true, &[])].each_ref().map(compared);
+    assert_eq!(Comparison::new(&mixed, &mixed[..1]).unwrap_err(), "option synchronous");
 }

@@ -24,7 +24,7 @@ fn formats(sample: &Sample) -> Vec<String> {
 #[test]
 fn every_file_is_as_reviewed() {
     let sample = failover(false, &[]);
-    for file in ["results.json", "junit.xml", "report.md"] {
+    for file in ["results.json", "report.md"] {
         insta::assert_snapshot!(file, sample.file(file));
     }
 }
@@ -193,7 +193,6 @@ fn a_picture_marks_the_contradiction_and_counts_what_it_leaves_out() {
     for part in ["T3: read → n3", "operation ok offending", "curve contradictory"] {
         assert!(picture.svg().contains(part), "{part}");
     }
-    assert!(picture.dot().contains("must come before\", color=red3"), "{}", picture.dot());
     anomaly.witness = (0..200).step_by(2).map(Position::new).collect();
     assert!(Picture::new(&sample.history, &anomaly).svg().contains("76 further operations"));
     (anomaly.witness, anomaly.edges) = (vec![Position::new(9_999)], vec![]);

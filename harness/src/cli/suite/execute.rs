@@ -93,8 +93,11 @@ impl ExecuteArgs {
         self.executor.check(&clusters)?;
         let mut file = SuiteFile::find(locator)?;
         file.name = name.into();
-        let manifest =
-            Manifest { label: self.label.clone(), fail_on: self.fail_on, ..self.select.plan(file, &pool, registry)? };
+        let manifest = Manifest {
+            label: self.label.clone(),
+            fail_on: self.fail_on,
+            ..self.select.plan(file, &pool, registry)?
+        };
         Ok((SuiteDir::create(&self.publish.results.results, manifest)?, clusters))
     }
 
