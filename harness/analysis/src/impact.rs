@@ -31,12 +31,17 @@ pub enum Impact {
 impl Impact {
     /// Returns the least impact that a kind of anomaly has. One of a custom checker counts as safety.
     pub fn of_kind(kind: &AnomalyKind) -> Self {
-        match (kind, kind.guarantees()[0]) {
-            (AnomalyKind::NoProgress, _) => Self::Availability,
-            (AnomalyKind::DamageNotRepaired, _) => Self::Operations,
-            (_, Guarantee::NoCrash | Guarantee::Recovery | Guarantee::Progress) => Self::Operations,
-            _ => Self::Safety,
+        match kind {
+            AnomalyKind::NoProgress => Self::Availability,
+            AnomalyKind::DamageNotRepaired => Self::Operations,
+            _ if Self::is_safety(kind.guarantees()[0]) => Self::Safety,
+            _ => Self::Operations,
         }
+    }
+
+    /// Returns whether a guarantee is about the store's answers and data, and not about its service.
+    pub const fn is_safety(guarantee: Guarantee) -> bool {
+        !matches!(guarantee, Guarantee::NoCrash | Guarantee::Recovery | Guarantee::Progress)
     }
 
     /// Returns the impact that a kind of anomaly had in a run. A crash, or a failure to recover,

@@ -304,6 +304,8 @@ fn read_outcome(run: &RunDir, end: &End, store: Option<&Store>) -> Option<Outcom
         single_lapse_ms: (results.recovery.excused_lapses())
             .find(|lapse| lapse.excuse == Some(Excuse::Once))
             .map(|lapse| lapse.from_ns / 1_000_000),
+        failover_ns: results.metrics.failover_ns,
+        lost_writes: results.metrics.lost_writes,
         steps_taken: record.steps_taken.unwrap_or(0),
         steps_skipped: record.steps_skipped,
         crash_points: seen.map(|seen| seen.point).collect(),

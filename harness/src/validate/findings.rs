@@ -202,4 +202,3 @@ impl<'a> FindingGroup<'a> {
         BTreeSet::from_iter(searching.map(|record| record.number)).len()
     }
 }
-}

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use deposed_analysis::FindingRecord;
 use deposed_analysis::validation::{Column, Injected, Judgement, Scope, TrialResult};
+use deposed_analysis::{FindingRecord, percentile};
 use deposed_checkers::Verdict;
 use deposed_core::{Effect, FaultFamily, FaultPlan, quote};
 use deposed_nemeses::AT_CRASH_POINTS;
-use deposed_report::scorecard::{self, Depth, Omission, SCORECARD_SCHEMA, Scorecard};
+use deposed_report::scorecard::{self, Depth, Failovers, Omission, SCORECARD_SCHEMA, Scorecard};
 
 use super::dir::{Manifest, ValidationDir};
 use super::findings::{FindingGroup, group};
@@ -55,6 +55,8 @@ impl Validation<'_> {
             trials: trials.len() as u64,
             judgement: Judgement::new(&self.scope(), &trials, interrupted),
             findings,
+            declared: plan.system.guarantees.clone(),
+            failovers: self.failovers(),
             depth: self.depth(),
             left_out: self.left_out(),
         }
@@ -107,6 +109,7 @@ impl Validation<'_> {
             }),
             nodes: recipe.nodes,
             faults,
+            families: finding.suspects().iter().map(|it| it.title().into()).collect(),
             settings: recipe.settings.clone(),
             reduced: reduction.is_complete,
             repeats: reduction.repeats,
@@ -151,6 +154,20 @@ impl Validation<'_> {
             && sweeps.iter().all(|sweep| {
                 sweep.hits.is_empty() && self.manifest.earlier.list(&sweep.site, 0).1.is_empty()
             })
+    }
+
+    fn failovers(&self) -> Option<Failovers> {
+        let floor = self.records.iter().filter(|record| record.trial.purpose == Purpose::Floor);
+        let outcomes = floor.filter_map(|record| record.outcome.as_ref());
+        let outcomes = outcomes.filter(|outcome| !outcome.failover_ns.is_empty());
+        let mut times = Vec::from_iter(outcomes.clone().flat_map(|it| &it.failover_ns).copied());
+        times.sort_unstable();
+        Some(Failovers {
+            count: times.len() as u64,
+            median_ns: percentile(&times, 50)?,
+            longest_ns: *times.last()?,
+            lost_writes: outcomes.filter_map(|it| it.lost_writes).reduce(|a, b| a + b),
+        })
     }
 
     fn depth(&self) -> Depth {

@@ -476,6 +476,37 @@ fn a_frequent_finding_neither_uses_up_the_budget_nor_hides_a_rare_one() {
 }
 
 #[test]
+fn a_finding_that_needs_no_fault_does_not_take_in_another_workloads_that_needs_one() {
+    let records = simulate(|trial, outcome| {
+        if trial.recipe.workloads.iter().any(|it| it == "failover-log") {
+            let found =
+                FindingRecord::new(Signature::new("toy", "lost-acked-write"), Severity::Violation);
+            let workload = Some("failover-log".into());
+            outcome.findings = vec![FindingRecord { workload, first_ms: Some(0), ..found }];
+            outcome.end = End::Checked { verdict: Verdict::Invalid };
+        }
+        violate_in((trial, outcome), "register", "lost-acked-write", |it| {
+            it.family == FaultFamily::Crash && it.hit.is_none()
+        });
+    });
+    let expected = ["lost-acked-write: ", "lost-acked-write: crashes"];
+    assert_eq!(causes(&records), expected.map(String::from).into());
+}
+
+#[test]
+fn a_crash_and_a_loss_in_one_trial_are_two_findings_and_the_loss_comes_first() {
+    let mut walk =
+        simulate(|_, _| {}).into_iter().find(|it| it.trial.purpose == Purpose::Walk).unwrap();
+    let outcome = walk.outcome.as_mut().unwrap();
+    violate(outcome, "lost-element", |_| true);
+    let crash = Signature::new("toy", "crash").with_message("panic", &[]);
+    outcome.findings.insert(0, FindingRecord::new(crash, Severity::Violation));
+    let findings = scorecard(&[walk]).findings;
+    let impacts = Vec::from_iter(findings.iter().map(|finding| finding.impact.as_str()));
+    assert_eq!(impacts, ["safety", "operations"]);
+}
+
+#[test]
 fn one_symptom_under_unrelated_faults_is_two_findings() {
     let families = [FaultFamily::Pause, FaultFamily::Clock];
     let records = simulate(|_, outcome| {

@@ -222,6 +222,10 @@ pub(crate) struct Outcome {
     pub(crate) lapses: Vec<String>,
     /// The start of a lapse whose only excuse is that it did not recur, in milliseconds.
     pub(crate) single_lapse_ms: Option<u64>,
+    /// For each failover, the time for which no write survived, in nanoseconds.
+    pub(crate) failover_ns: Vec<u64>,
+    /// The acknowledged writes that were lost, if the workloads can tell.
+    pub(crate) lost_writes: Option<u64>,
     pub(crate) injections: Vec<Injected>,
     /// The number of its scenario's steps that were begun.
     pub(crate) steps_taken: usize,

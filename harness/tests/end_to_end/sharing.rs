@@ -130,7 +130,7 @@ fn a_run_from_elsewhere_reaches_no_file_and_no_host_of_the_receiver() {
     for link in ["shrink/candidate.json", "system/toy/linked", "evidence/linked"] {
         symlink(&precious, received.join(link)).unwrap();
     }
-    stranger(&format!("{command} -- --trust-plan")).exits(64).prints(&["leads out of"]);
+    stranger("shrink received -- --trust-plan").exits(64).prints(&["leads out of"]);
     assert_eq!(fs::read_to_string(&precious).unwrap(), "mine-4712");
 
     let mut plan: Value =

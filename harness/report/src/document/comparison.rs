@@ -55,7 +55,7 @@ fn figures(comparison: &Comparison<'_>) -> Vec<Block> {
         value: change(&row),
         label: row.name,
         detail: String::new(),
-        alarming: false,
+        alarm: None,
     };
     let mut blocks = vec![Block::Tiles(key_rows.map(tile).collect())];
     blocks.extend(tables(comparison));

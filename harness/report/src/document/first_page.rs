@@ -1,6 +1,6 @@
 //! The first page: what broke, how badly, under which fault, how reliably, and what prevents it.
 
-use deposed_analysis::{FailoverCost, Finding, NEARBY, Standing, Status};
+use deposed_analysis::{FailoverCost, Finding, Impact, NEARBY, Standing, Status};
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 
 use super::model::{Block, Style, Text, Tile};
@@ -32,8 +32,8 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
 fn tiles(report: &Report<'_>) -> Vec<Tile> {
     let (metrics, mut tiles) = (&report.metrics, Vec::new());
     let (at_least, at_most) = if metrics.counts_lost_writes { ("≥ ", "≤ ") } else { ("", "") };
-    let mut add = |label: &str, value, detail, alarming| {
-        tiles.push(Tile { label: label.into(), value, detail, alarming });
+    let mut add = |label: &str, value, detail, alarm| {
+        tiles.push(Tile { label: label.into(), value, detail, alarm });
     };
     if let Some(finding) =
         report.main_finding().filter(|f| !f.is_loss() || metrics.lost_writes.is_none())
@@ -44,15 +44,16 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
             }
             false => (count(finding.count), noun(finding)),
         };
+        let impact = Some(report.impact(finding));
         let bound = if finding.is_lower_bound { "≥ " } else { "" };
-        add(finding.kind.as_str(), format!("{bound}{value}"), detail, true);
+        add(finding.kind.as_str(), format!("{bound}{value}"), detail, impact);
         if let Some(lengths) = finding.analysis.figures.measures.get(finding.kind.as_str())
             && lengths.max_ns > 0
             && !glossary::measure(finding.kind.as_str()).is_empty()
             && report.timeline.dual_leaders.is_empty()
         {
             let median = format!("median {}", text::signed_duration(lengths.p50_ns));
-            add("Longest", text::signed_duration(lengths.max_ns), median, true);
+            add("Longest", text::signed_duration(lengths.max_ns), median, impact);
         }
     }
     if let Some((lost, all)) = metrics.lost_writes.zip(metrics.acknowledged_writes) {
@@ -63,11 +64,21 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
         let share = range(&|lost| percent(lost as f64 / all as f64));
         let is_bound = report.findings.iter().any(|f| f.is_loss() && f.is_lower_bound);
         let value = format!("{}{}", if is_bound { "≥ " } else { "" }, range(&count));
-        add("Writes lost", value, format!("{share} of {}", count(all)), lost > 0);
+        add(
+            "Writes lost",
+            value,
+            format!("{share} of {}", count(all)),
+            (lost > 0).then_some(Impact::Safety),
+        );
     }
     if let Some(time) = metrics.dual_leader_ns.filter(|&time| time > 0) {
         let windows = counted(report.timeline.dual_leaders.len() as u64, "window");
-        add("Two leaders", duration(time), format!("both serving, in {windows}"), true);
+        add(
+            "Two leaders",
+            duration(time),
+            format!("both serving, in {windows}"),
+            Some(Impact::Safety),
+        );
     }
     if report.timeline.polled {
         let worst = metrics
@@ -79,7 +90,7 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
             "Failovers",
             report.timeline.failovers.len().to_string(),
             worst.unwrap_or_default(),
-            false,
+            None,
         );
     }
     if let Some(availability) = metrics.availability {
@@ -92,10 +103,10 @@ fn tiles(report: &Report<'_>) -> Vec<Tile> {
                 duration(metrics.outages_ns.iter().sum())
             ),
         };
-        add("Write availability", format!("{at_most}{}", percent(availability)), detail, false);
+        add("Write availability", format!("{at_most}{}", percent(availability)), detail, None);
     }
     if let Some((median, p99)) = metrics.latency_p50_ns.zip(metrics.latency_p99_ns) {
-        add("Median latency", duration(median), format!("p99 {}", duration(p99)), false);
+        add("Median latency", duration(median), format!("p99 {}", duration(p99)), None);
     }
     // More would need a second row in print.
     tiles.truncate(5);

@@ -9,21 +9,24 @@ pub(crate) mod issue;
 pub(crate) mod model;
 pub(crate) mod scorecard;
 
+use deposed_analysis::Impact;
 use deposed_checkers::Verdict;
 
 use crate::summary::Report;
 use crate::text;
-use model::{Block, Document};
+use model::{Block, Color, Document};
 
 /// Builds the report on a run: a first page that stands alone, the evidence, and the details.
 pub(crate) fn report(report: &Report<'_>) -> Document {
     let plan = report.run.plan;
     let badge = match (report.verdict(), report.main_finding(), report.unchallenged().next()) {
-        (Verdict::Invalid, ..) => (Verdict::Invalid, "Invalid"),
-        (Verdict::Unknown, ..) => (Verdict::Unknown, "Unknown"),
-        (_, Some(_), _) => (Verdict::Unknown, "Valid, with waived anomalies"),
-        (_, _, Some(_)) => (Verdict::Unknown, "Valid, not fully challenged"),
-        _ => (Verdict::Valid, "Valid"),
+        (Verdict::Invalid, finding, _) => {
+            Color::badge(finding.map_or(Impact::Safety, |it| report.impact(it)))
+        }
+        (Verdict::Unknown, ..) => (Color::Verdict(Verdict::Unknown), "Unknown"),
+        (_, Some(_), _) => (Color::Verdict(Verdict::Unknown), "Valid, with waived anomalies"),
+        (_, _, Some(_)) => (Color::Verdict(Verdict::Unknown), "Valid, not fully challenged"),
+        _ => (Color::Verdict(Verdict::Valid), "Valid"),
     };
     let mut blocks = first_page::blocks(report);
     blocks.extend(anomalies::blocks(report));

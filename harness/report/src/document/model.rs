@@ -1,5 +1,6 @@
 //! The document model. Its strings are untrusted plain text, which the renderers escape.
 
+use deposed_analysis::Impact;
 use deposed_checkers::Verdict;
 
 use super::explorer::Explorer;
@@ -7,11 +8,39 @@ use crate::plot::canvas::Canvas;
 
 /// A report or a comparison.
 pub(crate) struct Document {
-    /// A label above the title, in the color of a verdict.
-    pub(crate) badge: Option<(Verdict, &'static str)>,
+    /// A label above the title.
+    pub(crate) badge: Option<(Color, &'static str)>,
     pub(crate) title: String,
     pub(crate) byline: String,
     pub(crate) blocks: Vec<Block>,
+}
+
+/// The color of a result. That of a violation follows its impact.
+#[derive(Clone, Copy)]
+pub(crate) enum Color {
+    Verdict(Verdict),
+    Impact(Impact),
+}
+
+impl Color {
+    /// Returns the class that the style sheet has for it.
+    pub(crate) const fn class(self) -> &'static str {
+        match self {
+            Self::Verdict(verdict) => verdict.as_str(),
+            Self::Impact(Impact::Safety) => "invalid",
+            Self::Impact(impact) => impact.as_str(),
+        }
+    }
+
+    /// Returns the badge of an `invalid` result whose worst finding has this impact.
+    pub(super) const fn badge(impact: Impact) -> (Self, &'static str) {
+        let label = match impact {
+            Impact::Safety => "Invalid: safety",
+            Impact::Availability => "Invalid: availability",
+            Impact::Operations => "Invalid: operations",
+        };
+        (Self::Impact(impact), label)
+    }
 }
 
 /// A vertical unit of a document.
@@ -32,7 +61,7 @@ pub(crate) enum Block {
     /// Column headings, and rows that each have a heading and one colored entry per column.
     Matrix(Vec<String>, Vec<(Text, Vec<Entry>)>),
     /// A framed heading and its content, with the anchor by which links refer to it.
-    Card(String, Text, Vec<Block>),
+    Card(String, Color, Text, Vec<Block>),
     /// Preformatted lines.
     Listing(Vec<String>),
     /// A diagram, with a name for its file that is unique within the document.
@@ -48,13 +77,14 @@ pub(crate) struct Tile {
     pub(crate) label: String,
     pub(crate) value: String,
     pub(crate) detail: String,
-    pub(crate) alarming: bool,
+    /// The impact of what it counts, if that is bad news.
+    pub(crate) alarm: Option<Impact>,
 }
 
 /// An entry of a matrix.
 pub(crate) struct Entry {
-    /// The verdict whose color the entry has. `None` is gray.
-    pub(crate) color: Option<Verdict>,
+    /// `None` is gray.
+    pub(crate) color: Option<Color>,
     pub(crate) label: &'static str,
     pub(crate) detail: Text,
 }

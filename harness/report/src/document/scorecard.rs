@@ -1,9 +1,11 @@
 //! The page of a scorecard, and the page that compares two.
 
+use deposed_analysis::Impact;
 use deposed_analysis::validation::Cell;
 use deposed_checkers::Verdict;
 
-use super::model::{Block, Document, Entry, Style, Text, Tile};
+use super::model::{Block, Color, Document, Entry, Style, Text, Tile};
+use crate::scorecard::review::DEPOSING;
 use crate::scorecard::wording::{NO_TRIAL, clock_time};
 use crate::scorecard::{Scorecard, ScorecardComparison, ScorecardFinding};
 use crate::text::{self, count, counted};
@@ -11,57 +13,68 @@ use crate::text::{self, count, counted};
 /// The number of challenges below which a cell that held is not colored.
 const FEW_CHALLENGES: u64 = 3;
 
-/// Builds the page: the table of guarantees, the findings, and the limits of the search.
+/// Builds the page. What a design review asks comes first, and then the table that it follows from.
 pub(crate) fn document(card: &Scorecard) -> Document {
-    let mut blocks = vec![Block::Tiles(tiles(card))];
-    blocks.extend(card.caveats().into_iter().map(|caveat| Block::Paragraph(caveat.into())));
     let findings = (1..).zip(&card.findings).map(|(number, one)| finding(number, one));
+    let mut answers = card.answers();
+    let caveats = card.caveats().join(" ");
+    answers.extend((!caveats.is_empty()).then_some(("Not shown", caveats)));
+    let answers = answers.into_iter().map(|(label, text)| (label, text.into()));
     let left_out = card.left_out.iter().map(|part| [&*part.what, &part.why]);
-    blocks.extend([
+    let blocks = vec![
+        Block::Tiles(tiles(card)),
+        Block::Section("What broke".into(), findings.collect()),
+        Block::Facts(answers.collect()),
+        Block::Section(
+            "What an old leader or holder could still do".into(),
+            vec![old_leader(card)],
+        ),
         Block::Section("Guarantees under each family of faults".into(), guarantees(card)),
-        Block::Section("Findings".into(), findings.collect()),
         Block::Section("What was tried".into(), depth(card)),
         Block::Section("Left out".into(), vec![Block::table(["What", "Why"], left_out)]),
-    ]);
+    ];
     let byline = format!("Scorecard · {} · deposed {}", text::date(&card.started), card.deposed);
     Document { badge: Some(badge(card)), title: card.title(), byline, blocks }
 }
 
-fn badge(card: &Scorecard) -> (Verdict, &'static str) {
+fn badge(card: &Scorecard) -> (Color, &'static str) {
     let mut cells = card.judgement.guarantees.cells();
     match card.verdict() {
-        Verdict::Invalid => (Verdict::Invalid, "Invalid"),
-        Verdict::Unknown => (Verdict::Unknown, "Unknown"),
+        Verdict::Invalid => Color::badge(card.worst_impact().unwrap_or_default()),
+        Verdict::Unknown => (Color::Verdict(Verdict::Unknown), "Unknown"),
         _ if cells.any(|(.., cell)| matches!(cell, Cell::Waived { anomalies: 1.., .. })) => {
-            (Verdict::Unknown, "Valid, with waived anomalies")
+            (Color::Verdict(Verdict::Unknown), "Valid, with waived anomalies")
         }
-        Verdict::Valid => (Verdict::Valid, "Valid"),
+        Verdict::Valid => (Color::Verdict(Verdict::Valid), "Valid"),
     }
 }
 
 fn tiles(card: &Scorecard) -> Vec<Tile> {
     let tile =
-        |label: &str, value, detail| Tile { label: label.into(), value, detail, alarming: false };
-    let first = card.findings.iter().map(|finding| finding.found_after_seconds).min();
-    let discovery = first.map(|seconds| format!("the first after {}", clock_time(seconds)));
-    let findings =
-        tile("Findings", count(card.findings.len() as u64), discovery.unwrap_or_default());
-    let cells =
-        |label| card.judgement.guarantees.cells().filter(move |(.., c)| c.label() == label).count();
-    let (held, violated) = (cells("held"), cells("violated"));
-    let (tried, seen) = (card.depth.crash_points_tried, card.depth.crash_points_seen);
-    let budget = format!("of a budget of {}", clock_time(card.budget_seconds));
+        |label: &str, value, detail| Tile { label: label.into(), value, detail, alarm: None };
+    let findings = |label, impact| {
+        let found = card.findings.iter().filter(|finding| finding.impact == impact).count() as u64;
+        let noun = if found == 1 { "finding" } else { "findings" };
+        Tile { alarm: (found > 0).then_some(impact), ..tile(label, count(found), noun.into()) }
+    };
+    let faults = format!("by {}", counted(card.depth.injections, "fault"));
     vec![
-        Tile { alarming: first.is_some(), ..findings },
-        tile("Cells that held", held.to_string(), format!("of {} tested", held + violated)),
+        findings("Safety", Impact::Safety),
+        findings("Availability", Impact::Availability),
+        findings("Operations", Impact::Operations),
+        tile("Challenges to safety passed", count(card.safety_challenges()), faults),
         tile(
-            "Faults",
-            count(card.depth.injections),
+            "Time",
+            clock_time(card.elapsed_seconds),
             format!("in {}", counted(card.trials, "trial")),
         ),
-        tile("Crash points tried", count(tried), format!("of {} seen", count(seen))),
-        tile("Time", clock_time(card.elapsed_seconds), budget),
     ]
+}
+
+fn old_leader(card: &Scorecard) -> Block {
+    let [a, b, c] = DEPOSING.map(|family| format!("Under {}", family.title()));
+    let rows = card.old_leader().into_iter().map(|(harm, [a, b, c])| [harm.into(), a, b, c]);
+    Block::table(["", &a, &b, &c], rows)
 }
 
 fn guarantees(card: &Scorecard) -> Vec<Block> {
@@ -135,23 +148,26 @@ fn entry(card: &Scorecard, cell: &Cell) -> Entry {
                 let link = Style::Link(format!("#finding-{number}"));
                 text.plain(if i == 0 { " " } else { ", " }).and(link, number.to_string())
             });
-            (Some(Verdict::Invalid), links)
+            let worst = numbers.first().map(|number| card.findings[number - 1].impact);
+            let color = Some(Color::Impact(worst.unwrap_or_default()));
+            return Entry { color, label: cell.label(), detail: links };
         }
         Cell::Waived { anomalies: 0, .. } => (None, "not seen broken".into()),
         Cell::Waived { .. } => (Some(Verdict::Unknown), "and broken".into()),
         Cell::NotChallenged { .. } => (Some(Verdict::Unknown), Text::default()),
         Cell::NotApplicable { .. } => (None, Text::default()),
     };
-    Entry { color, label: cell.label(), detail }
+    Entry { color: color.map(Color::Verdict), label: cell.label(), detail }
 }
 
 fn finding(number: usize, finding: &ScorecardFinding) -> Block {
     let signature = &finding.signature;
     let found = clock_time(finding.found_after_seconds);
-    let mut byline = Text::new(Style::Colored(Verdict::Invalid), &*signature.anomaly).and(
-        Style::Soft,
-        format!(" · id {} · found after {found} · {}", finding.id(), finding.rate_phrase()),
-    );
+    let mut byline =
+        Text::new(Style::Strong, text::sentence(&finding.weight()).trim_end_matches('.')).and(
+            Style::Soft,
+            format!(" · id {} · found after {found} · {}", finding.id(), finding.rate_phrase()),
+        );
     if let Some(path) = &finding.report {
         byline = byline.and(Style::Soft, " · ").and(Style::Link(path.clone()), "report");
     }
@@ -165,6 +181,7 @@ fn finding(number: usize, finding: &ScorecardFinding) -> Block {
     ]);
     Block::Card(
         format!("finding-{number}"),
+        Color::Impact(finding.impact),
         format!("{number}. {}", finding.title).into(),
         vec![Block::Paragraph(byline), Block::Facts(facts.collect())],
     )

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::{TEXT_MAX, is_link, local_link};
 use crate::document::explorer::Explorer;
-use crate::document::model::{Block, Document, Style, Text};
+use crate::document::model::{Block, Color, Document, Style, Text};
 use crate::text;
 
 const STYLE: &str = concat!(include_str!("../plot/plot.css"), include_str!("page.css"));
@@ -32,7 +32,7 @@ pub(super) fn render(document: &Document) -> String {
                 header {
                     p.soft {
                         @if let Some((color, label)) = document.badge {
-                            span class={ "verdict " (color) } { (label) } " "
+                            span class={ "verdict " (color.class()) } { (label) } " "
                         }
                         (plain(&document.byline))
                     }
@@ -62,7 +62,7 @@ fn block(block: &Block) -> Markup {
         Block::Tiles(tiles) => html! {
             div.tiles {
                 @for tile in tiles {
-                    div.alarming[tile.alarming] {
+                    div class=[tile.alarm.map(|impact| Color::Impact(impact).class())] {
                         (plain(&tile.label)) b { (plain(&tile.value)) } (plain(&tile.detail))
                     }
                 }
@@ -83,13 +83,13 @@ fn block(block: &Block) -> Markup {
                 tbody { @for (name, entries) in rows { tr {
                     th { (styled(name)) }
                     @for entry in entries {
-                        td class=[entry.color] { b { (entry.label) } (styled(&entry.detail)) }
+                        td class=[entry.color.map(Color::class)] { b { (entry.label) } (styled(&entry.detail)) }
                     }
                 } } }
             } }
         },
-        Block::Card(anchor, title, inner) => html! {
-            article id=(anchor) { h3 { (styled(title)) } (blocks(inner)) }
+        Block::Card(anchor, color, title, inner) => html! {
+            article id=(anchor) class=(color.class()) { h3 { (styled(title)) } (blocks(inner)) }
         },
         Block::Figure(name, canvas) => html! {
             figure.scroll id=(name) style={ "--width:" (canvas.width.round()) "px" } {

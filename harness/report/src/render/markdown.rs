@@ -50,7 +50,7 @@ fn blocks(all: &[Block], stem: &str, figures: &mut Figures) -> String {
                 };
                 table([&String::new()].into_iter().chain(head), rows.iter().map(row))
             }
-            Block::Card(anchor, title, inner) => {
+            Block::Card(anchor, _, title, inner) => {
                 let anchor = maud::html! { a id=(anchor) {} }.0;
                 format!("### {anchor}{}\n\n{}", styled(title, false), blocks(inner, stem, figures))
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, Utc};
 use deposed_analysis::validation::{FaultsNeeded, Judgement};
 use deposed_analysis::{FailOn, Impact, Signature};
-use deposed_checkers::Verdict;
+use deposed_checkers::{Guarantees, Verdict};
 use serde::{Deserialize, Serialize};
 
 use crate::HitRate;
@@ -47,6 +47,10 @@ pub struct Scorecard {
     pub judgement: Judgement,
     /// The violations, one for each cause, the worst first.
     pub findings: Vec<ScorecardFinding>,
+    /// What the store promises and assumes.
+    pub declared: Guarantees,
+    /// The cost of its failovers, if any was measured.
+    pub failovers: Option<Failovers>,
     /// The amount that was tried.
     pub depth: Depth,
     /// The parts of the search that were not carried out.
@@ -80,6 +84,8 @@ pub struct ScorecardFinding {
     pub nodes: usize,
     /// The faults or the scenario that it needs. Empty if it occurs without faults.
     pub faults: Vec<String>,
+    /// The headings of the columns to which those faults belong.
+    pub families: Vec<String>,
     /// The system options that it needs, beyond those that the user set.
     pub settings: BTreeMap<String, String>,
     /// Whether `faults` and `settings` were reduced to those needed. Otherwise they are merely
@@ -100,6 +106,20 @@ impl ScorecardFinding {
     pub fn id(&self) -> String {
         self.signature.id()
     }
+}
+
+/// The failovers in the floor of long faults, where no other fault prolongs them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failovers {
+    /// Their number.
+    pub count: u64,
+    /// The median time for which no write survived, in nanoseconds.
+    pub median_ns: u64,
+    /// The longest such time, in nanoseconds.
+    pub longest_ns: u64,
+    /// The acknowledged writes that their trials lost, even if that is waived. `None` if the workloads
+    /// cannot tell.
+    pub lost_writes: Option<u64>,
 }
 
 /// The amount that a validation has tried. Injections are its own and proven; the rest is its ledger.

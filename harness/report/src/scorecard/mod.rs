@@ -5,10 +5,13 @@
 
 mod card;
 mod comparison;
+pub(crate) mod review;
 mod terminal;
 mod title;
 pub(crate) mod wording;
 
-pub use card::{Depth, Omission, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard, ScorecardFinding};
+pub use card::{
+    Depth, Failovers, Omission, SCORECARD_FILE, SCORECARD_SCHEMA, Scorecard, ScorecardFinding,
+};
 pub use comparison::ScorecardComparison;
 use deposed_analysis::validation::Cell;

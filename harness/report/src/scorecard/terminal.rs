@@ -14,6 +14,7 @@ impl Scorecard {
         let mut text = self.table();
         for finding in &self.findings {
             text += &paragraph(&finding.id(), &with_full_stop(&finding.title));
+            text += &paragraph("", &finding.weight());
             let (conditions, rate) = (finding.conditions(), finding.rate_phrase());
             if let Some(message) = &finding.signature.message {
                 text += &paragraph("", message);
@@ -25,6 +26,9 @@ impl Scorecard {
             }
             // A command stays on one line, so that it can be copied.
             text += &format!(" {:LABEL$}{}\n\n", "", clean(&finding.command));
+        }
+        for (label, answer) in self.answers() {
+            text += &paragraph(&label.to_lowercase(), &answer);
         }
         for omission in &self.left_out {
             text += &paragraph("left out", &format!("{}: {}", omission.what, omission.why));

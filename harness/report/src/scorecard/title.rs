@@ -55,7 +55,7 @@ impl ScorecardFinding {
 }
 
 /// Says what the store does wrong.
-fn failure(signature: &Signature) -> String {
+pub(super) fn failure(signature: &Signature) -> String {
     let phrase = match signature.guarantee() {
         Guarantee::NoCrash => match AnomalyKind::from(&*signature.anomaly) {
             AnomalyKind::CannotRestart => "cannot restart",
@@ -76,7 +76,7 @@ fn failure(signature: &Signature) -> String {
         Guarantee::Damage => "does not repair damage",
         Guarantee::Recovery => "does not recover",
         Guarantee::Progress => match AnomalyKind::from(&*signature.anomaly) {
-            AnomalyKind::NoCatchUp => "has a replica that does not catch up",
+            AnomalyKind::NoCatchUp => "does not catch up with its peers",
             AnomalyKind::NeverQuiet => "keeps working while idle",
             _ => "stops serving despite a healthy majority",
         },

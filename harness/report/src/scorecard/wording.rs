@@ -1,8 +1,10 @@
 //! The phrases that the scorecard's page and its terminal form share.
 
+use deposed_analysis::Impact;
 use deposed_analysis::validation::{Column, Judgement, Suspicion};
 use deposed_checkers::Verdict;
 
+use super::title::failure;
 use super::{Cell, Depth, Scorecard, ScorecardFinding};
 use crate::text::{count, counted, list};
 
@@ -23,37 +25,36 @@ impl Scorecard {
         text
     }
 
-    /// States the result in one sentence, without a full stop.
+    /// States the worst finding, or else how much the store withstood, without a full stop.
     pub fn title(&self) -> String {
-        let (store, trials) = (self.store(), counted(self.trials, "trial"));
-        let rows = |test: fn(&Cell) -> bool| {
-            self.judgement.guarantees.rows.iter().filter(|row| row.cells.iter().any(test)).count()
-                as u64
-        };
-        let violated = rows(|cell| matches!(cell, Cell::Violated { .. }));
-        let tested = rows(|cell| matches!(cell, Cell::Violated { .. } | Cell::Held { .. }));
-        let broken = rows(|cell| matches!(cell, Cell::Waived { anomalies: 1.., .. }));
-        let guarantees = counted(tested, "tested guarantee");
-        match self.verdict() {
-            Verdict::Invalid if violated > 0 => {
-                format!("{store} violated {violated} of {guarantees}")
+        let store = self.store();
+        let challenges = counted(self.safety_challenges(), "challenge");
+        let safe = format!("{store}: no safety violation in {challenges}");
+        if let Some(worst) = self.findings.first() {
+            let at_most = if worst.reduced || worst.families.is_empty() { "" } else { " at most" };
+            let what = format!(
+                "{}, which takes{at_most} {}",
+                failure(&worst.signature),
+                worst.takes.phrase()
+            );
+            return match worst.impact {
+                Impact::Safety => format!("{store} {what}"),
+                Impact::Availability => format!("{safe}, but it {what}"),
+                Impact::Operations => format!("{safe}; at worst, a node {what}"),
+            };
+        }
+        let rows = self.judgement.guarantees.rows.iter();
+        let is_broken = |cell: &Cell| matches!(cell, Cell::Waived { anomalies: 1.., .. });
+        let broken = rows.filter(|row| row.cells.iter().any(is_broken)).count();
+        match (self.verdict(), self.judgement.doubts.first()) {
+            (_, Some(Suspicion { trial, reason })) => {
+                format!("{store} is in doubt: in trial {trial}, {reason}")
             }
-            Verdict::Invalid => {
-                format!(
-                    "{store} had {} in {trials}",
-                    counted(self.findings.len() as u64, "finding")
-                )
+            (Verdict::Valid, _) if broken == 0 => safe,
+            (Verdict::Valid, _) => {
+                format!("{safe}, apart from {} that it waives", counted(broken as u64, "guarantee"))
             }
-            Verdict::Unknown => match self.judgement.doubts.first() {
-                Some(Suspicion { trial, reason }) => {
-                    format!("{store} is in doubt: in trial {trial}, {reason}")
-                }
-                None => format!("{store} was not tested enough for a verdict"),
-            },
-            Verdict::Valid if broken == 0 => format!("{store} kept {guarantees} in {trials}"),
-            Verdict::Valid => {
-                format!("{store} kept {guarantees}, but not {broken} that it waives")
-            }
+            _ => format!("{store} was not tested enough for a verdict, with {challenges} so far"),
         }
     }
 
@@ -177,6 +178,12 @@ impl ScorecardFinding {
             }
             _ => format!("{set}; also occurs with the defaults, in {rate}"),
         }
+    }
+
+    /// Says how bad it is and what it takes: `safety; takes one ordinary fault`.
+    pub(crate) fn weight(&self) -> String {
+        let verb = if self.reduced || self.families.is_empty() { "takes" } else { "takes at most" };
+        format!("{}; {verb} {}", self.impact, self.takes.phrase())
     }
 
     /// Says how often the finding recurred.

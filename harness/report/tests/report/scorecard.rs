@@ -1,8 +1,9 @@
 //! The scorecard: its table, its formats, and the comparison of two.
 
-use deposed_analysis::Signature;
-use deposed_analysis::validation::{Cell, Column, GuaranteeTable, Judgement};
-use deposed_checkers::Guarantee::{self, Durability, Fencing};
+use deposed_analysis::validation::{Cell, Column, FaultsNeeded, GuaranteeTable, Judgement};
+use deposed_analysis::{FailOn, Impact, Signature};
+use deposed_checkers::Guarantee::{self, Durability, Fencing, MutualExclusion, NoCrash};
+use deposed_checkers::Verdict;
 use deposed_core::FaultFamily;
 use deposed_report::scorecard::{
     Depth, Omission, Scorecard, ScorecardComparison, ScorecardFinding,
@@ -38,6 +39,9 @@ fn loss() -> ScorecardFinding {
     ScorecardFinding {
         signature: Signature::new("toy", "lost-acked-write"),
         title: format!("toy lost 12 of 3,140 acknowledged writes when {HOSTILE} lost its power"),
+        takes: FaultsNeeded::PowerLoss,
+        reduced: true,
+        families: vec![POWER_LOSS.title().into()],
         workload: "set".into(),
         faults: vec!["disk-power-loss:all".into()],
         settings: [("batch".into(), "1".into())].into(),
@@ -85,7 +89,7 @@ fn every_format_has_the_finding_and_the_page_links_to_it_without_running_its_tex
 
     let mut browser = Chromium::start();
     browser.open(&file(&files, "scorecard.html"));
-    assert_eq!(browser.text("h1"), "toy violated 1 of 2 tested guarantees");
+    assert_eq!(browser.text("h1"), "toy loses acknowledged writes, which takes a power loss");
     assert_eq!(browser.eval("document.querySelectorAll('img, [href^=javascript]').length"), 0);
     browser.click(".matrix .invalid a");
     assert!(browser.text("article:target h3").contains(HOSTILE));
@@ -119,4 +123,49 @@ fn a_comparison_tells_findings_with_one_signature_apart_by_their_faults() {
     let sightings =
         text.lines().filter_map(|line| line.trim().strip_prefix("B: ")?.split(';').next());
     assert_eq!(Vec::from_iter(sightings), ["not found", "found"], "{text}");
+}
+
+#[test]
+fn a_node_that_cannot_restart_does_not_look_like_lost_data() {
+    let crash = ScorecardFinding {
+        signature: Signature::new("toy", "cannot-restart"),
+        impact: Impact::Operations,
+        takes: FaultsNeeded::ExactCall,
+        ..loss()
+    };
+    let columns = [Column::NoFaults, PARTITIONS, POWER_LOSS];
+    let mut cells = Vec::from(columns.map(|column| (NoCrash, column, violated(&crash))));
+    let held = Cell::Held { trials: 1, challenges: [("fault".into(), 4)].into() };
+    cells.extend(columns.map(|column| (Durability, column, held.clone())));
+    let complete = card(&cells, std::slice::from_ref(&crash));
+    assert_eq!(
+        complete.title(),
+        "toy: no safety violation in 12 challenges; at worst, a node cannot restart, which takes a \
+         fault at one exact call"
+    );
+    assert!(!file(&complete.files(), "scorecard.html").contains(r#"class="invalid""#));
+    assert_eq!(complete.verdict_for(FailOn::Any), Verdict::Invalid);
+    assert_eq!(complete.verdict_for(FailOn::Availability), Verdict::Valid);
+    cells.pop();
+    assert_eq!(card(&cells, &[crash]).verdict_for(FailOn::Safety), Verdict::Unknown);
+}
+
+#[test]
+fn a_store_has_not_survived_faults_that_a_finding_may_need() {
+    let overlap = ScorecardFinding {
+        signature: Signature::new("toy", "lease-overlap"),
+        families: vec![PARTITIONS.title().into(), "pauses".into()],
+        reduced: false,
+        ..loss()
+    };
+    let held = Cell::Held { trials: 1, challenges: [("fault".into(), 4)].into() };
+    let cells = [
+        (MutualExclusion, PARTITIONS, held.clone()),
+        (MutualExclusion, POWER_LOSS, held),
+        (MutualExclusion, Column::Mixes, violated(&overlap)),
+    ];
+    let page = file(&card(&cells, &[overlap]).files(), "scorecard.md");
+    assert!(page.contains("no lost data under power loss (4);"), "{page}");
+    let row = "| Two clients hold one lock | perhaps: see the findings | perhaps: see the findings | not challenged |";
+    assert!(page.contains(row), "{page}");
 }

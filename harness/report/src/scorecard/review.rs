@@ -1,0 +1,158 @@
+//! The answers that a design review asks of a scorecard, in the words that all its formats share.
+
+use deposed_analysis::Impact;
+use deposed_analysis::validation::{Cell, Column};
+use deposed_checkers::Guarantee;
+use deposed_core::FaultFamily;
+
+use super::{Failovers, Scorecard};
+use crate::text::{count, counted, duration, list};
+
+/// The faults under which a leader or a lock's holder can be replaced without knowing it.
+pub(crate) const DEPOSING: [FaultFamily; 3] =
+    [FaultFamily::Pause, FaultFamily::Partition, FaultFamily::Clock];
+
+/// The harm that it can then do, by the guarantee that rules it out.
+const HARMS: [(Guarantee, &str); 6] = [
+    (Guarantee::OneLeader, "Two nodes lead at once"),
+    (Guarantee::Durability, "An acknowledged write is lost"),
+    (Guarantee::LinearizableReads, "A read is stale"),
+    (Guarantee::MutualExclusion, "Two clients hold one lock"),
+    (Guarantee::LeaseExpiry, "A lease ends early or late"),
+    (Guarantee::Fencing, "A superseded token is accepted"),
+];
+
+impl Scorecard {
+    /// Returns what the store survived, what its failovers cost, and what was assumed, with labels.
+    pub(crate) fn answers(&self) -> Vec<(&'static str, String)> {
+        let answers = [
+            ("Survived", self.survived()),
+            ("Failovers", self.failovers.as_ref().map(Failovers::describe)),
+            ("Assumed", Some(self.assumed())),
+        ];
+        answers.into_iter().filter_map(|(label, text)| Some((label, text?))).collect()
+    }
+
+    /// Counts the challenges under which a guarantee of safety held. Overlapping faults are in two
+    /// columns, and count once.
+    pub(crate) fn safety_challenges(&self) -> u64 {
+        let families = self.judgement.guarantees.families.iter();
+        let cells =
+            families.filter(|it| *it != Column::Mixes.title()).flat_map(|it| self.safety_cells(it));
+        cells.map(Cell::challenges).sum()
+    }
+
+    fn safety_cells<'a>(&'a self, family: &'a str) -> impl Iterator<Item = &'a Cell> {
+        let cells = self.judgement.guarantees.cells().filter(move |cell| cell.1 == family);
+        cells.filter(|cell| Impact::is_safety(cell.0)).map(|cell| cell.2)
+    }
+
+    /// Names the families of faults that challenged the store's safety, and did not break it.
+    fn survived(&self) -> Option<String> {
+        let violations = || self.findings.iter().filter(|finding| finding.impact == Impact::Safety);
+        let mut survived = Vec::new();
+        for family in &self.judgement.guarantees.families {
+            let is_suspect = violations().any(|finding| finding.families.contains(family));
+            let challenges: u64 = self.safety_cells(family).map(Cell::challenges).sum();
+            let has_bad_news = self.safety_cells(family).any(|cell| {
+                matches!(
+                    cell,
+                    Cell::Violated { .. } | Cell::InDoubt { .. } | Cell::Waived { anomalies: 1.. }
+                )
+            });
+            if challenges > 0 && !is_suspect && !has_bad_news {
+                survived.push(format!("{family} ({})", count(challenges)));
+            }
+        }
+        let start = if violations().any(|finding| finding.families.is_empty()) {
+            "Apart from what breaks without any fault, no"
+        } else {
+            "No"
+        };
+        (!survived.is_empty()).then(|| {
+            format!(
+                "{start} wrong answer and no lost data under {}; the numbers are challenges.",
+                list(&survived)
+            )
+        })
+    }
+
+    fn assumed(&self) -> String {
+        let declared = &self.declared;
+        let rows = self.judgement.guarantees.rows.iter().map(|row| row.guarantee);
+        let waived = rows.filter(|&guarantee| declared.waives(guarantee));
+        let waived = Vec::from_iter(waived.map(|it| format!("\"{}\"", it.title())));
+        let mut sentences = vec![match &waived[..] {
+            [] => "No guarantee is waived.".to_owned(),
+            waived => format!("Waived: {}.", list(waived)),
+        }];
+        sentences.extend(
+            declared.consistency.iter().map(|it| format!("Transactions are held to {it}.")),
+        );
+        if declared.clock_error_ms > 0 {
+            let bound = duration(declared.clock_error_ms * 1_000_000);
+            sentences.push(format!("Clocks differ by at most {bound}."));
+        }
+        if declared.clock_drift > 0.0 {
+            sentences.push(format!("Clocks drift by at most {} %.", declared.clock_drift * 100.0));
+        }
+        sentences.join(" ")
+    }
+
+    /// Returns, for a store with a leader or locks, each harm that an old leader or holder might do
+    /// and what was seen of it under each of the [`DEPOSING`] faults.
+    pub(crate) fn old_leader(&self) -> Vec<(&'static str, [String; 3])> {
+        let has_row =
+            |guarantee| self.judgement.guarantees.rows.iter().any(|it| it.guarantee == guarantee);
+        if !has_row(Guarantee::OneLeader) && !has_row(Guarantee::MutualExclusion) {
+            return Vec::new();
+        }
+        let harms = HARMS.into_iter().filter(|(guarantee, _)| has_row(*guarantee));
+        harms
+            .map(|(guarantee, harm)| (harm, DEPOSING.map(|it| self.seen(guarantee, it.title()))))
+            .collect()
+    }
+
+    /// Says whether a guarantee was seen to break under a family of faults.
+    fn seen(&self, guarantee: Guarantee, family: &str) -> String {
+        // A finding that has not been reduced to one family is in the column of mixes.
+        let may_be_cause = |id: &String| {
+            let finding = self.findings.iter().find(|finding| finding.id() == *id);
+            finding.is_some_and(|it| {
+                it.families.is_empty() || it.families.iter().any(|own| own == family)
+            })
+        };
+        let is_suspect = self.judgement.guarantees.cells().any(|(own, _, cell)| {
+            own == guarantee
+                && matches!(cell, Cell::Violated { findings } if findings.iter().any(may_be_cause))
+        });
+        match self.judgement.guarantees.cell(guarantee, family) {
+            Some(Cell::Violated { .. }) => "seen".into(),
+            Some(Cell::Waived { anomalies: 1.. }) => "seen, and waived".into(),
+            _ if is_suspect => "perhaps: see the findings".into(),
+            Some(Cell::InDoubt { .. }) => "in doubt".into(),
+            Some(held @ Cell::Held { .. }) => {
+                format!("not in {}", counted(held.challenges(), "challenge"))
+            }
+            Some(Cell::Waived { .. }) => "waived".into(),
+            Some(Cell::NotApplicable { .. }) => "does not apply".into(),
+            Some(Cell::NotChallenged { .. }) | None => "not challenged".into(),
+        }
+    }
+}
+
+impl Failovers {
+    fn describe(&self) -> String {
+        let lost = match self.lost_writes {
+            None => "Lost writes could not be counted".into(),
+            Some(0) => "No lost write was seen".into(),
+            Some(lost) => format!("At least {} lost", counted(lost, "acknowledged write")),
+        };
+        format!(
+            "In {} under long faults, writes stopped for a median of {} and at most {}. {lost} in those trials.",
+            counted(self.count, "failover"),
+            duration(self.median_ns),
+            duration(self.longest_ns),
+        )
+    }
+}
