@@ -5,21 +5,9 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 /// Writes and syncs a temporary file, then renames it to `path`. After an error the previous
-/// contents are intact. Pipes and devices are written directly.
+/// contents are intact. A symbolic link is replaced, not followed: a directory from elsewhere may
+/// contain links to any file.
 pub(crate) fn write_atomically(
-    path: &Path,
-    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> io::Result<()> {
-    if path.exists() && !path.is_file() {
-        return write(&mut File::options().write(true).open(path)?);
-    }
-    // Replace the target of a symbolic link, not the link.
-    replace_file(&path.canonicalize().unwrap_or_else(|_| path.to_owned()), write)
-}
-
-/// Like [`write_atomically`], but never writes through a symbolic link: a run directory from
-/// elsewhere may contain links to any file.
-pub(super) fn replace_file(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
@@ -53,10 +41,8 @@ mod tests {
         assert!(failed.is_err());
         assert_eq!(fs::read(&path)?, b"old");
         write_atomically(&link, |file| file.write_all(b"new"))?;
-        assert_eq!(fs::read(&path)?, b"new");
-        assert!(link.is_symlink());
-        replace_file(&link, |file| file.write_all(b"other"))?;
-        assert_eq!(fs::read(&path)?, b"new", "the target of the link is untouched");
+        assert_eq!(fs::read(&link)?, b"new");
+        assert_eq!(fs::read(&path)?, b"old", "the target of the link is untouched");
         assert_eq!(fs::read_dir(dir.path())?.count(), 2, "no temporary file remains");
         Ok(())
     }

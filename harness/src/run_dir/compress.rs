@@ -51,7 +51,7 @@ mod tests {
             fs::write(&copy, zstd::encode_all(other.as_bytes(), 1).unwrap()).unwrap();
             assert!(verify(&plain, &copy).is_err());
         }
-        assert!(compress(&plain, Path::new("/dev/full")).is_err());
+        assert!(compress(&plain, &dir.path().join("missing/b")).is_err());
         compress(&plain, &copy).unwrap();
         assert_eq!(zstd::decode_all(File::open(copy).unwrap()).unwrap(), text.as_bytes());
         assert!(!plain.exists());

@@ -14,7 +14,7 @@ use deposed_core::plan::Plan;
 use deposed_core::{SCHEDULE_FILE, ScheduledInjection};
 use serde::Serialize;
 
-use super::atomic_write::replace_file;
+use super::atomic_write::write_atomically;
 use super::compress::compress;
 use super::confine::resolve_inside;
 use super::read::{read_json, read_plan};
@@ -271,7 +271,7 @@ impl RunDir {
     /// Writes a file atomically.
     pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
         let path = self.file(name);
-        replace_file(&path, |file| file.write_all(bytes)).map_err(io_failure("write", &path))
+        write_atomically(&path, |file| file.write_all(bytes)).map_err(io_failure("write", &path))
     }
 
     /// Writes a value atomically as indented JSON.

@@ -31,12 +31,9 @@ struct Results {
     verdict: Verdict,
     reason: String,
     ending: Ending,
-    #[serde(default)]
     gaps: Vec<Gap>,
     checks: Vec<Check>,
-    #[serde(default)]
     findings: Vec<FindingRecord>,
-    #[serde(default)]
     metrics: Metrics,
     upgrade: Option<UpgradeRecord>,
 }
