@@ -5,20 +5,17 @@ use std::time::Instant;
 
 use deposed_analysis::Check;
 use deposed_core::plan::Plan;
-use serde::Serialize;
 
 use crate::interpreter::RunEvent;
 
-/// A progress event. `--output json` prints one per line.
-#[derive(Debug, Clone, Serialize)]
-#[serde(tag = "event", rename_all = "kebab-case")]
+/// A progress event.
+#[derive(Debug, Clone)]
 pub enum Event {
     /// The plan was written.
     Planned {
         /// The plan, without secrets.
         plan: Box<Plan>,
         /// The run directory.
-        #[serde(rename = "folder")]
         dir: String,
     },
     /// A step started.

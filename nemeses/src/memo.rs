@@ -2,7 +2,6 @@
 //! and before it begins, all of them ask every node the same few questions.
 
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -46,10 +45,6 @@ impl Remote for Memoized {
 
     async fn upload(&self, bytes: &[u8], to: &str, mode: u32) -> Result<(), RemoteError> {
         self.remote.upload(bytes, to, mode).await
-    }
-
-    async fn download(&self, from: &str, to: &Path) -> Result<(), RemoteError> {
-        self.remote.download(from, to).await
     }
 
     async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError> {

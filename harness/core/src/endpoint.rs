@@ -128,75 +128,37 @@ impl EndpointConfig {
     /// Parses a setting that must be present.
     ///
     /// # Errors
-    /// [`SettingError::Missing`] if it is absent or empty, and [`SettingError::Malformed`] if it
-    /// does not parse.
+    /// If it is absent or empty, or does not parse.
     pub fn required<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, SettingError> {
-        let text = self.optional(name).ok_or_else(|| SettingError::Missing(name.into()))?;
-        text.parse().map_err(|error: T::Err| SettingError::Malformed {
-            name: name.into(),
-            value: text.into(),
-            reason: error.to_string(),
-        })
+        let text = self
+            .optional(name)
+            .ok_or_else(|| SettingError(format!("needs the setting `{name}`")))?;
+        text.parse()
+            .map_err(|error: T::Err| SettingError(format!("setting `{name}` is `{text}`: {error}")))
     }
 
     /// Looks a setting up among `choices`, the first of which is the default.
     ///
     /// # Errors
-    /// [`SettingError::NotAChoice`] if it is set to another word.
+    /// If it is set to another word.
     pub fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<T, SettingError> {
         let Some(text) = self.optional(name) else { return Ok(choices[0].1) };
         let chosen = choices.iter().find(|(word, _)| *word == text);
-        chosen.map(|(_, value)| *value).ok_or_else(|| SettingError::NotAChoice {
-            name: name.into(),
-            value: text.into(),
-            choices: choices.iter().map(|(word, _)| (*word).to_owned()).collect(),
+        chosen.map(|(_, value)| *value).ok_or_else(|| {
+            let words = Vec::from_iter(choices.iter().map(|(word, _)| *word)).join(" or ");
+            SettingError(format!("setting `{name}` is `{text}`, but must be {words}"))
         })
     }
 }
 
 /// A mistake in the `client.settings` of a system.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SettingError {
-    /// The setting with this name is required, but absent or empty.
-    #[error("needs the setting `{0}`")]
-    Missing(String),
-    /// A value does not parse.
-    #[error("setting `{name}` is `{value}`: {reason}")]
-    Malformed {
-        /// The name of the setting.
-        name: String,
-        /// Its value.
-        value: String,
-        /// The parser's error.
-        reason: String,
-    },
-    /// A value is none of the words that the setting allows.
-    #[error("setting `{name}` is `{value}`, but must be {}", .choices.join(" or "))]
-    NotAChoice {
-        /// The name of the setting.
-        name: String,
-        /// Its value.
-        value: String,
-        /// The allowed words.
-        choices: Vec<String>,
-    },
-    /// A setting cannot be used for another reason, such as a file that cannot be read.
-    #[error("setting `{name}`: {reason}")]
-    Unusable {
-        /// The name of the setting.
-        name: String,
-        /// The problem.
-        reason: String,
-    },
-    /// The store's driver rejects the settings as a whole, for example a key that does not match
-    /// its certificate.
-    #[error("{0}")]
-    Rejected(String),
-}
+#[error("{0}")]
+pub struct SettingError(pub String);
 
 impl SettingError {
-    /// Builds [`SettingError::Unusable`].
+    /// Reports a setting that cannot be used, such as a file that cannot be read.
     pub fn unusable(name: &str, reason: impl Display) -> Self {
-        Self::Unusable { name: name.into(), reason: reason.to_string() }
+        Self(format!("setting `{name}`: {reason}"))
     }
 }

@@ -17,7 +17,7 @@ pub enum Hold {
 }
 
 /// A machine's status as seen from outside.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
     /// The current outage, if any.
     pub held: Option<Hold>,

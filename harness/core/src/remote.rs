@@ -1,6 +1,5 @@
-//! The interface for running commands and transferring files on a node.
+//! The interface for running commands and writing files on a node.
 
-use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -102,16 +101,6 @@ pub enum RemoteError {
         /// The cause and a suggested fix.
         reason: String,
     },
-    /// The host key of the node or a bastion differs from the known one. Nothing ran.
-    #[error("connect to {node} ({addr}): {reason}")]
-    HostKeyChanged {
-        /// The node.
-        node: String,
-        /// The SSH destination.
-        addr: String,
-        /// The conflicting keys and a suggested fix.
-        reason: String,
-    },
     /// The deadline passed. The command was killed if the node could still be reached.
     #[error("{node}: `{command}` did not end within {deadline:?}")]
     Deadline {
@@ -149,7 +138,7 @@ pub enum RemoteError {
     Transfer {
         /// The node.
         node: String,
-        /// `upload` or `download`.
+        /// The failed action, such as `upload`.
         action: &'static str,
         /// The file on the node.
         path: String,
@@ -183,7 +172,7 @@ pub trait LineChannel: Send + Sync {
     async fn ask(&self, line: &str, deadline: Duration) -> Result<String, RemoteError>;
 }
 
-/// A way to run commands on one node and move files.
+/// A way to run commands on one node and to write files there.
 #[async_trait]
 pub trait Remote: Send + Sync {
     /// The node.
@@ -206,12 +195,6 @@ pub trait Remote: Send + Sync {
     /// # Errors
     /// If the node cannot be reached, or the file cannot be written there.
     async fn upload(&self, bytes: &[u8], to: &str, mode: u32) -> Result<(), RemoteError>;
-
-    /// Copies a file to the controller, creating the parent directories of `to`.
-    ///
-    /// # Errors
-    /// If the node cannot be reached, `from` cannot be read, or `to` cannot be written.
-    async fn download(&self, from: &str, to: &Path) -> Result<(), RemoteError>;
 
     /// Runs a shell script as root on a dedicated connection. A failure to start shows at the first
     /// request.

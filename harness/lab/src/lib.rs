@@ -39,15 +39,11 @@ mod process;
 mod spec;
 mod storage;
 
-pub use error::{LabError, chain};
+pub use error::LabError;
 pub use lifecycle::lab::{Lab, LabNode};
-pub use lifecycle::machine::{Hold, MachineStatus};
 pub use lifecycle::reexec::run_helper_if_requested;
 pub use lifecycle::{control, detached};
-pub use network::address::{
-    CONTROLLER_V4, CONTROLLER_V6, MAX_NODES, NODE_INTERFACE, SPARE_V4, node_v4, node_v6,
-};
+pub use network::address::{MAX_NODES, NODE_INTERFACE, SPARE_V4, node_v4};
 pub use network::hub::Hub;
 pub use node::capabilities;
 pub use spec::{DATA_DEVICE, DATA_DIR, LabSpec};
-pub use storage::power_loss::Loss;

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use serde::{Deserialize, Serialize};
+use crate::error::LabError;
 
 /// Directories searched after `PATH`, which often lacks them for ordinary users.
 const SYSTEM_DIRECTORIES: &[&str] = &["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/bin", "/bin"];
@@ -20,7 +20,7 @@ const INSTALL_SCRIPT: &str = include_str!("../../core/src/service/scripts/apt.sh
 const ERROR_LINES: usize = 12;
 
 /// A program, and the Debian package that holds it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Requirement {
     /// The program's name or absolute path. With `None`, dpkg is asked about the package.
     pub program: Option<String>,
@@ -54,13 +54,9 @@ pub enum Install {
     No,
 }
 
-/// Required programs are not installed.
-#[derive(Debug, thiserror::Error)]
-#[error("not installed: {}: {advice}", listed(missing))]
-pub struct PackagesError {
-    missing: Vec<Requirement>,
-    /// Why they were not installed, or what to do about it.
-    advice: String,
+/// Reports missing programs, with the reason why they were not installed or what to do about it.
+fn not_installed(missing: &[Requirement], advice: &str) -> LabError {
+    LabError::Failed(format!("not installed: {}: {advice}", listed(missing)))
 }
 
 /// Returns the programs that the lab itself needs.
@@ -77,12 +73,12 @@ pub fn lab_requirements() -> Vec<Requirement> {
 }
 
 /// Fails if a program that the lab itself needs is missing.
-pub(crate) fn check_lab_requirements() -> Result<(), PackagesError> {
+pub(crate) fn check_lab_requirements() -> Result<(), LabError> {
     let missing = missing(&lab_requirements());
     if missing.is_empty() {
         return Ok(());
     }
-    Err(PackagesError { missing, advice: "a lab needs them".into() })
+    Err(not_installed(&missing, "a lab needs them"))
 }
 
 /// Installs missing packages without starting or enabling their services, and announces it through
@@ -95,7 +91,7 @@ pub fn ensure(
     requirements: &[Requirement],
     install: Install,
     notice: &mut dyn FnMut(&str),
-) -> Result<(), PackagesError> {
+) -> Result<(), LabError> {
     let wanted = missing(requirements);
     if wanted.is_empty() {
         return Ok(());
@@ -104,8 +100,8 @@ pub fn ensure(
     let missing = missing(&wanted);
     match outcome {
         Ok(()) if missing.is_empty() => Ok(()),
-        Ok(()) => Err(PackagesError { missing, advice: "apt-get did not provide them".into() }),
-        Err(advice) => Err(PackagesError { missing: wanted, advice }),
+        Ok(()) => Err(not_installed(&missing, "apt-get did not provide them")),
+        Err(advice) => Err(not_installed(&wanted, &advice)),
     }
 }
 
@@ -153,15 +149,9 @@ pub fn find(program: &str) -> Option<PathBuf> {
         .find(|path| executable(path))
 }
 
-/// Like [`find`], but fails with the name of the package to install.
-pub(crate) fn program(name: &str) -> Result<PathBuf, PackagesError> {
-    find(name).ok_or_else(|| {
-        let known = lab_requirements();
-        let wanted =
-            known.into_iter().find(|requirement| requirement.program.as_deref() == Some(name));
-        let missing = vec![wanted.unwrap_or(Requirement::new(name, name))];
-        PackagesError { missing, advice: "install it".into() }
-    })
+/// Finds one of the programs that [`check_lab_requirements`] has vouched for.
+pub(crate) fn program(name: &str) -> Result<PathBuf, LabError> {
+    find(name).ok_or_else(|| LabError::Failed(format!("not installed: {name}")))
 }
 
 /// The requirements as a list for a sentence: `sshd (openssh-server), ip (iproute2)`.

@@ -7,7 +7,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for a process to exit; longer than the sweeper waits for the nodes.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 

@@ -57,7 +57,7 @@ impl LabSpec {
 
     pub(crate) fn check(&self) -> Result<(), LabError> {
         if self.nodes == 0 || self.nodes > MAX_NODES {
-            return Err(LabError::Spec(format!(
+            return Err(LabError::Usage(format!(
                 "a lab has 1 to {MAX_NODES} nodes, not {}",
                 self.nodes
             )));

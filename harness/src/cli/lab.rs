@@ -39,7 +39,7 @@ enum Action {
     },
     /// Take a lab down
     Down(Name),
-    /// List the labs and their nodes
+    /// List the labs
     Status,
     /// Log in to a node, or run a command there
     Ssh {
@@ -166,13 +166,10 @@ fn with(options: &LabOptions, command: &[String], registry: &Registry) -> Result
 }
 
 fn down(name: &str) -> Result<(), Failure> {
-    let was = match detached::down(name) {
-        Err(LabError::NotUp { .. }) => return out(&format!("no lab named {name:?} is up\n")),
-        was => was.map_err(failure)?,
-    };
-    match was {
-        Health::Crashed => out(&format!("lab {name} had crashed; what was left is gone\n")),
-        _ => out(&format!("lab {name} is down\n")),
+    match detached::down(name).map_err(failure)? {
+        None => out(&format!("no lab named {name:?} is up\n")),
+        Some(Health::Crashed) => out(&format!("lab {name} had crashed; what was left is gone\n")),
+        Some(_) => out(&format!("lab {name} is down\n")),
     }
 }
 
@@ -186,14 +183,9 @@ fn status() -> Result<(), Failure> {
         let health = match lab.health() {
             Health::Up => "up",
             Health::Starting => "starting",
-            Health::Degraded => "degraded: a node has died, or has no power",
             Health::Crashed => "crashed: `deposed lab down` clears what is left",
         };
         let _ = writeln!(text, "{}  {health}  {}", lab.name, lab.nodes_file().display());
-        for (node, address, pid, alive) in lab.nodes() {
-            let alive = if alive { "up" } else { "down" };
-            let _ = writeln!(text, "  {node}  {address}  {alive}  pid {pid}");
-        }
     }
     out(&text)
 }
@@ -201,10 +193,7 @@ fn status() -> Result<(), Failure> {
 /// Distinguishes usage errors from infrastructure failures.
 pub(super) fn failure(error: LabError) -> Failure {
     match error {
-        LabError::Spec(_)
-        | LabError::NotUp { .. }
-        | LabError::AlreadyUp { .. }
-        | LabError::NoSuchNode { .. } => Failure::usage(error),
-        error => Failure::infrastructure(error),
+        LabError::Usage(_) => Failure::usage(error),
+        LabError::Failed(_) => Failure::infrastructure(error),
     }
 }

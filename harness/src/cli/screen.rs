@@ -1,4 +1,4 @@
-//! Displays the progress of a run as a bar with lines, as plain lines, or as JSON lines.
+//! Displays the progress of a run as a bar with lines, or as plain lines.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -33,8 +33,6 @@ pub(super) enum Output {
     /// Lines of text
     #[default]
     Plain,
-    /// One JSON object per line
-    Json,
 }
 
 /// The display of one run.
@@ -74,15 +72,7 @@ impl Screen {
     pub(super) fn close(&self, result: &RunResult) -> Result<(), Failure> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         state.replace_bar(|| None);
-        let RunResult { ending, verdict, summary, .. } = result;
-        if state.output == Output::Json {
-            let line = |line: &Line| format!(" {:<9} {}", line.label, line.text);
-            let lines: Vec<_> = summary.iter().map(line).collect();
-            let closed = serde_json::json!({
-                "event": "closed", "ending": ending, "verdict": verdict, "exit": result.exit_code(), "lines": lines,
-            });
-            return out(&format!("{closed}\n"));
-        }
+        let RunResult { ending, summary, .. } = result;
         out("\n")?;
         match ending {
             Ending::Normal | Ending::CrashedInSetup | Ending::Unknown => {}
@@ -129,9 +119,6 @@ impl State {
 
     fn show(&mut self, event: &Event) {
         match event {
-            _ if self.output == Output::Json => {
-                drop(out(&format!("{}\n", serde_json::json!(event))))
-            }
             Event::Planned { plan, dir } => {
                 self.time_limit_ns = plan.limits.time.as_nanos() as u64;
                 let overtime = plan.faults.overtime.unwrap_or_default();

@@ -1,13 +1,11 @@
 //! Progress events emitted by the interpreter.
 
-use deposed_history::{Op, jsonl};
-use serde::{Serialize, Serializer};
+use deposed_history::Op;
 
 use super::{LaneEnd, Progress, WorkloadSummary};
 
 /// A phase of the interpreter.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// Operations and faults.
     Main,
@@ -18,8 +16,7 @@ pub enum Phase {
 }
 
 /// A progress event. Client operations are reported only in aggregate.
-#[derive(Debug, Clone, Serialize)]
-#[serde(tag = "event", rename_all = "kebab-case")]
+#[derive(Debug, Clone)]
 pub enum RunEvent {
     /// A phase begins.
     Phase {
@@ -33,7 +30,6 @@ pub enum RunEvent {
     /// A nemesis event was recorded: a fault, or a change in leadership or liveness.
     Fault {
         /// The event as recorded in the history.
-        #[serde(serialize_with = "as_in_the_history")]
         op: Op,
     },
     /// A lane ended.
@@ -51,11 +47,3 @@ pub enum RunEvent {
 
 /// A callback for events. It runs on the interpreter thread and must not block.
 pub type EventSink = Box<dyn FnMut(RunEvent) + Send>;
-
-fn as_in_the_history<S: Serializer>(op: &Op, serializer: S) -> Result<S::Ok, S::Error> {
-    let mut line = Vec::new();
-    jsonl::write_op(&mut line, op);
-    let value: serde_json::Value =
-        serde_json::from_slice(&line).expect("an op is written as a line of JSON");
-    value.serialize(serializer)
-}

@@ -3,7 +3,6 @@
 use std::sync::mpsc;
 
 use deposed_core::{Activity, EventSender, FaultError, Lane, LoadControl, Stop, StopSender};
-use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -11,8 +10,7 @@ use super::inbox::Message;
 use crate::panic::catch_async_panic;
 
 /// The result of a lane.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(tag = "how", rename_all = "kebab-case")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LaneEnd {
     /// All of the lane's faults were healed.
     Healed,
@@ -26,7 +24,7 @@ pub enum LaneEnd {
 }
 
 /// A lane and how it ended.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LaneOutcome {
     /// The lane's name.
     pub lane: String,

@@ -44,7 +44,6 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use deposed_core::{ClientFactory, Generator, Lane, Node};
-use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -115,8 +114,7 @@ impl RunSpec {
 }
 
 /// The reason why a phase ended.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(tag = "why", rename_all = "kebab-case")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ended {
     /// The generator had nothing more to do.
     Exhausted,
@@ -146,8 +144,7 @@ pub enum Ended {
 }
 
 /// Whether the system served again after everything was healed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(tag = "recovered", rename_all = "kebab-case")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Recovered {
     /// Recovery was not requested, or was interrupted.
     Unknown,
@@ -161,8 +158,7 @@ pub enum Recovered {
 }
 
 /// The status of the final operations.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Finals {
     /// The workload has none.
     None,
@@ -175,7 +171,7 @@ pub enum Finals {
 }
 
 /// A summary of the interpreter's run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkloadSummary {
     /// The reason why the main phase ended, or a client or generator failure in any phase.
     pub ended: Ended,

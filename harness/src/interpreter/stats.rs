@@ -2,13 +2,12 @@
 
 use deposed_history::OpType;
 use hdrhistogram::Histogram;
-use serde::Serialize;
 
 /// Upper bound of the latency histogram, in microseconds.
 const LATENCY_US_MAX: u64 = 600_000_000;
 
 /// Operation counts by outcome.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LiveCounts {
     /// Operations that succeeded.
     pub ok: u64,
@@ -35,7 +34,7 @@ impl LiveCounts {
 }
 
 /// Latencies of successful operations, in microseconds, to two significant digits.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Latency {
     /// The median.
     pub p50_us: u64,
@@ -50,7 +49,7 @@ impl Latency {
 }
 
 /// Statistics for a whole run.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Completed operations.
     pub counts: LiveCounts,
@@ -59,7 +58,7 @@ pub struct Totals {
 }
 
 /// A progress sample.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Progress {
     /// Nanoseconds since the start of the run.
     pub time: u64,

@@ -816,14 +816,3 @@ async fn a_cancelled_run_heals_and_ends() {
     }
     panic!("the lane was not told to heal within a minute");
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn events_are_written_as_json_for_machines() {
-    let run = plain(spec(ops(&["ok", "lose"]), Factory::new(Connect::Works))).await;
-    let text: Vec<String> =
-        run.events.iter().map(|event| serde_json::to_string(event).unwrap()).collect();
-    assert!(text[0].starts_with(r#"{"event":"phase","time":"#), "{}", text[0]);
-    let last = text.last().unwrap();
-    assert!(last.contains(r#""event":"ended","ended":{"why":"exhausted"}"#), "{last}");
-    assert!(last.contains(r#""counts":{"ok":1,"fail":0,"info":1}"#), "{last}");
-}

@@ -50,11 +50,10 @@ async fn large_streams_do_not_block() {
 }
 
 #[tokio::test]
-async fn files_round_trip_with_mode_and_parents() {
+async fn files_are_uploaded_with_mode_and_parents() {
     let sshd = Sshd::start();
     let remote = connect(&sshd.spec()).await;
     let there = sshd.path("deep/er/it's a file");
-    let back = sshd.path("back/copy");
     let small = b"#!/bin/sh\necho \0 ran\n".to_vec();
     let large: Vec<u8> =
         (0..9u32 << 20).map(|i| (i.wrapping_mul(2_246_822_519) >> 24) as u8).collect();
@@ -62,13 +61,9 @@ async fn files_round_trip_with_mode_and_parents() {
         remote.upload(bytes, there.to_str().unwrap(), mode).await.unwrap();
         let found = std::fs::metadata(&there).unwrap();
         assert_eq!(std::os::unix::fs::PermissionsExt::mode(&found.permissions()) & 0o7777, mode);
-        remote.download(there.to_str().unwrap(), &back).await.unwrap();
-        assert!(std::fs::read(&back).unwrap() == *bytes);
+        assert!(std::fs::read(&there).unwrap() == *bytes);
     }
     assert_eq!(std::fs::read_dir(there.parent().unwrap()).unwrap().count(), 1, "leftovers");
-    assert_eq!(std::fs::read_dir(back.parent().unwrap()).unwrap().count(), 1, "leftovers");
-    let error = remote.download("/no/such", Path::new(&back)).await.unwrap_err();
-    assert!(error.to_string().contains("No such file"), "{error}");
     let error = remote.upload(b"", "/proc/no", 0o644).await.unwrap_err();
     assert!(matches!(error, RemoteError::Transfer { .. }), "{error}");
 }
@@ -197,7 +192,7 @@ async fn changed_host_key_is_always_refused() {
     for policy in [HostKeyPolicy::Strict, HostKeyPolicy::AcceptNew] {
         spec.ssh.host_keys = policy;
         match SshRemote::connect(&spec).await.err().expect("refused") {
-            RemoteError::HostKeyChanged { reason, .. } => {
+            RemoteError::Connect { reason, .. } => {
                 assert!(
                     reason.contains("HAS CHANGED") && reason.contains("ssh-keygen -R"),
                     "{reason}"
@@ -410,7 +405,7 @@ async fn two_bastions_carry_bulk_data_and_each_host_key_is_checked() {
         let other = std::fs::read_to_string(server.path("other_key.pub")).unwrap();
         std::fs::write(server.path("known_hosts"), format!("* {other}")).unwrap();
         let error = SshRemote::connect(&spec).await.err().unwrap();
-        assert!(matches!(error, RemoteError::HostKeyChanged { .. }), "{error}");
+        assert!(error.to_string().contains("HOST KEY HAS CHANGED"), "{error}");
         assert_eq!(error.to_string().contains("bastion"), hop < 2, "{error}");
     }
     eventually("the tunnels close", || servers.iter().all(|server| server.sessions().is_empty()));

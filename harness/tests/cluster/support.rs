@@ -62,12 +62,10 @@ impl TestLab {
         program(&[&["exec", "--name", &self.name, "--"], command].concat())
     }
 
-    /// Returns this lab's part of the output of `lab status`.
+    /// Returns this lab's line of the output of `lab status`.
     pub(crate) fn status(&self) -> String {
         let all = succeeded(program(&["status"]));
-        let from = all.find(&format!("{}  ", self.name)).map_or("", |start| &all[start..]);
-        let own = from.lines().enumerate().take_while(|(i, line)| *i == 0 || line.starts_with(' '));
-        own.map(|(_, line)| format!("{line}\n")).collect()
+        all.lines().filter(|line| line.starts_with(&format!("{}  ", self.name))).collect()
     }
 }
 

@@ -7,7 +7,7 @@ use crate::interruptions::HEALED_WITHIN;
 use crate::lab::DetachedLab;
 use crate::processes::process_tree;
 use crate::sandbox::{Sandbox, until_writes};
-use crate::waiting::{until, within};
+use crate::waiting::within;
 
 #[test]
 fn whole_nodes_freeze_and_lose_their_power() {
@@ -59,8 +59,7 @@ fn frozen_and_powered_off_nodes_recover_without_their_controller() {
         let lines = BufReader::new(run.stdout.take().unwrap()).lines().map_while(Result::ok);
         let injected = lines.filter(|line| line.contains(" fault ")).take(2).count();
         assert_eq!(injected, 2, "a fault did not come");
-        let status = sandbox.run("lab status");
-        assert!(status.text.contains("n2  10.73.0.2  down"), "{}", status.text);
+        sandbox.run(&format!("lab exec --name {} -- ping -c 1 -W 1 10.73.0.2", lab.name)).exits(1);
         for pid in process_tree(run.id()) {
             let _ = Command::new("kill").args(["-s", "KILL", &pid.to_string()]).status();
         }
@@ -71,8 +70,6 @@ fn frozen_and_powered_off_nodes_recover_without_their_controller() {
         }
         within(3 * HEALED_WITHIN, "etcd on every node", || stores() == 3);
 
-        let up = format!("{}  up  ", lab.name);
-        until("the status `up`", || sandbox.run("lab status").text.contains(&up));
         lab.run("heal").exits(0);
     }
     lab.run(&format!("run etcd {}", until_writes(100))).exits(0);

@@ -5,7 +5,6 @@
 use std::io::BufRead as _;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::process::{Child, Command as Std, Stdio};
 use std::sync::{Arc, Mutex, Once, OnceLock};
 use std::time::Duration;
@@ -242,10 +241,6 @@ impl Remote for Namespace {
     async fn upload(&self, bytes: &[u8], to: &str, mode: u32) -> Result<(), RemoteError> {
         let script = format!("mkdir -p \"$(dirname {to})\" && cat >{to} && chmod {mode:o} {to}");
         self.run(Command::new(script).stdin(bytes)).await.map(drop)
-    }
-
-    async fn download(&self, from: &str, _to: &Path) -> Result<(), RemoteError> {
-        Err(self.lost(from))
     }
 
     async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError> {

@@ -54,11 +54,6 @@ impl Remote for LocalRemote {
         Ok(())
     }
 
-    async fn download(&self, from: &str, to: &Path) -> Result<(), RemoteError> {
-        std::fs::copy(from, to).expect("copied");
-        Ok(())
-    }
-
     async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError> {
         let mut child = tokio::process::Command::new("/bin/sh")
             .args(["-c", script])

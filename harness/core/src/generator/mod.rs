@@ -51,7 +51,7 @@ pub use independent::{Independent, independent};
 pub use inspect::Inspect;
 pub use limit::{Limit, TimeLimit};
 pub use mix::{Mix, mix};
-pub use pace::{Sleep, Stagger, sleep};
+pub use pace::Stagger;
 pub use phases::{Phases, phases};
 pub use reserve::{Reserve, reserve};
 pub use side_by_side::{SideBySide, side_by_side};

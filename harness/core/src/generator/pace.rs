@@ -1,12 +1,10 @@
-//! Rate limiting and delays.
-
-use std::time::Duration;
+//! Rate limiting.
 
 use deposed_history::Op;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
-use super::{Context, Generator, Next, Thread, nanos};
+use super::{Context, Generator, Next, Thread};
 
 /// The backlog that a staggered generator catches up on. It absorbs timer latency, but is too short
 /// to turn a stall of the store into a burst.
@@ -52,24 +50,5 @@ impl<G: Generator> Generator for Stagger<G> {
 
     fn update(&mut self, cx: &Context<'_>, thread: Thread, event: &Op) {
         self.inner.update(cx, thread, event);
-    }
-}
-
-/// See [`sleep`].
-#[derive(Debug, Clone)]
-pub struct Sleep {
-    length: u64,
-    end: Option<u64>,
-}
-
-/// Yields no operation, and is done once `length` has passed since the first poll.
-pub fn sleep(length: Duration) -> Sleep {
-    Sleep { length: nanos(length), end: None }
-}
-
-impl Generator for Sleep {
-    fn next(&mut self, cx: &Context<'_>, _rng: &mut ChaCha8Rng) -> Next {
-        let end = *self.end.get_or_insert(cx.time.saturating_add(self.length));
-        if cx.time >= end { Next::Done } else { Next::Pending { until: Some(end) } }
     }
 }

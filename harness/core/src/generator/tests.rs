@@ -230,3 +230,14 @@ fn keys_with_nothing_to_do_are_a_bug() {
         independent(1, (0_i64..).map(Value::from), |_| repeat("read").limit(0).boxed());
     simulate(&mut generator, simulation(1, 10), ok_after(1));
 }
+
+/// Yields no operation, and is done once this time has passed since the first poll.
+fn sleep(length: Duration) -> impl Generator {
+    struct Never;
+    impl Generator for Never {
+        fn next(&mut self, _: &Context<'_>, _: &mut ChaCha8Rng) -> Next {
+            Next::Pending { until: None }
+        }
+    }
+    Never.time_limit(length)
+}

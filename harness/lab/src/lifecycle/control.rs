@@ -10,16 +10,16 @@ use std::os::fd::AsFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use deposed_core::{Hold, Machine as MachineStatus};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde::{Deserialize, Serialize};
 
-use crate::error::{LabError, chain};
-use crate::lifecycle::machine::{Hold, Machine, MachineStatus};
+use crate::error::LabError;
+use crate::lifecycle::machine::Machine;
 use crate::network::address::node_name;
 
 /// The name of the socket in the lab's directory.
@@ -34,13 +34,19 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for reading a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An action on one machine. See the methods of [`ControlClient`].
+/// An action on one machine. Each is a method of [`deposed_core::MachineControl`].
 #[derive(Debug, Serialize, Deserialize)]
-enum Action {
-    Check { kind: Hold },
-    Hold { kind: Hold, ttl_ms: u64, start: Option<String> },
-    Renew { ttl_ms: u64 },
+pub enum Action {
+    /// Checks that this kind of outage is available. Changes nothing.
+    Check(Hold),
+    /// Freezes or powers off the machine for at most this time. After a power-off, the next boot
+    /// runs the shell script.
+    Hold(Hold, Duration, Option<String>),
+    /// Extends the outage to this time from now. Fails if it has already ended.
+    Renew(Duration),
+    /// Changes nothing.
     Status,
+    /// Thaws or boots the machine and waits for its sshd. Idempotent.
     Release,
 }
 
@@ -63,11 +69,10 @@ pub(crate) struct ControlServer {
 }
 
 impl ControlServer {
-    /// Starts listening in `directory`. Every reboot is signalled on `boots`.
+    /// Starts listening in `directory`.
     pub(crate) fn start(
         machines: Vec<Machine>,
         directory: &Path,
-        boots: Sender<()>,
     ) -> Result<ControlServer, LabError> {
         let socket = directory.join(SOCKET);
         // An earlier lab may have used this directory.
@@ -80,7 +85,7 @@ impl ControlServer {
         let (held, ended) = (Arc::clone(&machines), Arc::clone(&stopped));
         let thread = thread::Builder::new()
             .name("control".into())
-            .spawn(move || serve(&held, &listener, &ended, &boots))
+            .spawn(move || serve(&held, &listener, &ended))
             .map_err(|error| LabError::io("start a thread", error))?;
         Ok(ControlServer { machines, socket, stopped, thread: Some(thread) })
     }
@@ -107,12 +112,7 @@ fn lock(machine: &Mutex<Machine>) -> MutexGuard<'_, Machine> {
 }
 
 /// Accepts connections and ends expired outages until `stopped` is set.
-fn serve(
-    machines: &Arc<Vec<Mutex<Machine>>>,
-    listener: &UnixListener,
-    stopped: &AtomicBool,
-    boots: &Sender<()>,
-) {
+fn serve(machines: &Arc<Vec<Mutex<Machine>>>, listener: &UnixListener, stopped: &AtomicBool) {
     loop {
         let mut wanted = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
         let _ = poll(&mut wanted, PollTimeout::from(POLL_INTERVAL_MS));
@@ -120,27 +120,25 @@ fn serve(
             return;
         }
         while let Ok((stream, _)) = listener.accept() {
-            let (machines, boots) = (Arc::clone(machines), boots.clone());
+            let machines = Arc::clone(machines);
             // If the thread cannot start, the client sees the connection close.
             let _ = thread::Builder::new()
                 .name("control-answer".into())
-                .spawn(move || handle_connection(&machines, &stream, &boots));
+                .spawn(move || handle_connection(&machines, &stream));
         }
         for (position, machine) in machines.iter().enumerate() {
             // A locked machine is being handled by another thread.
             if machine.try_lock().is_ok_and(|machine| machine.is_expired()) {
-                let (machines, boots) = (Arc::clone(machines), boots.clone());
+                let machines = Arc::clone(machines);
                 let _ = thread::Builder::new().name("control-release".into()).spawn(move || {
-                    if lock(&machines[position]).release_if_expired() {
-                        let _ = boots.send(());
-                    }
+                    lock(&machines[position]).release_if_expired();
                 });
             }
         }
     }
 }
 
-fn handle_connection(machines: &[Mutex<Machine>], stream: &UnixStream, boots: &Sender<()>) {
+fn handle_connection(machines: &[Mutex<Machine>], stream: &UnixStream) {
     let mut line = String::new();
     let read = stream
         .set_read_timeout(Some(REQUEST_TIMEOUT))
@@ -149,7 +147,7 @@ fn handle_connection(machines: &[Mutex<Machine>], stream: &UnixStream, boots: &S
         return;
     }
     let response: Response = match serde_json::from_str::<Request>(&line) {
-        Ok(request) => execute(machines, request, boots).map_err(|error| chain(&error)),
+        Ok(request) => execute(machines, request).map_err(|error| error.to_string()),
         Err(error) => Err(format!("invalid request: {error}")),
     };
     let line = serde_json::to_string(&response).unwrap_or_default() + "\n";
@@ -157,30 +155,20 @@ fn handle_connection(machines: &[Mutex<Machine>], stream: &UnixStream, boots: &S
     let _ = (&*stream).write_all(line.as_bytes());
 }
 
-fn execute(
-    machines: &[Mutex<Machine>],
-    request: Request,
-    boots: &Sender<()>,
-) -> Result<MachineStatus, LabError> {
+fn execute(machines: &[Mutex<Machine>], request: Request) -> Result<MachineStatus, LabError> {
     let Request { node, action } = request;
     let (machine, _) = machines
         .iter()
         .zip(1..)
         .find(|(_, index)| node_name(*index) == node)
-        .ok_or_else(|| LabError::Machine(format!("this lab has no node {node:?}")))?;
+        .ok_or_else(|| LabError::Failed(format!("this lab has no node {node:?}")))?;
     let mut machine = lock(machine);
     match action {
-        Action::Check { kind } => machine.check(kind)?,
-        Action::Hold { kind, ttl_ms, start } => {
-            machine.hold(kind, Duration::from_millis(ttl_ms), start)?;
-        }
-        Action::Renew { ttl_ms } => machine.renew(Duration::from_millis(ttl_ms))?,
+        Action::Check(kind) => machine.check(kind)?,
+        Action::Hold(kind, ttl, start) => machine.hold(kind, ttl, start)?,
+        Action::Renew(ttl) => machine.renew(ttl)?,
         Action::Status => {}
-        Action::Release => {
-            if machine.release()? {
-                let _ = boots.send(());
-            }
-        }
+        Action::Release => machine.release()?,
     }
     Ok(machine.status())
 }
@@ -198,52 +186,11 @@ impl ControlClient {
         ControlClient { socket: socket.into(), node: node.into() }
     }
 
-    /// Checks that this kind of outage is available. Changes nothing.
+    /// Performs an action, and returns the machine's status after it.
     ///
     /// # Errors
-    /// [`LabError::Machine`] with the reason if it is not, or [`LabError::Io`] if the lab does not
-    /// answer.
-    pub fn check(&self, kind: Hold) -> Result<(), LabError> {
-        self.request(Action::Check { kind }).map(drop)
-    }
-
-    /// Freezes or powers off the machine for at most `ttl`. After a power-off, the next boot runs
-    /// the shell script `start`.
-    ///
-    /// # Errors
-    /// [`LabError::Machine`] if the outage is unavailable or fails, or [`LabError::Io`] if the lab
-    /// does not answer.
-    pub fn hold(&self, kind: Hold, ttl: Duration, start: Option<String>) -> Result<(), LabError> {
-        self.request(Action::Hold { kind, ttl_ms: millis(ttl), start }).map(drop)
-    }
-
-    /// Extends the outage to `ttl` from now.
-    ///
-    /// # Errors
-    /// [`LabError::Machine`] if the outage has already ended, or [`LabError::Io`] if the lab does
-    /// not answer.
-    pub fn renew(&self, ttl: Duration) -> Result<(), LabError> {
-        self.request(Action::Renew { ttl_ms: millis(ttl) }).map(drop)
-    }
-
-    /// Returns the machine's current status.
-    ///
-    /// # Errors
-    /// [`LabError::Io`] if the lab does not answer.
-    pub fn status(&self) -> Result<MachineStatus, LabError> {
-        self.request(Action::Status)
-    }
-
-    /// Thaws or boots the machine and waits for its sshd. Idempotent.
-    ///
-    /// # Errors
-    /// [`LabError::Machine`] if the machine does not come back, or [`LabError::Io`] if the lab
-    /// does not answer.
-    pub fn release(&self) -> Result<(), LabError> {
-        self.request(Action::Release).map(drop)
-    }
-
-    fn request(&self, action: Action) -> Result<MachineStatus, LabError> {
+    /// If the action is unavailable or fails, or the lab does not answer.
+    pub fn request(&self, action: Action) -> Result<MachineStatus, LabError> {
         let failed = |error| LabError::path("use the lab's control socket", &self.socket, error);
         let request = Request { node: self.node.clone(), action };
         let line = serde_json::to_string(&request).map_err(|error| failed(error.into()))? + "\n";
@@ -256,10 +203,6 @@ impl ControlClient {
             .map_err(failed)?;
         let response: Response = serde_json::from_str(&response)
             .map_err(|_| failed(io::Error::other("the connection closed without a response")))?;
-        response.map_err(LabError::Machine)
+        response.map_err(LabError::Failed)
     }
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

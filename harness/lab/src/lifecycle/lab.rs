@@ -1,20 +1,18 @@
 //! Starting and stopping the nodes of a lab.
 
 use std::fs;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
 
 use crate::error::LabError;
 use crate::lifecycle::control::{ControlServer, SOCKET};
-use crate::lifecycle::inventory::{Inventory, InventoryNode, known_host};
 use crate::lifecycle::machine::Machine;
 use crate::lifecycle::sweeper::Sweeper;
 use crate::network::address::{
-    CONTROLLER_V4, CONTROLLER_V6, PREFIX_V4, PREFIX_V6, node_name, node_v4, node_v6,
+    CONTROLLER_V4, NODE_INTERFACE, PREFIX_V4, SPARE_V4, node_name, node_v4,
 };
 use crate::network::hub::Hub;
 use crate::network::ip;
@@ -24,6 +22,7 @@ use crate::node::keys::{self, KeyPair};
 use crate::node::sshd;
 use crate::node::{BOOT_TIMEOUT, Node};
 use crate::packages::check_lab_requirements;
+use crate::process::Process;
 use crate::spec::LabSpec;
 use crate::storage::disks::Disks;
 
@@ -32,7 +31,7 @@ use crate::storage::disks::Disks;
 pub struct Lab {
     server: ControlServer,
     directory: PathBuf,
-    boots: Mutex<Receiver<()>>,
+    pub(crate) sweeper: Option<Process>,
 }
 
 /// A snapshot of one lab node.
@@ -51,11 +50,6 @@ impl LabNode {
     /// Returns the node's IPv4 address.
     pub const fn v4(&self) -> Ipv4Addr {
         node_v4(self.index)
-    }
-
-    /// Returns the node's IPv6 address, which is assigned only if the kernel supports IPv6.
-    pub const fn v6(&self) -> Ipv6Addr {
-        node_v6(self.index)
     }
 
     /// Returns the host pid of the node's init process, or 0 while it is powered off.
@@ -77,8 +71,10 @@ impl Lab {
         let deadline = Instant::now() + BOOT_TIMEOUT;
         let directory = spec.directory.clone().unwrap_or_else(|| hub.private_directory());
         let sshd_config = sshd::config()?;
-        let v6 = ip::has_v6();
-        let (client, hosts) = make_keys(spec, &directory)?;
+        let client = keys::make(&directory.join("id"), "deposed")?;
+        let host_key = |name: String| keys::make(&directory.join(format!("host-{name}")), &name);
+        let hosts: Vec<KeyPair> =
+            (1..=spec.nodes).map(node_name).map(host_key).collect::<Result<_, _>>()?;
         let sweeper = Arc::new(Sweeper::start(&spec.program)?);
 
         let disks = make_disks(spec)?;
@@ -88,7 +84,6 @@ impl Lab {
             let boot = Boot {
                 index,
                 nodes: spec.nodes,
-                v6,
                 base: directory.clone(),
                 root_device: PathBuf::new(),
                 data_device: PathBuf::new(),
@@ -102,21 +97,20 @@ impl Lab {
             };
             Machine::new(&spec.program, &directory, boot, disks, Arc::clone(&sweeper))
         });
-        let (booted, boots) = channel();
-        let server = ControlServer::start(machines.collect(), &directory, booted)?;
-        let lab = Lab { server, directory, boots: Mutex::new(boots) };
+        let server = ControlServer::start(machines.collect(), &directory)?;
+        let lab = Lab { server, directory, sweeper: sweeper.process() };
         lab.write_inventory(&hosts)?;
-        lab.boot(v6, deadline)?;
+        lab.boot(deadline)?;
         Ok(lab)
     }
 
     /// Boots all machines concurrently.
-    fn boot(&self, v6: bool, deadline: Instant) -> Result<(), LabError> {
+    fn boot(&self, deadline: Instant) -> Result<(), LabError> {
         let mut machines: Vec<_> = self.server.machines().collect();
         for machine in &mut machines {
             machine.start()?;
         }
-        ip::batch(&bridge(v6))?;
+        ip::batch(&bridge())?;
         let mut links = Vec::new();
         for machine in &mut machines {
             links.extend(machine.wait_isolated(deadline)?);
@@ -138,13 +132,6 @@ impl Lab {
         machines.map(|machine| LabNode { index: machine.index(), pid: machine.pid() }).collect()
     }
 
-    /// Waits for the next reboot of a node, counted from the previous call.
-    pub fn wait_for_boot(&self) {
-        let boots = self.boots.lock().unwrap_or_else(PoisonError::into_inner);
-        // The sender lives as long as the lab.
-        let _ = boots.recv();
-    }
-
     /// The directory of keys, inventory and node logs.
     pub fn directory(&self) -> &Path {
         &self.directory
@@ -155,38 +142,28 @@ impl Lab {
         self.directory.join("cluster.toml")
     }
 
-    /// The private key that root of every node accepts.
-    pub fn key(&self) -> PathBuf {
-        self.directory.join("id")
-    }
-
-    /// The host keys of all nodes, under names and addresses.
-    pub fn known_hosts(&self) -> PathBuf {
-        self.directory.join("known_hosts")
-    }
-
+    /// Writes `known_hosts`, with every node's name and address, and `cluster.toml`.
     fn write_inventory(&self, hosts: &[KeyPair]) -> Result<(), LabError> {
-        let lines = (1..).zip(hosts).map(|(index, host)| {
-            known_host(&node_name(index), node_v4(index), node_v6(index), &host.public)
-        });
-        let path = self.known_hosts();
-        fs::write(&path, lines.collect::<String>())
-            .map_err(|error| LabError::path("write", &path, error))?;
-        let nodes = self
-            .nodes()
-            .into_iter()
-            .map(|node| InventoryNode { name: node.name(), addr: node.v4() });
-        let inventory = Inventory {
-            user: "root".into(),
-            port: 22,
-            key: self.key(),
-            known_hosts: self.known_hosts(),
-            lab_socket: self.directory.join(SOCKET),
-            interface: crate::NODE_INTERFACE,
-            spare_addr: crate::SPARE_V4,
-            nodes: nodes.collect(),
+        let quoted = |file: &str| toml::Value::from(&*self.directory.join(file).to_string_lossy());
+        let mut inventory = format!(
+            "user = \"root\"\nport = 22\nkey = {}\nknown_hosts = {}\nlab_socket = {}\n\
+             interface = \"{NODE_INTERFACE}\"\nspare_addr = \"{SPARE_V4}\"\n",
+            quoted("id"),
+            quoted("known_hosts"),
+            quoted(SOCKET)
+        );
+        let mut known_hosts = String::new();
+        for (index, host) in (1..).zip(hosts) {
+            let (name, addr) = (node_name(index), node_v4(index));
+            inventory += &format!("\n[[nodes]]\nname = \"{name}\"\naddr = \"{addr}\"\n");
+            let key = Vec::from_iter(host.public.split_whitespace().take(2)).join(" ");
+            known_hosts += &format!("{name},{addr} {key}\n");
+        }
+        let write = |path: &Path, text| {
+            fs::write(path, text).map_err(|error| LabError::path("write", path, error))
         };
-        inventory.write(&self.nodes_file())
+        write(&self.directory.join("known_hosts"), known_hosts)?;
+        write(&self.nodes_file(), inventory)
     }
 }
 
@@ -208,45 +185,19 @@ impl Drop for Lab {
 fn make_disks(spec: &LabSpec) -> Result<Vec<Disks>, LabError> {
     thread::scope(|scope| {
         let threads: Vec<_> = (0..spec.nodes).map(|_| scope.spawn(|| Disks::make(spec))).collect();
-        threads.into_iter().map(joined).collect()
+        let results = threads.into_iter().map(|thread| thread.join());
+        results
+            .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
     })
 }
 
-fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-}
-
-/// Generates the controller's login key and a host key for each node.
-fn make_keys(spec: &LabSpec, directory: &Path) -> Result<(KeyPair, Vec<KeyPair>), LabError> {
-    let at = |name: &str| directory.join(name);
-    let names =
-        (1..=spec.nodes).map(|index| (at(&format!("host-{}", node_name(index))), node_name(index)));
-    let all: Vec<(PathBuf, String)> =
-        [(at("id"), "deposed".into())].into_iter().chain(names).collect();
-    for (path, _) in &all {
-        // ssh-keygen would prompt before replacing the key of an earlier lab.
-        let _ = fs::remove_file(path);
-    }
-    let made: Result<Vec<KeyPair>, LabError> = thread::scope(|scope| {
-        let threads: Vec<_> =
-            all.iter().map(|(path, comment)| scope.spawn(|| keys::make(path, comment))).collect();
-        threads.into_iter().map(joined).collect()
-    });
-    let mut made = made?;
-    let client = made.remove(0);
-    Ok((client, made))
-}
-
-fn bridge(v6: bool) -> Vec<String> {
-    let mut lines = vec![
+fn bridge() -> Vec<String> {
+    vec![
         "link set lo up".into(),
         // Snooping would drop multicast until the bridge has learned the listeners.
         format!("link add {BRIDGE} group {LINK_GROUP} type bridge mcast_snooping 0"),
         format!("addr add {CONTROLLER_V4}/{PREFIX_V4} dev {BRIDGE}"),
         format!("link set {BRIDGE} up"),
-    ];
-    if v6 {
-        lines.push(format!("addr add {CONTROLLER_V6}/{PREFIX_V6} dev {BRIDGE} nodad"));
-    }
-    lines
+    ]
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde::{Deserialize, Serialize};
+use deposed_core::{Hold, Loss, Machine as MachineStatus};
 
-use crate::error::{LabError, chain};
+use crate::error::LabError;
 use crate::lifecycle::sweeper::{Resource, Sweeper};
 use crate::network::address::node_name;
 use crate::network::ip;
@@ -20,7 +20,7 @@ use crate::node::{BOOT_TIMEOUT, Node, wait_for_sshd};
 use crate::process::Process;
 use crate::spec::DATA_DIR;
 use crate::storage::disks::Disks;
-use crate::storage::power_loss::{self, Loss, PowerLoss};
+use crate::storage::power_loss::{self, PowerLoss};
 
 /// The timeout for a powered-off node's processes to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,26 +29,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The delay before retrying a failed automatic release.
 const RELEASE_RETRY: Duration = Duration::from_secs(2);
-
-/// A kind of whole-machine outage.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Hold {
-    /// All processes are frozen.
-    Frozen,
-    /// The machine is powered off.
-    Off,
-}
-
-/// A machine's status as seen from the host.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MachineStatus {
-    /// The current outage, if any.
-    pub held: Option<Hold>,
-    /// The total context switches of each process, by host pid.
-    pub processes: BTreeMap<u32, u64>,
-    /// The data lost in the last power-off.
-    pub loss: Option<Loss>,
-}
 
 /// The machine of one node.
 #[derive(Debug)]
@@ -86,7 +66,7 @@ impl Machine {
             sweeper.register(&Resource::Group(dir.clone()));
             Cgroup::make(dir)
         });
-        let group = group.map_err(|error| chain(&error));
+        let group = group.map_err(|error| error.to_string());
         let boot = Boot { has_cgroup: group.is_ok(), ..boot };
         Machine {
             program: program.into(),
@@ -116,7 +96,7 @@ impl Machine {
     pub(crate) fn start(&mut self) -> Result<(), LabError> {
         let log = self.directory.join(format!("{}.log", node_name(self.boot.index)));
         let group = self.group.as_ref().ok().map(Cgroup::reset).transpose()?;
-        self.node = Some(Node::start(&self.program, self.boot.clone(), group, log)?);
+        self.node = Some(Node::start(&self.program, &self.boot, group, log)?);
         Ok(())
     }
 
@@ -165,7 +145,7 @@ impl Machine {
             (Hold::Off, _) | (Hold::Frozen, Ok(_)) => Ok(()),
             (Hold::Frozen, Err(reason)) => {
                 let name = node_name(self.boot.index);
-                Err(LabError::Machine(format!(
+                Err(LabError::Failed(format!(
                     "{name} cannot be frozen: this host has no writable cgroup v2 hierarchy ({reason})"
                 )))
             }
@@ -184,10 +164,10 @@ impl Machine {
         match self.held {
             Some((held, _)) if held == kind => return self.renew(ttl),
             Some((held, _)) => {
-                return Err(LabError::Machine(format!("{name} is held already: {held:?}")));
+                return Err(LabError::Failed(format!("{name} is held already: {held:?}")));
             }
             None if self.processes().is_empty() => {
-                return Err(LabError::Machine(format!("{name} does not run")));
+                return Err(LabError::Failed(format!("{name} does not run")));
             }
             // Recorded first, so that even a partial outage expires.
             None => self.held = Some((kind, Instant::now() + ttl)),
@@ -209,7 +189,7 @@ impl Machine {
     pub(crate) fn renew(&mut self, ttl: Duration) -> Result<(), LabError> {
         let Some((_, until)) = &mut self.held else {
             let name = node_name(self.boot.index);
-            return Err(LabError::Machine(format!("{name} is not held any more")));
+            return Err(LabError::Failed(format!("{name} is not held any more")));
         };
         *until = Instant::now() + ttl;
         Ok(())
@@ -237,7 +217,7 @@ impl Machine {
         while !self.processes().is_empty() {
             if Instant::now() > end {
                 let left = self.processes().into_keys().collect::<Vec<_>>();
-                return Err(LabError::Machine(format!("processes of {name} do not end: {left:?}")));
+                return Err(LabError::Failed(format!("processes of {name} do not end: {left:?}")));
             }
             thread::sleep(POLL_INTERVAL);
         }
@@ -260,21 +240,19 @@ impl Machine {
         self.namespace.as_ref().map_or_else(BTreeMap::new, PidNamespace::processes)
     }
 
-    /// Thaws the node, or boots it if it is off or dead, and waits for its sshd. Returns whether it
-    /// was booted.
-    pub(crate) fn release(&mut self) -> Result<bool, LabError> {
+    /// Thaws the node, or boots it if it is off or dead, and waits for its sshd.
+    pub(crate) fn release(&mut self) -> Result<(), LabError> {
         if let Ok(group) = &self.group {
             group.freeze(false)?;
         }
-        let booted = self.processes().is_empty();
-        if booted {
+        if self.processes().is_empty() {
             self.boot()?;
         } else {
             wait_for_sshd(self.boot.index, Instant::now() + BOOT_TIMEOUT)?;
         }
         self.boot.start = None;
         self.held = None;
-        Ok(booted)
+        Ok(())
     }
 
     /// Returns whether the outage has expired.
@@ -282,20 +260,13 @@ impl Machine {
         self.held.is_some_and(|(_, until)| until <= Instant::now())
     }
 
-    /// Ends an expired outage. Returns whether the node was booted.
-    pub(crate) fn release_if_expired(&mut self) -> bool {
-        if !self.is_expired() {
-            return false;
-        }
-        match self.release() {
-            Ok(booted) => booted,
-            Err(_) => {
-                // The status keeps showing the outage until a retry succeeds.
-                if let Some((_, until)) = &mut self.held {
-                    *until = Instant::now() + RELEASE_RETRY;
-                }
-                false
-            }
+    /// Ends an expired outage. If that fails, the status keeps showing it until a retry succeeds.
+    pub(crate) fn release_if_expired(&mut self) {
+        if self.is_expired()
+            && self.release().is_err()
+            && let Some((_, until)) = &mut self.held
+        {
+            *until = Instant::now() + RELEASE_RETRY;
         }
     }
 }

@@ -2,7 +2,6 @@
 
 pub mod control;
 pub mod detached;
-pub(crate) mod inventory;
 pub(crate) mod lab;
 pub(crate) mod machine;
 pub(crate) mod reexec;

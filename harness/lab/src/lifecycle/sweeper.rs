@@ -59,10 +59,15 @@ impl Sweeper {
         Ok(Sweeper { process, stdin })
     }
 
+    /// Identifies the sweeper, which exits when nothing is left of its lab.
+    pub(crate) fn process(&self) -> Option<Process> {
+        Process::of(self.process.id() as i32)
+    }
+
     /// Returns the name of a node's cgroup, which identifies the sweeper that is to remove it.
     pub(crate) fn group_name(&self, node: &str) -> String {
         let pid = self.process.id();
-        let start = Process::of(pid as i32).map_or(0, |process| process.start);
+        let start = self.process().map_or(0, |process| process.start);
         format!("{}{pid}-{start}-{node}", group_prefix())
     }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
-use crate::error::LabError;
+use crate::error::{LabError, require_root};
 
 /// The mount point of each hub's private tmpfs.
 pub(crate) const PRIVATE_DIRECTORY: &str = "/run/deposed/private";
@@ -22,12 +22,10 @@ impl Hub {
     /// outside and cannot reach the nodes.
     ///
     /// # Errors
-    /// [`LabError::NotRoot`] without root, or an error if namespaces or mounts are not permitted,
+    /// Without root, or if namespaces or mounts are not permitted,
     /// as in an unprivileged container.
     pub fn enter() -> Result<Hub, LabError> {
-        if !nix::unistd::geteuid().is_root() {
-            return Err(LabError::NotRoot);
-        }
+        require_root()?;
         fs::create_dir_all(PRIVATE_DIRECTORY)
             .map_err(|error| LabError::path("create", PRIVATE_DIRECTORY, error))?;
         isolate(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS)?;
@@ -49,20 +47,15 @@ impl Hub {
 /// Gives this thread (or its future children, for the process namespace) new namespaces.
 pub(crate) fn isolate(namespaces: CloneFlags) -> Result<(), LabError> {
     use nix::errno::Errno;
-    let attempted = String::from("create namespaces");
-    unshare(namespaces).map_err(|errno| match errno {
-        Errno::EPERM => LabError::NotPermitted { attempted },
-        Errno::EINVAL => LabError::Kernel {
-            attempted,
-            fix: "use one with CONFIG_NET_NS, CONFIG_UTS_NS, CONFIG_IPC_NS and CONFIG_PID_NS"
-                .into(),
-            source: errno.into(),
-        },
-        Errno::ENOSPC | Errno::EUSERS => LabError::Kernel {
-            attempted,
-            fix: "raise the limits in /proc/sys/user/max_*_namespaces".into(),
-            source: errno.into(),
-        },
-        other => LabError::io(attempted, other),
+    unshare(namespaces).map_err(|errno| {
+        let fix = match errno {
+            Errno::EPERM => "root here lacks CAP_SYS_ADMIN (in a container, run it privileged)",
+            Errno::EINVAL => {
+                "use a kernel with CONFIG_NET_NS, CONFIG_UTS_NS, CONFIG_IPC_NS and CONFIG_PID_NS"
+            }
+            Errno::ENOSPC | Errno::EUSERS => "raise the limits in /proc/sys/user/max_*_namespaces",
+            other => return LabError::io("create namespaces", other),
+        };
+        LabError::Failed(format!("not allowed to create namespaces: {fix}"))
     })
 }

@@ -1,6 +1,6 @@
 //! Link and address configuration through ip(8).
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::process::{Command, Stdio};
 
 use crate::error::LabError;
@@ -23,19 +23,10 @@ pub(crate) fn batch(lines: &[String]) -> Result<(), LabError> {
     if output.status.success() {
         return Ok(());
     }
-    let stderr = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
-    if stderr.contains("Unknown device type") {
-        return Err(LabError::Kernel {
-            attempted: "make bridges and veth pairs".into(),
-            fix: "load the modules (`modprobe bridge veth`) or use a kernel that has them".into(),
-            source: io::Error::other(stderr),
-        });
+    let error = LabError::command(&lines.join("; "), &output.stderr);
+    if error.to_string().contains("Unknown device type") {
+        let fix = "load the modules (`modprobe bridge veth`) or use a kernel that has them";
+        return Err(LabError::kernel("make bridges and veth pairs", fix, error));
     }
-    Err(LabError::Command { command: lines.join("; "), output: stderr })
-}
-
-/// Returns whether IPv6 is enabled.
-pub(crate) fn has_v6() -> bool {
-    std::fs::read_to_string("/proc/sys/net/ipv6/conf/all/disable_ipv6")
-        .is_ok_and(|disabled| disabled.trim() == "0")
+    Err(error)
 }

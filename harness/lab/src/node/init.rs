@@ -6,7 +6,6 @@
 
 use std::fs;
 use std::io::{self, BufRead, Read, Write};
-use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -23,10 +22,8 @@ use nix::unistd::{Pid, sethostname, setsid};
 use serde::{Deserialize, Serialize};
 
 use crate::NODE_INTERFACE;
-use crate::error::{LabError, chain};
-use crate::network::address::{
-    CONTROLLER_V4, GATEWAY_V4, PREFIX_V4, PREFIX_V6, node_name, node_v4, node_v6,
-};
+use crate::error::LabError;
+use crate::network::address::{CONTROLLER_V4, GATEWAY_V4, PREFIX_V4, node_name, node_v4};
 use crate::network::hub;
 use crate::network::ip;
 use crate::node::capabilities;
@@ -47,8 +44,6 @@ pub(crate) struct Boot {
     pub(crate) index: u8,
     /// The number of nodes in the lab.
     pub(crate) nodes: u8,
-    /// Whether it gets an IPv6 address too.
-    pub(crate) v6: bool,
     /// An existing directory to use as a mount point.
     pub(crate) base: PathBuf,
     /// The block device for the root overlay's upper layer.
@@ -82,7 +77,7 @@ pub(crate) enum Report {
 pub(crate) fn main() -> ! {
     match boot() {
         Ok(sshd) => supervise(sshd),
-        Err(error) => report(&Report::Failed(chain(&error))),
+        Err(error) => report(&Report::Failed(error.to_string())),
     }
     std::process::exit(1)
 }
@@ -166,10 +161,6 @@ fn write_etc(etc: &Path, boot: &Boot) -> Result<(), LabError> {
     for index in 1..=boot.nodes {
         hosts += &format!("{} {}\n", node_v4(index), node_name(index));
     }
-    // The bare names mean IPv4 only, so that no store meets an address family it does not listen on.
-    for index in 1..=boot.nodes {
-        hosts += &format!("{} {}-v6\n", node_v6(index), node_name(index));
-    }
     hosts += &format!("{CONTROLLER_V4} controller\n");
     write(&etc.join("hosts"), 0o644, &hosts)?;
     write(&etc.join("hostname"), 0o644, &format!("{name}\n"))?;
@@ -205,15 +196,12 @@ fn without_passwords(accounts: &str) -> String {
 
 /// Configures the node's interface. Many stores find their own address by the default route.
 fn configure_network(boot: &Boot) -> Result<(), LabError> {
-    let (v4, v6): (Ipv4Addr, Ipv6Addr) = (node_v4(boot.index), node_v6(boot.index));
-    let mut lines =
-        vec!["link set lo up".into(), format!("addr add {v4}/{PREFIX_V4} dev {NODE_INTERFACE}")];
-    if boot.v6 {
-        lines.push(format!("addr add {v6}/{PREFIX_V6} dev {NODE_INTERFACE} nodad"));
-    }
-    lines.push(format!("link set {NODE_INTERFACE} up"));
-    lines.push(format!("route add default via {GATEWAY_V4}"));
-    ip::batch(&lines)
+    ip::batch(&[
+        "link set lo up".into(),
+        format!("addr add {}/{PREFIX_V4} dev {NODE_INTERFACE}", node_v4(boot.index)),
+        format!("link set {NODE_INTERFACE} up"),
+        format!("route add default via {GATEWAY_V4}"),
+    ])
 }
 
 /// Raises the soft limit on open files, which is often too low for stores.

@@ -17,16 +17,18 @@ pub(crate) struct KeyPair {
 
 /// Makes a key pair at `path` and `path.pub`.
 pub(crate) fn make(path: &Path, comment: &str) -> Result<KeyPair, LabError> {
+    // ssh-keygen would prompt before replacing the key of an earlier lab.
+    let _ = std::fs::remove_file(path);
     let output = Command::new(program("ssh-keygen")?)
         .args(["-q", "-t", "ed25519", "-N", "", "-C", comment, "-f"])
         .arg(path)
         .output()
         .map_err(|error| LabError::io("run ssh-keygen", error))?;
     if !output.status.success() {
-        return Err(LabError::Command {
-            command: format!("ssh-keygen -f {}", path.display()),
-            output: String::from_utf8_lossy(&output.stderr).trim().into(),
-        });
+        return Err(LabError::command(
+            &format!("ssh-keygen -f {}", path.display()),
+            &output.stderr,
+        ));
     }
     let read = |path: &Path| {
         std::fs::read_to_string(path).map_err(|error| LabError::path("read", path, error))

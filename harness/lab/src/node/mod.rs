@@ -13,9 +13,8 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -46,25 +45,11 @@ const LOG_TAIL_BYTES: usize = 400;
 pub(crate) struct Node {
     index: u8,
     log: PathBuf,
-    /// The host pid of init, or 0 until it has started.
-    pid: i32,
-    init: Arc<Mutex<Option<Child>>>,
-    /// The node ends when this is closed.
-    stdin: Option<ChildStdin>,
-    /// `None` after the node was killed.
-    reports: Option<Receiver<InitEvent>>,
-    /// The thread that spawned init and reaps it. Init dies if this thread exits.
+    /// The node also ends when init's stdin is closed.
+    init: Child,
+    reports: Receiver<Report>,
+    /// The thread that spawned init and forwards its reports. Init dies if this thread exits.
     parent: Option<JoinHandle<()>>,
-}
-
-/// A message from init's parent thread.
-enum InitEvent {
-    /// Init was spawned.
-    Init { pid: i32, stdin: ChildStdin },
-    /// Init sent a report.
-    Report(Report),
-    /// Init could not be spawned.
-    Failed(LabError),
 }
 
 impl Node {
@@ -72,206 +57,145 @@ impl Node {
     /// stderr is appended to `log`.
     pub(crate) fn start(
         program: &Path,
-        boot: Boot,
+        boot: &Boot,
         group: Option<PathBuf>,
         log: PathBuf,
     ) -> Result<Node, LabError> {
         let stderr = File::options().create(true).append(true).open(&log);
         let stderr = stderr.map_err(|error| LabError::path("open", &log, error))?;
-        let index = boot.index;
-        let init = Arc::new(Mutex::new(None));
-        let (sender, reports) = channel();
-        let (program, shared) = (program.to_owned(), Arc::clone(&init));
+        let mut command = Command::new(program);
+        command
+            .args([init::ARGUMENT, &node_name(boot.index)])
+            // The environment of a controller may hold secrets, and init's can be read in the node.
+            .env_clear()
+            .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(stderr);
+        let (spawned, init) = channel();
+        let (reported, reports) = channel();
         let parent = thread::Builder::new()
-            .name(format!("parent-{}", node_name(index)))
-            .spawn(move || run_parent(&program, &boot, group.as_deref(), stderr, &shared, &sender))
+            .name(format!("parent-{}", node_name(boot.index)))
+            .spawn(move || run_parent(command, &spawned, &reported))
             .map_err(|error| LabError::io("start a thread", error))?;
-        Ok(Node {
-            index,
-            log,
-            pid: 0,
-            init,
-            stdin: None,
-            reports: Some(reports),
-            parent: Some(parent),
-        })
+        let init = init.recv().expect("the parent thread sends its result")?;
+        let mut node = Node { index: boot.index, log, init, reports, parent: Some(parent) };
+
+        if let Some(group) = group {
+            // Join before init reads its parameters, so that its cgroup namespace is rooted here.
+            let joined = cgroup::join(&group, node.pid());
+            // An early exit is reported when its stdout closes.
+            if Process::of(node.pid()).is_some_and(|init| init.alive()) {
+                joined?;
+            }
+        }
+        let line =
+            serde_json::to_string(boot).map_err(|error| LabError::io("describe a node", error))?;
+        let _ = node.send(&line);
+        Ok(node)
     }
 
     /// Returns the host pid of init.
-    pub(crate) const fn pid(&self) -> i32 {
-        self.pid
-    }
-
-    fn name(&self) -> String {
-        node_name(self.index)
+    pub(crate) fn pid(&self) -> i32 {
+        self.init.id() as i32
     }
 
     /// Waits until its namespaces exist.
-    pub(crate) fn wait_isolated(&mut self, deadline: Instant) -> Result<(), LabError> {
-        loop {
-            match self.next(deadline, "namespaces")? {
-                InitEvent::Init { pid, stdin } => {
-                    self.pid = pid;
-                    self.stdin = Some(stdin);
-                }
-                InitEvent::Report(Report::Isolated) => return Ok(()),
-                InitEvent::Report(other) => return Err(self.unexpected(&other)),
-                InitEvent::Failed(error) => return Err(error),
-            }
-        }
+    pub(crate) fn wait_isolated(&self, deadline: Instant) -> Result<(), LabError> {
+        self.await_report(deadline, "namespaces")
     }
 
     /// Notifies init that its veth pair exists.
     pub(crate) fn link_ready(&mut self) -> Result<(), LabError> {
-        let sent = self.stdin.as_mut().map(|init| init.write_all(b"\n"));
-        match sent {
-            Some(Ok(())) => Ok(()),
-            _ => Err(self.failed("init is gone".into())),
-        }
+        self.send("")
     }
 
     /// Waits until the boot is complete and sshd responds.
-    pub(crate) fn wait_ready(&mut self, deadline: Instant) -> Result<(), LabError> {
-        match self.next(deadline, "the end of its boot")? {
-            InitEvent::Report(Report::Booted) => {}
-            InitEvent::Report(other) => return Err(self.unexpected(&other)),
-            InitEvent::Failed(error) => return Err(error),
-            InitEvent::Init { .. } => return Err(self.failed("init started twice".into())),
-        }
+    pub(crate) fn wait_ready(&self, deadline: Instant) -> Result<(), LabError> {
+        self.await_report(deadline, "the end of its boot")?;
         wait_for_sshd(self.index, deadline)
     }
 
     /// Returns the node's boot error, if it has failed.
-    pub(crate) fn boot_error(&mut self) -> Option<LabError> {
-        match self.next(Instant::now() + ERROR_TIMEOUT, "an error message") {
-            Ok(InitEvent::Report(report @ Report::Failed(_))) => Some(self.unexpected(&report)),
-            Ok(InitEvent::Failed(error)) | Err(error @ LabError::Boot { .. }) => Some(error),
-            _ => None,
-        }
+    pub(crate) fn boot_error(&self) -> Option<LabError> {
+        self.next_report(ERROR_TIMEOUT)?.err()
     }
 
     /// Kills the node without waiting.
     pub(crate) fn kill(&mut self) {
-        // If init is still being spawned, dropping the channel closes its stdin, and it exits by
-        // itself.
-        self.reports = None;
-        self.stdin = None;
-        if let Some(init) = self.init.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
-            // Cannot fail but for a process that has ended already.
-            let _ = init.kill();
-        }
+        // Cannot fail but for a process that has ended already.
+        let _ = self.init.kill();
     }
 
-    fn next(&mut self, deadline: Instant, waited_for: &str) -> Result<InitEvent, LabError> {
+    fn send(&mut self, line: &str) -> Result<(), LabError> {
+        let stdin = self.init.stdin.as_mut().expect("stdin is piped");
+        stdin.write_all(format!("{line}\n").as_bytes()).map_err(|_| self.failed("init is gone"))
+    }
+
+    fn await_report(&self, deadline: Instant, waited_for: &str) -> Result<(), LabError> {
         let left = deadline.saturating_duration_since(Instant::now());
-        let received = match &self.reports {
-            Some(reports) => reports.recv_timeout(left),
-            None => Err(RecvTimeoutError::Disconnected),
-        };
-        match received {
-            Ok(event) => Ok(event),
-            Err(RecvTimeoutError::Timeout) => Err(self.timeout(waited_for)),
-            Err(RecvTimeoutError::Disconnected) => Err(self.failed("its init ended".into())),
+        self.next_report(left).unwrap_or_else(|| Err(timed_out(self.index, waited_for)))
+    }
+
+    /// Returns the outcome of the next stage of the boot, or `None` if it takes longer than `limit`.
+    fn next_report(&self, limit: Duration) -> Option<Result<(), LabError>> {
+        match self.reports.recv_timeout(limit) {
+            Ok(Report::Isolated | Report::Booted) => Some(Ok(())),
+            Ok(Report::Failed(message)) => Some(Err(self.failed(&message))),
+            Err(RecvTimeoutError::Disconnected) => Some(Err(self.failed("its init ended"))),
+            Err(RecvTimeoutError::Timeout) => None,
         }
     }
 
-    fn timeout(&self, waited_for: &str) -> LabError {
-        LabError::Timeout { node: self.name(), waited_for: waited_for.into(), limit: BOOT_TIMEOUT }
-    }
-
-    fn unexpected(&self, report: &Report) -> LabError {
-        match report {
-            Report::Failed(message) => self.failed(message.clone()),
-            other => self.failed(format!("init reported {other:?} out of turn")),
-        }
-    }
-
-    fn failed(&self, mut message: String) -> LabError {
+    fn failed(&self, reason: &str) -> LabError {
+        let mut message = format!("node {} did not boot: {reason}", node_name(self.index));
         let log = std::fs::read(&self.log).unwrap_or_default();
         let tail = String::from_utf8_lossy(&log[log.len().saturating_sub(LOG_TAIL_BYTES)..]);
         if !tail.trim().is_empty() {
-            message = format!("{message} (its log ends: {})", tail.trim());
+            message += &format!(" (its log ends: {})", tail.trim());
         }
-        LabError::Boot { node: self.name(), message }
+        LabError::Failed(message)
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
         self.kill();
+        let _ = self.init.wait();
         if let Some(parent) = self.parent.take() {
-            // The thread only waits for init, which has been killed.
+            // The thread only reads from init, which is gone.
             let _ = parent.join();
         }
     }
 }
 
-/// Spawns init in a new PID namespace, forwards its reports and reaps it. Init's parent-death
+/// Spawns init in a new PID namespace, and forwards its reports until it exits. Init's parent-death
 /// signal is tied to the calling thread.
 fn run_parent(
-    program: &Path,
-    boot: &Boot,
-    group: Option<&Path>,
-    log: File,
-    init: &Mutex<Option<Child>>,
-    sender: &Sender<InitEvent>,
+    mut command: Command,
+    spawned: &Sender<Result<Child, LabError>>,
+    reported: &Sender<Report>,
 ) {
+    let mut init = isolate(CloneFlags::CLONE_NEWPID).and_then(|()| {
+        let init = command.spawn();
+        init.map_err(|error| LabError::path("start init from", command.get_program(), error))
+    });
+    let stdout = init.as_mut().ok().and_then(|init| init.stdout.take());
     // Sending fails only while the lab is being torn down.
-    let reports = match launch(program, boot, group, log, init, sender) {
-        Ok(reports) => reports,
-        Err(error) => {
-            let _ = sender.send(InitEvent::Failed(error));
-            return;
-        }
-    };
-    for line in reports.lines().map_while(Result::ok) {
+    let _ = spawned.send(init);
+    let Some(stdout) = stdout else { return };
+    for line in BufReader::new(stdout).lines().map_while(Result::ok) {
         if let Ok(report) = serde_json::from_str(&line) {
-            let _ = sender.send(InitEvent::Report(report));
+            let _ = reported.send(report);
         }
-    }
-    if let Some(init) = init.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
-        let _ = init.wait();
     }
 }
 
-fn launch(
-    program: &Path,
-    boot: &Boot,
-    group: Option<&Path>,
-    log: File,
-    init: &Mutex<Option<Child>>,
-    sender: &Sender<InitEvent>,
-) -> Result<impl BufRead + use<>, LabError> {
-    isolate(CloneFlags::CLONE_NEWPID)?;
-    let mut child = Command::new(program)
-        .arg(init::ARGUMENT)
-        .arg(node_name(boot.index))
-        // The environment of a controller may hold secrets, and init's can be read in the node.
-        .env_clear()
-        .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(log)
-        .spawn()
-        .map_err(|error| LabError::path("start init from", program, error))?;
-    let (pid, stdin, stdout) = (child.id() as i32, child.stdin.take(), child.stdout.take());
-    *init.lock().unwrap_or_else(PoisonError::into_inner) = Some(child);
-    let (Some(mut stdin), Some(stdout)) = (stdin, stdout) else {
-        return Err(LabError::io("talk to init", std::io::Error::other("it has no pipes")));
-    };
-    if let Some(group) = group {
-        // Join before init reads its parameters, so that its cgroup namespace is rooted here.
-        let joined = cgroup::join(group, pid);
-        // An early exit is reported when its stdout closes.
-        if Process::of(pid).is_some_and(|init| init.alive()) {
-            joined?;
-        }
-    }
-    let line =
-        serde_json::to_string(boot).map_err(|error| LabError::io("describe a node", error))?;
-    let _ = stdin.write_all((line + "\n").as_bytes());
-    let _ = sender.send(InitEvent::Init { pid, stdin });
-    Ok(BufReader::new(stdout))
+fn timed_out(index: u8, waited_for: &str) -> LabError {
+    let node = node_name(index);
+    LabError::Failed(format!(
+        "node {node}: timed out after {BOOT_TIMEOUT:?} waiting for {waited_for}"
+    ))
 }
 
 /// Waits until a node's sshd sends its banner.
@@ -279,8 +203,7 @@ pub(crate) fn wait_for_sshd(index: u8, deadline: Instant) -> Result<(), LabError
     let address = SocketAddr::from((node_v4(index), 22));
     while !sshd_responds(address) {
         if Instant::now() > deadline {
-            let (node, waited_for) = (node_name(index), "an answer from its sshd".into());
-            return Err(LabError::Timeout { node, waited_for, limit: BOOT_TIMEOUT });
+            return Err(timed_out(index, "an answer from its sshd"));
         }
         thread::sleep(POLL_INTERVAL);
     }

@@ -231,11 +231,10 @@ fn mount_fs(
 ) -> Result<(), LabError> {
     let options = (!options.is_empty()).then_some(options);
     mount(Some(source.as_ref()), target, Some(kind), flags, options).map_err(|errno| match errno {
-        Errno::ENODEV => LabError::Kernel {
-            attempted: format!("mount {kind}"),
-            fix: format!("load the module (`modprobe {kind}`) or use a kernel that has it"),
-            source: errno.into(),
-        },
+        Errno::ENODEV => {
+            let fix = format!("load the module (`modprobe {kind}`) or use a kernel that has it");
+            LabError::kernel(&format!("mount {kind}"), &fix, errno)
+        }
         other => LabError::path(&format!("mount {kind} at"), target, other),
     })
 }

@@ -46,10 +46,7 @@ fn version() -> Result<(u32, u32), LabError> {
         .output()
         .map_err(|error| LabError::path("run", &sshd, error))?;
     let text = String::from_utf8_lossy(&output.stderr);
-    parse_version(&text).ok_or_else(|| LabError::Command {
-        command: format!("{} -V", sshd.display()),
-        output: format!("no OpenSSH version in {:?}", text.trim()),
-    })
+    parse_version(&text).ok_or_else(|| LabError::command("sshd -V", &output.stderr))
 }
 
 fn parse_version(text: &str) -> Option<(u32, u32)> {

@@ -46,8 +46,5 @@ fn format(image: &File, journal: Journal) -> Result<(), LabError> {
     if output.status.success() {
         return Ok(());
     }
-    Err(LabError::Command {
-        command: "mkfs.ext4".into(),
-        output: format!("{} ({})", String::from_utf8_lossy(&output.stderr).trim(), output.status),
-    })
+    Err(LabError::command(&format!("mkfs.ext4 ({})", output.status), &output.stderr))
 }

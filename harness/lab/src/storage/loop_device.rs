@@ -91,11 +91,8 @@ fn open(name: &str, class: &str, kind: SFlag) -> io::Result<File> {
 }
 
 fn no_loop(source: io::Error) -> LabError {
-    LabError::Kernel {
-        attempted: "use loop devices for node disks".into(),
-        fix: "load the module (`modprobe loop`), and run a container privileged".into(),
-        source,
-    }
+    let fix = "load the module (`modprobe loop`), and run a container privileged";
+    LabError::kernel("use loop devices for node disks", fix, source)
 }
 
 fn configure(device: &File, image: &File) -> io::Result<()> {

@@ -8,9 +8,9 @@ use std::io::{self, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
+use deposed_core::Loss;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statfs::{EXT4_SUPER_MAGIC, fstatfs};
-use serde::{Deserialize, Serialize};
 
 use crate::error::LabError;
 
@@ -24,17 +24,6 @@ const UNSYNCED_BYTES: usize = 256 << 10;
 /// `EXT4_IOC_SHUTDOWN` and `EXT4_GOING_FLAGS_NOLOGFLUSH` from `fs/ext4/ext4.h`.
 const SHUTDOWN: libc::c_ulong = 0x8004_587D;
 static NO_LOG_FLUSH: u32 = 2;
-
-/// The state of the canary files after a power loss.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Loss {
-    /// Whether the synced file is intact.
-    pub synced: bool,
-    /// Bytes that were written and not synced.
-    pub unsynced: u64,
-    /// The number of unsynced bytes that were lost.
-    pub lost: u64,
-}
 
 /// A file system that is about to lose its power.
 #[derive(Debug)]

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Hold, Loss, Machine, MachineControl, MachineError};
-use deposed_lab::control::ControlClient;
-use deposed_lab::{LabError, MachineStatus, chain};
+use deposed_core::{Hold, Machine, MachineControl, MachineError};
+use deposed_lab::control::{Action, ControlClient};
 
 use crate::cluster::inventory::NodeSpec;
 
@@ -24,16 +23,12 @@ impl LabControl {
         Some(Self { node, client })
     }
 
-    async fn blocking<T: Send + 'static>(
-        &self,
-        action: &'static str,
-        call: impl FnOnce(&ControlClient) -> Result<T, LabError> + Send + 'static,
-    ) -> Result<T, MachineError> {
+    /// Performs `request`, which errors describe as `action`.
+    async fn ask(&self, action: &'static str, request: Action) -> Result<Machine, MachineError> {
         let client = self.client.clone();
-        let result = tokio::task::spawn_blocking(move || call(&client)).await;
         let failed = |reason: String| MachineError { node: self.node.clone(), action, reason };
-        match result {
-            Ok(result) => result.map_err(|error| failed(chain(&error))),
+        match tokio::task::spawn_blocking(move || client.request(request)).await {
+            Ok(result) => result.map_err(|error| failed(error.to_string())),
             Err(panic) => Err(failed(panic.to_string())),
         }
     }
@@ -42,7 +37,7 @@ impl LabControl {
 #[async_trait]
 impl MachineControl for LabControl {
     async fn check(&self, kind: Hold) -> Result<(), MachineError> {
-        self.blocking(action(kind), move |client| client.check(of_lab(kind))).await
+        self.ask(action(kind), Action::Check(kind)).await.map(drop)
     }
 
     async fn hold(
@@ -51,30 +46,19 @@ impl MachineControl for LabControl {
         ttl: Duration,
         start: Option<String>,
     ) -> Result<(), MachineError> {
-        self.blocking(action(kind), move |client| client.hold(of_lab(kind), ttl, start)).await
+        self.ask(action(kind), Action::Hold(kind, ttl, start)).await.map(drop)
     }
 
     async fn renew(&self, ttl: Duration) -> Result<(), MachineError> {
-        self.blocking("renew the outage of", move |client| client.renew(ttl)).await
+        self.ask("renew the outage of", Action::Renew(ttl)).await.map(drop)
     }
 
     async fn look(&self) -> Result<Machine, MachineError> {
-        let MachineStatus { held, processes, loss } =
-            self.blocking("inspect", ControlClient::status).await?;
-        let held = held.map(|kind| match kind {
-            deposed_lab::Hold::Frozen => Hold::Frozen,
-            deposed_lab::Hold::Off => Hold::Off,
-        });
-        let loss = loss.map(|deposed_lab::Loss { synced, unsynced, lost }| Loss {
-            synced,
-            unsynced,
-            lost,
-        });
-        Ok(Machine { held, processes, loss })
+        self.ask("inspect", Action::Status).await
     }
 
     async fn release(&self) -> Result<(), MachineError> {
-        self.blocking("release", ControlClient::release).await
+        self.ask("release", Action::Release).await.map(drop)
     }
 }
 
@@ -82,12 +66,5 @@ const fn action(kind: Hold) -> &'static str {
     match kind {
         Hold::Frozen => "freeze",
         Hold::Off => "power off",
-    }
-}
-
-const fn of_lab(kind: Hold) -> deposed_lab::Hold {
-    match kind {
-        Hold::Frozen => deposed_lab::Hold::Frozen,
-        Hold::Off => deposed_lab::Hold::Off,
     }
 }

@@ -10,16 +10,13 @@ pub(super) enum ConnectError {
     /// A failure worth retrying at once, as when a server throttles logins.
     Transient(String),
     Permanent(String),
-    HostKeyChanged(String),
     TimedOut,
 }
 
 impl ConnectError {
     /// Prefixes the message, keeping the classification.
     pub(super) fn context(mut self, context: &str) -> Self {
-        if let Self::Transient(text) | Self::Permanent(text) | Self::HostKeyChanged(text) =
-            &mut self
-        {
+        if let Self::Transient(text) | Self::Permanent(text) = &mut self {
             *text = format!("{context}: {text}");
         }
         self

@@ -76,7 +76,7 @@ pub(super) fn check(session: &Session, spec: &SshHost) -> Result<Fingerprint, Co
     let _guard = APPENDING.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let known = known(spec).map_err(ConnectError::Permanent)?;
     if let Some(line) = known.iter().find(|line| line.revoked && line.key == key) {
-        return Err(ConnectError::HostKeyChanged(format!(
+        return Err(ConnectError::Permanent(format!(
             "its host key {fingerprint} IS REVOKED by {}; do not log in with it",
             line.at
         )));
@@ -86,7 +86,7 @@ pub(super) fn check(session: &Session, spec: &SshHost) -> Result<Fingerprint, Co
         return Ok(fingerprint);
     }
     match (valid.first(), spec.host_keys) {
-        (Some(line), _) => Err(ConnectError::HostKeyChanged(changed(spec, &fingerprint, line))),
+        (Some(line), _) => Err(ConnectError::Permanent(changed(spec, &fingerprint, line))),
         (None, HostKeyPolicy::AcceptNew) => {
             append(spec, &fingerprint.algorithm, &key)?;
             Ok(fingerprint)

@@ -15,23 +15,12 @@ pub(crate) fn list_matches<'a>(patterns: impl Iterator<Item = &'a str>, name: &s
 
 /// Matches one pattern, ignoring case.
 fn matches(pattern: &str, name: &str) -> bool {
-    let pattern: Vec<char> = pattern.to_lowercase().chars().collect();
-    let name: Vec<char> = name.to_lowercase().chars().collect();
-    // `reach[i]`: whether the pattern so far matches the first `i` characters of the name.
-    let mut reach = vec![false; name.len() + 1];
-    reach[0] = true;
-    for symbol in pattern {
-        let mut next = vec![false; name.len() + 1];
-        for at in 0..=name.len() {
-            next[at] = match symbol {
-                '*' => reach[at] || (at > 0 && next[at - 1]),
-                '?' => at > 0 && reach[at - 1],
-                letter => at > 0 && reach[at - 1] && name[at - 1] == letter,
-            };
-        }
-        reach = next;
+    // Most entries are plain names, and a file may have thousands.
+    if !pattern.contains(['*', '?']) {
+        return pattern.eq_ignore_ascii_case(name);
     }
-    reach[name.len()]
+    let pattern = regex::escape(pattern).replace(r"\*", ".*").replace(r"\?", ".");
+    regex::Regex::new(&format!("(?i)^{pattern}$")).is_ok_and(|pattern| pattern.is_match(name))
 }
 
 #[cfg(test)]

@@ -204,9 +204,6 @@ impl Pool {
             ConnectError::Transient(reason) | ConnectError::Permanent(reason) => {
                 RemoteError::Connect { node, addr, reason }
             }
-            ConnectError::HostKeyChanged(reason) => {
-                RemoteError::HostKeyChanged { node, addr, reason }
-            }
         }
     }
 

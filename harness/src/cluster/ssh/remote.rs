@@ -1,6 +1,5 @@
 //! The SSH implementation of [`Remote`].
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -34,7 +33,7 @@ impl SshRemote {
     /// Connects and logs in.
     ///
     /// # Errors
-    /// [`RemoteError::Connect`] or [`RemoteError::HostKeyChanged`], with a suggested fix.
+    /// [`RemoteError::Connect`], with a suggested fix.
     pub async fn connect(spec: &NodeSpec) -> Result<Self, RemoteError> {
         let remote = Self { queue: Pool::new(spec.clone()), machine_control: None };
         let hello = Command::new(":").deadline(FIRST_DEADLINE).idempotent();
@@ -80,10 +79,6 @@ impl Remote for SshRemote {
 
     async fn upload(&self, bytes: &[u8], to: &str, mode: u32) -> Result<(), RemoteError> {
         transfer::upload(self, bytes, to, mode).await
-    }
-
-    async fn download(&self, from: &str, to: &Path) -> Result<(), RemoteError> {
-        transfer::download(self, from, to).await
     }
 
     async fn open_channel(&self, script: &str) -> Result<Box<dyn LineChannel>, RemoteError> {

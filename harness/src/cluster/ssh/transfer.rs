@@ -1,8 +1,6 @@
-//! File transfer as a series of idempotent commands, which works under sudo and survives
+//! Uploads as a series of idempotent commands, which works under sudo and survives
 //! reconnects.
 
-use std::io::Write;
-use std::path::Path;
 use std::time::Duration;
 
 use deposed_core::{Command, Output, Remote, RemoteError, quote};
@@ -30,7 +28,7 @@ pub(super) async fn upload(
     );
     let step = async |script: String, stdin: &[u8]| {
         let command = Command::new(script).stdin(stdin).deadline(CHUNK_TIMEOUT).idempotent();
-        checked(remote, "upload", to, remote.exec(command).await?)
+        checked(remote, to, remote.exec(command).await?)
     };
     if bytes.len() <= CHUNK_BYTES {
         return step(format!("{open} && cat >{part} && {close}"), bytes).await.map(drop);
@@ -50,52 +48,14 @@ pub(super) async fn upload(
     result.map(drop)
 }
 
-/// Downloads the bytes that a file has at the start. `to` appears only when it is complete.
-pub(super) async fn download(
-    remote: &dyn Remote,
-    from: &str,
-    to: &Path,
-) -> Result<(), RemoteError> {
-    let local = |error: std::io::Error| RemoteError::Transfer {
-        node: remote.node().name.to_string(),
-        action: "download",
-        path: from.to_owned(),
-        reason: format!("cannot write {}: {error}", to.display()),
-    };
-    let dir = to.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let dir = dir.unwrap_or(Path::new("."));
-    std::fs::create_dir_all(dir).map_err(local)?;
-    let mode = std::os::unix::fs::PermissionsExt::from_mode(0o666);
-    let mut file = tempfile::Builder::new().permissions(mode).tempfile_in(dir).map_err(local)?;
-    let step = async |script: String| {
-        let command = Command::new(script).deadline(CHUNK_TIMEOUT).idempotent();
-        checked(remote, "download", from, remote.exec(command).await?)
-    };
-    let path = quote(from);
-    let size = step(format!("stat -L -c %s -- {path}")).await?.text().parse::<usize>();
-    let size = size.map_err(|error| local(std::io::Error::other(error)))?;
-    for skip in (0..size).step_by(CHUNK_BYTES) {
-        let count = CHUNK_BYTES.min(size - skip);
-        let options = "bs=1M iflag=fullblock,skip_bytes,count_bytes status=none";
-        let chunk = step(format!("dd if={path} {options} skip={skip} count={count}")).await?;
-        file.write_all(&chunk.stdout).map_err(local)?;
-    }
-    file.persist(to).map(drop).map_err(|error| local(error.error))
-}
-
-fn checked(
-    remote: &dyn Remote,
-    action: &'static str,
-    path: &str,
-    output: Output,
-) -> Result<Output, RemoteError> {
+fn checked(remote: &dyn Remote, path: &str, output: Output) -> Result<Output, RemoteError> {
     if output.success() {
         return Ok(output);
     }
     let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     Err(RemoteError::Transfer {
         node: remote.node().name.to_string(),
-        action,
+        action: "upload",
         path: path.to_owned(),
         reason: if message.is_empty() { "the file is incomplete".to_owned() } else { message },
     })

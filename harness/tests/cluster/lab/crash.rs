@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use deposed_lab::Hold;
-use deposed_lab::control::ControlClient;
+use deposed_core::Hold;
+use deposed_lab::control::{Action, ControlClient};
 use nix::sched::{CloneFlags, setns};
 
 use crate::support::{PROGRAM, eventually, kill_9, runs, succeeded};
@@ -64,17 +64,17 @@ fn controller(nodes: u8) -> Child {
     controller
 }
 
-fn inits(controller: &Child) -> Vec<i32> {
+pub(super) fn inits(controller: u32) -> Vec<i32> {
     let is_init = |pid: &i32| {
         fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap().contains("lab-init")
     };
-    children(controller.id()).into_iter().filter(is_init).collect()
+    children(controller).into_iter().filter(is_init).collect()
 }
 
 #[test]
 fn sigkill_leaves_no_processes_links_or_disks() {
     let mut controller = controller(3);
-    let inits = inits(&controller);
+    let inits = inits(controller.id());
     assert_eq!(inits.len(), 3);
     let listeners: Vec<i32> = inits.iter().flat_map(|pid| children(*pid as u32)).collect();
     assert_eq!(listeners.len(), 3, "one sshd each");
@@ -115,7 +115,7 @@ fn cgroup_of(pid: i32, controller: &str) -> Option<PathBuf> {
 #[test]
 fn sigkill_during_outages_removes_only_the_labs_cgroups() {
     let mut controller = controller(2);
-    let inits = inits(&controller);
+    let inits = inits(controller.id());
     let disks: BTreeMap<String, String> = inits.iter().flat_map(|pid| loop_devices(*pid)).collect();
     let number = fs::metadata(format!("/proc/{}/ns/pid", inits[0])).unwrap().ino();
     let sshd = children(inits[0] as u32)[0];
@@ -148,9 +148,9 @@ fn sigkill_during_outages_removes_only_the_labs_cgroups() {
     // The socket is in the controller's private mount namespace.
     let socket = format!("/proc/{}/root/run/deposed/private/control", controller.id());
     let line = |node: &str| ControlClient::new(&socket, node);
-    line("n1").hold(Hold::Frozen, Duration::from_secs(300), None).unwrap();
-    line("n2").hold(Hold::Off, Duration::from_secs(300), None).unwrap();
-    let processes = line("n1").status().unwrap().processes;
+    line("n1").request(Action::Hold(Hold::Frozen, Duration::from_secs(300), None)).unwrap();
+    line("n2").request(Action::Hold(Hold::Off, Duration::from_secs(300), None)).unwrap();
+    let processes = line("n1").request(Action::Status).unwrap().processes;
     assert!(processes.contains_key(&(inits[0] as u32)), "{processes:?}");
 
     let killed = Instant::now();

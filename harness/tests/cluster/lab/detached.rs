@@ -15,9 +15,7 @@ fn hub(lab: &TestLab) -> i32 {
 
 /// Returns the pids of a lab's init processes.
 fn inits(lab: &TestLab) -> Vec<i32> {
-    let status = lab.status();
-    let pids = status.lines().filter_map(|line| line.split("pid ").nth(1));
-    pids.map(|pid| pid.parse().unwrap()).collect()
+    super::crash::inits(hub(lab) as u32)
 }
 
 #[test]
@@ -99,10 +97,8 @@ fn inventory_is_enough_for_plain_ssh() {
         "-o",
         &hosts,
     ];
-    for name in [address, "fd73::1"] {
-        let target = ["-i", &text("key"), "-l", &user, name, "id -u"];
-        assert_eq!(succeeded(lab.exec(&[&login[..], &target].concat())), "0\n");
-    }
+    let target = ["-i", &text("key"), "-l", &user, address, "id -u"];
+    assert_eq!(succeeded(lab.exec(&[&login[..], &target].concat())), "0\n");
 }
 
 #[test]

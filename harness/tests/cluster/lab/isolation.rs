@@ -89,29 +89,22 @@ fn host_wide_capabilities_are_dropped() {
     );
 }
 
-/// Nodes reach each other over IPv4 and IPv6 and by name, the controller reaches them, and there is no way out.
+/// Nodes reach each other by name, the controller reaches them, and there is no way out.
 #[test]
 fn nodes_reach_each_other_and_nothing_else() {
     let lab = TestLab::up("network", 2);
     // Any port that listens will do, and every node has sshd.
     let reach = |host: &str| format!("bash -c '</dev/tcp/{host}/22'");
     succeeded(lab.ssh("n1", &reach("n2")));
-    succeeded(lab.ssh("n1", &reach("n2-v6")));
     succeeded(lab.exec(&["bash", "-c", &reach("10.73.0.2")]));
-    succeeded(lab.exec(&["bash", "-c", &reach("fd73::2")]));
     // There is a default route, whose gateway does not exist.
     assert!(succeeded(lab.ssh("n1", "ip route get 192.0.2.1")).contains("via 10.73.0.253"));
     assert!(!lab.ssh("n1", "ping -c 1 -W 0.2 10.73.0.253").status.success());
     let links = succeeded(lab.ssh("n1", "ls /sys/class/net"));
     assert_eq!(links, "eth0\nlo\n");
     // A firewall of its own, which faults need.
-    succeeded(lab.ssh(
-        "n1",
-        "iptables -w -A INPUT -s n2 -j DROP && ip6tables -w -A INPUT -s fd73::2 -j DROP",
-    ));
-    for host in ["n1", "n1-v6"] {
-        assert!(!lab.ssh("n2", &format!("timeout 2 {}", reach(host))).status.success());
-    }
+    succeeded(lab.ssh("n1", "iptables -w -A INPUT -s n2 -j DROP"));
+    assert!(!lab.ssh("n2", &format!("timeout 2 {}", reach("n1"))).status.success());
 }
 
 /// Orphans are reaped, and an sshd that dies is started again.

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use deposed_lab::packages::{self, Install};
-use deposed_lab::{Hub, Lab, LabNode, LabSpec, chain};
+use deposed_lab::{Hub, Lab, LabNode, LabSpec};
 
 use crate::support::{PROGRAM, eventually, runs, succeeded};
 
@@ -31,7 +31,9 @@ fn dropped_lab_can_be_replaced_at_once() {
         println!("5 nodes up in {:?}", start.elapsed());
         let pids: Vec<i32> = lab.nodes().iter().map(LabNode::pid).collect();
         assert_eq!(lab.nodes()[4].v4().to_string(), "10.73.0.5");
-        assert!(lab.key().exists() && lab.known_hosts().exists() && lab.nodes_file().exists());
+        for file in ["id", "known_hosts", "cluster.toml"] {
+            assert!(lab.directory().join(file).exists(), "{file}");
+        }
         let start = Instant::now();
         drop(lab);
         println!("5 nodes down in {:?}", start.elapsed());
@@ -54,7 +56,7 @@ fn failed_start_leaves_nothing_behind() {
         (LabSpec { root_mib: 1, ..spec.clone() }, "No space left on device"),
         (LabSpec { nodes: 0, ..spec.clone() }, "1 to 9 nodes"),
     ] {
-        let error = chain(&Lab::up(&hub, &broken).map(drop).unwrap_err());
+        let error = Lab::up(&hub, &broken).map(drop).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
         assert!(!links_here().contains("br0"), "{}", links_here());
         assert_eq!(children(), "");

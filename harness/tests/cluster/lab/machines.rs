@@ -7,8 +7,9 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use deposed_lab::control::ControlClient;
-use deposed_lab::{DATA_DIR, Hold, Hub, Lab, LabNode, LabSpec};
+use deposed_core::Hold;
+use deposed_lab::control::{Action, ControlClient};
+use deposed_lab::{DATA_DIR, Hub, Lab, LabNode, LabSpec};
 
 use crate::support::{PROGRAM, TIMEOUT, eventually, kill_9, runs};
 
@@ -56,28 +57,28 @@ fn frozen_node_only_answers_pings_until_released() {
     let lab = lab(&hub, 2);
     let [one, two] = lab.nodes()[..] else { panic!("two nodes") };
     let held = control(&lab, "n1");
-    let before = held.status().unwrap();
+    let before = held.request(Action::Status).unwrap();
     assert!(before.held.is_none() && before.processes.len() >= 2, "{before:?}");
-    held.check(Hold::Frozen).unwrap();
-    held.hold(Hold::Frozen, LONG, None).unwrap();
-    let first = held.status().unwrap();
+    held.request(Action::Check(Hold::Frozen)).unwrap();
+    held.request(Action::Hold(Hold::Frozen, LONG, None)).unwrap();
+    let first = held.request(Action::Status).unwrap();
     assert_eq!(first.held, Some(Hold::Frozen));
     assert!(pings(one) && !sshd_responds_within(one, SILENCE));
     assert!(pings(two) && sshd_responds(two));
-    assert_eq!(held.status().unwrap(), first, "something ran");
-    let error = held.hold(Hold::Off, LONG, None).unwrap_err().to_string();
+    assert_eq!(held.request(Action::Status).unwrap(), first, "something ran");
+    let error = held.request(Action::Hold(Hold::Off, LONG, None)).unwrap_err().to_string();
     assert!(error.contains("n1 is held already"), "{error}");
 
-    held.release().unwrap();
+    held.request(Action::Release).unwrap();
     assert!(sshd_responds(one));
-    assert_eq!(held.status().unwrap().held, None);
+    assert_eq!(held.request(Action::Status).unwrap().held, None);
     // A child of sshd that was frozen as it served the check for readiness has exited by now.
     eventually("every process has run", || {
-        let now = held.status().unwrap().processes;
+        let now = held.request(Action::Status).unwrap().processes;
         first.processes.iter().all(|(pid, before)| now.get(pid).is_none_or(|now| now > before))
     });
     assert_eq!(lab.nodes(), [one, two], "nobody was booted");
-    held.release().unwrap();
+    held.request(Action::Release).unwrap();
 }
 
 #[test]
@@ -98,8 +99,8 @@ fn power_cycle_keeps_only_synced_data() {
 
     let held = control(&lab, "n1");
     let start = "echo started by $(id -un) on $(hostname) >/run/started".to_owned();
-    held.hold(Hold::Off, LONG, Some(start)).unwrap();
-    let view = held.status().unwrap();
+    held.request(Action::Hold(Hold::Off, LONG, Some(start))).unwrap();
+    let view = held.request(Action::Status).unwrap();
     assert_eq!(view.held, Some(Hold::Off));
     assert!(view.processes.is_empty(), "{view:?}");
     let loss = view.loss.unwrap();
@@ -108,7 +109,7 @@ fn power_cycle_keeps_only_synced_data() {
     assert!(sshd_responds(two));
     assert_eq!(lab.nodes()[0].pid(), 0);
 
-    held.release().unwrap();
+    held.request(Action::Release).unwrap();
     let again = lab.nodes()[0];
     assert!(sshd_responds(again) && pings(again) && again.pid() != one.pid());
     eventually("the start script has run", || {
@@ -128,8 +129,8 @@ fn power_cycle_keeps_only_synced_data() {
     assert!(!on(again, "/run/state").exists());
     assert_eq!(fs::read(on(again, "/etc/ssh/ssh_host_ed25519_key")).unwrap(), key);
     // A second power cycle works too.
-    held.hold(Hold::Off, LONG, None).unwrap();
-    held.release().unwrap();
+    held.request(Action::Hold(Hold::Off, LONG, None)).unwrap();
+    held.request(Action::Release).unwrap();
     assert!(sshd_responds(lab.nodes()[0]));
 }
 
@@ -139,19 +140,19 @@ fn outage_expires_unless_renewed() {
     let lab = lab(&hub, 2);
     let short = Duration::from_secs(2);
     let (one, two) = (control(&lab, "n1"), control(&lab, "n2"));
-    one.hold(Hold::Frozen, short, None).unwrap();
-    two.hold(Hold::Off, short, None).unwrap();
+    one.request(Action::Hold(Hold::Frozen, short, None)).unwrap();
+    two.request(Action::Hold(Hold::Off, short, None)).unwrap();
     for held in [&one, &two] {
-        eventually("it ends by itself", || held.status().unwrap().held.is_none());
+        eventually("it ends by itself", || held.request(Action::Status).unwrap().held.is_none());
     }
     assert!(lab.nodes().into_iter().all(sshd_responds));
-    let error = one.renew(short).unwrap_err().to_string();
+    let error = one.request(Action::Renew(short)).unwrap_err().to_string();
     assert!(error.contains("n1 is not held any more"), "{error}");
-    one.hold(Hold::Frozen, short, None).unwrap();
-    one.renew(LONG).unwrap();
+    one.request(Action::Hold(Hold::Frozen, short, None)).unwrap();
+    one.request(Action::Renew(LONG)).unwrap();
     std::thread::sleep(2 * short);
-    assert_eq!(one.status().unwrap().held, Some(Hold::Frozen));
-    let error = control(&lab, "n7").status().unwrap_err().to_string();
+    assert_eq!(one.request(Action::Status).unwrap().held, Some(Hold::Frozen));
+    let error = control(&lab, "n7").request(Action::Status).unwrap_err().to_string();
     assert!(error.contains("no node \"n7\""), "{error}");
 }
 
@@ -162,9 +163,9 @@ fn release_boots_a_dead_node() {
     let node = lab.nodes()[0];
     kill_9(node.pid());
     let held = control(&lab, "n1");
-    eventually("it is gone", || held.status().unwrap().processes.is_empty());
-    let error = held.hold(Hold::Frozen, LONG, None).unwrap_err().to_string();
+    eventually("it is gone", || held.request(Action::Status).unwrap().processes.is_empty());
+    let error = held.request(Action::Hold(Hold::Frozen, LONG, None)).unwrap_err().to_string();
     assert!(error.contains("n1 does not run"), "{error}");
-    held.release().unwrap();
+    held.request(Action::Release).unwrap();
     assert!(sshd_responds(node));
 }

@@ -45,7 +45,7 @@ impl Connection {
             None => Endpoint::from_shared(format!("http://{addr}")),
         };
         let endpoint = endpoint
-            .map_err(|error| SettingError::Rejected(root_cause(&error)))?
+            .map_err(|error| SettingError(root_cause(&error)))?
             .connect_timeout(CONNECT_TIMEOUT);
         let login = match config.optional("user") {
             Some(name) => {

@@ -5,13 +5,14 @@ use std::process::Command;
 
 use super::{CLUSTER_VARIABLE, find};
 use crate::error::LabError;
+use crate::network::address::{node_name, node_v4};
 use crate::packages::program;
 
 /// Replaces this process with `command`, in the lab's network and with [`CLUSTER_VARIABLE`] set.
 /// Returns only on failure.
 pub fn exec(name: &str, command: &[String]) -> LabError {
     let Some((program, arguments)) = command.split_first() else {
-        return LabError::Spec("no command to run in the lab's network".into());
+        return LabError::Usage("no command to run in the lab's network".into());
     };
     let entered = find(name).and_then(|lab| lab.enter().map(|()| lab));
     match entered {
@@ -28,9 +29,11 @@ pub fn exec(name: &str, command: &[String]) -> LabError {
 pub fn ssh(name: &str, node: &str, command: &[String]) -> LabError {
     let become_ssh = || {
         let lab = find(name)?;
-        let Some((_, address, ..)) = lab.nodes().find(|(known, ..)| *known == node) else {
-            let known = lab.nodes().map(|(known, ..)| known.to_string()).collect();
-            return Err(LabError::NoSuchNode { lab: name.into(), node: node.into(), known });
+        let Some(index) = (1..=lab.nodes).find(|index| node_name(*index) == node) else {
+            let known = Vec::from_iter((1..=lab.nodes).map(node_name)).join(", ");
+            return Err(LabError::Usage(format!(
+                "lab {name:?} has no node {node:?}: it has {known}"
+            )));
         };
         let ssh = program("ssh")?;
         lab.enter()?;
@@ -42,7 +45,7 @@ pub fn ssh(name: &str, node: &str, command: &[String]) -> LabError {
             .arg(format!("UserKnownHostsFile={}", directory.join("known_hosts").display()))
             .arg("-i")
             .arg(directory.join("id"))
-            .arg(format!("root@{address}"))
+            .arg(format!("root@{}", node_v4(index)))
             .args(command)
             .exec();
         Err(LabError::path("run", &ssh, error))

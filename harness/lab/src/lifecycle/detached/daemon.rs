@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use nix::fcntl::{Flock, FlockArg};
 use nix::unistd::{dup2_stdout, setsid};
 
-use super::{DIRECTORY, DetachedLab, DetachedNode, Health, check_name, find};
-use crate::error::{LabError, chain};
+use super::{DIRECTORY, DetachedLab, Health, check_name, find};
+use crate::error::{LabError, require_root};
 use crate::lifecycle::lab::Lab;
 use crate::process::Process;
 
@@ -25,19 +25,20 @@ pub(crate) const ARGUMENT: &str = "lab-hub";
 ///
 /// # Errors
 /// If the name or `spec` is invalid, the process is not root, a package is missing, a lab of that
-/// name is [already up](LabError::AlreadyUp), or a node does not boot.
+/// name is already up, or a node does not boot.
 pub fn up(name: &str, spec: &LabSpec) -> Result<DetachedLab, LabError> {
     check_name(name)?;
     spec.check()?;
-    if !nix::unistd::geteuid().is_root() {
-        return Err(LabError::NotRoot);
-    }
+    require_root()?;
     check_lab_requirements()?;
     let directory = Path::new(DIRECTORY).join(name);
     let lock = lock_labs()?;
     if directory.exists() {
         if find(name).is_ok_and(|lab| lab.health() != Health::Crashed) {
-            return Err(LabError::AlreadyUp { name: name.into() });
+            return Err(LabError::Usage(format!(
+                "a lab named {name:?} is already up: `lab down` removes it, another --name makes a \
+                 second one"
+            )));
         }
         remove(name)?;
     }
@@ -73,7 +74,7 @@ fn launch(
     else {
         return Err(LabError::io("talk to the hub", io::Error::other("it ended at once")));
     };
-    DetachedLab { name: name.into(), hub: process, nodes: Vec::new() }.save()?;
+    DetachedLab { name: name.into(), nodes: spec.nodes, hub: process, sweeper: None }.save()?;
     drop(lock);
     let spec = LabSpec { directory: Some(directory.into()), ..spec.clone() };
     let line = serde_json::to_string(&spec)
@@ -88,12 +89,12 @@ fn launch(
         Ok(Err(message)) => {
             // Wait until it has cleaned up.
             let _ = hub.wait();
-            Err(LabError::Hub(message))
+            Err(LabError::Failed(message))
         }
         Err(_) => {
             let _ = hub.kill().and_then(|()| hub.wait());
             let log = fs::read_to_string(&log_path).unwrap_or_default();
-            Err(LabError::Hub(format!(
+            Err(LabError::Failed(format!(
                 "the lab's hub exited without a response; its log: {:?}",
                 log.trim()
             )))
@@ -101,17 +102,17 @@ fn launch(
     }
 }
 
-/// Runs the daemon: starts the lab, reports the result on stdout and keeps the state file current.
+/// Runs the daemon: starts the lab, reports the result on stdout and waits to be killed.
 pub(crate) fn main() -> ! {
     let brought_up = serve();
-    let response = brought_up.as_ref().map(|(_, state)| state).map_err(|error| chain(error));
+    let response = brought_up.as_ref().map(|(_, state)| state).map_err(LabError::to_string);
     let line = serde_json::to_string(&response).unwrap_or_default() + "\n";
     let reported = io::stdout().write_all(line.as_bytes()).and_then(|()| io::stdout().flush());
     let Ok((lab, state)) = brought_up else { std::process::exit(1) };
     if reported.is_err() {
         // The requester is gone, so nobody knows that this lab exists.
         drop(lab);
-        let _ = name_argument().and_then(|name| remove(&name));
+        let _ = remove(&state.name);
         std::process::exit(1);
     }
     // Close the pipe, in case its reader waits for end-of-file.
@@ -119,9 +120,7 @@ pub(crate) fn main() -> ! {
         let _ = dup2_stdout(null.as_fd());
     }
     loop {
-        lab.wait_for_boot();
-        // On failure `lab status` merely shows a rebooted node as down.
-        let _ = state_of(&state.name, &lab).and_then(|state| state.save());
+        std::thread::park();
     }
 }
 
@@ -135,63 +134,43 @@ fn serve() -> Result<(Lab, DetachedLab), LabError> {
         .map_err(|error| LabError::io("read the lab's specification", error))?;
     let spec: LabSpec = serde_json::from_str(&input)
         .map_err(|error| LabError::io("read the lab's specification", io::Error::from(error)))?;
-    let name = name_argument()?;
+    // The process that started this one has saved the state of a lab that is starting.
+    let mut state = find(&std::env::args().nth(2).unwrap_or_default())?;
     let hub = Hub::enter()?;
     let lab = Lab::up(&hub, &spec)?;
-    let state = state_of(&name, &lab)?;
+    state.sweeper.clone_from(&lab.sweeper);
     state.save()?;
     Ok((lab, state))
 }
 
-/// Builds the contents of the state file.
-fn state_of(name: &str, lab: &Lab) -> Result<DetachedLab, LabError> {
-    let nodes = lab.nodes().into_iter().map(|node| DetachedNode {
-        name: node.name(),
-        v4: node.v4(),
-        init: Process::of(node.pid()),
-    });
-    let own = std::process::id();
-    let hub = Process::of(own as i32)
-        .ok_or_else(|| LabError::Hub(format!("process {own} cannot be seen in /proc")))?;
-    Ok(DetachedLab { name: name.into(), hub, nodes: nodes.collect() })
-}
-
-fn name_argument() -> Result<String, LabError> {
-    std::env::args()
-        .nth(2)
-        .ok_or_else(|| LabError::Hub("the hub was started without a name".into()))
-}
-
-/// Removes a running or crashed lab and returns its previous health.
+/// Removes a running or crashed lab and returns its previous health, or `None` if there is no such lab.
 ///
 /// # Errors
-/// [`LabError::NotUp`] if there is no such lab, [`LabError::NotRoot`] without root, or the error
-/// from removing its remains.
-pub fn down(name: &str) -> Result<Health, LabError> {
+/// Without root, or if its remains cannot be removed.
+pub fn down(name: &str) -> Result<Option<Health>, LabError> {
     check_name(name)?;
-    if !nix::unistd::geteuid().is_root() {
-        return Err(LabError::NotRoot);
-    }
+    require_root()?;
     if !Path::new(DIRECTORY).join(name).exists() {
-        return Err(LabError::NotUp { name: name.into() });
+        return Ok(None);
     }
     let _lock = lock_labs()?;
     let health = find(name).map_or(Health::Crashed, |lab| lab.health());
     remove(name)?;
-    Ok(health)
+    Ok(Some(health))
 }
 
 /// Kills a lab's processes and removes its directory.
 fn remove(name: &str) -> Result<(), LabError> {
     let directory = Path::new(DIRECTORY).join(name);
-    if let Ok(lab) = find(name) {
-        let mut processes = vec![&lab.hub];
-        processes.extend(lab.nodes.iter().filter_map(|node| node.init.as_ref()));
-        // Nodes die with the daemon. They are listed so that their exit is awaited too.
-        let others = || processes.iter().filter(|process| process.pid != std::process::id() as i32);
-        others().for_each(|process| process.kill());
-        if let Some(left) = others().find(|process| !process.ended()) {
-            return Err(LabError::Hub(format!(
+    if let Ok(lab) = find(name)
+        && lab.hub.pid != std::process::id() as i32
+    {
+        // The nodes die with the daemon, and the sweeper exits after them.
+        lab.hub.kill();
+        if let Some(left) =
+            [lab.hub].into_iter().chain(lab.sweeper).find(|process| !process.ended())
+        {
+            return Err(LabError::Failed(format!(
                 "process {} of lab {name:?} does not end",
                 left.pid
             )));

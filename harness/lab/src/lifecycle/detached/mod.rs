@@ -9,13 +9,12 @@ pub(crate) mod daemon;
 
 use std::fs::{self, File};
 use std::io;
-use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use nix::sched::{CloneFlags, setns};
 use serde::{Deserialize, Serialize};
 
-use crate::error::LabError;
+use crate::error::{LabError, require_root};
 use crate::process::Process;
 
 pub use commands::{exec, ssh};
@@ -38,34 +37,20 @@ const NAME_MAX: usize = 32;
 pub struct DetachedLab {
     /// The lab's name.
     pub name: String,
+    /// The number of nodes.
+    pub nodes: u8,
     hub: Process,
-    nodes: Vec<DetachedNode>,
-}
-
-/// A node of a [`DetachedLab`].
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct DetachedNode {
-    name: String,
-    v4: Ipv4Addr,
-    /// `None` while the node is powered off.
-    init: Option<Process>,
-}
-
-impl DetachedNode {
-    fn is_up(&self) -> bool {
-        self.init.as_ref().is_some_and(Process::alive)
-    }
+    /// The process that outlives all nodes. `None` until they have booted.
+    sweeper: Option<Process>,
 }
 
 /// The condition of a detached lab.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Health {
-    /// All nodes are running.
+    /// The nodes have booted.
     Up,
     /// The nodes are booting.
     Starting,
-    /// A node has died or is powered off.
-    Degraded,
     /// The background process is gone; [`down`] removes the remaining files.
     Crashed,
 }
@@ -75,21 +60,11 @@ impl DetachedLab {
     pub fn health(&self) -> Health {
         if !self.hub.alive() {
             Health::Crashed
-        } else if self.nodes.is_empty() {
+        } else if self.sweeper.is_none() {
             Health::Starting
-        } else if self.nodes.iter().all(DetachedNode::is_up) {
-            Health::Up
         } else {
-            Health::Degraded
+            Health::Up
         }
-    }
-
-    /// Lists each node's name, address, init pid and whether it is running.
-    pub fn nodes(&self) -> impl Iterator<Item = (&str, Ipv4Addr, i32, bool)> {
-        self.nodes.iter().map(|node| {
-            let pid = node.init.as_ref().map_or(0, |init| init.pid);
-            (&*node.name, node.v4, pid, node.is_up())
-        })
     }
 
     /// Returns the path of `cluster.toml`.
@@ -105,17 +80,19 @@ impl DetachedLab {
     /// Moves this thread, and those that it will start, into the lab's network.
     ///
     /// # Errors
-    /// [`LabError::Crashed`] if the lab's process is gone, or an error if this one lacks root.
+    /// If the lab's process is gone, or this one lacks root.
     pub fn enter(&self) -> Result<(), LabError> {
+        require_root()?;
         if !self.hub.alive() {
-            return Err(LabError::Crashed { name: self.name.clone() });
+            return Err(LabError::Failed(format!(
+                "the lab named {:?} has crashed: `lab down` clears what is left of it",
+                self.name
+            )));
         }
         let path = format!("/proc/{}/ns/net", self.hub.pid);
         let network = File::open(&path).map_err(|error| LabError::path("open", &path, error))?;
-        setns(network, CloneFlags::CLONE_NEWNET).map_err(|error| match error {
-            nix::errno::Errno::EPERM => LabError::NotRoot,
-            other => LabError::path("enter", &path, other),
-        })
+        setns(network, CloneFlags::CLONE_NEWNET)
+            .map_err(|error| LabError::path("enter", &path, error))
     }
 
     fn save(&self) -> Result<(), LabError> {
@@ -131,13 +108,15 @@ impl DetachedLab {
 /// Loads a lab's state by name, even if it has crashed.
 ///
 /// # Errors
-/// [`LabError::NotUp`] if there is no such lab, or an error if the name is invalid or the state
+/// [`LabError::Usage`] if there is no such lab, or an error if the name is invalid or the state
 /// file cannot be read.
 pub fn find(name: &str) -> Result<DetachedLab, LabError> {
     check_name(name)?;
     let path = Path::new(DIRECTORY).join(name).join("lab.json");
     let text = fs::read_to_string(&path).map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => LabError::NotUp { name: name.into() },
+        io::ErrorKind::NotFound => {
+            LabError::Usage(format!("no lab named {name:?} is up: `lab up` makes one"))
+        }
         _ => LabError::path("read", &path, error),
     })?;
     serde_json::from_str(&text)
@@ -165,7 +144,7 @@ pub fn list() -> Result<Vec<DetachedLab>, LabError> {
 fn check_name(name: &str) -> Result<(), LabError> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(allowed) {
-        return Err(LabError::Spec(format!(
+        return Err(LabError::Usage(format!(
             "{name:?} is not a valid lab name: use at most {NAME_MAX} characters from a-z, 0-9 and -"
         )));
     }
