@@ -179,7 +179,7 @@ pub struct Required {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClusterPlan {
-    /// [`ClusterPlan::EMBEDDED`], the path of a cluster file, or `--nodes`.
+    /// [`ClusterPlan::EMBEDDED`], or the path of a cluster file.
     pub origin: String,
     /// The nodes. Empty selects an embedded lab of the system's default size.
     pub nodes: Vec<Node>,

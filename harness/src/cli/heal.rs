@@ -22,7 +22,7 @@ pub(super) struct Args {
 
 pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     let Some(hosts) = Hosts::choose(&args.cluster, None, None)? else {
-        return Err(Failure::usage(anyhow!("name the cluster to heal with --cluster or --nodes")));
+        return Err(Failure::usage(anyhow!("name the cluster to heal with --cluster")));
     };
     let runtime = tokio::runtime::Runtime::new().map_err(Failure::infrastructure)?;
     let healed = runtime.block_on(runner::heal(&hosts.nodes, args.force, &stderr_events()))?;

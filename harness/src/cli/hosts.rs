@@ -15,7 +15,7 @@ use crate::cluster::inventory::{ClusterArgs, ControllerEnv, NodeSpec};
 
 /// The nodes of a cluster that exists outside the command.
 pub(super) struct Hosts {
-    /// Its `cluster.toml`, unless `--nodes` lists the nodes.
+    /// Its `cluster.toml`.
     pub(super) file: Option<PathBuf>,
     /// The nodes as a plan records them.
     pub(super) plan: ClusterPlan,
@@ -78,7 +78,7 @@ fn decide(
 ) -> Result<Option<ClusterArgs>, Failure> {
     if flags.name_a_cluster() && lab_nodes.is_some() {
         return Err(Failure::usage(anyhow!(
-            "--lab-nodes asks for a lab, but --cluster and --nodes name hosts: pass only one"
+            "--lab-nodes asks for a lab, but --cluster names hosts: pass only one"
         )));
     }
     if flags.name_a_cluster() {
@@ -93,7 +93,7 @@ fn decide(
         Some(origin) if named.as_ref().is_none_or(|named| named.origin() != origin) => {
             Err(Failure::usage(anyhow!(
                 "this ran on a cluster ({origin}): say where to go on, with --cluster or, for a \
-                 single run, --nodes or --lab-nodes"
+                 single run, --lab-nodes"
             )))
         }
         _ => Ok(named),
@@ -108,7 +108,6 @@ mod tests {
     fn flags_outrank_the_earlier_run_which_outranks_the_environment() {
         let none = &ClusterArgs::default();
         let file = &ClusterArgs { cluster: Some("/flag".into()), ..none.clone() };
-        let nodes = &ClusterArgs { nodes: vec!["db1".into()], ..none.clone() };
         let (lab, set) = (Some(ClusterPlan::EMBEDDED), Some(Path::new("/team")));
         for (flags, lab_nodes, earlier, variable, expected) in [
             (none, None, None, None, "lab"),
@@ -116,7 +115,6 @@ mod tests {
             (none, Some(2), None, set, "lab"),
             (none, Some(2), Some("/team"), set, "lab"),
             (file, None, lab, set, "/flag"),
-            (nodes, None, None, set, "--nodes"),
             (file, Some(2), None, None, "refused"),
             (none, None, lab, set, "lab"),
             (none, None, Some("/team"), set, "/team"),

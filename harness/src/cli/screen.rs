@@ -16,7 +16,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use super::output::{out, spinner};
 use crate::Failure;
 use crate::event::{Event, Events};
-use crate::interpreter::{LaneEnd, LiveCounts, Phase, Progress, RunEvent};
+use crate::interpreter::{LaneEnd, LaneOutcome, LiveCounts, Phase, Progress, RunEvent};
 use crate::runner::RunResult;
 
 /// Interval between progress lines when there is no bar.
@@ -167,14 +167,14 @@ impl State {
             }
             RunEvent::Progress(progress) => self.show_progress(progress),
             RunEvent::Fault { op } => self.show_nemesis(op),
-            RunEvent::LaneEnded { lane, end: LaneEnd::Failed { reason }, .. } => {
+            RunEvent::LaneEnded(LaneOutcome { lane, end: LaneEnd::Failed { reason } }) => {
                 self.print(
                     "warning",
                     &format!("fault {lane} failed: {reason}"),
                     Some(Verdict::Unknown),
                 );
             }
-            RunEvent::LaneEnded { .. } => {}
+            RunEvent::LaneEnded(_) => {}
             RunEvent::Ended(outcome) => {
                 let (counts, latency) = (outcome.totals.counts, outcome.totals.latency);
                 let (p50, p99) = (latency.p50_us as f64 / 1e3, latency.p99_us as f64 / 1e3);

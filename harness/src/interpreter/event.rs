@@ -2,7 +2,7 @@
 
 use deposed_history::Op;
 
-use super::{LaneEnd, Progress, WorkloadSummary};
+use super::{LaneOutcome, Progress, WorkloadSummary};
 
 /// A phase of the interpreter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,14 +33,7 @@ pub enum RunEvent {
         op: Op,
     },
     /// A lane ended.
-    LaneEnded {
-        /// Nanoseconds since the start of the run.
-        time: u64,
-        /// The lane's name.
-        lane: String,
-        /// The lane's result.
-        end: LaneEnd,
-    },
+    LaneEnded(LaneOutcome),
     /// The run is over.
     Ended(WorkloadSummary),
 }

@@ -256,9 +256,8 @@ impl Interpreter {
     fn heal(&mut self) {
         self.lanes.stop();
         if !self.await_condition(self.heal_limit, |this| this.lanes.ended()) {
-            let time = self.clock.now();
             for lane in self.lanes.abandon() {
-                (self.sink)(RunEvent::LaneEnded { time, lane: lane.lane, end: lane.end });
+                (self.sink)(RunEvent::LaneEnded(lane));
             }
         }
         self.load_end = self.load_end.min(self.clock.now().saturating_add(self.resume_limit));
@@ -470,8 +469,7 @@ impl Interpreter {
             Message::MonitorEnded => self.lanes.monitor_ended(),
             Message::LaneEnded { lane, result } => {
                 let lane = self.lanes.end(lane, result);
-                let time = self.clock.now();
-                (self.sink)(RunEvent::LaneEnded { time, lane: lane.lane, end: lane.end });
+                (self.sink)(RunEvent::LaneEnded(lane));
             }
         }
     }

@@ -43,7 +43,8 @@ mod tests {
     fn only_real_hosts_are_warned_about() {
         let host = NodeSpec::new("db1", [192, 0, 2, 1].into());
         let mut plan = Plan::new("standby", 0);
-        (plan.cluster.origin, plan.cluster.nodes) = ("--nodes".into(), vec![host.node.clone()]);
+        (plan.cluster.origin, plan.cluster.nodes) =
+            ("cluster.toml".into(), vec![host.node.clone()]);
         plan.faults.faults = vec!["none".into()];
         let consent = Consent { install: false, data_loss: false };
         let test = validate(plan, &Registry::builtin(), consent).unwrap();

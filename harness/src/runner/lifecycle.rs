@@ -610,7 +610,6 @@ impl Runner<'_> {
 pub fn heal_advice(plan: &Plan) -> String {
     match &*plan.cluster.origin {
         _ if plan.cluster.is_embedded() => "the lab and its faults end with this process".into(),
-        "--nodes" => "run `deposed heal --nodes …` to remove any remaining fault".into(),
         file => format!("run `deposed heal --cluster {file}` to remove any remaining fault"),
     }
 }

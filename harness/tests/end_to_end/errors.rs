@@ -10,8 +10,9 @@ use crate::sandbox::{Finished, Sandbox, until_writes};
 fn bad_input_is_reported_with_advice() {
     let sandbox = Sandbox::new();
     // Nothing listens on port 1.
+    sandbox.write("closed.toml", "nodes = [{ addr = '127.0.0.1', port = 1 }]");
     sandbox
-        .run("run etcd --nodes 127.0.0.1:1 --host-keys off --faults none")
+        .run("run etcd --cluster closed.toml --host-keys off --faults none")
         .exits(3)
         .prints(&["127.0.0.1:1", "connect"]);
     // All errors are reported together.
@@ -48,7 +49,6 @@ fn bad_input_is_reported_with_advice() {
 fn common_slips_are_answered_with_the_right_flag_or_name() {
     let sandbox = Sandbox::new();
     for (words, code, advice) in [
-        ("run etcd --nodes 3", 64, "--lab-nodes 3"),
         ("run etcd -o read=serializable", 64, "--set read=serializable"),
         ("run etcd -o election_ms=100 --dry-run", 64, "use --set"),
         ("run etcd --set ops-per-key=5 --dry-run", 64, "use -o"),

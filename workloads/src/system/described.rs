@@ -1,8 +1,6 @@
 //! The [`System`] implementation for a rendered `system.toml`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,26 +8,22 @@ use deposed_checkers::Guarantees;
 use deposed_core::plan::{Claim, Protection};
 use deposed_core::{
     Build, Client, ClientError, ClientFactory, Cluster, Command, Configuration, CustomFault,
-    Endpoint, Membership, NoAnswer, Node, NodeClock, NodeState, Package, Primaries,
-    PrimariesAnswer, Primary, PrimaryClaim, Probe, ProbeError, ReadRecords, Records, RecordsError,
-    Remote, Service, StoreBuild, System, SystemError, SystemInfo, Upgradable, UpgradePlan, Upload,
-    excerpt, preflight_services, quote, run_step,
+    Membership, NoAnswer, Node, NodeClock, NodeState, Package, Primaries, PrimariesAnswer, Primary,
+    PrimaryClaim, ProbeError, ReadRecords, Records, RecordsError, Remote, Service, StoreBuild,
+    System, SystemError, SystemInfo, Upgradable, UpgradePlan, Upload, excerpt, preflight_services,
+    quote, run_step,
 };
 use deposed_history::Op;
-use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::node_config::{Contents, NodeConfig, NodeFile, PrimaryQuery};
 use super::schema::SystemOption;
-use super::state::StateCommands;
 use super::store_build::{self, image};
-use super::upgrade::NewBuild;
-use crate::client::{ClientSource, ClientSpec, OnNodes};
+use crate::client::{ClientSource, OnNodes};
 
 /// The time limit of each `install.run` and `init.run` command.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 const PRIMARIES_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The time for which a probe waits for a readiness check, which passes at once on a running node.
-const READINESS_PATIENCE: Duration = Duration::from_millis(300);
 
 /// The part of a description that is known without a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -67,103 +61,6 @@ pub struct DescribedSystem {
     pub(super) image_programs: Vec<String>,
     pub(super) agent: image::AgentProgram,
     pub(super) records: Option<ReadRecords>,
-}
-
-/// The rendered description of one node.
-pub(super) struct NodeConfig {
-    /// Every command in the other fields, after its key in the description.
-    pub(super) commands: Vec<(String, String)>,
-    pub(super) services: Vec<Service>,
-    pub(super) files: Vec<NodeFile>,
-    pub(super) install: Vec<String>,
-    pub(super) init: Option<String>,
-    pub(super) version: Option<String>,
-    pub(super) primaries: Option<PrimaryQuery>,
-    pub(super) state: Option<StateCommands>,
-    /// The path and contents of the script behind the custom faults and changes of membership.
-    pub(super) fault_commands: Option<(String, String)>,
-    pub(super) serves_clients: bool,
-    pub(super) is_replica: bool,
-    pub(super) client: ClientSpec,
-    pub(super) endpoint: Arc<dyn Endpoint>,
-    /// The replacement for the endpoint's probe once clients run on the node.
-    pub(super) node_probe: OnceLock<Box<dyn Probe>>,
-    pub(super) starting: Starting,
-    pub(super) new_build: NewBuild,
-}
-
-/// The services of a node whose readiness is being awaited: each holds a receiver of the channel.
-///
-/// The command of `[primaries]` stays away from such a node. It reaches into the store with administrative tools,
-/// which can keep a service that is still starting from ever coming up.
-pub(super) struct Starting(watch::Sender<()>);
-
-impl Default for Starting {
-    fn default() -> Self {
-        Self(watch::Sender::new(()))
-    }
-}
-
-impl Starting {
-    /// Counts a service as starting until the result is dropped.
-    fn begin(&self) -> watch::Receiver<()> {
-        self.0.subscribe()
-    }
-
-    /// Returns whether no service is starting, after a short wait if one is.
-    async fn is_over(&self) -> bool {
-        timeout(READINESS_PATIENCE, self.0.closed()).await.is_ok()
-    }
-}
-
-impl NodeConfig {
-    fn probe(&self) -> Option<&dyn Probe> {
-        self.endpoint.probe().map(|local| self.node_probe.get().map_or(local, |probe| &**probe))
-    }
-}
-
-pub(super) struct NodeFile {
-    pub(super) path: String,
-    pub(super) contents: Contents,
-    pub(super) mode: u32,
-    pub(super) owner: Option<String>,
-    /// The service whose `files` has it.
-    pub(super) service: Option<String>,
-}
-
-impl NodeFile {
-    pub(super) async fn write(
-        &self,
-        state: &NodeState,
-        remote: &dyn Remote,
-    ) -> Result<(), SystemError> {
-        let contents = match &self.contents {
-            Contents::Text(text) => text.clone().into_bytes(),
-            Contents::Upload(from) => tokio::fs::read(from).await.map_err(|error| {
-                SystemError::refused(remote, format!("read {}: {error}", from.display()))
-            })?,
-        };
-        state.write_file(remote, &self.path, &contents, self.mode).await
-    }
-
-    pub(super) async fn set_owner(&self, remote: &dyn Remote) -> Result<(), SystemError> {
-        if let Some(owner) = &self.owner {
-            let chown = format!("chown -h -- {}: {}", quote(owner), quote(&self.path));
-            remote.run(Command::new(chown).idempotent()).await?;
-        }
-        Ok(())
-    }
-}
-
-#[derive(PartialEq)]
-pub(super) enum Contents {
-    Text(String),
-    Upload(PathBuf),
-}
-
-pub(super) enum PrimaryQuery {
-    Command(String),
-    Client,
 }
 
 impl DescribedSystem {

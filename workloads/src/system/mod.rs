@@ -6,6 +6,7 @@
 mod audit_log;
 mod described;
 mod load;
+mod node_config;
 mod schema;
 mod source;
 mod spanned;

@@ -12,13 +12,6 @@ const POSITION_TIMEOUT: Duration = Duration::from_secs(2);
 /// A digest may have to read all data.
 const DIGEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The rendered `[state]` section of one node.
-pub(super) struct StateCommands {
-    pub(super) position: String,
-    pub(super) digest: Option<String>,
-    pub(super) linearizable: bool,
-}
-
 #[async_trait]
 impl StateProbe for DescribedSystem {
     fn is_linearizable(&self) -> bool {

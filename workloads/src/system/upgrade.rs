@@ -10,14 +10,8 @@ use deposed_core::{
     run_step,
 };
 
-use super::described::{DescribedSystem, NodeConfig, NodeFile, PrimaryQuery};
-
-/// The parts of a node's description for the new build that the controller has to keep.
-#[derive(Default)]
-pub(super) struct NewBuild {
-    files: Vec<NodeFile>,
-    version: Option<String>,
-}
+use super::described::DescribedSystem;
+use super::node_config::{NewBuild, NodeConfig, NodeFile, PrimaryQuery};
 
 impl NodeConfig {
     /// Adds `new`, which is the same node rendered for the new build.

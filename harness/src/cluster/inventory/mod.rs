@@ -3,9 +3,9 @@
 //! All errors are reported together, before any connection is made.
 
 mod args;
+mod bastion;
 mod cluster_file;
 mod environment;
-mod node_argument;
 mod node_spec;
 mod resolve;
 mod secret;

@@ -7,10 +7,10 @@ use std::path::Path;
 
 use deposed_core::Node;
 
-use super::settings::{NO_SSH_CONFIG, NodeEntry, Settings};
+use super::settings::{NO_SSH_CONFIG, Settings};
 use super::ssh_config::HostConfig;
 use super::{
-    ControllerEnv, HostKeyPolicy, NodeSpec, Proxy, Secret, SecretSource, SshHost, node_argument,
+    ControllerEnv, HostKeyPolicy, NodeSpec, Proxy, Secret, SecretSource, SshHost, bastion,
 };
 
 /// The keys in `~/.ssh` that are tried without being configured.
@@ -36,27 +36,18 @@ pub struct InventoryError {
     pub errors: Vec<String>,
 }
 
-/// The parsed flags and files, with the errors found so far.
-#[derive(Debug, Default)]
-pub(super) struct Sources {
-    pub(super) flags: Settings,
-    pub(super) defaults: Settings,
-    pub(super) nodes: Vec<NodeEntry>,
-    pub(super) errors: Vec<String>,
-}
-
-pub(super) fn resolve(sources: Sources, env: &ControllerEnv) -> Result<Inventory, InventoryError> {
-    let Sources { flags, defaults, nodes: entries, mut errors } = sources;
-    if entries.is_empty() && errors.is_empty() {
-        errors.push("there are no nodes: add [[nodes]] tables, or use --nodes".into());
-    }
-    let (notes, secrets) = Default::default();
+/// Resolves the nodes of a file. `path` is for messages.
+pub(super) fn resolve(
+    file: &Settings,
+    path: &Path,
+    env: &ControllerEnv,
+) -> Result<Inventory, InventoryError> {
+    let (errors, notes, secrets) = Default::default();
     let mut resolver = Resolver { env, at: String::new(), errors, notes, secrets };
     let mut nodes: Vec<NodeSpec> = Vec::new();
-    for entry in entries {
-        resolver.at.clone_from(&entry.at);
-        let settings = flags.clone().over(&entry.settings).over(&defaults);
-        let spec = resolver.node(entry, settings);
+    for (index, own) in file.nodes.iter().enumerate() {
+        resolver.at = format!("{} nodes[{index}]", path.display());
+        let spec = resolver.node(own.clone(), own.clone().over(file));
         let Ok(spec) = spec.map_err(|error| resolver.report(error)) else { continue };
         let Node { name, addr, .. } = &spec.node;
         if nodes.iter().any(|other| other.node.name == *name) {
@@ -96,8 +87,9 @@ impl Resolver<'_> {
         self.errors.push(format!("{}: {error}", self.at));
     }
 
-    fn node(&mut self, entry: NodeEntry, settings: Settings) -> Result<NodeSpec, String> {
-        let NodeEntry { name, addr, ssh_addr, client_addr, settings: own, .. } = entry;
+    /// Resolves a node from its `own` table, and from all `settings` that apply to it.
+    fn node(&mut self, own: Settings, settings: Settings) -> Result<NodeSpec, String> {
+        let Settings { name, addr, ssh_addr, client_addr, .. } = own;
         let name = name.or_else(|| addr.clone()).ok_or("has no `name`")?;
         if !is_name(&name) {
             self.report(format!(
@@ -236,11 +228,11 @@ impl Resolver<'_> {
     ) -> Result<SshHost, String> {
         let (earlier, last) = chain.rsplit_once(',').unzip();
         let last = last.unwrap_or(chain).trim().trim_start_matches("ssh://");
-        let entry = node_argument::parse(last, "bastion")?;
-        let Settings { user, port, .. } = entry.settings;
+        let (user, host, port) = bastion::parse(last)?;
+        let user = user.map(str::to_owned);
         let proxy_jump = earlier.map(str::to_owned);
         let settings = Settings { user, port, proxy_jump, proxy_command: None, ..node.clone() };
-        self.ssh_host(&entry.addr.unwrap_or_default(), &settings, default_user, hop)
+        self.ssh_host(host, &settings, default_user, hop)
     }
 
     fn secret(&mut self, label: String, source: SecretSource) -> Option<Secret> {

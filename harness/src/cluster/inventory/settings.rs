@@ -10,10 +10,21 @@ use super::{ClockOwner, HostKeyPolicy, PowerCommands, SecretSource, Sudo};
 /// The value of `ssh_config` that ignores OpenSSH's configuration.
 pub(super) const NO_SSH_CONFIG: &str = "none";
 
-/// The settings given by flags, by a node's table or at the top of `cluster.toml`.
+/// The settings in a node's table, or at the top of `cluster.toml`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Settings {
+    /// One table for each node. The settings outside of them apply to all nodes.
+    #[serde(default)]
+    pub(super) nodes: Vec<Settings>,
+    /// The node's name in faults and reports. The default is `addr`.
+    pub(super) name: Option<String>,
+    /// The node's address or host name for peers. The default is `name`.
+    pub(super) addr: Option<String>,
+    /// The node's address for SSH. The default is `addr`.
+    pub(super) ssh_addr: Option<String>,
+    /// The node's address for clients. The default is `addr`.
+    pub(super) client_addr: Option<String>,
     /// The SSH login. The default is `root`.
     pub(super) user: Option<String>,
     /// The SSH port.
@@ -80,18 +91,20 @@ impl Settings {
             interface: self.interface.or(below.interface),
             spare_addr: self.spare_addr.or(below.spare_addr),
             lab_socket: self.lab_socket.or(below.lab_socket),
+            ..self
         }
     }
 
     /// Maps every path through `path`.
-    pub(super) fn with_paths(mut self, path: impl Fn(PathBuf) -> PathBuf) -> Self {
-        self.key = self.key.map(&path);
-        self.certificate = self.certificate.map(&path);
-        self.known_hosts = self.known_hosts.map(&path);
+    pub(super) fn with_paths(mut self, path: &dyn Fn(PathBuf) -> PathBuf) -> Self {
+        self.nodes = self.nodes.into_iter().map(|node| node.with_paths(path)).collect();
+        self.key = self.key.map(path);
+        self.certificate = self.certificate.map(path);
+        self.known_hosts = self.known_hosts.map(path);
         self.ssh_config = self
             .ssh_config
             .map(|file| if file.as_os_str() == NO_SSH_CONFIG { file } else { path(file) });
-        self.lab_socket = self.lab_socket.map(&path);
+        self.lab_socket = self.lab_socket.map(path);
         for secret in [&mut self.key_passphrase, &mut self.password, &mut self.sudo_password] {
             if let Some(SecretSource::File(file)) = secret {
                 *file = path(std::mem::take(file));
@@ -99,16 +112,4 @@ impl Settings {
         }
         self
     }
-}
-
-/// A node as written by the user.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct NodeEntry {
-    /// The location for error messages: `cluster.toml:7:1 nodes[1]` or `--nodes n2`.
-    pub(super) at: String,
-    pub(super) name: Option<String>,
-    pub(super) addr: Option<String>,
-    pub(super) ssh_addr: Option<String>,
-    pub(super) client_addr: Option<String>,
-    pub(super) settings: Settings,
 }

@@ -55,9 +55,11 @@ impl Home {
 }
 
 #[test]
-fn flags_alone_define_a_cluster() {
-    let home = Home::new(&[(".ssh/id_rsa", ""), ("key", "")]);
-    let line = "--nodes n1=127.0.0.1,n2=ada@[::1]:23 --key %/key";
+fn addresses_alone_define_a_cluster() {
+    let cluster =
+        "nodes = [{ addr = '127.0.0.1' }, { name = 'n2', addr = '::1', user = 'ada', port = 23 }]";
+    let home = Home::new(&[(".ssh/id_rsa", ""), ("key", ""), ("c.toml", cluster)]);
+    let line = "--cluster %/c.toml --key %/key";
     let nodes = home.resolve(line).unwrap().nodes;
     assert_eq!(nodes[0].ssh.to_string(), "root@127.0.0.1:22");
     assert_eq!(nodes[1].ssh.to_string(), "ada@[::1]:23");
@@ -87,11 +89,6 @@ fn node_overrides_file_and_file_overrides_openssh() {
 
     let nodes_with_flag = home.resolve("--cluster %/lab/cluster.toml --key %/lab/keys/all");
     assert_eq!(nodes_with_flag.unwrap().nodes[1].ssh.keys, [home.path("lab/keys/all")]);
-
-    let one = home.resolve("--cluster %/lab/cluster.toml --nodes n2").unwrap().nodes;
-    assert_eq!(one, nodes[1..]);
-    let error = home.resolve("--cluster %/lab/cluster.toml --nodes n3").unwrap_err();
-    assert!(error.to_string().contains("no node `n3`; there are n1, n2"), "{error}");
 }
 
 #[test]
@@ -122,7 +119,9 @@ fn the_openssh_configuration_can_be_replaced_or_ignored() {
 
 #[test]
 fn host_names_are_looked_up() {
-    let node = Home::new(&[]).resolve("--nodes n1=localhost").unwrap().nodes.remove(0);
+    let home = Home::new(&[]);
+    let node =
+        home.cluster("", &["localhost"]).inventory(&home.environment()).unwrap().nodes.remove(0);
     assert!(node.node.addr.is_loopback());
     assert_eq!(node.ssh.host, "localhost");
 }
@@ -132,7 +131,7 @@ fn all_errors_are_reported_together() {
     let home = Home::new(&[
         (
             "cluster.toml",
-            "key = \"missing\"\nprot = 1\n[[nodes]]\nname = \"n1\"\naddr = \"127.0.0.1\"\n\
+            "key = \"missing\"\n[[nodes]]\nname = \"n1\"\naddr = \"127.0.0.1\"\n\
              [[nodes]]\nname = \"n1\"\naddr = \"127.0.0.2\"\n[[nodes]]\nname = \"n3\"\naddr = \"127.0.0.1\"\n\
              port = 0\n[[nodes]]\nname = \"n/4\"\naddr = \"127.0.0.4\"\npassword = \"env:UNSET\"\n\
              [[nodes]]\nname = \"n5\"\naddr = \"no.such.invalid\"\n[[nodes]]\nname = \"jump\"\n",
@@ -144,7 +143,6 @@ fn all_errors_are_reported_together() {
     ]);
     let error = home.resolve("--cluster %/cluster.toml").unwrap_err().to_string();
     for part in [
-        "cluster.toml:2:1 prot: unknown setting",
         "missing cannot be read",
         "duplicate node name `n1`",
         "n3 has the address of n1, 127.0.0.1",
@@ -165,7 +163,7 @@ fn shared_secret_is_prompted_once_and_only_without_errors() {
     let home = Home::new(&[]);
     let env = ControllerEnv { ask: Box::new(|_| panic!("asked")), ..home.environment() };
     let addresses = ["127.0.0.1", "127.0.0.2"];
-    assert!(home.cluster("password = 'prompt'\nprot = 1", &addresses).inventory(&env).is_err());
+    assert!(home.cluster("password = 'prompt'\nport = 0", &addresses).inventory(&env).is_err());
     let asked = std::rc::Rc::new(std::cell::Cell::new(0));
     let counter = asked.clone();
     let ask = Box::new(move |what: &str| {

@@ -7,7 +7,7 @@ use deposed_core::{ImageMount, Service, ServiceImage, SystemSource};
 
 use super::options::SystemOptions;
 use super::template::Renderer;
-use crate::system::described::NodeFile;
+use crate::system::node_config::NodeFile;
 use crate::system::schema::{ImageData, SystemFile, locate};
 use crate::system::spanned::Spanned;
 use crate::system::{ImageReference, LoadError};

@@ -14,12 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use deposed_checkers::Guarantees;
 use deposed_core::{Node, NodeState, SystemInfo, SystemSource};
 
-use super::described::{
-    Contents, DescribedSystem, NodeConfig, NodeFile, PrimaryQuery, SystemSummary,
-};
+use super::described::{DescribedSystem, SystemSummary};
+use super::node_config::{Contents, NodeConfig, NodeFile, PrimaryQuery, StateCommands};
 use super::schema::{SystemFile, locate};
 use super::source::{LoadError, find_system};
-use super::state::StateCommands;
 pub use image::{DeclaredImages, check_takes_image, declared_images};
 pub use options::SystemOptions;
 use template::Renderer;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use deposed_core::{ClientKind, StoreBuild, UpgradePlan};
 
 use crate::system::AgentProgram;
-use crate::system::described::NodeConfig;
+use crate::system::node_config::NodeConfig;
 use crate::system::schema::{ScalarValue, SystemFile};
 
 /// The inputs for loading a system, besides its description and the nodes.

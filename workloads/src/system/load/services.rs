@@ -7,7 +7,7 @@ use minijinja::Value;
 
 use super::options::SystemOptions;
 use super::template::Renderer;
-use crate::system::described::{Contents, NodeFile};
+use crate::system::node_config::{Contents, NodeFile};
 use crate::system::schema::{
     FileSection, IDENTIFIER_RULE, ServiceSection, SystemFile, Template, is_identifier,
 };
