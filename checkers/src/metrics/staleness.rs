@@ -1,20 +1,19 @@
-//! Read staleness of registers: the lag of individual reads, and the smallest lag that makes the
-//! history linearizable.
+//! Read staleness of registers: the lag of individual reads, and whether the history would be
+//! linearizable if reads could lag.
 //!
-//! A read allowed to lag by Δ may take effect up to Δ before its invocation. This is Δ-atomicity
-//! (Golab, Li and Shah, *Analyzing consistency properties for fun and profit*, PODC 2011). If
-//! values are written more than once, Δ is found to within 0.1%. The Δ of a history is the maximum
-//! over its registers.
+//! A read allowed to lag may take effect before its invocation (Golab, Li and Shah, *Analyzing
+//! consistency properties for fun and profit*, PODC 2011). Where stale reads are permitted, a register
+//! that no lag explains makes the verdict `unknown`: a stale read may have hidden something worse.
 
 use deposed_history::History;
 
 use crate::budget::Reservation;
 use crate::linearizable::{
-    Effort, GaveUp, LagBounds, LagSearch, MinimumLag, Object, Objects, ParseError, Scope,
-    easy_keys_first, split, vacuous, without_key, without_versions,
+    Effort, GaveUp, Lag, LagSearch, Object, Objects, ParseError, Scope, easy_keys_first, split,
+    vacuous, without_key, without_versions,
 };
 use crate::prefix::{PrefixViolation, with_prefix};
-use crate::{Analysis, Budget, Checker, Distribution, Exhausted, Figures, Undecided};
+use crate::{Analysis, Budget, Checker, Distribution, Figures, Undecided};
 
 /// Measures how far reads lag. It reports no violations; the linearizability checker does that.
 #[derive(Debug, Clone, Copy, Default)]
@@ -70,13 +69,13 @@ impl Staleness {
                 let measure =
                     |at: usize, effort| measure(history, &objects[at], keyed, effort, budget);
                 let measured =
-                    easy_keys_first(budget.threads, objects.len(), measure, Measured::is_hard);
+                    easy_keys_first(budget.threads, objects.len(), measure, |it| it.is_hard);
                 for (object, measured) in objects.iter().zip(measured) {
                     found.add(history, object, measured);
                 }
             }
             Err(exhausted) => {
-                found.add(history, &Object::whole(history), Measured::exhausted(exhausted));
+                found.add(history, &Object::whole(history), Measured::nothing(&exhausted));
             }
         }
         found.finish(self.name(), keyless)
@@ -88,30 +87,15 @@ struct Measured {
     reads: u64,
     /// For each stale read, the nanoseconds from its value being overwritten to its invocation.
     lags: Vec<u64>,
-    least: Result<MinimumLag, Unknown>,
-}
-
-/// The reason why a register's bound is unknown.
-enum Unknown {
-    /// An operation is not a register operation.
-    Malformed(String),
-    /// The budget or the effort was not enough.
-    GivenUp(LagBounds),
+    /// The lag that the register needs, or the reason why that is unknown.
+    lag: Result<Lag, String>,
+    /// Whether more effort may help.
+    is_hard: bool,
 }
 
 impl Measured {
-    const fn nothing(why: Unknown) -> Self {
-        Self { reads: 0, lags: Vec::new(), least: Err(why) }
-    }
-
-    fn exhausted(exhausted: Exhausted) -> Self {
-        let why = GaveUp::Budget(exhausted);
-        Self::nothing(Unknown::GivenUp(LagBounds { low: 0, high: None, why }))
-    }
-
-    /// Whether more effort may help.
-    const fn is_hard(&self) -> bool {
-        matches!(self.least, Err(Unknown::GivenUp(LagBounds { why: GaveUp::Nodes, .. })))
+    fn nothing(why: &impl ToString) -> Self {
+        Self { reads: 0, lags: Vec::new(), lag: Err(why.to_string()), is_hard: false }
     }
 }
 
@@ -124,19 +108,19 @@ fn measure(
     budget: &Budget,
 ) -> Measured {
     let register = LagSearch::new(Scope { history, keyed, calls: &object.calls, budget });
-    let measure = |register: &LagSearch| {
+    let measure = |register: LagSearch| {
+        let (lags, lag) = (register.certain_lags(budget)?, register.lag(effort, budget));
         Ok(Measured {
             reads: register.reads_count() as u64,
-            lags: register.certain_lags(budget)?,
-            least: register.least(effort, budget).map_err(Unknown::GivenUp),
+            lags,
+            is_hard: lag == Err(GaveUp::Nodes),
+            lag: lag.map_err(|why| why.to_string()),
         })
     };
-    match register {
-        Ok(register) => measure(&register).unwrap_or_else(Measured::exhausted),
-        Err(ParseError::Malformed(op)) => {
-            Measured::nothing(Unknown::Malformed(op.describe(history)))
-        }
-        Err(ParseError::Exhausted(exhausted)) => Measured::exhausted(exhausted),
+    match register.and_then(measure) {
+        Ok(measured) => measured,
+        Err(ParseError::Malformed(op)) => Measured::nothing(&op.describe(history)),
+        Err(ParseError::Exhausted(exhausted)) => Measured::nothing(&exhausted),
     }
 }
 
@@ -147,7 +131,8 @@ struct Totals {
     reads: u64,
     /// As in [`Measured`].
     lags: Vec<i64>,
-    bound: u64,
+    /// Whether some register is linearizable only if reads may lag.
+    needs_lag: bool,
     /// Registers that no lag explains.
     unexplained: u64,
     undecided: Vec<Undecided>,
@@ -159,21 +144,14 @@ impl Totals {
         self.reads += measured.reads;
         let lags = measured.lags.into_iter();
         self.lags.extend(lags.map(|ns| i64::try_from(ns).unwrap_or(i64::MAX)));
-        let (reason, known) = match measured.least {
-            Ok(MinimumLag::None) => {
+        let reason = match measured.lag {
+            Ok(Lag::Unneeded) => return,
+            Ok(Lag::Needed) => return self.needs_lag = true,
+            Ok(Lag::Insufficient) => {
                 self.unexplained += 1;
-                let why = "no lag explains the reads; check linearizability to get a witness";
-                (why.to_owned(), None)
+                "no lag explains the reads; check linearizability to get a witness".to_owned()
             }
-            Ok(MinimumLag::Lag(lag)) => return self.bound = self.bound.max(lag),
-            Err(Unknown::Malformed(why)) => (why, None),
-            Err(Unknown::GivenUp(LagBounds { low, high, why })) => {
-                self.bound = self.bound.max(low);
-                let enough = high.map(|high| format!(", and {} are enough", ms(high)));
-                let enough = enough.unwrap_or_default();
-                let known = format!("reads have to lag by {} at least{enough}", ms(low));
-                (why.to_string(), (low > 0).then_some(known))
-            }
+            Err(why) => why,
         };
         let calls = object.calls.iter().map(|id| id.call(history));
         let ends = calls.clone().map(|call| call.last_event());
@@ -184,34 +162,25 @@ impl Totals {
                 ends.max().unwrap_or_default(),
             ),
             reason,
-            known,
+            known: None,
         });
     }
 
     /// Builds the analysis. `keyless` reports operations that belong to no register.
     fn finish(mut self, checker: &str, keyless: Option<Undecided>) -> Analysis {
-        let Self { registers, reads, bound, unexplained, .. } = self;
+        let Self { registers, reads, needs_lag, unexplained, .. } = self;
         let (lagging, open) = (self.lags.len(), self.undecided.len() - unexplained as usize);
-        let mut summary = match (lagging, open) {
-            (0, 0) if bound == 0 => format!("none of {reads} reads lagged"),
+        let longest = self.lags.iter().max().map(|&ns| ns as f64 / 1e6);
+        let mut summary = match longest {
+            Some(ms) => format!("{lagging} of {reads} reads lagged, by up to {ms:.3} ms"),
             // A read of a repeated value cannot be attributed to one write.
-            (0, 0) => format!(
-                "some of {reads} reads lagged; linearizable if reads may lag by {}",
-                ms(bound)
-            ),
-            (_, 0) => format!(
-                "{lagging} of {reads} reads lagged; linearizable if reads may lag by {}",
-                ms(bound)
-            ),
-            _ if bound == 0 => format!(
-                "{lagging} of {reads} reads certainly lagged: {open} of {registers} registers were not decided"
-            ),
-            _ => format!(
-                "{lagging} of {reads} reads certainly lagged; not linearizable unless reads may lag by {} or \
-                 more: {open} of {registers} registers were not decided",
-                ms(bound)
-            ),
+            None if needs_lag => format!("some of {reads} reads lagged"),
+            None if open > 0 => format!("none of {reads} reads certainly lagged"),
+            None => format!("none of {reads} reads lagged"),
         };
+        if open > 0 {
+            summary += &format!("; {open} of {registers} registers were not decided");
+        }
         if registers > 0 && unexplained == registers as u64 {
             summary = "not linearizable however far reads lag".into();
         } else if unexplained > 0 {
@@ -229,18 +198,12 @@ impl Totals {
             measures: [("read_lag".to_owned(), Distribution::of(&self.lags))].into(),
             ..Figures::default()
         };
-        let details = serde_json::json!({ "bound_ns": bound });
         self.undecided.extend(keyless);
         Analysis {
             figures,
-            details,
             ..Analysis::from_findings(checker, summary, Vec::new(), self.undecided)
         }
     }
-}
-
-fn ms(ns: u64) -> String {
-    format!("{:.3} ms", ns as f64 / 1e6)
 }
 
 #[cfg(test)]
@@ -273,21 +236,17 @@ mod tests {
         Staleness::default().check(&history(events), &Budget::unlimited())
     }
 
-    fn ms(ns: &serde_json::Value) -> f64 {
-        ns.as_f64().unwrap() / 1e6
-    }
-
     #[test]
-    fn fresh_reads_need_no_bound() {
+    fn fresh_reads_do_not_lag() {
         let analysis = measure(
             &[call(0, "write", 1.into(), 0, 10), call(1, "read", 1.into(), 20, 30)].concat(),
         );
-        assert_eq!(ms(&analysis.details["bound_ns"]), 0.0);
+        assert_eq!(analysis.summary, "none of 1 reads lagged");
         assert_eq!(analysis.figures.counts["lagging_reads"], 0);
     }
 
     #[test]
-    fn the_bound_is_from_the_latest_moment_the_value_was_current_to_the_read() {
+    fn the_lag_is_from_the_latest_moment_the_value_was_current_to_the_read() {
         // 1 may be current until 2 has returned, at 30; the read begins at 100.
         let analysis = measure(
             &[
@@ -298,13 +257,13 @@ mod tests {
             ]
             .concat(),
         );
-        assert_eq!(ms(&analysis.details["bound_ns"]), 70.0);
+        assert_eq!(analysis.summary, "1 of 2 reads lagged, by up to 70.000 ms");
         assert_eq!(analysis.figures.measures["read_lag"].max_ns, 70_000_000);
         assert_eq!(analysis.figures.counts["lagging_reads"], 1);
     }
 
     #[test]
-    fn lag_with_repeated_values_is_accurate_to_a_thousandth() {
+    fn lag_is_noticed_among_repeated_values() {
         let analysis = measure(
             &[
                 call(0, "write", 1.into(), 0, 10),
@@ -315,14 +274,11 @@ mod tests {
             ]
             .concat(),
         );
-        let bound = ms(&analysis.details["bound_ns"]);
-        assert!((70.0..70.08).contains(&bound), "{bound}");
-        let summary = &analysis.summary;
-        assert!(summary.starts_with("some of 2 reads lagged; linearizable if "), "{summary}");
+        assert_eq!(analysis.summary, "some of 2 reads lagged");
     }
 
     #[test]
-    fn two_reads_that_contradict_each_other_need_a_bound_though_neither_is_late_by_itself() {
+    fn two_reads_that_contradict_each_other_lag_though_neither_is_late_by_itself() {
         // 2 is still being written when both reads run: the first sees it, the second does not.
         let mut events = [call(0, "write", 1.into(), 0, 10)].concat();
         events.push((0, OpType::Invoke, "write", 2.into(), 20));
@@ -331,7 +287,7 @@ mod tests {
         events.push((0, OpType::Ok, "write", 2.into(), 80));
         let analysis = measure(&events);
         assert_eq!(analysis.figures.counts["lagging_reads"], 0);
-        assert_eq!(ms(&analysis.details["bound_ns"]), 20.0);
+        assert_eq!(analysis.summary, "some of 2 reads lagged");
     }
 
     #[test]
@@ -379,8 +335,7 @@ mod tests {
         let analysis = Staleness { keyed: true }.check(&hard(), &budget);
         assert_eq!(
             analysis.summary,
-            "1 of 2 reads certainly lagged; not linearizable unless reads may lag by 70.000 ms or \
-             more: 1 of 2 registers were not decided"
+            "1 of 2 reads lagged, by up to 70.000 ms; 1 of 2 registers were not decided"
         );
         let undecided = &analysis.undecided[0];
         assert_eq!(undecided.key.as_deref(), Some("\"hard\""));

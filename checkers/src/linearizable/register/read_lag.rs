@@ -1,7 +1,7 @@
-//! Finds the smallest read lag under which a register history is linearizable.
+//! Measures how far the reads of a register lag, and whether lag explains its history.
 //!
 //! Allowing a read to lag is the same as moving its invocation earlier. Here the read of 1 begins
-//! 30 ms after 2 was written, so the history is linearizable with a lag of 30 ms or more:
+//! 30 ms after 2 was written, so it lags by 30 ms:
 //!
 //! ```text
 //! 0             10 20            30            60           70 ms
@@ -9,9 +9,8 @@
 //!                                |<--- lag ----|
 //! ```
 //!
-//! A larger lag never hurts, so the smallest is found by bisection. Large lags would make most
-//! reads concurrent, so each interval is trimmed again to the part the read can use. The result is
-//! a measurement and has no witness. Lemmas L1 to L3 are in `PROOFS.md`.
+//! Reads that may lag without limit would mostly be concurrent, so each interval is trimmed again to
+//! the part the read can use (`PROOFS.md`, L1). The result is a measurement and has no witness.
 
 use deposed_history::Position;
 
@@ -27,13 +26,6 @@ use crate::linearizable::search::dfs::SearchOutcome;
 use crate::linearizable::search::effort::{Effort, GaveUp};
 use crate::linearizable::time::Time;
 use crate::{Budget, Exhausted};
-
-/// The first step of the exponential search is the range divided by this.
-const FIRST_STEP: u64 = 1000;
-
-/// The reciprocal of the relative error allowed. The last bisection steps cost the most and add the
-/// least.
-const PRECISION: u64 = 1000;
 
 /// Approximate memory per operation.
 const BYTES_PER_OP: usize =
@@ -68,21 +60,13 @@ struct Writers {
     last_returned_ns: u64,
 }
 
-/// The smallest lag that explains a history.
+/// The lag that a history needs to be linearizable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MinimumLag {
-    /// The lag in nanoseconds.
-    Lag(u64),
+pub(crate) enum Lag {
+    Unneeded,
+    Needed,
     /// No lag makes the history linearizable.
-    None,
-}
-
-/// Bounds on the smallest lag, in nanoseconds, when the search gave up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LagBounds {
-    pub(crate) low: u64,
-    pub(crate) high: Option<u64>,
-    pub(crate) why: GaveUp,
+    Insufficient,
 }
 
 impl LagSearch {
@@ -149,32 +133,15 @@ impl LagSearch {
         Ok(self.reads().filter_map(lag).collect())
     }
 
-    /// Finds the smallest sufficient lag by bisection (L1). The zone algorithm gives an exact lower
-    /// bound (L3); if searches are needed above it, the result is accurate to 0.1%.
-    ///
-    /// # Errors
-    /// Returns the known bounds if the budget or the effort runs out.
-    pub(crate) fn least(&self, effort: Effort, budget: &Budget) -> Result<MinimumLag, LagBounds> {
-        let at_least = |low| move |why| LagBounds { low, high: None, why };
-        let passes_zones = |lag| -> Result<bool, GaveUp> {
-            let outcome = check_zones(&self.with_lag(lag, budget)?, budget)?;
-            Ok(!matches!(outcome, ZoneOutcome::Violation(_)))
-        };
-        // With this lag, every read may precede all other operations.
-        let largest = self.reads().map(|(_, read)| read.invoked_ns).max().unwrap_or(0);
-        if !passes_zones(largest).map_err(at_least(0))? {
-            return Ok(MinimumLag::None);
-        }
-        let low = match passes_zones(0).map_err(at_least(0))? {
-            true => 0,
-            false => bisect(0, largest, u64::MAX, passes_zones)
-                .map_err(|bounds| LagBounds { high: None, ..bounds })?,
-        };
-        let is_enough = |lag| self.is_linearizable(lag, effort, budget);
-        if is_enough(low).map_err(at_least(low))? {
-            return Ok(MinimumLag::Lag(low));
-        }
-        gallop(low, largest, is_enough)
+    /// Decides whether the history is linearizable as it is, or else with lagging reads.
+    pub(crate) fn lag(&self, effort: Effort, budget: &Budget) -> Result<Lag, GaveUp> {
+        Ok(if self.is_linearizable(0, effort, budget)? {
+            Lag::Unneeded
+        } else if self.is_linearizable(u64::MAX, effort, budget)? {
+            Lag::Needed
+        } else {
+            Lag::Insufficient
+        })
     }
 
     /// Whether the history is linearizable when reads may lag by `lag_ns`.
@@ -221,7 +188,7 @@ impl LagSearch {
         Ok(RegisterHistory { ops, value_count: self.register.value_count })
     }
 
-    /// The interval in which an operation can take effect under `lag_ns` (L2).
+    /// The interval in which an operation can take effect under `lag_ns` (L1).
     fn interval_ns(&self, op: OpId, lag_ns: u64) -> (u64, u64) {
         let Span { invoked_ns, returned_ns, may_lag } = self.spans[op];
         let start = if may_lag { invoked_ns.saturating_sub(lag_ns) } else { invoked_ns };
@@ -230,49 +197,10 @@ impl LagSearch {
         // The initial value needs no writer.
         let available = if value == ValueId::INITIAL { 0 } else { writers.first_invoked_ns };
         if available > returned_ns {
-            // No write of the value began before the read returned, so L2 does not apply.
+            // No write of the value began before the read returned, so L1 does not apply.
             return (start, returned_ns);
         }
         let start = start.max(available);
         (start, start.max(writers.last_returned_ns).min(returned_ns))
     }
-}
-
-/// Searches `(low, largest]` in exponentially growing steps. Plain bisection would start with large
-/// lags, which are much harder to search than those near the answer.
-fn gallop(
-    mut low: u64,
-    largest: u64,
-    is_enough: impl Fn(u64) -> Result<bool, GaveUp>,
-) -> Result<MinimumLag, LagBounds> {
-    let mut stride = (largest - low) / FIRST_STEP + 1;
-    while low < largest {
-        let high = low.saturating_add(stride).min(largest);
-        match is_enough(high) {
-            Ok(true) => return bisect(low, high, PRECISION, is_enough).map(MinimumLag::Lag),
-            Ok(false) => low = high,
-            Err(why) => return Err(LagBounds { low: low + 1, high: None, why }),
-        }
-        stride = stride.saturating_mul(2);
-    }
-    Ok(MinimumLag::None)
-}
-
-/// Finds where a monotonic predicate becomes true in `(low, high]`, to a relative error of
-/// `1 / precision`.
-fn bisect(
-    mut low: u64,
-    mut high: u64,
-    precision: u64,
-    holds: impl Fn(u64) -> Result<bool, GaveUp>,
-) -> Result<u64, LagBounds> {
-    while high - low > 1 + low / precision {
-        let middle = low.midpoint(high);
-        match holds(middle) {
-            Ok(true) => high = middle,
-            Ok(false) => low = middle,
-            Err(why) => return Err(LagBounds { low: low + 1, high: Some(high), why }),
-        }
-    }
-    Ok(high)
 }

@@ -1,4 +1,4 @@
-//! Compares the smallest read lag with a brute-force search over all lags and orders.
+//! Compares the staleness of reads with a brute-force search over all lags and orders.
 
 use std::collections::BTreeSet;
 
@@ -90,24 +90,24 @@ impl Timed {
 fn wrong(spec: &RegisterSpec, timed: &Timed) -> Option<String> {
     let history = timed.history(spec);
     let analysis = Staleness::default().check(&history, &Budget::unlimited());
-    let details = &analysis.details;
     if analysis.undecided.iter().any(|open| open.reason.starts_with("vacuous: ")) {
         let has_ok = timed.calls.iter().any(|call| call.end == End::Ok);
         return has_ok.then(|| format!("not vacuous\n{}", show(&history)));
     }
-    let least = (analysis.figures.counts["registers_no_lag_explains"] == 0)
-        .then(|| details["bound_ns"].as_u64());
-    let (least, expected) = (least.flatten(), timed.least(spec));
-    // No individual read lags by more than the overall bound.
+    let (summary, expected) = (&analysis.summary, timed.least(spec));
+    let is_explained = analysis.figures.counts["registers_no_lag_explains"] == 0;
+    let agrees = is_explained == expected.is_some()
+        && summary.starts_with("none of") == (expected == Some(0));
+    // No individual read lags by more than the smallest sufficient lag.
     let most = u64::try_from(analysis.figures.measures["read_lag"].max_ns).unwrap();
     let fits = expected.is_none_or(|expected| most <= expected);
     let verdict = if expected.is_some() { Verdict::Valid } else { Verdict::Unknown };
-    (analysis.verdict != verdict || least != expected || !fits)
-        .then(|| format!("{expected:?}, {details}\n{:?}\n{}", timed.times, show(&history)))
+    (analysis.verdict != verdict || !agrees || !fits)
+        .then(|| format!("{expected:?}, {summary}\n{:?}\n{}", timed.times, show(&history)))
 }
 
 #[test]
-fn the_least_lag_agrees_with_brute_force() {
+fn the_need_for_lag_agrees_with_brute_force() {
     let (mut none, mut some, mut never) = (0, 0, 0);
     for round in 0..rounds() {
         for spec in &SPECS {
@@ -126,7 +126,7 @@ fn the_least_lag_agrees_with_brute_force() {
     assert!(none > least && some > least && never > least, "{none} {some} {never}");
 }
 
-/// A failed cas can require a larger lag than the zones alone do.
+/// A failed cas can require a lag that the zones alone do not.
 #[test]
 fn failed_cas_are_observations() {
     let spec = RegisterSpec { cas: true, values: None, observes: true };
