@@ -10,7 +10,7 @@ use super::{
 use crate::budget::Reservation;
 use crate::graph::Stop;
 use crate::id::{Id, ReservedIdVec};
-use crate::interner::{Interner, Interners};
+use crate::interner::Interner;
 use crate::{Budget, Exhausted};
 
 /// The number of malformed transactions reported individually.
@@ -25,7 +25,9 @@ pub(crate) struct Decoder<'h, R> {
     pub(crate) txns: Txns<'h, R>,
     names: Names,
     key_ids: Interner<'h, KeyId>,
-    value_ids: Interners<'h, KeyId, ValueId>,
+    value_ids: ReservedIdVec<KeyId, Interner<'h, ValueId>>,
+    /// The size of the tables in `value_ids`.
+    value_bytes: usize,
     /// The latest write to each key.
     last_writes: ReservedIdVec<KeyId, Option<(TxnId, ValueId)>>,
     /// The reservation for `key_ids` and `value_ids`.
@@ -53,7 +55,8 @@ impl<'h, R: Copy> Decoder<'h, R> {
             },
             names: Names::look_up(history, write),
             key_ids: Interner::default(),
-            value_ids: Interners::default(),
+            value_ids: ReservedIdVec::new(budget),
+            value_bytes: 0,
             last_writes: ReservedIdVec::new(budget),
             memory: Reservation::new(budget),
         };
@@ -175,24 +178,28 @@ impl<'h, R: Copy> Decoder<'h, R> {
         }
         let key = keys.push(recorded)?;
         self.key_ids.insert(history, recorded, key);
-        self.value_ids.push_key();
+        self.value_ids.push(Interner::default())?;
         self.last_writes.push(None)?;
         self.charge_interners().map(|()| key)
     }
 
     /// The id of a recorded value of a key, which is assigned on first use.
     pub(crate) fn value_id(&mut self, key: KeyId, recorded: Word) -> Result<ValueId, Exhausted> {
-        if let Some(value) = self.value_ids.find(self.txns.history, key, recorded) {
+        let ids = &mut self.value_ids[key];
+        if let Some(value) = ids.find(self.txns.history, recorded) {
             return Ok(value);
         }
         let info = ValueInfo { key, recorded, origin: Origin::Nobody, overwritten_by: None };
         let value = self.txns.values.push(info)?;
-        self.value_ids.insert(self.txns.history, key, recorded, value);
+        self.value_bytes -= ids.bytes();
+        ids.insert(self.txns.history, recorded, value);
+        self.value_bytes += ids.bytes();
         self.charge_interners().map(|()| value)
     }
 
     fn charge_interners(&mut self) -> Result<(), Exhausted> {
-        self.memory.hold((self.key_ids.bytes() + self.value_ids.bytes()) as u64)
+        // A growing table briefly exists beside its predecessor.
+        self.memory.hold((self.key_ids.bytes() + self.value_bytes) as u64 * 3 / 2)
     }
 
     /// The list that the read at `index` in a transaction returned, as recorded in the history.
@@ -229,7 +236,7 @@ impl<'h, R: Copy> Decoder<'h, R> {
             }
             for (key, value) in self.names.writes(history, call) {
                 let key = self.key_ids.find(history, key);
-                if let Some(value) = key.and_then(|key| self.value_ids.find(history, key, value))
+                if let Some(value) = key.and_then(|key| self.value_ids[key].find(history, value))
                     && matches!(self.txns.origin(value), Origin::Nobody | Origin::Failed(_))
                 {
                     self.txns.values[value].origin = Origin::Failed(call.invocation());
