@@ -8,7 +8,7 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use deposed_checkers::{Budget, Checker, Fencing, Verdict};
 use simulated::{Mistake, history};
 
-#[path = "../src/random.rs"]
+#[path = "../tests/random/mod.rs"]
 mod random;
 #[path = "../src/fencing/tests/simulated.rs"]
 mod simulated;

@@ -11,7 +11,7 @@ use deposed_checkers::{Budget, Checker, Consistency, ListAppend, RwRegister, Ver
 use deposed_history::{History, ReadOptions, jsonl, read};
 use simulator::{Isolation, Simulation};
 
-#[path = "../src/random.rs"]
+#[path = "../tests/random/mod.rs"]
 mod random;
 #[path = "../tests/simulator/mod.rs"]
 mod simulator;

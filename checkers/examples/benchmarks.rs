@@ -9,7 +9,7 @@
 
 #[path = "../benches/histories/mod.rs"]
 mod histories;
-#[path = "../src/random.rs"]
+#[path = "../tests/random/mod.rs"]
 mod random;
 #[path = "../tests/simulator/mod.rs"]
 #[allow(dead_code, reason = "the table uses only some isolation levels")]

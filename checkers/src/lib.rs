@@ -40,6 +40,7 @@ mod metrics;
 mod parallel;
 mod prefix;
 #[cfg(test)]
+#[path = "../tests/random/mod.rs"]
 mod random;
 mod registry;
 pub mod transactions;

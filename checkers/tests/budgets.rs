@@ -6,7 +6,7 @@
 
 #[path = "../benches/histories/mod.rs"]
 mod histories;
-#[path = "../src/random.rs"]
+#[path = "random/mod.rs"]
 mod random;
 #[path = "simulator/mod.rs"]
 mod simulator;
@@ -403,7 +403,6 @@ fn long_histories() -> Vec<(Box<dyn Checker>, History)> {
     let up_to = |last: i64| Value::List((0..last).map(Value::Int).collect());
     let mop = |f: &str, key: i64, value| list(&[f.into(), Value::Int(key), value]);
     let added = |f| numbers().map(move |n| (f, n.clone(), n));
-    // Large ids bypass the dense table and are hashed.
     let ids = (0..100_000).map(|n| ("generate", Value::Nil, Value::Int(n << 40)));
     let taken = numbers().map(|n| ("dequeue", Value::Nil, n));
     let sums = (1..100_000).map(|n| ("read", Value::Nil, Value::Int(n)));
