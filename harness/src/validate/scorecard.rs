@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use deposed_analysis::validation::{Column, Injected, Judgement, Scope, TrialResult};
+use deposed_analysis::validation::{Column, GuaranteeTable, Injected, Judgement, Scope, TrialResult};
 use deposed_analysis::{FindingRecord, percentile};
 use deposed_checkers::Verdict;
 use deposed_core::{Effect, FaultFamily, FaultPlan, quote};
@@ -137,13 +137,7 @@ impl Validation<'_> {
         if self.shows_no_crash_points() {
             columns.remove(&Column::CrashPoints);
         }
-        let guarantees = self.store.workloads.iter().flat_map(|workload| &workload.guarantees);
-        let mut guarantees = BTreeSet::from_iter(guarantees.copied());
-        // A guarantee that needs a failover cannot be tested where none can be seen.
-        if !self.store.layouts[0].can_move_leader {
-            guarantees.remove(&deposed_checkers::Guarantee::OneLeader);
-        }
-        Scope { columns, guarantees }
+        Scope { columns, guarantees: self.store.guarantees() }
     }
 
     /// Whether `valid` trials have played through situations without the store passing any point.
@@ -280,6 +274,12 @@ impl Validation<'_> {
     fn checked(&self) -> impl Iterator<Item = (Verdict, &Outcome)> {
         self.records.iter().filter_map(|record| Some((record.verdict()?, record.outcome.as_ref()?)))
     }
+}
+
+/// Returns the table of a scorecard, without the ids of its findings.
+pub(super) fn table(scope: &Scope, records: &[Record]) -> GuaranteeTable {
+    let trials = Vec::from_iter(records.iter().filter_map(|record| result(record, &[], &[])));
+    Judgement::new(scope, &trials, None).guarantees
 }
 
 /// Returns what the judgement needs of a trial that has a verdict. Each violation refers to the

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_analysis::Standing;
-use deposed_analysis::validation::{Column, Scope};
+use deposed_analysis::validation::{Cell, Column, Scope};
 use deposed_checkers::Verdict;
 use deposed_core::scenario::{Load, Step};
 use deposed_core::{ChaCha8Rng, FaultFamily};
@@ -17,7 +17,6 @@ use deposed_nemeses::{AT_CRASH_POINTS, Usage};
 use rand::seq::{IteratorRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use super::alternatives;
 use super::avoidance::Avoidance;
 use super::findings::{FindingGroup, group};
 use super::floor::{self, FLOOR_PARTS, LongFault};
@@ -27,6 +26,7 @@ use super::ledger::Ledger;
 use super::store::{Store, StoreWorkload};
 use super::trial::{End, Entry, FindingKey, Purpose, Record, Topic, Trial};
 use super::walk::{self, Request, log_uniform};
+use super::{alternatives, scorecard};
 use crate::shrink::Recipe;
 
 /// The part of the budget after which follow-ups come before everything else.
@@ -209,12 +209,23 @@ impl<'a> Search<'a> {
         let time = (self.budget / 100).clamp(FULL_LOAD_TIME.0, FULL_LOAD_TIME.1).min(most);
         let (settings, nodes) = (self.store.stress.clone(), layout.nodes);
         let mut recipe = Recipe { settings, nodes, time, ..Recipe::default() };
-        // Each group of workloads needs a trial without any fault.
-        let has_run = |group: &Vec<String>| {
-            let mut plain = self.trials().filter(|it| it.recipe.faults.is_empty());
-            plain.any(|it| it.purpose == Purpose::FullLoad && it.runs_any_of(group))
+        // Every guarantee has to hold without any fault too. Every other trial may be spent on that.
+        let last = self.trials().filter(|it| it.purpose == Purpose::FullLoad).last();
+        let scope =
+            Scope { columns: [Column::NoFaults].into(), guarantees: self.store.guarantees() };
+        let table = scorecard::table(&scope, self.records);
+        let is_open = |it: &&StoreWorkload| {
+            let cell = |&guarantee| table.cell(guarantee, Column::NoFaults.title());
+            last.is_none()
+                || it
+                    .guarantees
+                    .iter()
+                    .any(|it| matches!(cell(it), Some(Cell::NotChallenged { .. })))
         };
-        if let Some(group) = self.store.groups().into_iter().find(|group| !has_run(group)) {
+        let open = self.store.workloads.iter().filter(is_open).choose(rng);
+        let open = open.filter(|_| last.is_none_or(|it| it.recipe.concurrency > 0));
+        let mut groups = self.store.groups().into_iter();
+        if let Some(group) = open.and_then(|open| groups.find(|it| it.contains(&open.name))) {
             recipe.workloads = self.unspoilt(group, avoided, rng);
         } else {
             (recipe.workloads, recipe.concurrency) =
@@ -275,34 +286,25 @@ impl<'a> Search<'a> {
         Trial { entries: walk.entries, sweeps, ..Trial::new(Purpose::Walk, recipe, time) }
     }
 
-    /// Returns the fewest challenges that any guarantee of some workloads has had in this validation,
-    /// and the columns of a layout in which it has had so few.
-    fn least_challenged(&self, workloads: &[String], layout: &Layout) -> (usize, Vec<Column>) {
-        let valid = self.records.iter().filter(|it| it.verdict() == Some(Verdict::Valid));
-        let valid = Vec::from_iter(valid);
+    /// Returns the fewest challenges in any cell of the scorecard that some workloads can add to on a
+    /// layout, and the columns of the cells that have so few.
+    fn least_challenged(&self, workloads: &[String], layout: &Layout) -> (u64, Vec<Column>) {
+        let scope = Scope { columns: layout.columns(), guarantees: self.store.guarantees() };
+        let table = scorecard::table(&scope, self.records);
         let own = self.store.workloads.iter().filter(|it| workloads.contains(&it.name));
-        let mut guarantees = BTreeSet::from_iter(own.flat_map(|it| it.guarantees.clone()));
-        // Some guarantees belong to no workload. Those are known once they have been challenged.
-        let alike = valid.iter().filter(|it| it.trial.recipe.workloads == workloads);
-        guarantees.extend(alike.flat_map(|it| it.applied()).flat_map(|it| &it.challenged));
-        for result in valid.iter().flat_map(|it| &it.outcome).flat_map(|it| &it.guarantees) {
-            if matches!(result.standing, Standing::Waived { .. }) {
-                guarantees.remove(&result.guarantee);
-            }
+        let own = BTreeSet::from_iter(own.flat_map(|it| &it.guarantees));
+        let mut counts = BTreeSet::new();
+        for (guarantee, title, cell) in table.cells() {
+            // Some guarantees belong to no workload, and so to all.
+            let is_own = own.contains(&guarantee) || !scope.guarantees.contains(&guarantee);
+            let column = scope.columns.iter().find(|it| is_own && it.title() == title);
+            match (cell, column) {
+                (Cell::NotChallenged { .. }, Some(&column)) => counts.insert((0, column)),
+                (Cell::Held { .. }, Some(&column)) => counts.insert((cell.challenges(), column)),
+                _ => false,
+            };
         }
-        if !layout.can_move_leader {
-            guarantees.remove(&deposed_checkers::Guarantee::OneLeader);
-        }
-        let scope = Scope { columns: layout.columns(), guarantees };
-        let fewest_in = |column: Column| {
-            let all = valid.iter().flat_map(|record| record.applied());
-            let own = Vec::from_iter(all.filter(|it| it.columns().any(|own| own == column)));
-            let guarantees = scope.guarantees.iter().filter(|&&it| scope.applies(it, column));
-            guarantees.map(|it| own.iter().filter(|one| one.challenged.contains(it)).count()).min()
-        };
-        let counts =
-            Vec::from_iter(scope.columns.iter().filter_map(|&it| Some((fewest_in(it)?, it))));
-        let fewest = counts.iter().map(|it| it.0).min().unwrap_or(usize::MAX);
+        let fewest = counts.first().map_or(u64::MAX, |it| it.0);
         (fewest, counts.into_iter().filter(|it| it.0 == fewest).map(|it| it.1).collect())
     }
 

@@ -131,6 +131,13 @@ impl Store {
         Self { workloads, stress, alternatives, layouts, timers, left_out }
     }
 
+    /// Returns the guarantees that the workloads exist to test.
+    pub(super) fn guarantees(&self) -> BTreeSet<Guarantee> {
+        let all = self.workloads.iter().flat_map(|workload| workload.guarantees.clone());
+        // A guarantee that needs a failover cannot be tested where none can be seen.
+        all.filter(|&it| it != Guarantee::OneLeader || self.layouts[0].can_move_leader).collect()
+    }
+
     /// Returns the names of the workloads that can run together, then of each that runs alone.
     pub(super) fn groups(&self) -> Vec<Vec<String>> {
         let (mixing, solitary): (Vec<_>, Vec<_>) = self.workloads.iter().partition(|it| it.mixes);

@@ -1,6 +1,6 @@
 //! Tests of the search against a simulated store, in simulated time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use deposed_analysis::validation::{Cell, Column, Injected};
@@ -99,7 +99,10 @@ fn play(store: &Store, Recipe { faults, .. }: &Recipe) -> Outcome {
         });
     }
     let (end, crash_points) = (End::Checked { verdict: Verdict::Valid }, points.collect());
-    Outcome { end, injections, steps_taken: steps.count(), crash_points, ..Outcome::default() }
+    let standing = || Standing::Held { challenges: BTreeMap::new(), missed: BTreeMap::new() };
+    let held = Guarantee::ALL.map(|guarantee| GuaranteeResult { guarantee, standing: standing() });
+    let (guarantees, steps_taken) = (held.into(), steps.count());
+    Outcome { end, guarantees, injections, steps_taken, crash_points, ..Outcome::default() }
 }
 
 /// Gives a trial a violation at the first injection that `is_cause` selects, if there is one.
@@ -331,6 +334,7 @@ fn only_the_trials_with_an_upgrade_get_the_second_build() {
 fn a_validation_tries_every_family_size_and_crash_point() {
     let card = scorecard(&simulate(|_, _| {}));
     assert_eq!(card.judgement.untested_families, [""; 0]);
+    assert_eq!(card.judgement.unchallenged().next(), None);
     assert_eq!(card.depth.cluster_sizes, [1, 3, 5]);
     assert_eq!((card.depth.crash_points_tried, card.depth.crash_points_seen), (12, 12));
 }
