@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use deposed_analysis::validation::{Column, GuaranteeTable, Injected, Judgement, Scope, TrialResult};
+use deposed_analysis::validation::{
+    Column, GuaranteeTable, Injected, Judgement, Scope, TrialResult,
+};
 use deposed_analysis::{FindingRecord, percentile};
 use deposed_checkers::Verdict;
 use deposed_core::{Effect, FaultFamily, FaultPlan, quote};

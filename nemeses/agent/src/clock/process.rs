@@ -292,7 +292,9 @@ fn watch(undo: &ClockUndo) {
     while let Some(trace_lock) = undo.lock_tracing() {
         let scanned = Instant::now();
         let _ = patch_new(undo, &mut known);
-        let reader = known.first().map(|member| member.process.pid);
+        // A reading runs code in the process, which one that is paused must not do.
+        let mut processes = known.iter().map(|member| member.process);
+        let reader = processes.find(|process| !process.is_stopped()).map(|process| process.pid);
         if scanned >= due {
             due += SAMPLE_INTERVAL;
             if let Some(Ok(reading)) = reader.map(vdso::read_clock) {
