@@ -426,7 +426,7 @@ impl ClientFactory for DescribedSystem {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::system::node_config::Starting;
 
     #[tokio::test]
     async fn a_node_is_starting_until_each_of_its_services_is_ready() {

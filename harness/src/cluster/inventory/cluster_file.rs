@@ -34,9 +34,9 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Settings, String> {
         format!("{} {key}: {reason}", at(error.inner()))
     })?;
 
-    let mut addresses = [&file.name, &file.addr, &file.ssh_addr, &file.client_addr].into_iter();
+    let addresses = [&file.name, &file.addr, &file.ssh_addr, &file.client_addr];
     let mut layers = file.nodes.iter().chain([&file]);
-    let mistake = if addresses.any(Option::is_some) {
+    let mistake = if addresses.into_iter().any(Option::is_some) {
         "`name`, `addr`, `ssh_addr` and `client_addr` belong in a [[nodes]] table"
     } else if layers.any(|layer| layer.proxy_jump.is_some() && layer.proxy_command.is_some()) {
         "set `proxy_jump` or `proxy_command`, not both"
