@@ -35,10 +35,10 @@ pub(super) fn parse(text: &str, path: &Path) -> Result<Settings, String> {
     })?;
 
     let addresses = [&file.name, &file.addr, &file.ssh_addr, &file.client_addr];
-    let mut layers = file.nodes.iter().chain([&file]);
+    let has_two_proxies = |it: &Settings| it.proxy_jump.is_some() && it.proxy_command.is_some();
     let mistake = if addresses.into_iter().any(Option::is_some) {
         "`name`, `addr`, `ssh_addr` and `client_addr` belong in a [[nodes]] table"
-    } else if layers.any(|layer| layer.proxy_jump.is_some() && layer.proxy_command.is_some()) {
+    } else if has_two_proxies(&file) || file.nodes.iter().any(has_two_proxies) {
         "set `proxy_jump` or `proxy_command`, not both"
     } else if file.nodes.is_empty() || file.nodes.iter().any(|node| !node.nodes.is_empty()) {
         "add one [[nodes]] table for each node"
