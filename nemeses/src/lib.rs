@@ -26,6 +26,7 @@ mod node_fault;
 mod process;
 mod recovery;
 mod registry;
+mod replicas;
 mod schedule;
 mod shared;
 mod syntax;

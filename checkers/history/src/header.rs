@@ -24,6 +24,9 @@ pub struct Header {
     /// Wall clock at time 0 of the run, nanoseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_wall_ns: Option<i64>,
+    /// The time within which the system declares that it elects a leader, in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_ms: Option<u64>,
     /// Whether values are `[key, value]` pairs: one object for each key.
     #[serde(default)]
     pub keyed: bool,
@@ -65,6 +68,7 @@ impl Default for Header {
             system: None,
             workload: None,
             start_wall_ns: None,
+            failover_ms: None,
             keyed: false,
             parts: Vec::new(),
         }

@@ -45,8 +45,9 @@ pub use payload::fault::{
     injections,
 };
 pub use payload::fencing::{self, LogEvent};
+pub use payload::leaderless::{Leaderless, leaderless};
 pub use payload::leadership::{
-    Failover, Leader, Leadership, Server, failovers, groups, leadership,
+    Failover, Leader, Leadership, Server, failovers, groups, leadership, polls_during,
 };
 pub use payload::replica::{ReplicaState, StateQuery, StateSample, state_samples};
 pub use payload::stall::{Stall, StallCause, stalls};

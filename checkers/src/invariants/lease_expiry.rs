@@ -1,15 +1,14 @@
 //! The lease expiry checker: a leased key disappears neither before its lease ends nor long after.
 //!
 //! A lease starts between the invocation and completion of its put, which bounds its end. Stores
-//! restart leases when the leader changes, so every applied fault except `clock` extends a lease to
-//! its full length after the heal, or indefinitely if the heal is unproven. Leases whose start is
-//! unknown are not checked.
+//! restart leases when the leader changes, so a lease gets its full length again after any time in
+//! which a fault may have left the store [`leaderless`]. Leases whose start is unknown are not checked.
 //!
 //! A put of a 5 s lease that runs from 1 s to 2 s expires between 5.95 s and 7 s. A read that misses
 //! the key by 5 s shows a `lease-cut-short`. With a tolerance of 1 s, a read that finds it after 8 s
 //! shows a `lease-outlived`; had a partition lasted from 4 s to 10 s, that would be after 16 s.
 
-use deposed_history::{Effect, History, Injection, Outcome, Position, ValueRef, injections};
+use deposed_history::{History, Leaderless, Outcome, Position, ValueRef, leaderless};
 
 use super::by_value::ByValue;
 use super::{LISTED_MAX, is_f, verify};
@@ -69,30 +68,16 @@ impl Lease {
     }
 
     /// Returns the latest expiry including extensions by faults, or `None` if it is unbounded.
-    fn due_ns(&self, late_max_ns: u64, faults: &[&Injection]) -> Option<u64> {
+    fn due_ns(&self, late_max_ns: u64, elections: &[Leaderless]) -> Option<u64> {
         let mut due_ns = self.latest_ns;
-        for fault in faults {
-            if fault.begin.time > due_ns.saturating_add(late_max_ns) {
-                continue;
+        for election in elections {
+            // One that was over before the grant does not change the maximum.
+            if election.from <= due_ns.saturating_add(late_max_ns) {
+                due_ns = due_ns.max(election.to.checked_add(self.length_ns)?);
             }
-            // A fault healed before the grant does not change the maximum.
-            due_ns = due_ns.max(healed_ns(fault)?.saturating_add(self.length_ns));
         }
         Some(due_ns)
     }
-}
-
-/// Returns the time at which a fault was proven healed.
-fn healed_ns(fault: &Injection) -> Option<u64> {
-    let healed = fault.healed.map(|healed| healed.time);
-    healed.filter(|_| fault.is_healed())
-}
-
-/// Returns the faults that may have changed the leader, in order of injection.
-fn leader_changes(injections: &[Injection]) -> Vec<&Injection> {
-    let may_depose =
-        |fault: &&Injection| fault.effect() != Effect::Skipped && fault.fault != "clock";
-    injections.iter().filter(may_depose).collect()
 }
 
 /// The operations on one key.
@@ -128,8 +113,8 @@ impl LeaseExpiry {
             return Ok(Analysis::from_findings(self.name(), "no times", Vec::new(), open));
         }
         let mut memory = Reservation::new(budget);
-        let injections = injections(history);
-        let (faults, keys) = (leader_changes(&injections), collect(history, budget, &mut memory)?);
+        let elections = leaderless(history, "put-leased");
+        let keys = collect(history, budget, &mut memory)?;
         let (mut anomalies, mut count) = (Vec::new(), 0u64);
         let (mut leases, mut conclusive, mut outlived) = (0u64, 0u64, Vec::new());
         for key in budget.pace(keys.iter()) {
@@ -138,7 +123,7 @@ impl LeaseExpiry {
             let Some(lease) = key.lease.filter(|_| key.puts == 1) else { continue };
             leases += 1;
             let early = key.reads.iter().find(|read| is_cut_short(&lease, read));
-            let due_ns = lease.due_ns(self.late_max_ns, &faults);
+            let due_ns = lease.due_ns(self.late_max_ns, &elections);
             let is_after_expiry =
                 |read: &&Read| due_ns.is_some_and(|due_ns| read.begin_ns > due_ns);
             let late_max_ns = self.late_max_ns;

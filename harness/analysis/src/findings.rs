@@ -47,10 +47,22 @@ pub struct Finding<'a> {
 pub enum Status<'a> {
     /// The anomaly breaks a guarantee.
     Violation,
-    /// The anomaly would be a violation if this guarantee were not waived.
+    /// The anomaly would be a violation but for this setting of the system's guarantees.
     Waived(&'a str),
     /// No guarantee rules the anomaly out.
     Permitted,
+}
+
+impl Status<'_> {
+    /// Returns the reason why the anomaly is waived, as a clause: `durability is waived`.
+    pub fn waiver(self) -> Option<String> {
+        match self {
+            Self::Waived("clock_error") => Some("a clock was beyond its declared bound".into()),
+            Self::Waived("survives_amnesia") => Some("survives_amnesia is not declared".into()),
+            Self::Waived(setting) => Some(format!("{setting} is waived")),
+            Self::Violation | Self::Permitted => None,
+        }
+    }
 }
 
 impl<'a> Finding<'a> {

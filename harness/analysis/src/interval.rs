@@ -1,5 +1,6 @@
 //! Closed intervals of run time.
 
+use deposed_core::Span;
 use deposed_history::{Call, History, Injection, LogEvent, Position};
 
 /// One second in nanoseconds.
@@ -12,6 +13,13 @@ pub struct Interval {
     pub from: u64,
     /// The end.
     pub to: u64,
+}
+
+impl From<Interval> for Span {
+    fn from(Interval { from, to }: Interval) -> Self {
+        let signed = |ns| i64::try_from(ns).unwrap_or(i64::MAX);
+        Self { from_ns: signed(from), to_ns: signed(to) }
+    }
 }
 
 impl Interval {

@@ -25,13 +25,13 @@ pub(crate) fn history(script: &str) -> History {
     let (mut ops, mut id) = (Vec::new(), 0);
     for (word, node) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
         let injected = match word {
-            "partition" => Some(FaultImpact::None),
+            "partition" | "jump-5s" | "drift-2%" => Some(FaultImpact::None),
             "slow-disk" => Some(FaultImpact::Restarts),
             "kill" | "stop" | "power-off" | "remove-member" | "upgrade" | "roll-back" => {
                 Some(FaultImpact::Stops)
             }
             "disk-full" => Some(FaultImpact::FailsDisk),
-            "corrupt" => Some(FaultImpact::CorruptsData),
+            "corrupt" | "wipe-at-once" => Some(FaultImpact::CorruptsData),
             _ => None,
         };
         id += u64::from(injected.is_some());
@@ -45,16 +45,21 @@ pub(crate) fn history(script: &str) -> History {
         };
         let step =
             |build| json!(UpgradeStep { build, steps: 2, members: plan().cluster.client_nodes });
+        let clock = |motion| json!({ "family": "clock", "motions": { node: motion } });
         let (name, choice) = match word {
             "upgrade" => (word, step(Build::New)),
             "roll-back" => ("upgrade", step(Build::Old)),
             "partition" => (word, json!({ "family": "partition" })),
+            "jump-5s" => ("clock", clock(json!({ "motion": "jump", "offset_ms": 5000 }))),
+            "drift-2%" => ("clock", clock(json!({ "motion": "drift", "rate_ppm": 20_000.0 }))),
+            "wipe-at-once" => ("wipe", json!({ "corruption": "wipe", "waits": false })),
             "kill" | "stop" => (word, json!({ "family": "crash" })),
             "power-off" => (word, json!({ "family": "power-loss" })),
             _ => (word, json!({ "family": "disk" })),
         };
         let (effect, summary) = match word {
             "wrong-build" => (Effect::Indeterminate, "it runs the other build"),
+            "unconfirmed" => (Effect::Indeterminate, "it is still listed"),
             _ => (Effect::Proven, ""),
         };
         let fault = |action, figures: serde_json::Value| {
@@ -85,8 +90,16 @@ pub(crate) fn history(script: &str) -> History {
             "refused" | "reverted" | "caught-up" | "kept" => {
                 ops.extend(fault(FaultAction::Heal, json!({ node: { "outcome": word } })))
             }
+            "differed" => {
+                let difference =
+                    json!({ "position": 7, "digest": "a", "peer": "n2", "peer_digest": "b" });
+                let figures = json!({ "outcome": "reverted", "difference": difference });
+                ops.extend(fault(FaultAction::Heal, json!({ node: figures })));
+            }
             "garbled" => ops.extend(client(OpType::Fail, "garbled: 1x")),
-            "wrong-build" => ops.extend(fault(FaultAction::Hold, json!(null)).into_iter().skip(1)),
+            "wrong-build" | "unconfirmed" => {
+                ops.extend(fault(FaultAction::Hold, json!(null)).into_iter().skip(1))
+            }
             "no-restart" => ops
                 .extend(fault(FaultAction::Heal, json!({ node: { "failed_restart": "bad log" } }))),
             "final" => ops.push(deposed_history::fencing::LogEvent::FinalPhase.to_op()),

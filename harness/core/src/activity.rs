@@ -45,6 +45,8 @@ struct Shared {
     reads: watch::Sender<(u64, bool)>,
     last_primary: Mutex<Option<Arc<str>>>,
     prolongations: Mutex<Vec<Weak<Instant>>>,
+    /// Has one more owner for each pause of the clients.
+    pauses: Arc<()>,
 }
 
 /// A lane's request to keep the clients working beyond the time limit. Dropping it withdraws it.
@@ -58,8 +60,8 @@ impl Activity {
     /// Creates the view of a run whose writes are reported with [`Activity::acknowledge`].
     pub fn of_clients() -> Self {
         let (writes, reads) = (broadcast::Sender::new(BACKLOG), watch::Sender::default());
-        let (last_primary, prolongations) = (Mutex::default(), Mutex::default());
-        Self(Some(Arc::new(Shared { writes, reads, last_primary, prolongations })))
+        let (last_primary, prolongations, pauses) = Default::default();
+        Self(Some(Arc::new(Shared { writes, reads, last_primary, prolongations, pauses })))
     }
 
     /// Keeps the clients working for as long as the result lives, but at most `until` then.
@@ -78,6 +80,17 @@ impl Activity {
             let all = shared.prolongations.lock().unwrap_or_else(PoisonError::into_inner);
             all.iter().filter_map(Weak::upgrade).any(|until| now < *until)
         })
+    }
+
+    /// Keeps the clients from invoking operations for as long as the result lives.
+    #[must_use]
+    pub fn pause(&self) -> impl Send + use<> {
+        self.0.as_ref().map(|shared| Arc::clone(&shared.pauses))
+    }
+
+    /// Returns whether a [pause](Self::pause) is in force.
+    pub fn is_paused(&self) -> bool {
+        self.0.as_ref().is_some_and(|shared| Arc::strong_count(&shared.pauses) > 1)
     }
 
     /// Reports an acknowledged write. Never blocks.

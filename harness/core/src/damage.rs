@@ -15,7 +15,7 @@ pub enum DamageOutcome {
     Reverted,
     /// The store ran, wrote over the damage, and reached the position of its peers.
     CaughtUp,
-    /// The store ran and wrote over the damage, but nothing shows that it has all the data again.
+    /// The store ran, but set the damaged file aside, or was not seen to get all the data again.
     Kept,
 }
 
@@ -30,6 +30,28 @@ impl DamageOutcome {
     /// Returns whether the node no longer counts as damaged.
     pub const fn ends_damage(self) -> bool {
         !matches!(self, Self::Kept)
+    }
+}
+
+/// A lasting difference between a node that ran on damage and a peer, seen before the healing: the
+/// figure `difference` of that node in the evidence of healing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DigestDifference {
+    /// The position of both nodes.
+    pub position: u64,
+    /// The digest of the damaged node.
+    pub digest: String,
+    /// The peer's name.
+    pub peer: String,
+    /// The peer's digest.
+    pub peer_digest: String,
+}
+
+impl DigestDifference {
+    /// Returns the difference that an injection saw on a node, if it saw one.
+    pub fn of(injection: &Injection, node: &str) -> Option<Self> {
+        let figure = injection.healing.as_ref()?.figures.get(node)?.get("difference")?;
+        Self::deserialize(serde_json::json!(figure)).ok()
     }
 }
 

@@ -45,7 +45,7 @@ pub use client::{Client, ClientError, ClientFactory, Invocation};
 pub use clock_error::wrong_times;
 pub use cluster::Cluster;
 pub use configuration::{Configuration, Upload};
-pub use damage::{DamageOutcome, corruption_of, damages_data};
+pub use damage::{DamageOutcome, DigestDifference, corruption_of, damages_data};
 pub use deposed_history::{Build, CrashPoint, PointCall, Trigger, TriggerSpec, When};
 pub use endpoint::{
     ClientKind, Endpoint, EndpointConfig, PrimaryClaim, Probe, ProbeError, ReadRecords,

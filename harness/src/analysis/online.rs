@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use deposed_analysis::can_follow_from_rollback;
+use deposed_analysis::{Excuses, Interval, RunRecord};
 use deposed_checkers::{Anomaly, Guarantee, Guarantees};
 use deposed_core::Workload;
-use deposed_core::plan::Limits;
+use deposed_core::plan::{Limits, Plan};
 use deposed_history::{Header, History, Op};
 
 use super::check::run_checker;
@@ -61,10 +61,14 @@ fn violation(history: &History, workload: &dyn Workload, settings: &Guarantees) 
         && !settings.waives(Guarantee::LinearizableReads);
     let checkers = workload.checkers(settings);
     let checks = checkers.iter().map(|it| run_checker(history, &**it, &limits, &Events::new(drop)));
-    let mut anomalies = checks.flat_map(|check| check.analysis.anomalies);
+    let checks = Vec::from_iter(checks);
+    let mut plan = Plan::default();
+    plan.system.guarantees = settings.clone();
+    let excuses = Excuses::new(&plan, &RunRecord::default(), history, &checks);
+    let mut anomalies = checks.into_iter().flat_map(|check| check.analysis.anomalies);
     anomalies.find(|Anomaly { kind, .. }| {
-        // Whether a rollback explains it is left to the offline analysis.
-        let may_be_waived = !settings.durability && can_follow_from_rollback(kind);
+        // Whether a fault so far explains this very witness is left to the offline analysis.
+        let may_be_waived = excuses.waiver(kind, Interval { from: 0, to: u64::MAX }).is_some();
         !may_be_waived && (reads_are_fresh || !kind.is_loss())
     })
 }

@@ -171,18 +171,13 @@ impl Args {
         let history =
             load_history(path, &ReadOptions { format: self.format, keyed: self.keyed }, &events)?;
         match (&self.model, &history.header().workload) {
-            (Some(name), _) if looks_keyed(&history) && model(name, true).is_ok() => {
-                let advice = format!(
-                    "{}: the values look like [key, value] pairs; if so, pass --keyed",
-                    path.display()
-                );
-                // A set may well hold pairs, but a register's read never takes one.
-                if name.contains("register") {
-                    return Err(Failure::usage(anyhow!(advice)));
+            (Some(name), _) => {
+                // A `kv` history is read as keyed in any case.
+                let needs_flag = name != "kv" && model(name, true).is_ok();
+                if let Some(problem) = wrong_shape(&history, name, needs_flag) {
+                    return Err(Failure::usage(anyhow!("{}: {problem}", path.display())));
                 }
-                note(&advice);
             }
-            (Some(_), _) => {}
             (None, Some(workload)) => {
                 checkers.push(Box::new(Stats::default()));
                 let workload = registry.workload(workload)?;
@@ -295,6 +290,25 @@ fn model_names(registry: &Registry) -> String {
         .join(", ")
 }
 
+/// Says why a history is plainly not what a model expects, which is no defect of the store.
+fn wrong_shape(history: &History, model: &str, needs_keyed_flag: bool) -> Option<&'static str> {
+    if needs_keyed_flag && looks_keyed(history) {
+        return Some("the values look like [key, value] pairs; pass --keyed");
+    }
+    // This model alone takes a read of another type for an anomaly.
+    let is_read = |op: &OpRef<'_>| op.f() == "read";
+    let replies =
+        history.calls().iter().filter_map(|call| Some(history.op(call.acknowledgement()?)));
+    let mut results = replies.filter(is_read).map(|op| match op.pair() {
+        Some((_, value)) if history.header().keyed => value,
+        _ => op.value(),
+    });
+    let is_collection = |value: ValueRef<'_>| value.as_list().is_some() || value.as_map().is_some();
+    let reads_collections = results.next().is_some_and(is_collection) && results.all(is_collection);
+    (model == "counter-bounds" && reads_collections)
+        .then_some("no read returns a number; choose another --model (see `deposed list models`)")
+}
+
 /// Whether an operation that takes no argument was invoked with `[key nil]`, or with
 /// `[key [nil nil]]` for versioned values, in a history that is not marked as keyed.
 fn looks_keyed(history: &History) -> bool {
@@ -304,10 +318,12 @@ fn looks_keyed(history: &History) -> bool {
             .map_or(value.is_nil(), |(version, value)| version.is_nil() && value.is_nil())
     };
     let has_key = |op: OpRef<'_>| {
-        matches!(
-            Function::named(op.f()),
-            Some(Function::Read | Function::Dequeue | Function::Acquire | Function::Release)
-        ) && op.pair().is_some_and(|(key, value)| !key.is_nil() && is_empty(value))
+        let takes_nothing = matches!(op.f(), "drain" | "generate")
+            || matches!(
+                Function::named(op.f()),
+                Some(Function::Read | Function::Dequeue | Function::Acquire | Function::Release)
+            );
+        takes_nothing && op.pair().is_some_and(|(key, value)| !key.is_nil() && is_empty(value))
     };
     !history.header().keyed
         && history.calls().iter().any(|call| has_key(history.op(call.invocation())))

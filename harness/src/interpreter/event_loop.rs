@@ -43,12 +43,52 @@ const STALL_NS_MIN: u64 = 1_000_000_000;
 /// The time for which a client waits for an answer during a burst.
 const BURST_PATIENCE_NS: u64 = 250_000_000;
 
+/// The time for which a client may fail at what its thread once could do, before it is replaced.
+const STUCK_NS: u64 = 4_000_000_000;
+
 /// The state of one logical client thread.
 struct Slot {
     node: Node,
     worker: Worker,
     has_client: bool,
     in_flight: Option<InFlight>,
+    /// How its reads and its writes have fared.
+    service: [Service; 2],
+}
+
+/// How one sort of operation has fared on a thread.
+#[derive(Clone, Copy, Default)]
+enum Service {
+    /// None was ever served, as on a standby.
+    #[default]
+    Never,
+    /// The last was served, or had an earlier client.
+    Served,
+    /// The client has failed at all of them since this time.
+    FailingSince(u64),
+}
+
+impl Slot {
+    /// Notes a completion, and returns whether the client has now failed for `limit` nanoseconds.
+    fn is_stuck(&mut self, op: &Op, is_write: bool, limit: u64) -> bool {
+        let service = &mut self.service[usize::from(is_write)];
+        match *service {
+            _ if Answer::of_completion(op) != Answer::Unserved => *service = Service::Served,
+            Service::Never => {}
+            _ if !self.has_client => *service = Service::Served,
+            Service::Served => *service = Service::FailingSince(op.time),
+            Service::FailingSince(since) => return op.time.saturating_sub(since) >= limit,
+        }
+        false
+    }
+
+    /// Gives the thread a new worker, and so a new client. The old one closes its own.
+    fn replace_client(&mut self, worker: Worker) {
+        (self.worker, self.has_client) = (worker, false);
+        for service in self.service.iter_mut().filter(|it| !matches!(it, Service::Never)) {
+            *service = Service::Served;
+        }
+    }
 }
 
 /// An operation that was invoked and has not completed.
@@ -134,6 +174,7 @@ impl Interpreter {
                 node,
                 has_client: false,
                 in_flight: None,
+                service: Default::default(),
             }
         });
         let slots: Vec<Slot> = slots.collect();
@@ -632,7 +673,19 @@ impl Interpreter {
             self.takeovers.acknowledge(&write);
             self.lanes.activity.acknowledge(write);
         }
-        self.threads.end(thread, kind);
+        // The store is not to blame for a client that clings to a dead connection or an old leader.
+        // But closing a client that holds a lock might release it.
+        let holds_lock = matches!(
+            Function::named(&op.f),
+            Some(Function::Renew | Function::Release | Function::FencedWrite)
+        );
+        if slot.is_stuck(&op, is_write, STUCK_NS.max(self.start_time)) && !holds_lock {
+            slot.replace_client(Worker::start(&self.context, thread, slot.node.clone()));
+            // A new client is a new process, as after an indeterminate result.
+            self.threads.end(thread, OpType::Info);
+        } else {
+            self.threads.end(thread, kind);
+        }
         self.recorder.append(&mut op);
         self.stats.completed(op.kind, op.time.saturating_sub(flight.invoked_at));
         self.update_generator(thread, &op);
@@ -652,7 +705,7 @@ impl Interpreter {
         let at = self.clock.stamp();
         loop {
             let cx = self.threads.context(at.time);
-            if cx.free.is_empty() || self.failure.is_some() {
+            if cx.free.is_empty() || self.failure.is_some() || self.lanes.activity.is_paused() {
                 return Idle::Wait(None);
             }
             match catch_panic(|| self.generator.next(&cx, &mut self.rng)) {

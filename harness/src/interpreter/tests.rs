@@ -35,6 +35,8 @@ struct Handshakes {
     hanging: Semaphore,
     /// Ends every `block`.
     unblocked: AtomicBool,
+    /// Makes every `stick` fail. The first one sets it, and a new client clears it.
+    stuck: AtomicBool,
 }
 
 impl Handshakes {
@@ -54,6 +56,11 @@ impl Client for Scripted {
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 Ok(op.value.clone())
             }
+            "stick" if self.0.stuck.swap(true, Ordering::Relaxed) => {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                Err(ClientError::Definite("connection closed".into()))
+            }
+            "stick" => Ok(Value::Nil),
             "ack" => Err(ClientError::Indefinite(format!("ack {}", op.value))),
             "refuse" => Err(ClientError::Definite("refused".into())),
             "compare" => Err(ClientError::Precondition),
@@ -93,7 +100,8 @@ struct Factory {
 
 impl Factory {
     fn new(connect: Connect) -> Arc<Self> {
-        let handshakes = Handshakes { hanging: Semaphore::new(0), unblocked: false.into() };
+        let handshakes =
+            Handshakes { hanging: Semaphore::new(0), unblocked: false.into(), stuck: false.into() };
         Arc::new(Self { connect, connects: AtomicUsize::new(0), handshakes: handshakes.into() })
     }
 }
@@ -102,6 +110,7 @@ impl Factory {
 impl ClientFactory for Factory {
     async fn connect(&self, _node: &Node, _process: u32) -> Result<Box<dyn Client>, ClientError> {
         self.connects.fetch_add(1, Ordering::Relaxed);
+        self.handshakes.stuck.store(false, Ordering::Relaxed);
         match self.connect {
             Connect::Works => Ok(Box::new(Scripted(Arc::clone(&self.handshakes)))),
             Connect::Refused => Err(ClientError::Indefinite("refused".into())),
@@ -590,6 +599,47 @@ async fn only_a_recorded_result_is_acknowledged() {
         ends(vec![held("lose"), op("ok"), held("ok"), op("ok"), op("ok")], LONG).await,
         ["fail unacknowledged: reset", "ok ", "ok ", "info ack 7", "ok "]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_keeps_failing_at_what_once_worked_is_replaced() {
+    let generator = endless("stick").limit(45).boxed();
+    let run = plain(spec(generator, Factory::new(Connect::Works))).await;
+    let mut ends = completions(run.dir.path());
+    ends.dedup();
+    let failure = completion("0", "fail", "connection closed");
+    assert_eq!(ends[..3], [completion("0", "ok", ""), failure, completion("1", "ok", "")]);
+}
+
+/// A lane that pauses the clients for a while.
+struct Pauses(mpsc::Sender<()>);
+
+#[async_trait]
+impl Lane for Pauses {
+    fn name(&self) -> String {
+        "pauses".into()
+    }
+
+    async fn drive(self: Box<Self>, events: EventSender, _: Stop) -> Result<(), FaultError> {
+        let _paused = events.activity().pause();
+        self.0.send(()).unwrap();
+        tokio::time::sleep(SHORT).await;
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_invoked_while_a_lane_pauses_the_clients() {
+    let (has_paused, paused) = mpsc::channel();
+    let await_lane = move |event: &RunEvent| {
+        if matches!(event, RunEvent::Phase { phase: Phase::Main, .. }) {
+            paused.recv().unwrap();
+        }
+    };
+    let spec = spec(ops(&["ok"]), Factory::new(Connect::Works));
+    let run =
+        observed(spec, vec![Box::new(Pauses(has_paused))], Interrupt::new(), await_lane).await;
+    assert!(Duration::from_nanos(lines(run.dir.path())[0].time) >= SHORT);
 }
 
 /// A lane that prolongs the run until it is released.

@@ -465,6 +465,7 @@ impl Runner<'_> {
             plan: Some(plan.id),
             system: Some(plan.system.name),
             workload: Some(plan.workload.name),
+            failover_ms: plan.system.failover_time.map(|time| time.as_millis() as u64),
             keyed: workload.keyed(),
             parts: MixedWorkload::divide(workload.parts(), concurrency, nodes),
             ..Header::default()

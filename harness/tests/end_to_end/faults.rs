@@ -88,7 +88,8 @@ fn an_empty_disk_loses_writes_only_beside_a_node_that_is_behind() {
         );
         let file = sandbox.write("amnesia.toml", &scenario);
         let store = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/raftkv");
-        sandbox.run(&format!("run {store} --workload set --time 5m --scenario {}", file.display()))
+        let run = format!("run {store} --workload set --time 5m --guarantee survives_amnesia=true");
+        sandbox.run(&format!("{run} --scenario {}", file.display()))
     };
     let heal = r#"{ heal = "kill:spares" },"#;
     run("wipe", heal, "").exits(0).prints(&["Damage is not served or spread"]);

@@ -60,7 +60,7 @@ fn a_history_comes_through_a_pipe() {
 }
 
 #[test]
-fn a_history_that_looks_keyed_gets_a_hint() {
+fn a_history_that_looks_keyed_is_refused_without_the_flag() {
     let sandbox = Sandbox::new();
     let taken = |process: u32, key: &str| {
         let event = |kind| {
@@ -70,6 +70,24 @@ fn a_history_that_looks_keyed_gets_a_hint() {
     };
     let locks = sandbox.write("locks.edn", &(taken(0, ":a") + &taken(1, ":b")));
     let check = format!("check {} --model mutex", locks.display());
-    sandbox.run(&check).exits(1).prints(&["pass --keyed"]);
+    sandbox.run(&check).exits(64).prints(&["pass --keyed"]);
     sandbox.run(&format!("{check} --keyed")).exits(0).prints(&["2 keys"]);
+}
+
+#[test]
+fn a_history_of_another_shape_is_refused_by_every_model() {
+    let sandbox = Sandbox::new();
+    let check = |model: &str, argument: &str, result: &str| {
+        let text = format!(
+            "{{:process 0 :type :invoke :f :read :value {argument}}}
+             {{:process 0 :type :ok :f :read :value {result}}}"
+        );
+        let file = sandbox.write("history.edn", &text);
+        sandbox.run(&format!("check {} --model {model}", file.display()))
+    };
+    for model in ["register", "counter", "counter-bounds", "set", "set-full", "total-queue", "bank"]
+    {
+        check(model, "[1 nil]", "[1 5]").exits(64).prints(&["pass --keyed"]);
+    }
+    check("counter-bounds", "nil", "[1 2 3]").exits(64).prints(&["no read returns a number"]);
 }

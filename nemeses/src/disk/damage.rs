@@ -4,10 +4,13 @@
 //! moment: together with a node that is behind, it forms a majority that lacks a committed write. Two
 //! rules keep the fault fair.
 //!
-//! - The node stays down until the others have acknowledged writes without it. Whatever it had
-//!   acknowledged is then on a majority of intact nodes, and any election that it voted in is over.
+//! - The node stays down until the others have acknowledged writes without it and, if the system
+//!   tells positions, have reached the node's own. Whatever it had acknowledged is then on a majority
+//!   of intact nodes, and any election that it voted in is over.
 //!   The same holds before it gets its original data back, which makes it forget too.
 //! - It counts against the limit of a minority until its [`DamageOutcome`] ends the damage.
+//!
+//! Healing may remove the only evidence that the store ran on wrong data, so digests are compared first.
 
 use std::time::Duration;
 
@@ -15,19 +18,18 @@ use async_trait::async_trait;
 use deposed_agent::disk::{self, Corruption, FileChoice, Remedy};
 use deposed_agent::{Observation, Spec};
 use deposed_core::scenario::Role;
-use deposed_core::{DamageOutcome, FaultError, Service, StateDetail, quote};
-use futures_util::future::join_all;
+use deposed_core::{DamageOutcome, FaultError, Service, quote};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
 
 use crate::Result;
 use crate::evidence::ensure;
 use crate::kind::{Built, FaultArgs};
 use crate::node_fault::{FaultScope, NodeFault, TargetNode, adapt};
+use crate::replicas::{self, Comparison};
 use crate::shared::DamageLog;
 use crate::syntax::{Keyword, option_index, split};
 use crate::target::{Target, majority, minority};
@@ -41,7 +43,6 @@ pub(super) const WIPE_OPTIONS: [Keyword; 1] =
 
 /// The time that a store gets for an election and some writes, in failovers and at least.
 const PATIENCE: (u32, Duration) = (3, Duration::from_secs(10));
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) fn corrupt(args: &FaultArgs<'_>) -> Built {
     let (option, target) = args.option_and_target(&OPTIONS);
@@ -122,7 +123,7 @@ struct Damage {
 /// The progress of an injection on one node.
 #[derive(Default)]
 struct State {
-    /// The wait for writes without the node, while it lasts.
+    /// The wait until the others can do without the node, while it lasts.
     waiting: Option<JoinHandle<bool>>,
     /// The evidence of the damage. It is collected once, before the store can change the file.
     evidence: Option<Result<Observation>>,
@@ -130,6 +131,8 @@ struct State {
     start: Option<Result<()>>,
     /// Whether it was ready on the damage when healing began.
     was_ready: Option<bool>,
+    /// The comparison of its data with its peers' at that time.
+    comparison: Option<Comparison>,
 }
 
 /// The change that the agent reports having made.
@@ -187,6 +190,17 @@ impl Damage {
         Ok(observation)
     }
 
+    /// Begins to wait until the others can do without a node that is down, and had reached `position`.
+    fn await_peers(&self, node: &TargetNode, position: Option<u64>) -> JoinHandle<bool> {
+        let (cx, name, limit) = (node.cx.clone(), node.name.clone(), patience(node));
+        let writes = self.log.await_writes(limit);
+        tokio::spawn(async move {
+            // The node may have gone further since it was asked, and may have been down already.
+            let goal = position.max(replicas::position_of_peers(&cx, &name).await);
+            writes.await.unwrap_or(false) && replicas::peers_reach(&cx, &name, goal, limit).await
+        })
+    }
+
     /// Starts the store on the damage as soon as that is fair.
     async fn begin(node: &TargetNode, waiting: Option<JoinHandle<bool>>) -> Result<()> {
         if let Some(waiting) = waiting
@@ -195,8 +209,8 @@ impl Damage {
             // The healing of another fault must not start it on the damage either.
             node.undo().await?;
             return Err(FaultError::Contradicted(format!(
-                "the other nodes acknowledged too few writes within {:?}, so this one got its data \
-                 back: it may have the only copy of some",
+                "the other nodes acknowledged too few writes within {:?}, or stayed behind, so this \
+                 one got its data back: it may have the only copy of some",
                 patience(node)
             )));
         }
@@ -225,23 +239,6 @@ impl Damage {
         }
         Ok(false)
     }
-}
-
-/// Waits until a node has the position that its peers have now. False if that cannot be seen.
-async fn catches_up(node: &TargetNode) -> bool {
-    let Some(probe) = node.cx.system.state_probe() else { return false };
-    let position =
-        |remote| async move { Some(probe.state(remote, StateDetail::Position).await?.0) };
-    let all = node.cx.cluster.remotes().iter().map(|remote| &**remote);
-    let peers = all.filter(|it| *it.node().name != *node.name && probe.covers(*it));
-    let positions = join_all(Vec::from_iter(peers.map(position))).await;
-    let Some(goal) = positions.into_iter().flatten().max() else { return false };
-    let reaching = async {
-        while position(&*node.remote).await < Some(goal) {
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    timeout(patience(node), reaching).await.is_ok()
 }
 
 #[async_trait]
@@ -282,10 +279,11 @@ impl NodeFault for Damage {
             start: node.start_script(),
             runs: node.script(Service::running_script),
         };
+        let position = replicas::position(&node.cx, &node.name).await;
         node.apply(Spec::Damage(damage)).await?;
         state.evidence = Some(self.inspect(node).await);
         if node.parameter("waits").unwrap_or(false) {
-            state.waiting = Some(self.log.await_writes(patience(node)));
+            state.waiting = Some(self.await_peers(node, position));
         }
         Ok(())
     }
@@ -310,6 +308,12 @@ impl NodeFault for Damage {
         if has_begun && state.was_ready.is_none() {
             state.was_ready = Some(self.try_store(node).await?);
         }
+        let may_be_reverted = state.was_ready == Some(true) && self.choices != [Corruption::Wipe];
+        if may_be_reverted && state.comparison.is_none() {
+            let clients = self.log.log().activity.clone();
+            let comparing = replicas::compare(&node.cx, &node.name, &clients, patience(node));
+            state.comparison = Some(comparing.await);
+        }
         let mut observation = node.undo().await?;
         let (parent, name) = node.data.rsplit_once('/').unwrap_or_default();
         let backup = quote(&format!("{parent}/.deposed-backup-{name}"));
@@ -323,11 +327,24 @@ impl NodeFault for Damage {
             }
             Some(Remedy::Restored) => (DamageOutcome::Refused, "the store gave up"),
             Some(Remedy::Reverted) => (DamageOutcome::Reverted, "the store ran"),
-            _ if catches_up(node).await => (DamageOutcome::CaughtUp, "the store caught up"),
+            Some(Remedy::SetAside) => (DamageOutcome::Kept, "the store ran"),
+            _ if replicas::catches_up(&node.cx, &node.name, patience(node)).await => {
+                (DamageOutcome::CaughtUp, "the store caught up")
+            }
             _ => (DamageOutcome::Kept, "the store was not seen to catch up"),
         };
         self.log.note_outcome(&node.name, outcome);
-        observation.summary = format!("{story}, and {}", observation.summary);
-        Ok(Observation { figures: json!(outcome), ..observation })
+        let mut figures = json!(outcome);
+        let data = match &state.comparison {
+            None | Some(Comparison::Impossible) => "",
+            Some(Comparison::Inconclusive) => "; its digest could not be compared before that",
+            Some(Comparison::Same) => "; before that, it had the digest of its peers",
+            Some(Comparison::Different(difference)) => {
+                figures["difference"] = json!(difference);
+                "; before that, its digest differed from a peer's"
+            }
+        };
+        observation.summary = format!("{story}, and {}{data}", observation.summary);
+        Ok(Observation { figures, ..observation })
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use deposed_core::{Command, FaultContext, FaultError, Membership, Service};
@@ -15,10 +15,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::poll::{self, Poll};
 use crate::Result;
-use crate::evidence::sh;
+use crate::evidence::{ensure, sh};
+use crate::replicas;
 use crate::shared::Removed;
 
-/// The time for which a removal is tried, besides two failovers.
+/// The time for which a removal is tried at least, besides two failovers.
 const REMOVAL_TIME: Duration = Duration::from_secs(20);
 /// The time after which an attempt to heal reports what it is waiting for.
 const ATTEMPT_TIME: Duration = Duration::from_secs(15);
@@ -61,6 +62,8 @@ pub(super) struct Change {
     /// The members on which `remove` has failed. One that is suspended may still hold the request,
     /// and would remove the node again after its return. So it has to answer before then.
     in_doubt: Mutex<BTreeSet<String>>,
+    /// The node's position before its removal, which the others must reach before it is wiped.
+    position: OnceLock<u64>,
 }
 
 /// Returns the services of the store itself on a node, in start order.
@@ -80,16 +83,29 @@ impl Change {
         first_turn: usize,
     ) -> Self {
         let (node, turn) = (node.to_owned(), first_turn.into());
-        Self { cx, membership, removed, node, turn, in_doubt: Mutex::default() }
+        Self {
+            cx,
+            membership,
+            removed,
+            node,
+            turn,
+            in_doubt: Mutex::default(),
+            position: OnceLock::new(),
+        }
     }
 
     /// Removes the node, after killing it if it is to be `stopped`. Returns the evidence.
     pub(super) async fn remove(&self, stopped: bool) -> Result<String> {
+        if let Some(position) = replicas::position(&self.cx, &self.node).await {
+            self.position.get_or_init(|| position);
+        }
         if stopped {
             self.stop().await?;
         }
         let failover_time = self.cx.system.info().failover_time.unwrap_or_default();
-        let deadline = Instant::now() + REMOVAL_TIME + failover_time * 2;
+        // A command may return at once, and leave the store to finish the removal.
+        let deadline =
+            Instant::now() + REMOVAL_TIME.max(self.membership.timeout) + failover_time * 2;
         let state = if stopped { "stopped" } else { "running" };
         loop {
             match self.set_member(false).await {
@@ -150,6 +166,11 @@ impl Change {
                     }
                     _ => return Err(self.undecided(&poll)),
                 }
+                let goal = self.position.get().copied().filter(|_| membership.wipe);
+                ensure!(
+                    replicas::peers_reach(cx, node, goal, ATTEMPT_TIME).await,
+                    "the other members have not reached the position of {node}, which keeps its data"
+                );
                 for service in services(cx, node)? {
                     if membership.wipe && service.data.is_some() {
                         service.wipe(remote).await?;

@@ -20,7 +20,7 @@ pub(crate) struct Log {
     kept: BTreeSet<String>,
     /// As [`FaultPlan::corruptions`](deposed_core::FaultPlan::corruptions), with those of this run.
     pub(crate) corruptions: BTreeMap<String, u32>,
-    activity: Activity,
+    pub(crate) activity: Activity,
 }
 
 impl DamageLog {

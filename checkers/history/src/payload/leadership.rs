@@ -91,6 +91,14 @@ pub fn leadership(history: &History) -> Vec<Leadership> {
     history.ops().filter_map(Leadership::parse).collect()
 }
 
+/// Returns the observations that held at some time from `from` to `to`, in nanoseconds. Empty if
+/// there was none yet at `from`.
+pub fn polls_during(polls: &[Leadership], from: u64, to: u64) -> &[Leadership] {
+    let Some(first) = polls.iter().rposition(|poll| poll.time <= from) else { return &[] };
+    let later = polls[first..].iter().take_while(|poll| poll.earliest() <= to);
+    &polls[first..first + later.count()]
+}
+
 /// Returns the groups that had a primary in any of the observations.
 pub fn groups(polls: &[Leadership]) -> BTreeSet<Option<&str>> {
     polls.iter().flat_map(|poll| &poll.leaders).map(|leader| leader.group.as_deref()).collect()

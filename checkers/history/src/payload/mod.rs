@@ -3,6 +3,7 @@
 pub(crate) mod crash_point;
 pub(crate) mod fault;
 pub mod fencing;
+pub(crate) mod leaderless;
 pub(crate) mod leadership;
 pub(crate) mod monitor;
 pub(crate) mod replica;

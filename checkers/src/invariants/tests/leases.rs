@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use deposed_history::{
-    Effect, Evidence, FaultAction, FaultEvent, Header, History, Op, OpType, Process, Value,
+    Effect, Evidence, FaultAction, FaultEvent, Header, History, Leader, Leadership, Op, OpType,
+    Process, Value,
 };
 
 use super::{fuzz, names};
@@ -116,6 +117,47 @@ fn faults_may_extend_leases() {
     let in_doubt = Some((300, Effect::Indeterminate));
     assert_eq!(with(injection("kill", 200, Effect::Proven, in_doubt), 90_000), 0);
     assert_eq!(with(injection("kill", 200, Effect::Skipped, None), 1700), 1, "nothing was done");
+}
+
+/// Returns whether a key under a lease of 1 s may still be there at a time.
+fn may_remain(at: u64, failover_ms: Option<u64>, mut calls: Vec<Vec<Op>>) -> bool {
+    calls.extend([put(0, 100, "a", 1000).to_vec(), read(at, at + 10, "a", true).to_vec()]);
+    let ops = Vec::from_iter(history(calls).ops().map(|op| op.to_op()));
+    let header = Header { keyed: true, failover_ms, ..Header::default() };
+    LATE_MAX.check(&History::from_ops(header, &ops), &Budget::unlimited()).anomalies.is_empty()
+}
+
+#[test]
+fn no_lease_expires_during_an_election_that_keeps_to_the_failover_time() {
+    let kill = || fault("kill", 200, 300);
+    assert!(may_remain(9700, Some(8000), vec![kill()]));
+    assert!(!may_remain(9900, Some(8000), vec![kill()]));
+    assert!(!may_remain(9700, None, vec![kill()]));
+    let elected = put(2000, 2100, "b", 1000).to_vec();
+    assert!(!may_remain(3700, Some(8000), vec![kill(), elected]));
+}
+
+#[test]
+fn a_fault_under_which_the_same_leader_takes_writes_extends_no_lease() {
+    let leads = |ms: u64, node: &str| {
+        let leaders = vec![Leader { node: node.into(), ..Leader::default() }];
+        vec![Op { time: ms * MS, ..Leadership { leaders, ..Leadership::default() }.to_op() }]
+    };
+    let on = |node: &str| {
+        let ops = History::from_ops(Header::default(), &fault("backup", 200, 9000));
+        let moved = |op| FaultEvent { nodes: vec![node.into()], ..FaultEvent::parse(op).unwrap() };
+        Vec::from_iter(ops.ops().map(|op| Op { time: op.time(), ..moved(op).to_op() }))
+    };
+    let write = || put(8000, 8100, "b", 1000).to_vec();
+    for (calls, expected) in [
+        (vec![leads(0, "n1"), on("n3"), write()], false),
+        (vec![leads(0, "n1"), on("n1"), write()], true),
+        (vec![leads(0, "n1"), on("n3"), write(), leads(5000, "n2")], true),
+        (vec![leads(0, "n1"), on("n3")], true),
+        (vec![on("n3"), write()], true),
+    ] {
+        assert_eq!(may_remain(7000, None, calls), expected);
+    }
 }
 
 /// A key that may have been put twice, or not at all, is skipped.

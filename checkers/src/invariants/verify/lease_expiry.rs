@@ -1,6 +1,6 @@
 //! The verifier for leased keys.
 
-use deposed_history::{Effect, History, injections};
+use deposed_history::{History, leaderless};
 
 use super::{Operation, operations, success_at};
 use crate::Anomaly;
@@ -44,14 +44,11 @@ pub(in crate::invariants) fn lease_expiry(
 /// Returns the latest time at which a key may exist, restarting its lease after every fault that
 /// may have changed the leader until nothing extends it any more.
 fn may_last_until(history: &History, from_ns: u64, length_ns: u64) -> u64 {
-    let mut faults = injections(history);
-    faults.retain(|fault| fault.fault != "clock" && fault.effect() != Effect::Skipped);
+    let elections = leaderless(history, "put-leased");
     let mut until_ns = from_ns.saturating_add(length_ns);
     loop {
-        let restarts = faults.iter().filter(|fault| fault.begin.time <= until_ns).map(|fault| {
-            let healed = fault.healed.filter(|_| fault.is_healed());
-            healed.map_or(u64::MAX, |healed| healed.time.saturating_add(length_ns))
-        });
+        let begun = elections.iter().filter(|election| election.from <= until_ns);
+        let restarts = begun.map(|election| election.to.saturating_add(length_ns));
         match restarts.max().filter(|&later| later > until_ns) {
             Some(later) => until_ns = later,
             None => return until_ns,

@@ -14,6 +14,7 @@ use deposed_core::Span;
 use deposed_history::{Coverage, Effect, Injection, coverage, injections};
 
 use crate::counts::Counts;
+use crate::excuses::Excuses;
 use crate::findings::{self, Finding, Status};
 use crate::gap::Gap;
 use crate::impact::Impact;
@@ -47,6 +48,8 @@ pub struct Assessment<'a> {
     pub recovery: Recovery,
     /// The injections that were not skipped, in order.
     pub faults: Vec<Injection>,
+    /// The symptoms that those injections explain.
+    pub excuses: Excuses,
     /// The injections that were skipped, in order.
     pub skipped_faults: Vec<Injection>,
     /// The injection counts by fault.
@@ -76,10 +79,10 @@ impl<'a> Assessment<'a> {
         if gaps::full_disk(run, &faults).is_some() {
             findings.clear();
         }
+        let excuses = Excuses::new(run.plan, run.record, run.history, run.checks);
         for finding in &mut findings {
             finding.narrow(run.plan);
-            crate::damage::attribute(finding, &run, &faults);
-            crate::rollback::attribute(finding, run.plan, &faults);
+            excuses.attribute(finding);
         }
         let recovery = Recovery::new(run.plan, run.record, run.history, run.crashes);
         findings.sort_by_cached_key(|it| {
@@ -97,6 +100,7 @@ impl<'a> Assessment<'a> {
             recovery,
             upgrade: Upgrade::new(&faults),
             faults,
+            excuses,
             skipped_faults,
             coverage,
             counts,

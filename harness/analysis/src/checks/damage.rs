@@ -1,12 +1,13 @@
-//! Checks for values that clients could not parse, and for damage that a store failed to repair.
+//! Checks for values that clients could not parse, and for damage that a store ran on or failed to
+//! repair.
 
 use deposed_checkers::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Undecided, introduction,
+    Analysis, Anomaly, AnomalyKind, Budget, Checker, Guarantee, Guarantees, Undecided, introduction,
 };
-use deposed_core::{DamageOutcome, GARBLED};
-use deposed_history::{Call, Effect, History, Injection, injections};
+use deposed_core::{DamageOutcome, DigestDifference, GARBLED};
+use deposed_history::{Call, History, injections};
 
-use crate::Interval;
+use crate::{Excuses, Interval, Symptom};
 
 /// At most this many values are listed; all are counted.
 const LISTED_MAX: usize = 16;
@@ -54,8 +55,52 @@ impl Checker for GarbledValues {
     }
 }
 
+/// The checker for a `digest-mismatch` that a fault saw just before it healed the damage.
+pub(super) struct Differences<'a>(pub(super) &'a Guarantees);
+
+impl Differences<'_> {
+    pub(super) fn anomalies(history: &History) -> Vec<Anomaly> {
+        let mut anomalies = Vec::new();
+        for damage in injections(history) {
+            for node in &damage.nodes {
+                let Some(difference) = DigestDifference::of(&damage, node) else { continue };
+                let DigestDifference { position, digest, peer, peer_digest } = difference;
+                anomalies.push(Anomaly {
+                    kind: AnomalyKind::DigestMismatch,
+                    key: None,
+                    summary: format!("{peer} and {node} had different data at position {position}"),
+                    sentences: vec![
+                        format!("{node} ran on the damage that {} had done.", damage.fault),
+                        format!(
+                            "Before that was healed, and with the clients paused, it kept reporting \
+                             digest {digest}, and {peer} digest {peer_digest}."
+                        ),
+                        "Replicas that have applied the same changes must hold the same data.".into(),
+                    ],
+                    witness: Vec::from_iter(damage.heal.map(|heal| heal.position)),
+                    edges: Vec::new(),
+                });
+            }
+        }
+        anomalies
+    }
+}
+
+impl Checker for Differences<'_> {
+    fn name(&self) -> &str {
+        "damaged-replicas"
+    }
+
+    fn check(&self, history: &History, _: &Budget) -> Analysis {
+        let summary = "a node that ran on damaged data differed from its peers";
+        let analysis =
+            Analysis::from_findings(self.name(), summary, Self::anomalies(history), vec![]);
+        super::apply_waivers(analysis, self.0).about(Guarantee::Convergence)
+    }
+}
+
 /// The checker for `damage-not-repaired`, for a system that declares `repairs_damage`.
-pub(super) struct Repairs;
+pub(super) struct Repairs(pub(super) Excuses);
 
 impl Checker for Repairs {
     fn name(&self) -> &str {
@@ -63,20 +108,14 @@ impl Checker for Repairs {
     }
 
     fn check(&self, history: &History, _: &Budget) -> Analysis {
-        let mut faults = injections(history);
-        faults.retain(|fault| fault.effect() != Effect::Skipped);
         let (mut anomalies, mut undecided) = (Vec::new(), Vec::new());
-        for damage in &faults {
+        for damage in &injections(history) {
             let is_refused =
                 |node: &&String| DamageOutcome::of(damage, node) == Some(DamageOutcome::Refused);
             let Some(node) = damage.nodes.iter().find(is_refused) else { continue };
             let summary = format!("{node} did not serve again after {}", damage.fault);
-            // A node may well be unable to start while it is cut off or its peers are down.
-            let disturbs = |other: &&Injection| {
-                other.nodes != damage.nodes
-                    && Interval::of_fault(other).overlaps(Interval::of_fault(damage))
-            };
-            match faults.iter().find(disturbs) {
+            let mut causes = self.0.causes(Symptom::FailedJoin, None, Interval::of_fault(damage));
+            match causes.find(|other| other.nodes != damage.nodes) {
                 Some(other) => undecided.push(Undecided {
                     key: None,
                     window: (damage.begin.position, history.last_position()),
@@ -88,7 +127,7 @@ impl Checker for Repairs {
                     key: None,
                     summary,
                     sentences: vec![
-                        "It exited or was not ready, with no fault on any other node.".into(),
+                        "It exited or was not ready, and no fault disturbed its peers.".into(),
                         "The system declares that it repairs damage.".into(),
                     ],
                     witness: Vec::new(),
@@ -115,7 +154,19 @@ mod tests {
             ("corrupt:n1 refused:n1", Verdict::Invalid),
             ("partition:n2 corrupt:n1 refused:n1", Verdict::Unknown),
         ] {
-            assert_eq!(Repairs.check(&history(script), &Budget::unlimited()).verdict, expected);
+            let history = &history(script);
+            let excuses = Excuses::new(&Default::default(), &Default::default(), history, &[]);
+            assert_eq!(Repairs(excuses).check(history, &Budget::unlimited()).verdict, expected);
+        }
+    }
+
+    #[test]
+    fn a_difference_that_healing_has_removed_is_still_an_anomaly() {
+        for (end, expected) in [("differed", Verdict::Invalid), ("reverted", Verdict::Valid)] {
+            let history = history(&format!("corrupt:n1 {end}:n1 digest:n1 digest:n2"));
+            let analysis =
+                Differences(&Guarantees::default()).check(&history, &Budget::unlimited());
+            assert_eq!(analysis.verdict, expected);
         }
     }
 

@@ -14,6 +14,7 @@ pub(crate) use convergence::compared_reads;
 pub(crate) use positions::compared_digests;
 
 use crate::crashes::Crashes;
+use crate::excuses::Excuses;
 use crate::faults::refused_actions;
 use crate::record::RunRecord;
 use crate::recovery::Recovery;
@@ -52,7 +53,10 @@ pub fn checkers<'a>(
         checkers.push(Box::new(damage::GarbledValues));
     }
     if guarantees.damage && guarantees.repairs_damage {
-        checkers.push(Box::new(damage::Repairs));
+        checkers.push(Box::new(damage::Repairs(Excuses::new(plan, record, history, &[]))));
+    }
+    if !damage::Differences::anomalies(history).is_empty() {
+        checkers.push(Box::new(damage::Differences(guarantees)));
     }
     if state_samples(history).is_some() {
         checkers.push(Box::new(positions::Positions { limit, guarantees, record }));

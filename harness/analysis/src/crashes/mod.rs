@@ -6,8 +6,10 @@
 //! | a service exits, or raises a signal such as SIGSEGV | `unexpected-exit` |
 //! | it does so, or never becomes ready, when it is restarted after a fault | `cannot-restart` |
 //! | it is killed from outside, or ends in a way that cannot be seen | a gap |
+//!
+//! None of these counts if a fault [explains](crate::excuses) it.
 
-mod faults;
+mod deaths;
 mod message;
 mod scan;
 #[cfg(test)]
@@ -24,22 +26,25 @@ use regex::RegexSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::excuses::{END, Excuses, Symptom, active, failed_on};
 use crate::{Gap, LogLine, LogReader, RunRecord, Signature};
-pub(crate) use faults::excuses_outage;
-use faults::{Excuse, Faults, active, failed_on};
 use scan::{CrashReport, Patterns, Scan};
 
 /// The time before a death in which the lines of a log may explain it.
 const LAST_WORDS_NS: i64 = 5_000_000_000;
 /// The time that an announced shutdown may take.
 const SHUTDOWN_NS: i64 = 60_000_000_000;
-/// The words in which the runtimes of Go, Java, .NET and Python report the use of a null pointer.
-const NULL_DEREFERENCES: [&str; 4] = [
+/// The words in which the runtimes of C, Go, Java, .NET and Python report the use of a bad pointer.
+const MEMORY_ERRORS: [&str; 6] = [
+    "SIGSEGV",
+    "Segmentation fault",
     "nil pointer dereference",
     "NullPointerException",
     "NullReferenceException",
     "'NoneType' object",
 ];
+/// The end of a process by SIGSEGV. SIGBUS is how a mapped file reports a disk error.
+const SEGMENTATION_FAULT: ExitStatus = ExitStatus::Signal(11);
 /// The most crashes that are listed. All are counted.
 const LISTED_MAX: usize = 16;
 
@@ -92,7 +97,8 @@ impl Crashes {
         history: &History,
         open: impl Fn(&CollectedLog) -> io::Result<R>,
     ) -> Self {
-        let (faults, reader) = (Faults::new(history), LogReader::new(history));
+        let (excuses, reader) =
+            (&Excuses::new(plan, record, history, &[]), LogReader::new(history));
         let mut result = Self::default();
         let mut compile = |patterns: &[String]| {
             RegexSet::new(patterns).unwrap_or_else(|error| {
@@ -104,25 +110,24 @@ impl Crashes {
             crash: compile(&plan.system.crash_patterns),
             shutdown: compile(&plan.system.shutdown_patterns),
         };
-        let unaccounted = record.deaths.iter().filter(|death| !faults.account_for(death));
-        let (excused, deaths): (Vec<_>, Vec<_>) = unaccounted
-            .partition(|death| matches!(faults.excuse(&death.node, death.at), Excuse::Full));
+        let own = record.deaths.iter().filter(|death| !deaths::is_doing_of_fault(death, excuses));
+        let (excused, deaths): (Vec<_>, Vec<_>) =
+            own.partition(|it| excuses.explain(symptom(it.status, None), &it.node, it.at));
         let mut scans = Vec::new();
         for log in &record.logs {
             let on_node = deaths.iter().filter(|death| death.node == log.node);
             let mut scan = Scan::new(log, on_node.map(|death| death.seen_ns));
-            let each = |line| scan.push(line, &patterns, &faults);
+            let each = |line| scan.push(line, &patterns, excuses);
             if let Err(error) = open(log).and_then(|input| reader.read(log, input, each)) {
                 let reason = format!("{} could not be searched for crashes: {error}", log.file);
                 result.gaps.push(Gap::new(reason));
             }
-            result.gaps.extend(truncation(log, &faults));
+            result.gaps.extend(truncation(log, excuses));
             result.excused += scan.excused;
             result.unlisted += scan.unlisted;
             scans.push(scan);
         }
-        let mut judge =
-            Judge { plan, history, faults: &faults, scans, result, doubted: BTreeSet::new() };
+        let mut judge = Judge { plan, history, excuses, scans, result, doubted: BTreeSet::new() };
         deaths.into_iter().for_each(|death| judge.death(death));
         judge.unready_nodes(record);
         excused.into_iter().for_each(|death| judge.excused_death(death));
@@ -136,8 +141,8 @@ impl Crashes {
 }
 
 /// Reports a log that may have lost lines. Before a restart, deposed reads a log to its end.
-fn truncation(log: &CollectedLog, faults: &Faults) -> Option<Gap> {
-    let by_fault = |at: &&Span| faults.stopping(&log.node).any(|e| active(e).overlaps(**at));
+fn truncation(log: &CollectedLog, excuses: &Excuses) -> Option<Gap> {
+    let by_fault = |at: &&Span| excuses.explain(Symptom::Kill, &log.node, **at);
     let at = log.truncations.iter().find(|at| !by_fault(at))?;
     let reason = format!(
         "{} was truncated or deleted {}, so its last lines may not have been searched for crashes",
@@ -152,7 +157,7 @@ fn truncation(log: &CollectedLog, faults: &Faults) -> Option<Gap> {
 struct Judge<'a> {
     plan: &'a Plan,
     history: &'a History,
-    faults: &'a Faults,
+    excuses: &'a Excuses,
     scans: Vec<Scan<'a>>,
     result: Crashes,
     /// The nodes that have a gap. One for each is enough.
@@ -162,10 +167,11 @@ struct Judge<'a> {
 impl Judge<'_> {
     fn death(&mut self, death: &Death) {
         let Death { node, service, status, at, seen_ns, .. } = death;
-        let restart = self.faults.restart_of(death, |during| self.served(node, during));
+        let restart = deaths::restart_of(death, self.excuses, |during| self.served(node, during));
         let started_ns = restart.and_then(|e| e.heal).map_or(i64::MIN, |heal| heal.time as i64);
         let from_ns = at.from_ns.saturating_sub(LAST_WORDS_NS).max(started_ns);
-        let mut crash = self.explain(node, service, Span { from_ns, to_ns: *seen_ns });
+        let during = Span { from_ns, to_ns: *seen_ns };
+        let mut crash = self.describe(node, service, during, *status == Some(SEGMENTATION_FAULT));
         let logged = crash.pattern.is_some();
         if !logged && !status.is_some_and(ExitStatus::is_program_error) && self.was_announced(death)
         {
@@ -184,7 +190,7 @@ impl Judge<'_> {
         self.add(Crash { kind, event: format!("{service} on {node} {ended}"), ..crash }, *at);
     }
 
-    /// Keeps a death under a disk fault if it was no orderly exit, such as one by SIGSEGV.
+    /// Keeps a death under a disk fault if it was no orderly exit, such as one by SIGABRT.
     fn excused_death(&mut self, Death { node, service, status, at, seen_ns, .. }: &Death) {
         let Some(status) = status.filter(|status| status.is_program_error()) else { return };
         let during = Span { from_ns: at.from_ns.saturating_sub(LAST_WORDS_NS), to_ns: *seen_ns };
@@ -199,7 +205,7 @@ impl Judge<'_> {
     /// Judges the nodes that were not ready after a restart, unless a death explains it. Any other
     /// node that is not ready at the end is a matter of [`crate::Recovery`].
     fn unready_nodes(&mut self, record: &RunRecord) {
-        let faults = self.faults;
+        let excuses = self.excuses;
         let size = self.plan.cluster.nodes.len();
         // A node may be waiting for a quorum, as its vendor intends.
         let has_quorum = size <= 1 || record.not_recovered.len() * 2 < size;
@@ -210,14 +216,13 @@ impl Judge<'_> {
             if self.result.found.iter().any(|crash| crash.node == node) {
                 continue;
             }
-            let failed = faults.stopping(node).rfind(|injection| failed_on(injection, node));
-            let is_excused = faults.stopping(node).any(|e| excuses_outage(e, node, &record.deaths));
+            let failed = excuses.restarts(node).rfind(|injection| failed_on(injection, node));
+            let is_excused = excuses.explain(Symptom::Outage, node, END);
             match (failed, record.not_recovered.get(node)) {
                 (Some(injection), Some(_)) if has_quorum && !is_excused => {
                     let at = active(injection);
                     let started_ns = injection.heal.map_or(at.from_ns, |heal| heal.time as i64);
-                    let crash =
-                        self.explain(node, "", Span { from_ns: started_ns, to_ns: i64::MAX });
+                    let crash = self.describe(node, "", Span { from_ns: started_ns, ..END }, true);
                     let event = format!(
                         "the store never became ready on {node} {}",
                         self.occasion(injection)
@@ -249,16 +254,15 @@ impl Judge<'_> {
     }
 
     /// Describes a crash by the reports that were logged on a node in an interval, or else by the
-    /// last lines. An excused report can only explain why a node stayed down until the end.
-    fn explain(&mut self, node: &str, service: &str, during: Span) -> Crash {
-        let is_final = during.to_ns == i64::MAX;
+    /// last lines. An excused report is taken only `with_excused`: for what followed it has no excuse.
+    fn describe(&mut self, node: &str, service: &str, during: Span, with_excused: bool) -> Crash {
         let mut scans: Vec<_> =
             self.scans.iter_mut().filter(|scan| scan.log.node == node).collect();
         scans.sort_by_key(|scan| scan.log.file != format!("nodes/{node}/{service}.log"));
         for scan in &mut scans {
             let within = |report: &mut CrashReport| {
                 (during.from_ns..=during.to_ns).contains(&report.written.to_ns)
-                    && (!report.is_excused || is_final)
+                    && (!report.is_excused || with_excused)
             };
             let reports: Vec<_> = scan.reports.extract_if(.., within).collect();
             if let Some(first) = reports.into_iter().next() {
@@ -311,7 +315,7 @@ impl Judge<'_> {
     /// are those after later faults if the node never came up on its other build.
     fn add_failed_restart(&mut self, injection: &Injection, crash: Crash, at: Span) {
         let restart_after = Some(injection.id);
-        let failed_upgrade = (self.faults.stopping(&crash.node))
+        let failed_upgrade = (self.excuses.restarts(&crash.node))
             .find(|step| step.upgrade_step().is_some() && failed_on(step, &crash.node));
         let causes = [injection.id, failed_upgrade.map_or(injection.id, |step| step.id)];
         let same = |other: &Crash| {
@@ -323,27 +327,21 @@ impl Judge<'_> {
     }
 
     fn add(&mut self, crash: Crash, at: Span) {
-        match self.faults.excuse(&crash.node, at) {
-            Excuse::None => self.result.found.push(crash),
-            // A store may give up on a failing disk, but it does not follow a null pointer on purpose.
-            Excuse::Full
-                if crash.is_null_dereference() && self.faults.only_disk_fails(&crash.node, at) =>
-            {
-                self.result.found.push(crash);
-            }
-            Excuse::Full => self.add_excused(crash),
-            Excuse::Possible(Injection { fault, .. }) => {
-                let reason = format!(
-                    "{} {}, which may be a late response to the earlier {fault}",
-                    crash.event,
-                    when(at.to_ns)
-                );
-                let quote = crash.message.map(|message| format!(": {message}")).unwrap_or_default();
-                let gap =
-                    Gap::new(reason + &quote).advice(format!("repeat the run without {fault}"));
-                self.doubt(&crash.node, gap);
-            }
+        let node = &*crash.node;
+        if self.excuses.explain(symptom(crash.status, crash.message.as_deref()), node, at) {
+            return self.add_excused(crash);
         }
+        let Some(Injection { fault, .. }) = self.excuses.cause(Symptom::LateCrash, Some(node), at)
+        else {
+            return self.result.found.push(crash);
+        };
+        let (event, when) = (&crash.event, when(at.to_ns));
+        let reason = format!("{event} {when}, which may be a late response to the earlier {fault}");
+        let quote = crash.message.map(|message| format!(": {message}")).unwrap_or_default();
+        self.doubt(
+            node,
+            Gap::new(reason + &quote).advice(format!("repeat the run without {fault}")),
+        );
     }
 
     fn add_excused(&mut self, crash: Crash) {
@@ -368,12 +366,6 @@ impl Judge<'_> {
 }
 
 impl Crash {
-    fn is_null_dereference(&self) -> bool {
-        self.message
-            .as_ref()
-            .is_some_and(|it| NULL_DEREFERENCES.iter().any(|text| it.contains(text)))
-    }
-
     /// A crash about which nothing but the node is known.
     pub(crate) fn on(node: &str) -> Self {
         Self {
@@ -388,6 +380,16 @@ impl Crash {
             pattern: None,
             lines: Vec::new(),
         }
+    }
+}
+
+/// Tells a memory error from other crashes, by the exit status or the message.
+fn symptom(status: Option<ExitStatus>, message: Option<&str>) -> Symptom {
+    let is_reported = message.is_some_and(|it| MEMORY_ERRORS.iter().any(|text| it.contains(text)));
+    if is_reported || status == Some(SEGMENTATION_FAULT) {
+        Symptom::MemoryError
+    } else {
+        Symptom::Abort
     }
 }
 

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use deposed_core::{CollectedLog, Span};
 use regex::RegexSet;
 
-use super::faults::{Excuse, Faults};
 use super::message::is_banner;
 use crate::LogLine;
+use crate::excuses::{Excuses, Symptom};
 
 /// The most lines of one crash report that are kept.
 const REPORT_LINES_MAX: usize = 200;
@@ -67,7 +67,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    pub(super) fn push(&mut self, line: LogLine, patterns: &Patterns, faults: &Faults) {
+    pub(super) fn push(&mut self, line: LogLine, patterns: &Patterns, excuses: &Excuses) {
         let written = self.log.written(line.number).unwrap_or(UNDATED);
         let due = self.before_deaths.iter_mut().take_while(|(time, _)| *time < written.to_ns);
         for (_, lines) in due {
@@ -86,14 +86,14 @@ impl<'a> Scan<'a> {
         let open = open.filter(|report| {
             !report.is_excused
                 || pattern.is_none()
-                || matches!(faults.excuse(&self.log.node, written), Excuse::Full)
+                || excuses.explain(Symptom::Abort, &self.log.node, written)
         });
         if let Some(report) = open.filter(|report| report.continues_with(&line, written, pattern)) {
             report.lines.push(line.clone());
         } else {
             self.in_report = false;
             if let Some(pattern) = pattern {
-                let is_excused = matches!(faults.excuse(&self.log.node, written), Excuse::Full);
+                let is_excused = excuses.explain(Symptom::Abort, &self.log.node, written);
                 let alike = self.reports.iter().filter(|report| report.is_excused == is_excused);
                 if alike.count() < REPORTS_MAX {
                     let (pattern, lines) = (pattern.clone(), vec![line.clone()]);

@@ -92,6 +92,7 @@ fn only_a_fault_that_stops_a_service_accounts_for_its_death() {
         ("kill:n1 heal:n1", (6.5, 1), "cannot-restart"),
         ("kill:n1 heal:n1 ok:n1", (6.5, 1), "unexpected-exit"),
         ("partition:n2 kill:n1 heal:n1", (4.5, 1), ""),
+        ("jump-5s:n2 kill:n1 heal:n1", (4.5, 1), "cannot-restart"),
     ] {
         Case { script, deaths: &[death], ..Case::default() }.gives(expected);
     }
@@ -102,6 +103,20 @@ fn a_failing_disk_does_not_excuse_a_null_pointer_but_damaged_data_does() {
     let lines = &[(1.0, "panic: runtime error: invalid memory address or nil pointer dereference")];
     Case { script: "disk-full:n1 heal:n1", lines, ..Case::default() }.gives("crash");
     Case { script: "corrupt:n1 heal:n1", lines, ..Case::default() }.gives("");
+    let (script, deaths) = ("disk-full:n1 heal:n1", &[(1.5, 139)]);
+    Case { script, deaths, ..Case::default() }.gives("unexpected-exit");
+    Case { script, deaths, lines: &[(1.4, "panic: EIO")], ..Case::default() }.gives("crash");
+    Case { script, deaths: &[(1.5, 135)], ..Case::default() }.gives("");
+    Case { script: "corrupt:n1 heal:n1", deaths, ..Case::default() }.gives("");
+}
+
+#[test]
+fn a_removal_that_was_never_seen_may_take_effect_later() {
+    let deaths = &[(30.0, 0)];
+    let case = |script| Case { script, deaths, ..Case::default() };
+    case("remove-member:n1 unconfirmed:n1 heal:n1").gives("gap");
+    case("remove-member:n2 unconfirmed:n2 heal:n2").gives("unexpected-exit");
+    case("remove-member:n1 heal:n1").gives("unexpected-exit");
 }
 
 #[test]
@@ -226,8 +241,8 @@ fn an_excused_crash_is_quoted_once_for_each_message() {
     let quoted = crashes.excused_examples.iter().filter_map(|crash| crash.message.as_deref());
     assert_eq!(Vec::from_iter(quoted), ["panic: page 1", "panic: nil pointer"]);
     assert_eq!((crashes.excused, crashes.found.len()), (3, 0));
-    let silent = Case { script, deaths: &[(1.5, 139)], ..Case::default() }.search();
-    assert_eq!(silent.excused_examples[0].event, "db on n1 ended with SIGSEGV");
+    let silent = Case { script, deaths: &[(1.5, 134)], ..Case::default() }.search();
+    assert_eq!(silent.excused_examples[0].event, "db on n1 ended with SIGABRT");
 }
 
 #[test]

@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use deposed_core::DAMAGED;
-use deposed_history::{Call, FaultImpact, Injection};
+use deposed_history::{Call, Injection};
 
 use super::calls::Calls;
 use super::{Doubt, Failure, RecoveryResult, RecoveryState, Subject};
-use crate::crashes::excuses_outage;
+use crate::excuses::{END, Symptom};
 use crate::{Interval, SECOND, is_progress, is_write};
 
 /// The longest time after which a failed read counts as refused, and not as timed out.
@@ -82,7 +82,7 @@ impl<'a> Calls<'a> {
         let share = self.record.load.map_or(0.0, |load| load.processor_share());
         if self.has_death() {
             Some(Doubt::Died)
-        } else if self.has_disk_excuse(node) {
+        } else if self.is_outage_explained(node) {
             Some(Doubt::DiskFault)
         } else if !self.faults.iter().all(Injection::is_healed)
             || !self.record.missing.is_empty()
@@ -121,19 +121,16 @@ impl<'a> Calls<'a> {
     /// since the others may depend on it.
     fn has_death(&self) -> bool {
         let restarted = |node: &String| {
-            let own = self.faults.iter().filter(|fault| fault.nodes.contains(node));
-            let restarts = own.filter(|fault| fault.impact != FaultImpact::None);
+            let restarts = self.excuses.restarts(node);
             restarts.filter_map(|fault| Some(fault.healed?.time as i64)).max().unwrap_or(0)
         };
         self.crashes.found.iter().any(|crash| crash.restart_after.is_some())
             || self.record.deaths.iter().any(|death| death.at.from_ns > restarted(&death.node))
     }
 
-    /// Returns whether disk faults excuse a node or, for `None`, half the nodes or more.
-    fn has_disk_excuse(&self, node: Option<&str>) -> bool {
-        let is_excused = |node: &str| {
-            self.faults.iter().any(|fault| excuses_outage(fault, node, &self.record.deaths))
-        };
+    /// Returns whether faults explain the outage of a node or, for `None`, of half the nodes or more.
+    fn is_outage_explained(&self, node: Option<&str>) -> bool {
+        let is_excused = |node: &str| self.excuses.explain(Symptom::Outage, node, END);
         let nodes = &self.plan.cluster.nodes;
         let excused = nodes.iter().filter(|node| is_excused(&node.name)).count();
         node.map_or(excused > 0 && 2 * excused >= nodes.len(), is_excused)

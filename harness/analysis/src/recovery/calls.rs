@@ -7,7 +7,7 @@ use deposed_core::recovery::ServingNodes;
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, Effect, History, Injection, injections, leadership, stalls};
 
-use crate::{Crashes, Interval, RunRecord, is_progress, is_served, is_write};
+use crate::{Crashes, Excuses, Interval, RunRecord, is_progress, is_served, is_write};
 
 /// How often a node must take its turn with others to be no standby. A failover gives it one turn.
 const TURNS_MIN: usize = 5;
@@ -20,6 +20,7 @@ pub(super) struct Calls<'a> {
     pub(super) crashes: &'a Crashes,
     /// The injections that were not skipped.
     pub(super) faults: Vec<Injection>,
+    pub(super) excuses: Excuses,
     /// The periods in which deposed itself did not run, disjoint and in order.
     pub(super) stalls: Vec<Interval>,
     /// The time at which the last fault had been healed, or zero.
@@ -54,6 +55,7 @@ impl<'a> Calls<'a> {
             history,
             crashes,
             faults,
+            excuses: Excuses::new(plan, record, history, &[]),
             stalls: Interval::union(stalls),
             healed,
             final_start,

@@ -138,7 +138,7 @@ pub enum Doubt {
     /// A process ended, which is judged with the crashes.
     Died,
     /// A fault damaged the data, or failed the disk of a process that has not been restarted since.
-    /// It is correct to refuse service then.
+    /// It is correct to refuse service then, and so it is after a removal that took effect late.
     DiskFault,
     /// A fault may still be active, a client could not start, or records of the run are missing.
     Harness,

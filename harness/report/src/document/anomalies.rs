@@ -40,8 +40,8 @@ pub(super) fn blocks(report: &Report<'_>) -> Vec<Block> {
 fn row(finding: &Finding<'_>) -> [Text; 4] {
     let status = match finding.status {
         Status::Violation => Text::new(Style::Colored(Verdict::Invalid), "violation"),
-        Status::Waived(name) => {
-            Text::new(Style::Colored(Verdict::Unknown), format!("{name} is waived"))
+        Status::Waived(_) => {
+            Text::new(Style::Colored(Verdict::Unknown), finding.status.waiver().unwrap_or_default())
         }
         Status::Permitted => "permitted".into(),
     };

@@ -84,8 +84,8 @@ impl Report<'_> {
             let active = finding.is_loss() || overlaps && !is_restart;
             words += &format!(" {}", text::fault::circumstance(&nearby, active));
         }
-        if let Status::Waived(guarantee) = finding.status {
-            words += &format!("; {guarantee} is waived");
+        if let Some(waiver) = finding.status.waiver() {
+            words += &format!("; {waiver}");
         }
         words
     }
@@ -93,7 +93,7 @@ impl Report<'_> {
     /// Returns a sentence for each kind of anomaly that occurred but is waived.
     pub(crate) fn waived(&self) -> Vec<String> {
         let waived = |finding: &Finding<'_>| {
-            let Status::Waived(guarantee) = finding.status else { return None };
+            let waiver = finding.status.waiver()?;
             let what = match finding.is_loss() && !finding.counts_keys() {
                 true => {
                     let bound = if finding.is_lower_bound { "at least " } else { "" };
@@ -101,7 +101,7 @@ impl Report<'_> {
                 }
                 false => phrase(finding),
             };
-            Some(sentence(&format!("{what}; {guarantee} is waived")))
+            Some(sentence(&format!("{what}; {waiver}")))
         };
         self.findings.iter().filter_map(waived).collect()
     }

@@ -70,6 +70,8 @@ pub enum Remedy {
     /// The store was running and had left the damaged bytes alone, so only they were put right. It
     /// keeps what it has written since.
     Reverted,
+    /// The store was running and had renamed or copied the damaged file, which was left to it.
+    SetAside,
     /// The store was running and had written over the damage, so nothing was changed.
     Nothing,
 }
@@ -384,17 +386,38 @@ impl DamageUndo {
         file.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
 
+    /// Returns whether a file has the damage as it was made.
+    fn has_damage(&self, file: &Path, change: &Change) -> bool {
+        let Ok(found) = fs::symlink_metadata(file) else { return false };
+        match change {
+            Change::Byte { offset, is, .. } => {
+                found.is_file()
+                    && byte_at(file, *offset).is_ok_and(|byte| byte == *is)
+                    && is_page_unchanged(file, &self.old_file(), *offset, *is).unwrap_or(false)
+            }
+            Change::Length { written, is, .. } => {
+                found.len() == *is && found.modified().ok() == Some(*written)
+            }
+            Change::Everything { .. } => false,
+        }
+    }
+
     /// Returns the change if it is still there as it was made.
     fn untouched_change(&self) -> Option<Change> {
         self.change().filter(|change| match change {
-            Change::Byte { file, offset, is, .. } => {
-                fs::symlink_metadata(file).is_ok_and(|found| found.is_file())
-                    && is_page_unchanged(file, &self.old_file(), *offset, *is).unwrap_or(false)
+            Change::Byte { file, .. } | Change::Length { file, .. } => {
+                self.has_damage(file, change)
             }
-            Change::Length { file, written, is, .. } => fs::symlink_metadata(file)
-                .is_ok_and(|found| found.len() == *is && found.modified().ok() == Some(*written)),
             Change::Everything { .. } => false,
         })
+    }
+
+    /// Returns whether any file in the data directory has the damage, whatever its name.
+    fn is_damage_anywhere(&self) -> bool {
+        let (Some(change), Ok(files)) = (self.change(), files_below(&self.data)) else {
+            return false;
+        };
+        files.iter().any(|file| self.has_damage(&self.data.join(file), &change))
     }
 
     /// Takes back the change and nothing else, if it is untouched. The store must be stopped.
@@ -420,6 +443,8 @@ impl DamageUndo {
         } else if self.untouched_change().is_some() {
             run_script(&self.stop)?;
             self.revert().map_err(self.failed("revert the damage to"))
+        } else if self.is_damage_anywhere() {
+            Ok(Remedy::SetAside)
         } else {
             Ok(Remedy::Nothing)
         }
@@ -498,6 +523,7 @@ impl Primitive for Damage {
                 _ if !gone => "the backup has not been removed",
                 Some(Remedy::Restored) => "its original data was restored",
                 Some(Remedy::Reverted) => "the damage was still there, and was put right",
+                Some(Remedy::SetAside) => "it keeps the damaged file under another name",
                 Some(Remedy::Nothing) => "it has written over the damage",
                 None => "the backup is gone",
             }
@@ -527,6 +553,31 @@ mod tests {
         assert_eq!(drawn("*", &["vote"]), files[..3]);
         assert_eq!(drawn("wal/#.log", &["wal/#.log"]), files[..3]);
         assert_eq!(drawn("*", &["vote", "wal/#.log"]).len(), 4);
+    }
+
+    #[test]
+    fn a_damaged_file_that_the_store_has_renamed_is_still_there() {
+        let files = || "log".to_owned();
+        for corruption in
+            [Corruption::Flip { files: files() }, Corruption::Truncate { files: files() }]
+        {
+            let dir = tempfile::tempdir().unwrap();
+            let (data, backup) = (dir.path().join("data"), dir.path().join("backup"));
+            fs::create_dir(&data).unwrap();
+            fs::write(data.join("log"), "12345678").unwrap();
+            let [stop, start, runs] = ["true"; 3].map(String::from);
+            let choice = FileChoice::default();
+            let damage =
+                Damage { data: data.clone(), corruption, choice, seed: 1, stop, start, runs };
+            let Damage { stop, start, runs, .. } = damage.clone();
+            let undo = DamageUndo { data: data.clone(), backup, stop, start, runs };
+            undo.damage(&damage).unwrap();
+            fs::rename(data.join("log"), data.join("log.broken")).unwrap();
+            fs::write(data.join("log"), "12345678").unwrap();
+            assert_eq!(undo.remedy().unwrap(), Remedy::SetAside);
+            fs::remove_file(data.join("log.broken")).unwrap();
+            assert_eq!(undo.remedy().unwrap(), Remedy::Nothing);
+        }
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub(super) fn gaps(assessment: &Assessment<'_>) -> Vec<Gap> {
             "a busy machine may have slowed the store down, so repeat the run on an idle one"
         }
         Some(Doubt::DiskFault) => {
-            "a store may refuse to serve after a disk fault, so repeat the run without one"
+            "a store may refuse to serve after a disk fault or a late removal, so repeat the run without one"
         }
         Some(Doubt::SlowReads) => "if a read only needs longer, raise --op-timeout",
         Some(Doubt::Died | Doubt::Harness) | None => return vec![gap],

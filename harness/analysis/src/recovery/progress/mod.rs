@@ -16,7 +16,6 @@ mod stalls;
 mod tests;
 
 use deposed_checkers::AnomalyKind;
-use deposed_core::FaultFamily;
 use deposed_history::Position;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,8 +23,7 @@ use serde::{Deserialize, Serialize};
 use self::periods::Period;
 use super::calls::Calls;
 use super::{RecoveryResult, RecoveryState, Subject};
-use crate::faults::family;
-use crate::{Interval, MachineLoad, SECOND};
+use crate::{Interval, MachineLoad, SECOND, Symptom};
 
 /// The number of separate lapses of one subject that are more than bad luck.
 const LAPSES_MIN: usize = 2;
@@ -136,13 +134,6 @@ pub(super) fn results(calls: &Calls<'_>) -> Vec<RecoveryResult> {
     results
 }
 
-/// Returns whether the faults of a family are known to leave nothing behind that could hold up a
-/// correct store.
-const fn ends_with_healing(family: FaultFamily) -> bool {
-    use FaultFamily::{Crash, Packets, Partition, Pause, PowerLoss};
-    matches!(family, Partition | Crash | Pause | PowerLoss | Packets)
-}
-
 impl Progress<'_> {
     /// Returns the nanoseconds of an interval in which deposed itself was not stalled.
     fn tested(&self, time: Interval) -> u64 {
@@ -152,12 +143,9 @@ impl Progress<'_> {
     /// Returns the excuse that any kind of lapse can have. `before` is the time from the last
     /// progress to the start of the lapse.
     fn excuse(&self, before: Interval, lasted_ns: u64) -> Option<Excuse> {
-        let Calls { record, faults, .. } = self.calls;
-        let has_aftereffect = faults.iter().any(|fault| {
-            !ends_with_healing(family(fault)) && Interval::of_fault(fault).overlaps(before)
-        });
+        let Calls { record, excuses, .. } = self.calls;
         let share = record.load.map_or(0.0, MachineLoad::least_processor_share);
-        if has_aftereffect {
+        if excuses.cause(Symptom::Stall, None, before).is_some() {
             Some(Excuse::Aftereffect)
         } else if !record.missing.is_empty() {
             Some(Excuse::Harness)

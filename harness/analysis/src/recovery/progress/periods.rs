@@ -6,13 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use deposed_core::{DamageOutcome, FaultFamily};
-use deposed_history::{Effect, FaultImpact, Injection, injections};
+use deposed_history::{Effect, Injection, injections};
 
-use super::ends_with_healing;
-use crate::Interval;
-use crate::faults::family;
 use crate::recovery::calls::Calls;
+use crate::{Interval, Symptom};
 
 /// A part of the load phase in which no fault began or ended, and a majority was healthy.
 pub(super) struct Period<'a> {
@@ -76,30 +73,13 @@ fn end(fault: &Injection) -> u64 {
 
 /// Returns whether a node may be out of service although no fault is active on it.
 fn is_unsound(calls: &Calls<'_>, node: &str, time: Interval) -> bool {
-    let is_earlier = |fault: &&Injection| fault.begin.time <= time.from;
-    let own = calls.faults.iter().filter(|fault| fault.nodes.iter().any(|name| name == node));
-    let own = Vec::from_iter(own.filter(is_earlier));
-    let last_restart = own.iter().filter(|fault| fault.impact != FaultImpact::None);
-    let last_restart = last_restart.max_by_key(|fault| end(fault));
-    let restarted = last_restart.map_or(0, |fault| end(fault));
+    let earlier = calls.excuses.restarts(node).filter(|fault| fault.begin.time <= time.from);
+    let restarted = earlier.map(end).max().unwrap_or(0);
     let has_died = calls.record.deaths.iter().any(|death| {
         death.node == node && (restarted..time.to).contains(&(death.at.from_ns.max(0) as u64))
     });
-    let is_down = last_restart.is_some_and(|fault| {
-        fault.impact == FaultImpact::FailsDisk
-            || fault.failed_restarts().iter().any(|(name, _)| *name == node)
-    });
-    has_died || is_down || own.into_iter().any(may_be_permanent)
-}
-
-/// Returns whether a fault may leave its nodes damaged, or outside the cluster, for good.
-fn may_be_permanent(fault: &Injection) -> bool {
-    match family(fault) {
-        _ if fault.impact == FaultImpact::CorruptsData => (fault.nodes.iter())
-            .any(|node| !DamageOutcome::of(fault, node).is_some_and(DamageOutcome::ends_damage)),
-        FaultFamily::Clock | FaultFamily::Upgrade | FaultFamily::Membership => false,
-        FaultFamily::Disk => fault.impact == FaultImpact::Stops,
-        FaultFamily::Operation => fault.impact != FaultImpact::None,
-        other => !ends_with_healing(other),
-    }
+    let start = Interval { to: time.from, ..time };
+    has_died
+        || calls.excuses.explain(Symptom::Outage, node, start)
+        || calls.excuses.explain(Symptom::Unhealthy, node, start)
 }

@@ -1,0 +1,319 @@
+//! The rules on what each kind of fault explains.
+//!
+//! A fault *begins*, later its *healing* starts, and it is *healed* once its nodes are ready again.
+//! Its nodes are its *own*. Some faults match several rows.
+//!
+//! | a fault that | explains | on nodes | from its beginning until |
+//! |---|---|---|---|
+//! | restarts the store | `Kill` | own | healed |
+//! | stops the store | `Exit` | own | healing |
+//! | fails a disk | `Abort` | own | 2 s after healed |
+//! | | `Outage` | own | the store's process ends |
+//! | damages data | `Abort`, `MemoryError` | own | 2 s after healed |
+//! | and the store ran on it | `Damage` | all | healed |
+//! | | `WrongContents` | all | the end |
+//! | and the damage was kept | `LateCrash`, `Outage` | own | the end |
+//! | | `Damage` | all | the end |
+//! | wipes a node before its peers hold the data | `Amnesia` | all | the end |
+//! | removes a member | `Abort`, `MemoryError` | own | healing |
+//! | asked for a removal that it never saw | `LateCrash`, `Outage` | own | the end |
+//! | puts clocks beyond their declared bounds | `Abort` | all | 2 s after healed |
+//! | | `WrongClock` | all | the offset and the recovery time after healed |
+//! | restarts a leader, or is followed by a failover or a loss | `Rollback` | all | the recovery time after healed |
+//! | disturbs peers: any but a clock fault or an operation | `FailedStart` | all | healing |
+//! | | `FailedJoin` | all | healed |
+//! | may leave something behind | `Stall` | all | healed |
+//! | was followed by a failed restart | `Unhealthy` | own | the next restart |
+//! | is disruptive, and of an unknown kind | `Unhealthy` | own | the end |
+//!
+//! The lease checker also runs on histories without a plan, so the rule on when a lease cannot expire
+//! is in [`deposed_history::leaderless`].
+
+use deposed_core::plan::Plan;
+use deposed_core::{
+    DamageOutcome, Death, FaultFamily, MEMBERSHIP_FAULT, Span, damages_data, wrong_times,
+};
+use deposed_history::{
+    Effect, FaultImpact, History, Injection, Leadership, Moment, Outcome, Value, failovers,
+    leadership, polls_during,
+};
+
+use super::symptom::Symptom;
+use crate::faults::family;
+use crate::interval::Interval;
+use crate::leadership::acknowledged_writes;
+use crate::record::RunRecord;
+use crate::run::Check;
+
+/// The time that a store may take to notice a fault, or to pass a write on.
+const NOTICE_NS: i64 = 2_000_000_000;
+const THE_END: i64 = i64::MAX;
+
+/// One symptom that a fault explains.
+#[derive(Debug)]
+pub(super) struct Excuse {
+    symptom: Symptom,
+    /// `None` stands for all nodes.
+    node: Option<String>,
+    time: Span,
+}
+
+impl Excuse {
+    pub(super) fn covers(&self, symptom: Symptom, node: Option<&str>, during: Span) -> bool {
+        let is_on_node = self.node.as_deref().zip(node).is_none_or(|(own, asked)| own == asked);
+        self.symptom == symptom && is_on_node && self.time.overlaps(during)
+    }
+}
+
+/// The facts of a run on which the rules depend.
+pub(super) struct Rules<'a> {
+    plan: &'a Plan,
+    deaths: &'a [Death],
+    history: &'a History,
+    faults: &'a [Injection],
+    polls: Vec<Leadership>,
+    /// The times at which the store changed its leader, or lost a write that it had just taken.
+    signs_of_rollback: Vec<Span>,
+}
+
+/// Symptoms, each with the time until which a fault explains it.
+type Until = Vec<(Symptom, i64)>;
+
+impl<'a> Rules<'a> {
+    pub(super) fn new(
+        plan: &'a Plan,
+        record: &'a RunRecord,
+        history: &'a History,
+        checks: &[Check],
+        faults: &'a [Injection],
+    ) -> Self {
+        let polls = leadership(history);
+        let mut signs_of_rollback = losses(history, checks);
+        signs_of_rollback.extend(changes_of_leader(history, &polls));
+        Self { plan, deaths: &record.deaths, history, faults, polls, signs_of_rollback }
+    }
+
+    pub(super) fn excuses_of(&self, fault: &Injection) -> Vec<Excuse> {
+        let from_ns = fault.begin.time as i64;
+        let mut excuses = Vec::new();
+        for (symptom, to_ns) in self.on_all_nodes(fault) {
+            excuses.push(Excuse { symptom, node: None, time: Span { from_ns, to_ns } });
+        }
+        for node in &fault.nodes {
+            for (symptom, to_ns) in self.on_own_node(fault, node) {
+                let node = Some(node.clone());
+                excuses.push(Excuse { symptom, node, time: Span { from_ns, to_ns } });
+            }
+        }
+        excuses
+    }
+
+    fn on_own_node(&self, fault: &Injection, node: &str) -> Until {
+        use Symptom::{Abort, Exit, Kill, LateCrash, MemoryError, Outage, Unhealthy};
+        let (healing, healed) = (time(fault.heal), time(fault.healed));
+        let noticed = healed.saturating_add(NOTICE_NS);
+        let mut until = match fault.impact {
+            FaultImpact::None => Vec::new(),
+            FaultImpact::Restarts => vec![(Kill, healed)],
+            FaultImpact::Stops => vec![(Kill, healed), (Exit, healing)],
+            // A store may give up on a failing disk, but it does not follow a null pointer on purpose.
+            FaultImpact::FailsDisk => {
+                vec![(Kill, healed), (Abort, noticed), (Outage, self.next_death(fault, node))]
+            }
+            FaultImpact::CorruptsData => {
+                vec![(Kill, healed), (Abort, noticed), (MemoryError, noticed)]
+            }
+        };
+        let is_removal = fault.fault == MEMBERSHIP_FAULT;
+        if is_removal && fault.effect() == Effect::Proven {
+            // Whatever ends a node that has been removed does the cluster no harm.
+            until.extend([(Abort, healing), (MemoryError, healing)]);
+        } else if is_removal || is_damage_left(fault, node) {
+            until.extend([(LateCrash, THE_END), (Outage, THE_END)]);
+        }
+        if failed_on(fault, node) {
+            until.push((Unhealthy, self.next_restart(fault, node)));
+        }
+        let is_unknown = match family(fault) {
+            FaultFamily::Operation => fault.impact != FaultImpact::None,
+            family => family == FaultFamily::Other,
+        };
+        if is_unknown {
+            until.push((Unhealthy, THE_END));
+        }
+        until
+    }
+
+    fn on_all_nodes(&self, fault: &Injection) -> Until {
+        use FaultFamily::{Clock, Crash, Operation, Packets, Partition, Pause, PowerLoss};
+        let (healing, healed) = (time(fault.heal), time(fault.healed));
+        let recovered = healed.saturating_add(self.recovery_ns());
+        let mut until = Vec::new();
+        if fault.impact != FaultImpact::None || !matches!(family(fault), Clock | Operation) {
+            until.extend([(Symptom::FailedStart, healing), (Symptom::FailedJoin, healed)]);
+        }
+        if !matches!(family(fault), Partition | Crash | Pause | PowerLoss | Packets) {
+            until.push((Symptom::Stall, healed));
+        }
+        if self.may_restart_leader(fault) || self.is_followed_by_sign_of_rollback(fault) {
+            until.push((Symptom::Rollback, recovered));
+        }
+        if damages_data(fault) && self.ran_on_damage(fault) {
+            let is_left = fault.nodes.iter().any(|node| is_damage_left(fault, node));
+            until.push((Symptom::Damage, if is_left { THE_END } else { healed }));
+            // Wrong contents stay until someone looks at them.
+            until.push((Symptom::WrongContents, THE_END));
+            if is_hasty_wipe(fault) {
+                until.push((Symptom::Amnesia, THE_END));
+            }
+        }
+        if let Some(offset_ns) = self.excessive_clock_offset(fault) {
+            until.push((Symptom::Abort, healed.saturating_add(NOTICE_NS)));
+            // Deadlines and timestamps that the wrong clock gave outlast it by its offset.
+            until.push((Symptom::WrongClock, recovered.saturating_add(offset_ns)));
+        }
+        until
+    }
+
+    fn recovery_ns(&self) -> i64 {
+        self.plan.limits.recovery_time().as_nanos() as i64
+    }
+
+    /// Returns the time until which the process that met a failing disk is known to have lived.
+    fn next_death(&self, fault: &Injection, node: &str) -> i64 {
+        // A store can die of a call that fails before the fault is recorded as applied.
+        let since = time(if fault.hits().is_empty() { fault.applied } else { Some(fault.begin) });
+        let later = self.deaths.iter().filter(|it| it.node == node && it.at.to_ns >= since);
+        later.map(|death| death.at.to_ns).min().unwrap_or(THE_END)
+    }
+
+    /// Returns the beginning of the next fault that restarts the store on a node.
+    fn next_restart(&self, fault: &Injection, node: &str) -> i64 {
+        let next = self.faults.iter().find(|other| {
+            other.impact != FaultImpact::None
+                && other.nodes.iter().any(|name| name == node)
+                && time(other.healed) > time(fault.healed)
+        });
+        time(next.map(|next| next.begin))
+    }
+
+    /// Returns whether a fault restarted the store on nodes that are not known to have followed.
+    fn may_restart_leader(&self, fault: &Injection) -> bool {
+        let Interval { from, to } = Interval::of_fault(fault);
+        let polls = polls_during(&self.polls, from, to);
+        let is_led_elsewhere = |poll: &Leadership| {
+            !poll.leaders.is_empty()
+                && poll.leaders.iter().all(|it| !fault.nodes.contains(&it.node))
+        };
+        fault.impact != FaultImpact::None
+            && (polls.is_empty() || !polls.iter().all(is_led_elsewhere))
+    }
+
+    /// Returns whether there is such a sign during a fault, or in the recovery from it and before
+    /// the next fault.
+    fn is_followed_by_sign_of_rollback(&self, fault: &Injection) -> bool {
+        let Span { from_ns, to_ns: healed } = active(fault);
+        let next = self.faults.iter().find(|other| other.begin.time as i64 > healed);
+        let to_ns = healed.saturating_add(self.recovery_ns()).min(time(next.map(|it| it.begin)));
+        // A sign that reaches into the next fault is that one's.
+        let is_own =
+            |sign: &Span| from_ns <= sign.to_ns && (sign.from_ns <= healed || sign.to_ns <= to_ns);
+        self.signs_of_rollback.iter().any(is_own)
+    }
+
+    /// Returns false if the store gave up on the damage before it had served anyone.
+    fn ran_on_damage(&self, fault: &Injection) -> bool {
+        let gave_up = |node: &String| {
+            let outcome = DamageOutcome::of(fault, node);
+            matches!(outcome, Some(DamageOutcome::Refused | DamageOutcome::Untried))
+        };
+        if !fault.nodes.iter().all(gave_up) {
+            return true;
+        }
+        let Some((from, to)) = fault.applied.zip(fault.heal) else { return false };
+        self.history.calls().iter().any(|call| {
+            let node = self.history.op(call.invocation()).node();
+            (from.position..to.position).contains(&call.invocation())
+                && call.outcome() == Outcome::Ok
+                && fault.nodes.iter().any(|name| Some(&**name) == node)
+        })
+    }
+
+    /// Returns the greatest offset between two clocks during a clock fault, in nanoseconds, if that
+    /// or the rate of a clock exceeds a bound that the system declares.
+    fn excessive_clock_offset(&self, fault: &Injection) -> Option<i64> {
+        let motions = fault.choice.get("motions")?;
+        let mut together = self.faults.to_vec();
+        together.retain(|other| active(other).overlaps(active(fault)));
+        let end_ns = self.history.op(self.history.last_position()).time();
+        // The clocks of the clients are right.
+        let (mut behind, mut ahead) = (0, 0);
+        for wrong in wrong_times(&together, end_ns).values().flatten() {
+            (behind, ahead) = (wrong.ahead_min_ns.min(behind), wrong.ahead_max_ns.max(ahead));
+        }
+        let offset_ns = ahead.saturating_sub(behind);
+        let rate = |node: &String| match *motions.get(node)?.get("rate_ppm")? {
+            Value::Int(ppm) => Some(ppm as f64),
+            Value::Float(ppm) => Some(ppm),
+            _ => None,
+        };
+        let drift = fault.nodes.iter().filter_map(rate).fold(0.0, |max, ppm| ppm.abs().max(max));
+
+        let bounds = &self.plan.system.guarantees;
+        let exceeds = |value: f64, bound: f64| bound > 0.0 && value > bound;
+        let is_excessive = exceeds(offset_ns as f64 / 1e6, bounds.clock_error_ms as f64)
+            || exceeds(drift / 1e6, bounds.clock_drift);
+        is_excessive.then_some(offset_ns)
+    }
+}
+
+/// Returns the times of the failovers that polls show, or else the primaries that replies name.
+fn changes_of_leader(history: &History, polls: &[Leadership]) -> Vec<Span> {
+    let span = |from, to| Span::from(Interval { from, to });
+    if !polls.is_empty() {
+        return failovers(history).iter().map(|it| span(it.earliest, it.time)).collect();
+    }
+    let mut writes = acknowledged_writes(history);
+    writes.retain(|write| write.primary.is_some());
+    let changes = writes.windows(2).filter(|two| two[0].node != two[1].node);
+    changes.map(|two| span(two[1].time.from, two[1].time.to)).collect()
+}
+
+/// Returns, for each write that a checker found lost, the time in which it was fresh.
+fn losses(history: &History, checks: &[Check]) -> Vec<Span> {
+    let mut writes = Vec::new();
+    for Check { analysis, .. } in checks {
+        writes.extend(analysis.figures.lost_writes.iter().copied());
+        let losses = analysis.anomalies.iter().filter(|anomaly| anomaly.kind.is_loss());
+        writes.extend(losses.filter_map(|loss| loss.witness.first()));
+    }
+    let acknowledged = writes.into_iter().filter_map(|at| Interval::of_event(history, at));
+    let fresh = |at: Interval| Span { from_ns: at.to as i64, to_ns: at.to as i64 + NOTICE_NS };
+    acknowledged.map(fresh).collect()
+}
+
+/// Returns whether a fault damaged the data of a node, and was not seen to be undone or repaired.
+fn is_damage_left(fault: &Injection, node: &str) -> bool {
+    damages_data(fault) && !DamageOutcome::of(fault, node).is_some_and(DamageOutcome::ends_damage)
+}
+
+/// Returns whether a fault started a node on an empty disk without waiting for its peers.
+fn is_hasty_wipe(fault: &Injection) -> bool {
+    fault.choice.get("corruption").and_then(Value::as_str) == Some("wipe")
+        && fault.choice.get("waits") == Some(&Value::Bool(false))
+}
+
+/// Returns the time from the beginning of a fault until its nodes were ready again.
+pub(crate) fn active(fault: &Injection) -> Span {
+    Interval::of_fault(fault).into()
+}
+
+/// Returns whether the store did not become ready on `node` after a fault, with no other one active.
+pub(crate) fn failed_on(fault: &Injection, node: &str) -> bool {
+    fault.failed_restarts().iter().any(|(name, _)| *name == node)
+}
+
+/// Returns the time of a step of a fault. One that the run never reached lies at infinity.
+pub(crate) fn time(moment: Option<Moment>) -> i64 {
+    moment.map_or(THE_END, |moment| moment.time as i64)
+}

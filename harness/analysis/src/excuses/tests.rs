@@ -1,0 +1,129 @@
+use deposed_checkers::AnomalyKind::{
+    LeaseCutShort, LeaseOverlap, LostAckedWrite, LostElement, ReadOfUnwrittenValue, StaleRead,
+    Transactional, UnexpectedElement,
+};
+use deposed_checkers::{Analysis, Anomaly, AnomalyKind, Verdict};
+
+use super::*;
+use crate::script::{NO_CRASHES, history};
+use crate::{Assessment, Interval, Run, SECOND, Status};
+
+/// Assesses a run in which the calls through `n2` witness an anomaly.
+fn assess<T>(
+    script: &str,
+    kind: AnomalyKind,
+    setting: &str,
+    read: impl Fn(&Assessment<'_>) -> T,
+) -> T {
+    let (history, mut plan) = (history(script), Plan::default());
+    plan.system.guarantees.apply(setting).unwrap();
+    let calls = history.calls().iter().map(|call| call.invocation());
+    let witness = calls.filter(|&at| history.op(at).node() == Some("n2")).collect();
+    let (summary, sentences, edges) = Default::default();
+    let anomaly = Anomaly { kind, key: None, summary, sentences, witness, edges };
+    let analysis = Analysis::from_findings("workload", "", vec![anomaly], vec![]);
+    let (checks, record) = (&[Check { analysis, elapsed_ms: 0 }], &RunRecord::default());
+    let run = Run { plan: &plan, record, history: &history, crashes: &NO_CRASHES, checks };
+    read(&Assessment::new(run))
+}
+
+/// Returns whether the anomaly is waived. It is reported in any case, and decides the verdict if not.
+fn is_waived(script: &str, kind: AnomalyKind, setting: &str) -> bool {
+    assess(script, kind, setting, |run| {
+        let is_waived = matches!(run.findings[0].status, Status::Waived(_));
+        assert_eq!(run.verdict() == Verdict::Invalid, !is_waived, "{script}");
+        is_waived
+    })
+}
+
+#[test]
+fn durability_waives_only_what_a_rollback_with_a_cause_explains() {
+    let long_after = format!("kill:n1 heal:n1 {}ok:n2", "ok:n1 ".repeat(100));
+    for (script, kind, expected) in [
+        ("ok:n2 kill:n1 heal:n1 ok:n2", LostAckedWrite, true),
+        ("ok:n2 kill:n1 heal:n1 ok:n2", LeaseCutShort, true),
+        ("ok:n2 kill:n1 heal:n1 ok:n2", Transactional("G1a"), false),
+        ("ok:n2 kill:n1 heal:n1 ok:n2", ReadOfUnwrittenValue, false),
+        ("ok:n2 ok:n2 kill:n1 heal:n1", Transactional("G2-item"), false),
+        (&long_after, StaleRead, false),
+        // A partition loses nothing by itself.
+        ("partition:n2 ok:n2 heal:n2", StaleRead, false),
+        ("lead:n1 partition:n2 ok:n2 heal:n2", StaleRead, false),
+        ("lead:n1 partition:n1 lead:n3 heal:n1 ok:n2 ok:n2", Transactional("G2-item"), true),
+        ("partition:n2 ok-write:n2 heal:n2 ok:n2", LostAckedWrite, true),
+        // Nor does the restart of a follower, and a later fault's failover is not its doing.
+        ("lead:n1 kill:n2 heal:n2 ok:n2", StaleRead, false),
+        ("lead:n1 kill:n1 heal:n1 ok:n2", StaleRead, true),
+        ("lead:n1 partition:n2 ok:n2 heal:n2 kill:n1 lead:n3 heal:n1", StaleRead, false),
+    ] {
+        assert!(!is_waived(script, kind.clone(), "durability=true"), "{script}");
+        assert_eq!(is_waived(script, kind, "durability=false"), expected, "{script}");
+    }
+}
+
+#[test]
+fn only_what_can_follow_from_damage_counts_against_it_and_is_waived_with_it() {
+    for (script, kind, follows) in [
+        ("corrupt:n1 ok:n2 reverted:n1", StaleRead, true),
+        ("corrupt:n1 kept:n1 ok:n2", StaleRead, true),
+        ("corrupt:n1 caught-up:n1 ok:n2", UnexpectedElement, true),
+        ("corrupt:n1 ok:n1 refused:n1 ok:n2", UnexpectedElement, true),
+        ("corrupt:n1 refused:n1 ok:n2", UnexpectedElement, false),
+        ("corrupt:n1 caught-up:n1 ok:n2", StaleRead, false),
+        ("ok:n2 corrupt:n1 kept:n1 ok:n1", UnexpectedElement, false),
+    ] {
+        let standing = assess(script, kind.clone(), "damage=true", |run| {
+            let row = run.guarantees.iter().find(|row| row.guarantee == Guarantee::Damage);
+            row.unwrap().standing.as_str()
+        });
+        assert_eq!(standing == "violated", follows, "{script}");
+        assert!(!is_waived(script, kind.clone(), "damage=true"), "{script}");
+        assert_eq!(is_waived(script, kind, "damage=false"), follows, "{script}");
+    }
+}
+
+#[test]
+fn a_wipe_that_does_not_wait_for_the_peers_explains_a_loss_unless_the_store_survives_amnesia() {
+    for (wipe, kind, promise, expected) in [
+        ("wipe-at-once", LostElement, "survives_amnesia=false", true),
+        ("wipe-at-once", LostElement, "survives_amnesia=true", false),
+        ("wipe-at-once", UnexpectedElement, "survives_amnesia=false", false),
+        ("corrupt", LostElement, "survives_amnesia=false", false),
+    ] {
+        let script = format!("ok-write:n2 {wipe}:n1 caught-up:n1 ok:n2");
+        assert_eq!(is_waived(&script, kind, promise), expected, "{script} {promise}");
+    }
+}
+
+#[test]
+fn only_a_clock_beyond_a_declared_bound_explains_anomalies() {
+    let long_after = format!("jump-5s:n1 heal:n1 {}ok:n2", "ok:n1 ".repeat(11));
+    for (script, kind, bound, expected) in [
+        ("jump-5s:n1 ok:n2 heal:n1", LeaseOverlap, "clock_error=1s", true),
+        ("jump-5s:n1 ok:n2 heal:n1", StaleRead, "clock_error=1s", true),
+        ("jump-5s:n1 ok:n2 heal:n1", UnexpectedElement, "clock_error=1s", false),
+        ("jump-5s:n1 ok:n2 heal:n1", LeaseOverlap, "clock_error=5s", false),
+        ("jump-5s:n1 ok:n2 heal:n1", LeaseOverlap, "lease=true", false),
+        ("jump-5s:n1 ok:n2 heal:n1", LeaseOverlap, "clock_drift=1%", false),
+        ("drift-2%:n1 ok:n2 heal:n1", LeaseOverlap, "clock_drift=1%", true),
+        ("drift-2%:n1 ok:n2 heal:n1", LeaseOverlap, "clock_drift=2%", false),
+        ("ok:n2 jump-5s:n1 heal:n1", LeaseOverlap, "clock_error=1s", false),
+        (&long_after, LeaseOverlap, "clock_error=1s", false),
+    ] {
+        assert_eq!(is_waived(script, kind, bound), expected, "{script} {bound}");
+    }
+}
+
+#[test]
+fn a_period_is_excused_for_the_guarantees_whose_violation_would_not_count() {
+    let during = Interval { from: SECOND, to: 2 * SECOND };
+    for (script, guarantee, expected) in [
+        ("jump-5s:n1 ok:n2", Guarantee::MutualExclusion, true),
+        ("disk-full:n1 ok:n2", Guarantee::NoCrash, true),
+        ("disk-full:n1 ok:n2", Guarantee::Durability, false),
+        ("kill:n1 ok:n2", Guarantee::NoCrash, false),
+    ] {
+        let is_excused = |run: &Assessment<'_>| run.excuses.excused(guarantee, during).is_some();
+        assert_eq!(assess(script, StaleRead, "clock_error=1s", is_excused), expected, "{script}");
+    }
+}
