@@ -8,7 +8,12 @@
 //! the key by 5 s shows a `lease-cut-short`. With a tolerance of 1 s, a read that finds it after 8 s
 //! shows a `lease-outlived`; had a partition lasted from 4 s to 10 s, that would be after 16 s.
 
-use deposed_history::{History, Leaderless, Outcome, Position, ValueRef, leaderless};
+use std::collections::BTreeSet;
+
+use deposed_history::fencing::final_phase;
+use deposed_history::{
+    History, Injection, Leaderless, Outcome, Position, ValueRef, injections, leaderless,
+};
 
 use super::by_value::ByValue;
 use super::{LISTED_MAX, is_f, verify};
@@ -16,7 +21,8 @@ use crate::analysis::introduction;
 use crate::budget::Reservation;
 use crate::prefix::{Checked, PrefixViolation, with_prefix};
 use crate::{
-    Analysis, Anomaly, AnomalyKind, Budget, Checker, Distribution, Exhausted, Figures, Undecided,
+    Analysis, Anomaly, AnomalyKind, Budget, Challenges, Checker, Distribution, Exhausted, Figures,
+    Guarantee, Undecided,
 };
 
 /// Checks `put-leased [key, {lease_ms}]`, which returns the granted length, and `read [key,
@@ -78,6 +84,15 @@ impl Lease {
         }
         Some(due_ns)
     }
+
+    /// Returns whether the lease ran under a fault. `deadline_ns` is the time after which a key that
+    /// remained would have convicted the store.
+    fn ran_under(&self, fault: &Injection, deadline_ns: u64) -> bool {
+        let healed_ns = fault.healed.map_or(u64::MAX, |healed| healed.time);
+        // A lease that a wrong clock has prolonged ends as soon as the clock is right again.
+        let is_decided = fault.fault != "clock" || deadline_ns <= healed_ns;
+        is_decided && fault.begin.time <= self.latest_ns && self.acknowledged_ns <= healed_ns
+    }
 }
 
 /// The operations on one key.
@@ -106,6 +121,39 @@ impl Checker for LeaseExpiry {
 const BYTES_PER_READ: u64 = 2 * size_of::<Read>() as u64;
 
 impl LeaseExpiry {
+    /// Returns the time after the end of its lease for which clients must keep reading a key that
+    /// remains, in nanoseconds. A lease that faults extend further challenges nothing.
+    pub const fn patience_ns(self) -> u64 {
+        self.late_max_ns.saturating_mul(4)
+    }
+
+    /// Returns the faults under which a lease ran whose key was read before and after its end, and
+    /// would still have been read when nothing excused it any longer.
+    fn challenges<'k>(
+        self,
+        history: &History,
+        keys: impl Iterator<Item = &'k Key>,
+        elections: &[Leaderless],
+    ) -> Challenges {
+        let load_end_ns =
+            history.op(final_phase(history).unwrap_or(history.last_position())).time();
+        let (faults, mut challenging) = (injections(history), BTreeSet::new());
+        for key in keys.filter(|key| key.puts == 1) {
+            let Some(lease) = key.lease else { continue };
+            let Some(due_ns) = lease.due_ns(self.late_max_ns, elections) else { continue };
+            let deadline_ns = due_ns.saturating_add(self.late_max_ns);
+            let last_read_ns = lease.latest_ns.saturating_add(self.patience_ns()).min(load_end_ns);
+            let was_seen = |present| key.reads.iter().any(|read| read.present == present);
+            if deadline_ns < last_read_ns && was_seen(true) && was_seen(false) {
+                let own = faults.iter().filter(|fault| lease.ran_under(fault, deadline_ns));
+                challenging.extend(own.map(|fault| fault.id));
+            }
+        }
+        let missing =
+            "no lease was seen to end under it with enough calm to tell a late end".into();
+        Challenges { injections: challenging, missing }
+    }
+
     fn analyze(&self, history: &History, budget: &Budget) -> Result<Analysis, Exhausted> {
         if !history.is_timed() {
             let why = "events have no timestamps, so lease expiry cannot be checked";
@@ -165,9 +213,13 @@ impl LeaseExpiry {
         let summary =
             format!("{leases} leases, {conclusive} of them with a conclusive read after their end");
         let counts = [("leases", leases), ("looked_at_after_their_end", conclusive)];
+        let all = keys.iter().map(|(_, key)| key);
+        let challenges = (leases > 0)
+            .then(|| (Guarantee::LeaseExpiry, self.challenges(history, all, &elections)));
         let figures = Figures {
             counts: counts.map(|(name, count)| (name.to_owned(), count)).into(),
             measures: [("lease_outlived".to_owned(), Distribution::of(&outlived))].into(),
+            challenges: challenges.into_iter().collect(),
             ..Figures::default()
         };
         let analysis = Analysis {

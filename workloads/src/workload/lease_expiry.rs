@@ -22,7 +22,7 @@ const LEASE_MS: WorkloadOption = option("lease-ms", 3000, 1, "Requested length o
 /// The time for which a key may outlive its lease. Stores collect expired leases periodically, and a
 /// spontaneous election can restart a lease.
 const MAX_LATE_NS: u64 = 5000 * MS;
-const GIVE_UP_NS: u64 = 4 * MAX_LATE_NS;
+const CHECKER: LeaseExpiry = LeaseExpiry { late_max_ns: MAX_LATE_NS };
 const POLL_NS: u64 = 400 * MS;
 const RETRY_NS: u64 = 200 * MS;
 
@@ -34,7 +34,7 @@ pub(super) const LEASE_EXPIRY: Definition = Definition {
     properties: &[Keyed, LongestTimer(Duration::from_nanos(LEASE_MS.default * MS + MAX_LATE_NS))],
     generators,
     guarantees: |_| vec![Guarantee::LeaseExpiry],
-    checkers: |_| vec![Box::new(LeaseExpiry { late_max_ns: MAX_LATE_NS })],
+    checkers: |_| vec![Box::new(CHECKER)],
 };
 
 fn generators(options: &WorkloadOptions) -> Generators {
@@ -109,7 +109,7 @@ impl Script for Leases {
                 *state = Some((key.clone(), time + lease_ns));
                 lease_ns / 2
             }
-            Some((_, end)) if result.is_nil() || time > end + GIVE_UP_NS => {
+            Some((_, end)) if result.is_nil() || time > end + CHECKER.patience_ns() => {
                 *state = None;
                 RETRY_NS
             }

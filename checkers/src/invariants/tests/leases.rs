@@ -119,6 +119,26 @@ fn faults_may_extend_leases() {
     assert_eq!(with(injection("kill", 200, Effect::Skipped, None), 1700), 1, "nothing was done");
 }
 
+#[test]
+fn a_fault_is_a_challenge_only_if_a_key_that_remained_would_have_convicted() {
+    let is_challenged = |faults: &[Vec<Op>], present| {
+        let reads = [
+            read(500, 510, "a", present),
+            read(1200, 1210, "a", false),
+            read(9000, 9010, "b", false),
+        ];
+        let calls = [put(0, 100, "a", 1000)].into_iter().chain(reads).map(Vec::from);
+        let analysis = analyze(calls.chain(faults.iter().cloned()).collect());
+        !analysis.figures.challenges[&crate::Guarantee::LeaseExpiry].injections.is_empty()
+    };
+    assert!(is_challenged(&[fault("partition", 200, 1000)], true));
+    assert!(!is_challenged(&[fault("partition", 200, 1000)], false), "it was never seen");
+    assert!(!is_challenged(&[fault("partition", 1800, 1900)], true), "it had ended");
+    assert!(!is_challenged(&[fault("partition", 200, 1000), fault("kill", 2000, 3000)], true));
+    assert!(is_challenged(&[fault("clock", 200, 1700)], true));
+    assert!(!is_challenged(&[fault("clock", 200, 1500)], true), "healing would have ended it");
+}
+
 /// Returns whether a key under a lease of 1 s may still be there at a time.
 fn may_remain(at: u64, failover_ms: Option<u64>, mut calls: Vec<Vec<Op>>) -> bool {
     calls.extend([put(0, 100, "a", 1000).to_vec(), read(at, at + 10, "a", true).to_vec()]);

@@ -26,6 +26,7 @@ use crate::service::Service;
 use crate::timeline::Timeline;
 use crate::upgrade::Upgrade;
 pub use exposure::{FailedInjections, Untried};
+pub(crate) use standing::NOT_PROMISED;
 pub use standing::{GuaranteeResult, Standing};
 
 /// The time before and after a finding from which logs are shown.

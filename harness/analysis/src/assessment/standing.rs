@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Gap;
 
+/// What a fault is missing if it excuses the store itself, so that no other of its kind would do.
+pub(crate) const NOT_PROMISED: &str = "the store does not promise it under this fault";
+
 /// One row of a run's table of guarantees. A guarantee that the run does not concern has no row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GuaranteeResult {

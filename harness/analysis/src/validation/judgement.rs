@@ -8,6 +8,7 @@ use deposed_history::Effect;
 use serde::{Deserialize, Serialize};
 
 use super::{Cell, Column, GuaranteeTable, Injected, Row};
+use crate::assessment::NOT_PROMISED;
 use crate::{FindingRecord, Gap, GapCause, GuaranteeResult, Standing};
 
 /// The parts of the table that a validation has to test in order to be `valid`.
@@ -216,7 +217,10 @@ impl TrialResult<'_> {
                 }
                 Standing::Held { missed, .. } | Standing::NotChallenged { missed, .. } => {
                     let why = injections.iter().find_map(|it| missed.get(&it.fault));
-                    Cell::NotChallenged { why: why.cloned() }
+                    match why.cloned() {
+                        why if why.as_deref() == Some(NOT_PROMISED) => Cell::NotApplicable { why },
+                        why => Cell::NotChallenged { why },
+                    }
                 }
                 Standing::NotTested { reason, .. } => {
                     Cell::NotChallenged { why: Some(reason.clone()) }

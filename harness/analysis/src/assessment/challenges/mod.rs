@@ -30,7 +30,7 @@ use self::accesses::{Access, Accesses};
 use self::data::ReadBack;
 pub(crate) use self::situation::hit_nodes;
 use self::situation::{Challenged, SPARED_LEADER, Situation, State, require};
-use super::standing::Standing;
+use super::standing::{NOT_PROMISED, Standing};
 use crate::stale_writes::stale_writes;
 use crate::validation::Column;
 use crate::{Assessment, Gap, Interval, SECOND};
@@ -181,10 +181,24 @@ impl<'a> Scene<'a> {
     /// Rules out the injections under which no store would have been convicted.
     fn could_convict(
         &self,
-        _guarantee: Guarantee,
+        guarantee: Guarantee,
         situation: &Situation<'_>,
         fault: &Injection,
     ) -> Challenged {
+        // An excuse for one node that stops leaves these to be shown by the others.
+        let is_general =
+            matches!(guarantee, Guarantee::NoCrash | Guarantee::Recovery | Guarantee::Progress);
+        match self.assessment.excuses.excused(guarantee, situation.during).filter(|_| !is_general) {
+            None => {}
+            Some(cause) if cause.id != fault.id => return Err("another fault excused the store"),
+            Some(_) if situation.family == FaultFamily::Clock => {
+                return Err("it exceeded the store's bound");
+            }
+            Some(_) => return Err(NOT_PROMISED),
+        }
+        // The checker of leases does not know which node keeps their time.
+        require(guarantee != Guarantee::LeaseExpiry || !situation.spared_leader, SPARED_LEADER)?;
+
         let system = &self.assessment.run.plan.system;
         // A store that declares a bound is excused beyond it. Any other has timers to outrun.
         let least_ns =

@@ -281,6 +281,17 @@ fn a_stall_with_an_excuse_is_a_caveat() {
 }
 
 #[test]
+fn a_leader_that_is_never_replaced_prevents_valid() {
+    for (leader, expected) in [("n1", Verdict::Unknown), ("n2", Verdict::Valid)] {
+        let mut story = Story::new();
+        let leaders = vec![deposed_history::Leader { node: leader.into(), ..Default::default() }];
+        story.push(deposed_history::Leadership { leaders, ..Default::default() }.to_op());
+        let story = story.inject("crash", "n1").refuse(&["n2", "n3"], 20);
+        assert_eq!(story.assess(|run| run.verdict()), expected, "{leader} leads");
+    }
+}
+
+#[test]
 fn a_system_can_waive_progress() {
     let mut story = Story::new().twice(stuck_after_restart);
     story.plan.system.guarantees.apply("progress=false").unwrap();
