@@ -16,9 +16,9 @@ fn main() {
         println!("cargo:rerun-if-changed={}", workspace.join(watched).display());
     }
     let (out, target) = (PathBuf::from(variable("OUT_DIR")), variable("TARGET"));
-    // OUT_DIR is `<profile>/build/<package>/out`, and differs between `cargo build` and
-    // `cargo clippy`. One directory per profile lets them share the compiled agent.
-    let dir = out.ancestors().nth(3).unwrap_or(&out).join("agent-target");
+    // OUT_DIR is `target/<profile>/build/<package>/out`. The agent has a profile of its own, so
+    // release builds, tests and clippy can share one directory and compile it once.
+    let dir = out.ancestors().nth(4).unwrap_or(&out).join("agent-target");
     let built = Command::new(variable("CARGO"))
         .args(["build", "--locked", "--quiet", "--profile", "agent"])
         .args(["--package", "deposed-agent", "--bin", "deposed-agent", "--target", &target])
