@@ -1,15 +1,12 @@
 //! The result of a checker: a verdict and the evidence for it.
 
 use deposed_history::{Call, History, Outcome, Position};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Anomaly, Budget, Exhausted, Figures, Guarantee};
 
 /// A verdict. The variants are ordered so that the worst of several is their maximum.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
     /// The history contains no violation.
@@ -53,7 +50,7 @@ pub(crate) const CHECKER_BUG: &str =
     "this is a bug in the checker, please report it with the history";
 
 /// A part of the history that was not decided.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Undecided {
     /// The key concerned, if the history has keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -112,7 +109,7 @@ impl Undecided {
 }
 
 /// The result of one checker on one history.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Analysis {
     /// The name of the checker.
     pub checker: String,

@@ -1,15 +1,12 @@
 //! An anomaly and its witness.
 
 use deposed_history::Position;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::AnomalyKind;
 
 /// The rule by which one operation must precede another in every legal order.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum EdgeKind {
     /// The first completed before the second was invoked.
@@ -33,7 +30,7 @@ pub enum EdgeKind {
 }
 
 /// An ordering constraint between two operations of a witness, with its explanation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edge {
     /// The position of the earlier operation's invocation.
     pub from: Position,
@@ -46,7 +43,7 @@ pub struct Edge {
 }
 
 /// An anomaly, with the few operations that prove it.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Anomaly {
     /// The kind, which is stored as its name.
     #[serde(rename = "name")]

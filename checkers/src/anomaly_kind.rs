@@ -5,7 +5,6 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Guarantee;
@@ -220,16 +219,6 @@ impl Serialize for AnomalyKind {
 impl<'de> Deserialize<'de> for AnomalyKind {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer).map(Self::from)
-    }
-}
-
-impl JsonSchema for AnomalyKind {
-    fn schema_name() -> std::borrow::Cow<'static, str> {
-        "AnomalyKind".into()
-    }
-
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "description": "The name of an anomaly, such as `stale-read`." })
     }
 }
 

@@ -1,13 +1,12 @@
 //! A distribution of measured values, as reports plot it.
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Larger samples are reduced to this many percentiles.
 const PERCENTILES: usize = 100;
 
 /// A summary of measured durations, in nanoseconds. All fields are zero for an empty sample.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Distribution {
     /// The number of values.

@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use deposed_history::Position;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Anomaly, AnomalyKind, Distribution, Guarantee};
 
 /// Counts and measurements from one checker, for reports and suites.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Figures {
     /// Counts of ordinary events, by name.
@@ -39,7 +38,7 @@ pub struct Figures {
 }
 
 /// The faults during which a checker would have caught a store that lacks a guarantee.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenges {
     /// The ids of their [injections](deposed_history::injections).
     pub injections: BTreeSet<u64>,
@@ -48,7 +47,7 @@ pub struct Challenges {
 }
 
 /// All occurrences of one anomaly.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Occurrences {
     /// The number of occurrences.
@@ -64,7 +63,7 @@ pub struct Occurrences {
 }
 
 /// A period in which two nodes both acted as leader.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DualLeaderWindow {
     /// The start, in nanoseconds since the run began.
     pub from_ns: u64,

@@ -2,16 +2,13 @@
 
 use std::fmt;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The place of an event in a [`History`](crate::History), from 0.
 ///
 /// Positions give the real-time order of events. They differ from [`Op::index`](crate::Op::index),
 /// the number in the file, which is kept when a history is split by key or cut.
-#[derive(
-    Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Position(u32);
 

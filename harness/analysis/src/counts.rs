@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use deposed_history::{Effect, History, Injection, Outcome};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::interval::Interval;
 use crate::upgrade::Upgrade;
 
 /// Operation counts by outcome.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
     /// Operations that took effect.
     pub ok: u64,
@@ -37,7 +36,7 @@ impl Tally {
 }
 
 /// The operation counts of a history.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Counts {
     /// All operations.
     pub total: Tally,

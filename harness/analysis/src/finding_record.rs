@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 
 use deposed_history::Injection;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::findings::{Finding, Status};
 use crate::{Assessment, Impact, Signature};
 
 /// All occurrences in one run that have the same signature.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindingRecord {
     /// The identity.
     pub signature: Signature,
@@ -33,7 +32,7 @@ pub struct FindingRecord {
 }
 
 /// The effect of a recorded finding on the verdict.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
     /// It breaks a guarantee.

@@ -3,11 +3,10 @@
 use std::fmt;
 
 use deposed_checkers::Guarantee;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A reason why a run did not test enough.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
     /// The missing evidence, as one line with no full stop: `n2 never received an operation`.
     pub reason: String,
@@ -21,7 +20,7 @@ pub struct Gap {
 }
 
 /// The origin of a [`Gap`]. It decides whether other runs can make up for the gap.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GapCause {
     /// The run did not do or see enough. Another run can supply the evidence.

@@ -6,7 +6,6 @@ use std::fmt;
 use std::str::FromStr;
 
 use deposed_checkers::{AnomalyKind, Guarantee};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::leadership::acknowledged_writes;
@@ -14,9 +13,7 @@ use crate::recovery::{Recovery, Subject};
 use crate::run::Run;
 
 /// The harm that a finding does to the store's users, the worst first.
-#[derive(
-    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Impact {
     /// A wrong answer, lost data, or two holders of a lock.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::findings::{Finding, Status};
@@ -12,7 +11,7 @@ use crate::statistics::{percentile, round};
 use crate::timeline::Timeline;
 
 /// The summary figures of a run. `None` means that the run did not measure the figure.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Metrics {
     /// The fraction of the load phase outside outages.

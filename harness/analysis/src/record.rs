@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use deposed_core::{CollectedLog, Death};
 use deposed_history::History;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The runner's account of a run, written after the logs are collected.
@@ -52,7 +51,7 @@ impl RunRecord {
 }
 
 /// The way in which a run ended. A failed run cannot be `valid`, but its violations stand.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "how", rename_all = "kebab-case")]
 pub enum Ending {
     /// The run completed its plan.

@@ -6,7 +6,6 @@ use chrono::{DateTime, Utc};
 use deposed_checkers::Verdict;
 use deposed_core::plan::Plan;
 use deposed_history::Coverage;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
@@ -27,7 +26,7 @@ use crate::upgrade::{Upgrade, UpgradeRecord};
 pub const RESULTS_SCHEMA: u32 = 4;
 
 /// The content of `results.json`. With the plan and the history, it suffices to render the reports.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Results {
     /// The schema version.
     pub schema: u32,
@@ -73,7 +72,7 @@ pub struct Results {
 }
 
 /// The fields of the plan that identify a run.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RunName {
     /// The run's id.
     pub id: String,

@@ -3,7 +3,6 @@
 use deposed_checkers::Analysis;
 use deposed_core::plan::Plan;
 use deposed_history::History;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::crashes::Crashes;
@@ -25,7 +24,7 @@ pub struct Run<'a> {
 }
 
 /// One checker's result and running time.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Check {
     /// The result.
     pub analysis: Analysis,

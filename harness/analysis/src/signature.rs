@@ -3,7 +3,6 @@
 use std::fmt;
 
 use deposed_checkers::{AnomalyKind, Guarantee};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -20,9 +19,7 @@ const CALENDAR: [&str; 19] = [
 ///
 /// Workloads, options, seeds and versions are left out, because one defect shows under many of them.
 /// So are the faults, until it is known which of them it needs.
-#[derive(
-    Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Signature {
     /// The system's name.
     pub system: String,
@@ -37,7 +34,6 @@ pub struct Signature {
     pub crash_point: Option<String>,
     /// The families of faults that the finding needs, once the trials of a validation have shown them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(skip)]
     pub needs: Option<Vec<String>>,
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use deposed_history::{Build, Effect, Injection};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::interval::Interval;
@@ -33,7 +32,7 @@ pub struct BuildPeriod {
 }
 
 /// The figures of an upgrade in `results.json`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeRecord {
     /// The version of the new build.
     pub to: String,

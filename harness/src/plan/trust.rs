@@ -7,7 +7,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use deposed_core::BuildChoice;
 use deposed_core::plan::Plan;
 use sha2::{Digest, Sha256};
 
@@ -48,11 +47,6 @@ pub(super) fn remember(plan: &Plan, registry: &Registry) {
     // The copy in the plan is used once the file is gone.
     parts.extend(copy(plan).filter(|_| !registry.systems.contains_key(&plan.system.locator)));
     parts.iter().for_each(mark);
-}
-
-/// Remembers that the user has named a build of the store, so that plans may use it.
-pub(crate) fn trust_build(build: &BuildChoice) {
-    build.path().map(|dir| at("build", dir)).or(build.image().map(image)).iter().for_each(mark);
 }
 
 fn mark(code: &Code) {

@@ -14,7 +14,6 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{History, Op, OpRef, OpType, Position, Process, Value, ValueRef};
@@ -332,7 +331,7 @@ pub fn injections(history: &History) -> Vec<Injection> {
 }
 
 /// Injection counts of one fault.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
     /// Injections started: the sum of `proven`, `skipped` and `indeterminate`.
     pub injected: u64,

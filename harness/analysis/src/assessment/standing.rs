@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use deposed_checkers::{AnomalyKind, Guarantee, Verdict};
 use deposed_history::Injection;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Gap;
@@ -13,7 +12,7 @@ use crate::Gap;
 pub(crate) const NOT_PROMISED: &str = "the store does not promise it under this fault";
 
 /// One row of a run's table of guarantees. A guarantee that the run does not concern has no row.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GuaranteeResult {
     /// The guarantee.
     pub guarantee: Guarantee,
@@ -23,7 +22,7 @@ pub struct GuaranteeResult {
 }
 
 /// The standing of one guarantee in a run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "result", rename_all = "kebab-case")]
 pub enum Standing {
     /// A store without the guarantee would have been caught, and nothing broke it.

@@ -23,7 +23,6 @@ use deposed_core::plan::Plan;
 use deposed_core::{CollectedLog, Death, ExitStatus, Span};
 use deposed_history::{Build, History, Injection, Outcome};
 use regex::RegexSet;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::excuses::{END, Excuses, Symptom, active, failed_on};
@@ -49,7 +48,7 @@ const SEGMENTATION_FAULT: ExitStatus = ExitStatus::Signal(11);
 const LISTED_MAX: usize = 16;
 
 /// A crash, an exit or a failure to restart.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Crash {
     /// `Crash`, `UnexpectedExit` or `CannotRestart`.
     pub kind: AnomalyKind,
@@ -74,7 +73,7 @@ pub struct Crash {
 }
 
 /// The result of the search for crashes.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Crashes {
     /// The first crashes, in order of time.
     pub found: Vec<Crash>,

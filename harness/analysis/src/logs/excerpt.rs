@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use deposed_core::CollectedLog;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::reader::LogLine;
@@ -12,7 +11,7 @@ use super::reader::LogLine;
 const REPEAT_PAUSE_NS: i64 = 3_000_000_000;
 
 /// The lines of a node's log from some interval of the run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogExcerpt {
     /// The node's name.
     pub node: String,

@@ -5,7 +5,6 @@ use std::io::{self, BufRead, Read};
 
 use deposed_core::{CollectedLog, Span, WrongTime, wrong_times};
 use deposed_history::{History, injections};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::timestamp::Timestamp;
@@ -20,7 +19,7 @@ const BUFFERING_NS: i64 = 5_000_000_000;
 const CLOCK_ERROR_NS: i64 = 500_000_000;
 
 /// A line of a log.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {
     /// The line number in the run directory's copy, from 1.
     pub number: u64,

@@ -20,7 +20,6 @@ use std::fmt;
 
 use deposed_core::plan::Plan;
 use deposed_history::{History, Position};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Crashes, Ending, RunRecord};
@@ -31,7 +30,7 @@ pub use progress::{Excuse, Lapse};
 const NAMED_KEYS_MAX: usize = 3;
 
 /// The state of each part of the store after all faults were healed.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Recovery {
     /// One result for each subject that must serve, the widest first. Empty if the run did not
@@ -40,7 +39,7 @@ pub struct Recovery {
 }
 
 /// The state of one subject.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryResult {
     /// The part of the store.
     pub subject: Subject,
@@ -50,7 +49,7 @@ pub struct RecoveryResult {
 
 /// A part of the store's service that worked before, and so must work again. A standby that refuses
 /// clients by design is a subject only if it is not ready.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "of", rename_all = "kebab-case")]
 pub enum Subject {
     /// Any operation through any node.
@@ -93,7 +92,7 @@ pub enum Subject {
 }
 
 /// The state of a [`Subject`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "kebab-case")]
 pub enum RecoveryState {
     /// It served after the last fault.
@@ -114,7 +113,7 @@ pub enum RecoveryState {
 }
 
 /// The failures with which a subject ended the run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// The number of calls that failed. Zero for a node that only failed its readiness check.
     pub attempts: u64,
@@ -129,7 +128,7 @@ pub struct Failure {
 }
 
 /// A reason why a [`Failure`] may not be a defect of the store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Doubt {
     /// The store answers and has its data, but refuses some operations. It may do so on purpose,

@@ -17,7 +17,6 @@ mod tests;
 
 use deposed_checkers::AnomalyKind;
 use deposed_history::Position;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::periods::Period;
@@ -32,7 +31,7 @@ const LAPSES_MIN: usize = 2;
 const PROCESSOR_TIME_SHARE: f64 = 1.0 / 3.0;
 
 /// A time in which the store made no progress although a majority of its nodes was healthy.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lapse {
     /// The start, in nanoseconds since the start of the run.
     pub from_ns: u64,
@@ -49,7 +48,7 @@ pub struct Lapse {
 }
 
 /// A reason why a [`Lapse`] is no violation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Excuse {
     /// It was the only one of its kind without another excuse.
