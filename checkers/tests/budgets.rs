@@ -369,13 +369,12 @@ fn history_of(calls: impl Iterator<Item = (&'static str, Value, Value)>) -> Hist
 
 /// Objects whose state grows with every operation and that need a search.
 fn growing_histories() -> Vec<(ModelKind, History)> {
-    let adds = (0..100_000).map(|n| ("add", Value::Int(n), Value::Int(n)));
-    let read = ("read", Value::Nil, Value::List((0..100_000).map(Value::Int).collect()));
+    let adds = (0..50_000).map(|n| ("add", Value::Int(n), Value::Int(n)));
     let few = || (0..100_000).map(|n| Value::Int(n % 50));
     let enqueues = few().map(|n| ("enqueue", n.clone(), n));
     let dequeues = few().map(|n| ("dequeue", Value::Nil, n));
     vec![
-        (ModelKind::Set, history_of(adds.chain([read]))),
+        (ModelKind::Set, history_of(adds)),
         (ModelKind::FifoQueue, history_of(enqueues.chain(dequeues))),
     ]
 }

@@ -208,7 +208,7 @@ fn two_updates_of_one_version_lose_one() {
         1 invoke [[:r :x nil] [:append :x 2]]
         0 ok [[:r :x nil] [:append :x 1]]
         1 ok [[:r :x nil] [:append :x 2]]";
-    let analysis = expect("repeatable-read", events, &["G2-item", "lost-update"]);
+    let analysis = expect("snapshot-isolation", events, &["G2-item", "lost-update"]);
     assert_eq!(analysis.anomalies.len(), 1);
     let not: Vec<&str> =
         analysis.details["not"].as_array().unwrap().iter().map(|t| t.as_str().unwrap()).collect();
