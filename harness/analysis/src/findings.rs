@@ -8,6 +8,7 @@ use deposed_core::FaultFamily;
 use deposed_core::plan::Plan;
 use deposed_history::{History, Injection, Position};
 
+use crate::excuses::Excuses;
 use crate::faults::acts_as;
 use crate::interval::{Interval, SECOND};
 use crate::run::Run;
@@ -146,6 +147,33 @@ impl<'a> Finding<'a> {
             && !self.guarantees.contains(&Guarantee::Other)
         {
             self.guarantees.push(Guarantee::Other);
+        }
+    }
+
+    /// Relates a violation to the damage that can have caused it, and waives it if each of its
+    /// occurrences has a waiver.
+    pub(crate) fn attribute(&mut self, excuses: &Excuses) {
+        if self.status != Status::Violation || self.spans.is_empty() {
+            return;
+        }
+        // Only some lost writes have a witness, but all have the time of their acknowledgement.
+        let losses = self.times.iter().filter(|_| self.is_loss());
+        let losses = losses.map(|&from| Interval { from, to: u64::MAX });
+        let occurrences = Vec::from_iter(self.spans.iter().copied().chain(losses));
+        self.damage = excuses.damage_behind(self.kind, &occurrences);
+        if self.damage.is_some() && !self.guarantees.contains(&Guarantee::Damage) {
+            self.guarantees.push(Guarantee::Damage);
+        }
+
+        let waivers = Vec::from_iter(occurrences.iter().map(|&at| excuses.waiver(self.kind, at)));
+        match waivers.iter().position(Option::is_none) {
+            None => self.status = waivers[0].map_or(self.status, Status::Waived),
+            // The report shows the first example, which must be a violation.
+            Some(at) if at < self.spans.len() && self.spans.len() == self.examples.len() => {
+                self.spans[..=at].rotate_right(1);
+                self.examples[..=at].rotate_right(1);
+            }
+            Some(_) => {}
         }
     }
 

@@ -9,6 +9,7 @@
 
 mod assessment;
 mod caveats;
+mod checker_result;
 mod checks;
 mod counts;
 mod crashes;
@@ -41,6 +42,7 @@ pub mod validation;
 
 pub use assessment::{Assessment, FailedInjections, GuaranteeResult, Standing, Untried};
 pub use caveats::Caveat;
+pub use checker_result::Check;
 pub use checks::checkers;
 pub use counts::{Counts, Tally};
 pub use crashes::{Crash, Crashes};
@@ -61,7 +63,7 @@ pub use recovery::{
 };
 pub use reply::{reply_field, split};
 pub use results::{RESULTS_SCHEMA, Results, RunName};
-pub use run::{Check, Run};
+pub use run::Run;
 pub use service::{is_progress, is_served, is_write};
 pub use signature::Signature;
 pub use statistics::{percentile, round};

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Assessment;
 use crate::assessment::GuaranteeResult;
+use crate::checker_result::Check;
 use crate::counts::Counts;
 use crate::crashes::Crashes;
 use crate::finding_record::FindingRecord;
@@ -18,7 +19,6 @@ use crate::logs::LogExcerpt;
 use crate::metrics::Metrics;
 use crate::record::Ending;
 use crate::recovery::Recovery;
-use crate::run::Check;
 use crate::signature::short_digest;
 use crate::upgrade::{Upgrade, UpgradeRecord};
 

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use deposed_core::plan::Plan;
 use deposed_core::{Answer, Function};
 use deposed_history::fencing::final_phase;
 use deposed_history::{Call, History, Outcome, Position, stalls};
 
+use crate::checker_result::Check;
 use crate::interval::{Interval, SECOND};
-use crate::run::Run;
 use crate::statistics::percentile;
 
 /// The shortest wait for a write that is an outage.
@@ -46,12 +47,12 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn new(run: &Run<'_>) -> Self {
-        let (history, lost) = (run.history, lost_writes(run));
+    pub(crate) fn new(plan: &Plan, history: &History, checks: &[Check]) -> Self {
+        let lost = lost_writes(checks);
         let (ops, start) = (history.calls(), final_phase(history).unwrap_or(Position::NEVER));
         let (load, finals) = ops.split_at(ops.partition_point(|op| op.invocation() < start));
         let last = load.iter().map(|op| Interval::of_operation(history, op).to).max();
-        let planned = run.plan.limits.time.as_nanos() as u64;
+        let planned = plan.limits.time.as_nanos() as u64;
         // The load outlasts the planned time for a fault's first turn, and while the store recovers.
         let last_start = load.last().map_or(0, |op| Interval::of_operation(history, op).from);
         let load_end = planned.max(last_start);
@@ -104,8 +105,8 @@ impl Service {
 }
 
 /// Returns the invocations of the acknowledged writes that a checker found to be lost.
-pub(crate) fn lost_writes(run: &Run<'_>) -> BTreeSet<Position> {
-    run.checks.iter().flat_map(|check| &check.analysis.figures.lost_writes).copied().collect()
+pub(crate) fn lost_writes(checks: &[Check]) -> BTreeSet<Position> {
+    checks.iter().flat_map(|check| &check.analysis.figures.lost_writes).copied().collect()
 }
 
 /// Returns whether an operation shows that the store takes writes, or `None` if it shows neither.
@@ -169,8 +170,7 @@ pub fn is_write(history: &History, op: &Call) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::RunRecord;
-    use crate::script::{NO_CRASHES, history, plan};
+    use crate::script::{history, plan};
 
     #[test]
     fn a_time_without_writes_is_no_outage() {
@@ -178,9 +178,11 @@ mod tests {
             let (before, meanwhile) = ("ok-write:n1 ".repeat(5), meanwhile.repeat(30));
             let script =
                 format!("{before} refuse-write:n1 {meanwhile} refuse-write:n1 ok-write:n1");
-            let (plan, record, history) = (&plan(), &RunRecord::default(), &history(&script));
-            let run = Run { plan, record, history, crashes: &NO_CRASHES, checks: &[] };
-            Service::new(&run).outages.iter().map(|outage| outage.length() / SECOND).sum::<u64>()
+            Service::new(&plan(), &history(&script), &[])
+                .outages
+                .iter()
+                .map(|outage| outage.length() / SECOND)
+                .sum::<u64>()
         };
         assert_eq!([down("refuse-write:n1 "), down("ok:n1 ")], [63, 0]);
     }

@@ -167,7 +167,7 @@ impl Timeline {
                     group.as_deref(),
                     &polls,
                     &writes,
-                    &lost_writes(run),
+                    &lost_writes(run.checks),
                     service.end,
                 )
             });

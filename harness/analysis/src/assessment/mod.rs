@@ -83,14 +83,14 @@ impl<'a> Assessment<'a> {
         let excuses = Excuses::new(run.plan, run.record, run.history, run.checks);
         for finding in &mut findings {
             finding.narrow(run.plan);
-            excuses.attribute(finding);
+            finding.attribute(&excuses);
         }
         let recovery = Recovery::new(run.plan, run.record, run.history, run.crashes);
         findings.sort_by_cached_key(|it| {
             let status = (it.status != Status::Violation, it.status == Status::Permitted);
             (status, Impact::in_run(it.kind, &run, &recovery))
         });
-        let service = Service::new(&run);
+        let service = Service::new(run.plan, run.history, run.checks);
         let timeline = Timeline::new(&run, &faults, &service);
         let metrics = Metrics::new(&run, &service, &timeline, &findings);
         let mut assessment = Self {

@@ -15,8 +15,8 @@ use deposed_core::Span;
 use deposed_core::plan::Plan;
 use deposed_history::{Effect, FaultImpact, History, Injection, injections};
 
+use crate::checker_result::Check;
 use crate::record::RunRecord;
-use crate::run::Check;
 use rules::{Excuse, Rules};
 pub(crate) use rules::{active, failed_on, time};
 pub use symptom::Symptom;

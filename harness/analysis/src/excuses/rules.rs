@@ -39,11 +39,11 @@ use deposed_history::{
 };
 
 use super::symptom::Symptom;
+use crate::checker_result::Check;
 use crate::faults::family;
 use crate::interval::Interval;
 use crate::leadership::acknowledged_writes;
 use crate::record::RunRecord;
-use crate::run::Check;
 
 /// The time that a store may take to notice a fault, or to pass a write on.
 const NOTICE_NS: i64 = 2_000_000_000;

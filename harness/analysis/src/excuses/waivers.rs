@@ -8,7 +8,6 @@
 use deposed_checkers::{AnomalyKind, Guarantee, Guarantees};
 
 use super::{Excuses, Symptom};
-use crate::findings::{Finding, Status};
 use crate::interval::Interval;
 
 /// Returns the symptoms under which a system promises nothing, each with the setting that says so.
@@ -89,44 +88,19 @@ impl Excuses {
         waivers.find(|&(symptom, _)| applies(symptom)).map(|(_, setting)| setting)
     }
 
-    /// Relates a violation to the damage that can have caused it, and waives it if each of its
-    /// occurrences has a waiver.
-    pub(crate) fn attribute(&self, finding: &mut Finding<'_>) {
-        if finding.status != Status::Violation || finding.spans.is_empty() {
-            return;
-        }
-        // Only some lost writes have a witness, but all have the time of their acknowledgement.
-        let losses = finding.times.iter().filter(|_| finding.is_loss());
-        let losses = losses.map(|&from| Interval { from, to: u64::MAX });
-        let occurrences = Vec::from_iter(finding.spans.iter().copied().chain(losses));
-        self.relate_to_damage(finding, &occurrences);
-
-        let waivers = Vec::from_iter(occurrences.iter().map(|&at| self.waiver(finding.kind, at)));
-        match waivers.iter().position(Option::is_none) {
-            None => finding.status = waivers[0].map_or(finding.status, Status::Waived),
-            // The report shows the first example, which must be a violation.
-            Some(at)
-                if at < finding.spans.len() && finding.spans.len() == finding.examples.len() =>
-            {
-                finding.spans[..=at].rotate_right(1);
-                finding.examples[..=at].rotate_right(1);
-            }
-            Some(_) => {}
-        }
-    }
-
-    /// Counts a finding against [`Guarantee::Damage`] too, if damage explains all its occurrences.
-    /// One run cannot prove that; a validation's follow-ups show whether the damage is needed.
-    fn relate_to_damage(&self, finding: &mut Finding<'_>, occurrences: &[Interval]) {
-        let is_about_contents = shows_as(Symptom::WrongContents, finding.kind);
+    /// Returns the damage that explains each of some occurrences of an anomaly, if any does. One run
+    /// cannot prove that it is the cause; a validation's follow-ups show whether it is needed.
+    pub(crate) fn damage_behind(
+        &self,
+        kind: &AnomalyKind,
+        occurrences: &[Interval],
+    ) -> Option<u64> {
+        let is_about_contents = shows_as(Symptom::WrongContents, kind);
         let symptom = if is_about_contents { Symptom::WrongContents } else { Symptom::Damage };
         let cause = |&during: &Interval| self.cause(symptom, None, during);
-        if !shows_as(symptom, finding.kind) || occurrences.iter().any(|at| cause(at).is_none()) {
-            return;
+        if !shows_as(symptom, kind) || occurrences.iter().any(|at| cause(at).is_none()) {
+            return None;
         }
-        finding.damage = cause(&occurrences[0]).map(|fault| fault.id);
-        if !finding.guarantees.contains(&Guarantee::Damage) {
-            finding.guarantees.push(Guarantee::Damage);
-        }
+        Some(cause(occurrences.first()?)?.id)
     }
 }
