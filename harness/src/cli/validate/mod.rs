@@ -69,7 +69,7 @@ pub(super) struct Args {
     #[arg(long)]
     fail_fast: bool,
     /// Random seed for operations and faults [default: random]
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     seed: Option<u64>,
     #[command(flatten)]
     results: ResultsArgs,
