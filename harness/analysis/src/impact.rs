@@ -131,6 +131,8 @@ impl FromStr for FailOn {
 
 #[cfg(test)]
 mod tests {
+    use deposed_core::Node;
+
     use super::*;
     use crate::leadership::script::history;
     use crate::script::plan;
@@ -151,9 +153,10 @@ mod tests {
             lines: Vec::new(),
         };
         let crashes = &Crashes { found: crashes.iter().map(crash).collect(), ..Crashes::default() };
-        let (plan, record, history) =
-            (&plan(), &RunRecord::default(), &history(&"w:a ".repeat(20)));
-        let run = Run { plan, record, history, crashes, checks: &[] };
+        let mut plan = plan();
+        plan.cluster.nodes = ["n1", "n2", "n3"].map(|n| Node::new(n, [10, 0, 0, 1].into())).into();
+        let (record, history) = (&RunRecord::default(), &history(&"w:a ".repeat(20)));
+        let run = Run { plan: &plan, record, history, crashes, checks: &[] };
         Impact::in_run(&AnomalyKind::Crash, &run, &Recovery::default())
     }
 

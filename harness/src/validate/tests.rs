@@ -213,8 +213,9 @@ fn faults_longer_than(time: Duration, records: &[Record]) -> Vec<String> {
 
 #[test]
 fn any_seed_covers_the_floor_in_the_first_third_of_the_default_budget() {
-    let store = store_of("etcd");
-    // etcd fails over in 3 s, and a lease of 3 s may end 5 s late. It tolerates clocks 100 ms apart.
+    let mut store = store_of("etcd");
+    store.timers.clock_error = Duration::from_millis(100);
+    // etcd fails over in 3 s, and a lease of 3 s may end 5 s late.
     let (timers, budget) = (Duration::from_secs(11), floor::estimate(&store, 1).budget());
     let families = ["pause", "partition", "kill", "disk-power-loss", "packets", "disk-full"];
     let mut expected = vec!["disk-power-loss:all".to_owned()];
