@@ -11,6 +11,7 @@ mod assessment;
 mod caveats;
 mod checker_result;
 mod checks;
+mod column;
 mod counts;
 mod crashes;
 mod excuses;

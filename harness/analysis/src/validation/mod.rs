@@ -10,7 +10,8 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+pub use crate::column::Column;
 pub use injected::Injected;
 pub use judgement::{Judgement, Scope, Suspicion, TrialResult, verdict_of_trial};
 pub use needs::FaultsNeeded;
-pub use table::{Cell, Column, GuaranteeTable, Row};
+pub use table::{Cell, GuaranteeTable, Row};

@@ -31,8 +31,8 @@ use self::data::ReadBack;
 pub(crate) use self::situation::hit_nodes;
 use self::situation::{Challenged, SPARED_LEADER, Situation, State, require};
 use super::standing::{NOT_PROMISED, Standing};
+use crate::column::Column;
 use crate::stale_writes::stale_writes;
-use crate::validation::Column;
 use crate::{Assessment, Gap, Interval, SECOND};
 
 /// A function that decides whether a situation challenged one guarantee.

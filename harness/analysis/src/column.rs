@@ -1,0 +1,58 @@
+//! The columns of the table of guarantees, and which guarantees their faults can challenge.
+
+use deposed_checkers::Guarantee;
+use deposed_core::FaultFamily;
+
+/// The faults that one column of the table stands for, in the order of the columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Column {
+    /// None at all.
+    NoFaults,
+    /// Those of one family, unless they struck at a crash point.
+    Family(FaultFamily),
+    /// Those that struck at a crash point.
+    CrashPoints,
+    /// Several together. A guarantee holds here under the injections that overlapped another, and
+    /// is violated here by a trial whose faults belong to more than one column.
+    Mixes,
+}
+
+impl Column {
+    /// Returns the column of an injection of a family, which may have struck at a crash point.
+    pub const fn of(family: FaultFamily, at_crash_point: bool) -> Self {
+        if at_crash_point { Self::CrashPoints } else { Self::Family(family) }
+    }
+
+    /// Returns the column's heading.
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::NoFaults => "no faults",
+            Self::Family(family) => family.title(),
+            Self::CrashPoints => "crash points",
+            Self::Mixes => "random mixes",
+        }
+    }
+
+    /// Returns whether the column's faults can challenge a guarantee. Otherwise the pair does not
+    /// apply, although a violation may still be seen in it.
+    pub const fn can_challenge(self, guarantee: Guarantee) -> bool {
+        use FaultFamily::{Clock, Crash, Damage, Partition, Pause, PowerLoss};
+        let is_outage = matches!(self, Self::Family(Partition | Crash | Pause | PowerLoss));
+        match guarantee {
+            // These are about what a fault leaves behind.
+            Guarantee::Durability | Guarantee::WritesOnce | Guarantee::Recovery => {
+                !matches!(self, Self::NoFaults)
+            }
+            // A crash point picks a moment between two file operations, not between two timers.
+            Guarantee::MutualExclusion | Guarantee::LeaseExpiry | Guarantee::Fencing => {
+                !matches!(self, Self::CrashPoints)
+            }
+            // It takes a leader that was replaced without being asked.
+            Guarantee::OneLeader => is_outage || matches!(self, Self::Family(Clock) | Self::Mixes),
+            // Under any other fault, a correct store may be stuck.
+            Guarantee::Progress => is_outage,
+            Guarantee::Damage => matches!(self, Self::Family(Damage)),
+            _ => true,
+        }
+    }
+}
