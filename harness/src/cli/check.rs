@@ -325,7 +325,10 @@ fn looks_keyed(history: &History) -> bool {
             );
         takes_nothing && op.pair().is_some_and(|(key, value)| !key.is_nil() && is_empty(value))
     };
+    // With a reply that is no pair, `--keyed` would be refused in turn.
+    let mut replies = history.calls().iter().filter_map(|call| call.acknowledgement());
     !history.header().keyed
+        && replies.all(|reply| history.op(reply).pair().is_some())
         && history.calls().iter().any(|call| has_key(history.op(call.invocation())))
 }
 
