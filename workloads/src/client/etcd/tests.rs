@@ -1,6 +1,8 @@
 //! Tests of error classification, against a gRPC server that fails in scripted ways.
 
 use std::collections::BTreeMap;
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -60,6 +62,14 @@ async fn server(script: Script) -> (Arc<dyn Endpoint>, Arc<AtomicUsize>) {
 fn endpoint(listener: &TcpListener, timeout: Duration) -> Arc<dyn Endpoint> {
     let addr = listener.local_addr().unwrap();
     (KIND.endpoint)(EndpointConfig { addr, settings: BTreeMap::new(), timeout }).unwrap()
+}
+
+/// Makes a listener's address refuse connections. Closing it is not enough: a process that another
+/// test is just starting has a copy of every descriptor. The listener needs an IP address of its
+/// own, or another test may get its port.
+fn stop_listening(listener: TcpListener) {
+    let socket = std::net::TcpStream::from(OwnedFd::from(listener.into_std().unwrap()));
+    socket.shutdown(Shutdown::Both).unwrap();
 }
 
 async fn serve(stream: TcpStream, script: Script, seen: Arc<AtomicUsize>) {
@@ -184,9 +194,9 @@ async fn refusals_are_definite() {
 
 #[tokio::test]
 async fn a_refused_connection_is_definite() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind("127.0.0.2:0").await.unwrap();
     let endpoint = endpoint(&listener, TIMEOUT);
-    drop(listener);
+    stop_listening(listener);
     let refused = endpoint.connect(0).await.err();
     let Some(ClientError::Definite(why)) = refused else { panic!("{refused:?}") };
     assert!(why.contains("refused"), "{why}");
@@ -194,9 +204,9 @@ async fn a_refused_connection_is_definite() {
 
 #[tokio::test]
 async fn a_failure_to_reconnect_is_definite_and_delayed() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind("127.0.0.3:0").await.unwrap();
     let mut client = client(&endpoint(&listener, TIMEOUT)).await;
-    drop(listener);
+    stop_listening(listener);
     assert!(client.invoke(&read()).await.is_err());
     let start = Instant::now();
     for _ in 0..2 {
