@@ -158,6 +158,11 @@ pub enum Exclusion {
 }
 
 impl Exclusion {
+    /// Returns whether the fault traces the store.
+    pub(crate) const fn needs_tracer(self) -> bool {
+        matches!(self, Self::Tracer | Self::NodesAndTracer)
+    }
+
     /// Returns whether the fault acts between nodes, and so also on one that is no member.
     pub(crate) const fn is_on_links(self) -> bool {
         matches!(self, Self::Cluster(_))

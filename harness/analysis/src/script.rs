@@ -25,8 +25,7 @@ pub(crate) fn history(script: &str) -> History {
     let (mut ops, mut id) = (Vec::new(), 0);
     for (word, node) in script.split_whitespace().map(|word| word.split_once(':').unwrap()) {
         let injected = match word {
-            "partition" | "jump-5s" | "drift-2%" => Some(FaultImpact::None),
-            "slow-disk" => Some(FaultImpact::Restarts),
+            "partition" | "jump-5s" | "drift-2%" | "slow-disk" => Some(FaultImpact::None),
             "kill" | "stop" | "power-off" | "remove-member" | "upgrade" | "roll-back" => {
                 Some(FaultImpact::Stops)
             }

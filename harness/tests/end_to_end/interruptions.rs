@@ -57,7 +57,7 @@ const LEFTOVERS: &str = "iptables -S | grep DEPOSED; ip6tables -S | grep DEPOSED
     iptables -t mangle -S | grep DEPOSED; ip6tables -t mangle -S | grep DEPOSED; \
     grep -l 'clock-.*[.]cell' /proc/[0-9]*/maps; grep -q ' /var/lib/deposed ext4 rw' /proc/mounts || echo no disk; \
     find /run/deposed/faults /var/lib/deposed-agent/faults -name '*.json'; grep -l '^State:.T' /proc/[0-9]*/status; \
-    grep fuse.deposed /proc/mounts; \
+    grep -l '^TracerPid:.[1-9]' /proc/[0-9]*/status; \
     ls -A /var/lib/deposed/etcd | grep deposed; \
     grep -qx etcd /proc/[0-9]*/comm || echo 'etcd does not run'";
 

@@ -104,14 +104,12 @@ primitives! {
     SystemClock(crate::clock::system::SystemClock),
     /// Processes are killed (SIGKILL), and later started again.
     Kill(crate::process::kill::Kill),
-    /// Lists the crash points of services, or kills or holds them at one.
+    /// Lists the crash points of services, acts at one, or fails or delays their I/O.
     Trace(crate::trace::Trace),
     /// Packets from some addresses are dropped or refused.
     Cut(crate::network::cut::Cut),
-    /// A cut that comes and goes.
     /// A cut whose packets are delivered when it ends.
     Delay(crate::network::queue::delay::Delay),
-    /// Processes run a part of the time only.
     /// The process that supervises a store is killed or stopped, alone.
     Supervisor(crate::process::supervisor::Supervisor),
     /// Degrades links through a netfilter queue.
@@ -122,10 +120,6 @@ primitives! {
     DiskFull(crate::disk::DiskFull),
     /// A store's data is damaged or gone, and the store is down until that is undone.
     Damage(crate::disk::Damage),
-    /// Mounts a FUSE pass-through over the data directory.
-    DiskLayer(crate::disk::Layer),
-    /// Injects I/O errors or latency into that pass-through.
-    IoFault(crate::disk::IoFault),
 }
 
 fn mismatch() -> crate::AgentError {

@@ -69,12 +69,14 @@ pub(crate) fn kinds() -> Vec<Kind> {
                 "fail the store's reads, writes or fsyncs with EIO",
                 io::errors,
             )
-            .with_options(&io::OPERATIONS),
+            .with_options(&io::OPERATIONS)
+            .excluding(Exclusion::NodesAndTracer),
         ),
         (
-            FaultImpact::Restarts,
+            FaultImpact::None,
             Kind::new("slow-disk", "delay the store's fsyncs", io::latency)
-                .with_options(&[("500ms", "the duration of each fsync")]),
+                .with_options(&[("500ms", "the delay of each fsync")])
+                .excluding(Exclusion::NodesAndTracer),
         ),
         (
             FaultImpact::CorruptsData,

@@ -299,12 +299,8 @@ impl NodeFault for List {
 
     async fn verify(&self, node: &TargetNode, _: &mut Undone) -> Result<Observation> {
         node.observe().await?;
-        eventually(SETTLE_TIME, || async {
-            let untraced = node.grep_processes("status", "^TracerPid:\\s0$").await?;
-            ensure!(untraced.is_empty(), "pids {:?} are not traced", untraced.keys());
-            Ok(observed("listing crash points", json!({})))
-        })
-        .await
+        ensure_traced(node).await?;
+        Ok(observed("listing crash points", json!({})))
     }
 
     async fn heal(&self, node: &TargetNode, undone: &mut Undone) -> Result<Observation> {
@@ -331,13 +327,23 @@ fn activity(hit: &Hit) -> String {
     hit.to_string().trim_start_matches(hit.when.as_str()).trim_start().to_owned()
 }
 
-async fn check_tracing(node: &TargetNode) -> Result<()> {
+pub(crate) async fn check_tracing(node: &TargetNode) -> Result<()> {
     node.agent.check(Spec::Trace(trace_of(node, Action::List))).await.map_err(|error| match error {
         FaultError::Unsupported(reason) => {
             FaultError::TracingForbidden { node: node.name.clone(), reason }
         }
         other => other,
     })
+}
+
+/// Fails unless every process of the services has a tracer.
+pub(crate) async fn ensure_traced(node: &TargetNode) -> Result<()> {
+    eventually(SETTLE_TIME, || async {
+        let untraced = node.grep_processes("status", "^TracerPid:\\s0$").await?;
+        ensure!(untraced.is_empty(), "pids {:?} are not traced", untraced.keys());
+        Ok(())
+    })
+    .await
 }
 
 /// Returns the points of a report, and makes them known to the run's later triggers.
@@ -353,7 +359,7 @@ fn remember_points(report: &Report, tried: &TriedPoints) -> Result<Vec<SeenPoint
     Ok(points)
 }
 
-fn trace_of(node: &TargetNode, action: Action) -> Trace {
+pub(crate) fn trace_of(node: &TargetNode, action: Action) -> Trace {
     let traced = |TargetService { service, processes, .. }: &TargetService| TracedService {
         processes: processes.clone(),
         data: service.data.as_ref().map(Into::into),
@@ -414,6 +420,6 @@ async fn ensure_held(node: &TargetNode, report: &Report, expected: bool) -> Resu
 
 /// Converts between a type of the agent, which depends on no other crate, and its counterpart in
 /// histories. They have the same JSON form.
-fn convert<T: DeserializeOwned>(value: impl Serialize) -> Result<T> {
+pub(crate) fn convert<T: DeserializeOwned>(value: impl Serialize) -> Result<T> {
     Ok(serde_json::from_value(serde_json::to_value(value)?)?)
 }

@@ -27,6 +27,8 @@ struct Lock {
     nodes: Vec<String>,
     /// The family of a scenario's fault.
     family: Option<FaultFamily>,
+    /// Whether a scenario's fault [keeps tracing](keeps_tracing) the store.
+    keeps_tracing: bool,
     /// Whether the healing of the fault has begun.
     healing: bool,
     /// Whether the fault is gone and the lock only covers the restart of services.
@@ -46,9 +48,18 @@ impl State {
         }
         self.generation += 1;
         let (nodes, inherited) = (nodes.to_vec(), Vec::new());
-        let (family, healing, recovering) = (None, false, false);
-        let lock =
-            Lock { exclusion, nodes, family, healing, recovering, restarts, nested: 0, inherited };
+        let (family, keeps_tracing, healing, recovering) = (None, false, false, false);
+        let lock = Lock {
+            exclusion,
+            nodes,
+            family,
+            keeps_tracing,
+            healing,
+            recovering,
+            restarts,
+            nested: 0,
+            inherited,
+        };
         self.by_lane.insert(lane, lock);
     }
 
@@ -61,6 +72,11 @@ impl State {
             _ => !lock.nodes.contains(node),
         })
     }
+}
+
+/// Returns whether a fault stops the store at its system calls for as long as it lasts.
+fn keeps_tracing(kind: &NemesisKind) -> bool {
+    kind.family == FaultFamily::Disk && kind.exclusion.needs_tracer() && !kind.takes_trigger
 }
 
 impl TargetLocks {
@@ -108,8 +124,18 @@ impl TargetLocks {
                     .iter()
                     .any(|it| matches!(it, Exclusion::Cluster(_)))
         };
+        // A thread has only one tracer, and one that a tracer keeps stopping looks paused.
+        let disturbs_tracer = |lock: &Lock| {
+            use FaultFamily::{Clock, Pause};
+            match lock.keeps_tracing {
+                true => kind.exclusion.needs_tracer() || kind.family == Pause,
+                false => keeps_tracing(kind) && matches!(lock.family, Some(Clock | Pause)),
+            }
+        };
         let conflicts = |lock: &Lock| match lock.exclusion {
-            _ if disturbs_clock(lock) || disturbs_change(lock) => overlaps(lock),
+            _ if disturbs_clock(lock) || disturbs_change(lock) || disturbs_tracer(lock) => {
+                overlaps(lock)
+            }
             Exclusion::Cluster(_) => lock.exclusion == kind.exclusion,
             exclusion => exclusion == Exclusion::Machines && overlaps(lock),
         };
@@ -118,7 +144,9 @@ impl TargetLocks {
         }
         state.by_lane.values_mut().for_each(|lock| lock.nested += u32::from(overlaps(lock)));
         state.insert(lane, kind.exclusion, nodes, kind.restarts_services);
-        state.by_lane.entry(lane).and_modify(|lock| lock.family = Some(kind.family));
+        state.by_lane.entry(lane).and_modify(|lock| {
+            (lock.family, lock.keeps_tracing) = (Some(kind.family), keeps_tracing(kind));
+        });
         true
     }
 
@@ -255,6 +283,25 @@ mod tests {
         let kind = |name| kinds.kinds().iter().find(|kind| kind.name == name).unwrap();
         for (other, may_nest) in [("kill", false), ("disk-error", false), ("partition", true)] {
             for [first, second] in [["remove-member", other], [other, "remove-member"]] {
+                let locks = TargetLocks::default();
+                assert!(locks.try_nest(0, kind(first), &node));
+                assert_eq!(locks.try_nest(1, kind(second), &node), may_nest, "{first}, {second}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_failing_disk_shares_its_node_with_no_other_tracer_and_no_pause() {
+        let (kinds, node) = (crate::Nemeses::builtin(), ["n1".to_owned()]);
+        let kind = |name| kinds.kinds().iter().find(|kind| kind.name == name).unwrap();
+        for (other, may_nest) in [
+            ("clock", false),
+            ("pause", false),
+            ("hold", false),
+            ("slow-disk", false),
+            ("kill", true),
+        ] {
+            for [first, second] in [["disk-error", other], [other, "disk-error"]] {
                 let locks = TargetLocks::default();
                 assert!(locks.try_nest(0, kind(first), &node));
                 assert_eq!(locks.try_nest(1, kind(second), &node), may_nest, "{first}, {second}");

@@ -39,8 +39,8 @@ async fn faults_outlive_a_killed_agent_and_end_with_the_lease() {
     }
     net.on_all(KILL_AGENTS);
     tokio::time::sleep(Duration::from_millis(4500)).await;
-    // A slow disk is proven by a delayed sync, and the store itself never syncs.
-    net.node(4).sh(&format!("echo x | dd of={DATA}/mine conv=fsync 2>&1"));
+    // A slow disk is proven by a delayed sync.
+    net.node(4).sh("touch /run/sync");
     for fault in &mut faults {
         fault.until_proven().await;
     }
@@ -59,8 +59,8 @@ async fn a_false_claim_of_injection_is_detected() {
         ("kill:n1", "still alive"),
         ("pause:n1", "is not stopped"),
         ("clock:n1", "sees the true time"),
-        ("disk-error:write:n1", "write does not fail"),
-        ("slow-disk:5s:n1", "an fsync takes only"),
+        ("disk-error:write:n1", "are not traced"),
+        ("slow-disk:5s:n1", "are not traced"),
         ("corrupt:n1", "reports no change"),
         ("supervisor:n1", "is running"),
     ] {
@@ -85,7 +85,7 @@ async fn a_false_claim_of_healing_is_detected() {
     for (spec, expected) in [
         ("partition:n1", "rules are still present"),
         ("pause:n1", "still stopped"),
-        ("disk-error:fsync:n2", "still mounted"),
+        ("disk-error:fsync:n2", "the tracer is still running"),
         ("wipe:n3", "still exists"),
         ("supervisor:stop:n4", "still stopped"),
     ] {

@@ -1,22 +1,22 @@
 //! Disk faults: their effect on the data, and their refusal of data that is not the run's.
 
 use crate::store::{DATA, PID, cluster, until_clean};
-use crate::{Fault, assert_fails, lease};
+use crate::{Fault, assert_fails, lease, until};
 
 #[tokio::test]
 async fn only_the_requested_io_fails() {
     let (net, cx) = cluster(1).await;
-    let write = || net.node(1).sh(&format!("echo x | dd of={DATA}/mine conv=fsync 2>&1"));
+    let beats = || net.node(1).sh(&format!("wc -l <{DATA}/beats"));
     let mut errors = Fault::proven("disk-error:write+fsync", &cx).await;
-    assert!(write().contains("Input/output error"));
-    assert_eq!(net.node(1).sh(&format!("tail -n 1 {DATA}/beats")), "beat");
+    let before = beats();
+    errors.until_proven().await;
+    assert_eq!(beats(), before);
     errors.heal().await.unwrap();
     until_clean(&net).await;
-    assert!(!write().contains("error"));
-    // The store itself never syncs.
+    until("the store writes again", || beats() != before).await;
     let mut slow = Fault::injected("slow-disk:300ms", &cx).await;
     assert_fails(slow.verify().await, "0 syncs of the store were delayed");
-    write();
+    net.node(1).sh("touch /run/sync");
     slow.until_proven().await;
     slow.heal().await.unwrap();
     until_clean(&net).await;

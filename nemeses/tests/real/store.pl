@@ -1,5 +1,6 @@
 # The test store. It appends to a data file, exchanges heartbeats with the peers in @ARGV over TCP,
-# and refuses to start on damaged data.
+# and refuses to start on damaged data. It syncs only while /run/sync exists.
+use IO::File;
 use IO::Socket::INET;
 $0 = "store";
 $SIG{PIPE} = "IGNORE";
@@ -8,7 +9,7 @@ $_ eq "beat\n" or die "damaged data\n" while <$old>;
 close $old;
 my $vrrp;
 socket $vrrp, AF_INET, SOCK_RAW, 112 or die if -e "/run/vrrp";
-sub beat { if (open my $file, ">>", "beats") { syswrite $file, "beat\n" } }
+sub beat { if (open my $file, ">>", "beats") { syswrite $file, "beat\n"; $file->sync if -e "/run/sync" } }
 # A store that is ready has data.
 beat();
 my $listener = IO::Socket::INET->new(LocalPort => 7000, Listen => 99, ReuseAddr => 1, Blocking => 0) or die;

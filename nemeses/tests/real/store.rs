@@ -17,7 +17,7 @@ pub(crate) const DATA: &str = r#""/var/lib/deposed/the store's""#;
 pub(crate) const PID: &str = "pgrep -x -r R,S,D,T store";
 /// Prints everything that a fault could leave behind.
 pub(crate) const LEFTOVERS: &str = "iptables -S | grep DEPOSED
-    grep fuse.deposed /proc/mounts; pgrep -r T
+    pgrep -r T
     find /run/deposed/faults /var/lib/deposed-agent/faults -type f; ls /run/flag
     find /var/lib/deposed -name '.deposed-*'; ss -Hltn | grep -q :7000 || echo down";
 

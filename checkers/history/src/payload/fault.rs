@@ -88,8 +88,6 @@ pub enum FaultImpact {
     /// They keep running.
     #[default]
     None,
-    /// They are killed and restarted in order to apply or remove the fault.
-    Restarts,
     /// They may end in any way, and are restarted when the fault is healed.
     Stops,
     /// They may also crash, as is right on a full disk, until the node is ready again.
@@ -100,8 +98,7 @@ pub enum FaultImpact {
 
 impl FaultImpact {
     /// The names used in histories. [`FaultImpact::None`] is left out.
-    const NAMES: [(Self, &str); 4] = [
-        (Self::Restarts, "restarts"),
+    const NAMES: [(Self, &str); 3] = [
         (Self::Stops, "stops"),
         (Self::FailsDisk, "fails-disk"),
         (Self::CorruptsData, "corrupts-data"),

@@ -86,7 +86,7 @@ fn only_a_fault_that_stops_a_service_accounts_for_its_death() {
         ("stop:n1 heal:n1", (0.5, 134), "unexpected-exit"),
         ("remove-member:n1 heal:n1", (1.5, 1), ""),
         ("remove-member:n1 heal:n1", (2.5, 1), "cannot-restart"),
-        ("slow-disk:n1 heal:n1", (0.5, 137), ""),
+        ("slow-disk:n1 heal:n1", (1.5, 137), "gap"),
         ("slow-disk:n1 heal:n1", (1.5, 1), "unexpected-exit"),
         ("kill:n1 heal:n1", (2.5, 1), "cannot-restart"),
         ("kill:n1 heal:n1", (6.5, 1), "cannot-restart"),

@@ -114,7 +114,6 @@ impl<'a> Rules<'a> {
         let noticed = healed.saturating_add(NOTICE_NS);
         let mut until = match fault.impact {
             FaultImpact::None => Vec::new(),
-            FaultImpact::Restarts => vec![(Kill, healed)],
             FaultImpact::Stops => vec![(Kill, healed), (Exit, healing)],
             // A store may give up on a failing disk, but it does not follow a null pointer on purpose.
             FaultImpact::FailsDisk => {

@@ -1,10 +1,9 @@
-//! Disk faults: power loss, a full disk, corrupted files, and failing or slow I/O.
+//! Disk faults: power loss, a full disk and corrupted files. Failing and slow I/O are the tracer's.
 
 mod damage;
 mod filesystem;
 mod footprint;
 mod full;
-mod layer;
 mod power_cut;
 mod reach;
 mod unsynced;
@@ -12,6 +11,5 @@ mod unsynced;
 pub use damage::{Corruption, Damage, FileChoice, Remedy};
 pub use footprint::Footprint;
 pub use full::DiskFull;
-pub use layer::{IoFault, IoKind, Layer};
 pub use power_cut::PowerCut;
 pub use reach::Reach;

@@ -1,5 +1,6 @@
 //! Tracing a service's file operations and log lines with ptrace: to list them as *crash points*,
-//! or to act at one of them: to kill the service, hold a thread, or make the call fail.
+//! to act at one of them (kill the service, hold a thread, or make the call fail), or to fail or
+//! delay all of some kinds.
 //!
 //! The tracer is the fault's holder process. It attaches to running processes, needs no cooperation
 //! from them, and leaves nothing in them, so they run on untraced however it ends. It cannot see
@@ -85,6 +86,44 @@ pub enum Action {
         /// An idempotent script that starts the services.
         start: String,
     },
+    /// Fails every call of some kinds on the data directory with `EIO`. If any did fail, the undo
+    /// restarts the services.
+    FailAll {
+        /// The kinds of calls.
+        kinds: Vec<IoKind>,
+        /// An idempotent script that kills the services.
+        stop: String,
+        /// An idempotent script that starts the services.
+        start: String,
+    },
+    /// Holds back every sync in the data directory.
+    DelaySyncs {
+        /// The delay, in milliseconds.
+        delay_ms: u64,
+    },
+}
+
+impl Action {
+    /// Returns the kinds of I/O that are failed or delayed for as long as the trace lasts.
+    fn disturbed_io(&self) -> &[IoKind] {
+        match self {
+            Self::FailAll { kinds, .. } => kinds,
+            Self::DelaySyncs { .. } => &[IoKind::Fsync],
+            _ => &[],
+        }
+    }
+}
+
+/// A kind of I/O. A write with `O_SYNC` is of two kinds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum IoKind {
+    /// Reading a file.
+    Read,
+    /// Any change to a file or directory.
+    Write,
+    /// Syncing a file or directory.
+    Fsync,
 }
 
 /// A way in which a system call can fail.
@@ -203,6 +242,7 @@ pub struct Hit {
 
 /// The tracer's findings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Report {
     /// The tracer process.
     pub tracer: Option<Process>,
@@ -216,6 +256,8 @@ pub struct Report {
     pub crash_points: Vec<SeenPoint>,
     /// The number of calls that were not counted because there were too many distinct points.
     pub uncounted: u64,
+    /// The number of calls that [`Action::FailAll`] has failed or [`Action::DelaySyncs`] has delayed.
+    pub affected: u64,
     /// Whether the tracer kept tracing until the undo.
     pub finished: bool,
     /// The reason why it did not, if it is known.
@@ -278,7 +320,9 @@ impl Primitive for Trace {
         let report = undo.report();
         let (suppress_restart, start) = match &undo.action {
             Action::Kill { suppress_restart, start, .. } => (suppress_restart, start),
-            Action::Fail { stop, start, .. } if report.hit.is_some() => {
+            Action::Fail { stop, start, .. } | Action::FailAll { stop, start, .. }
+                if report.hit.is_some() || report.affected > 0 =>
+            {
                 return run_script(stop).and_then(|()| run_script(start));
             }
             _ => return Ok(()),

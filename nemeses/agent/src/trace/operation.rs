@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use wildmatch::WildMatch;
 
-use super::{Call, TracedService};
+use super::{Call, IoKind, TracedService};
 use crate::image::Mount;
 use crate::sys::ptrace::{self, Tid};
 use crate::sys::rooted;
@@ -22,6 +22,10 @@ const IGNORED: [&str; 7] = ["/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp",
 /// The `libc` crate lacks this number for AArch64.
 const SYS_SYNC_FILE_RANGE: libc::c_long = if cfg!(target_arch = "x86_64") { 277 } else { 84 };
 
+/// The system calls that read from the descriptor in their first argument.
+const READS: [libc::c_long; 5] =
+    [libc::SYS_read, libc::SYS_pread64, libc::SYS_readv, libc::SYS_preadv, libc::SYS_preadv2];
+
 /// A call that is a crash point.
 pub(super) struct Operation {
     pub(super) call: Call,
@@ -30,6 +34,13 @@ pub(super) struct Operation {
     /// The absolute path; empty for a log line.
     pub(super) absolute: PathBuf,
     pub(super) renamed_from: Option<String>,
+}
+
+impl Operation {
+    /// Returns whether it acts on the data directory, which alone has been handed over to faults.
+    pub(super) fn is_on_data(&self) -> bool {
+        self.call != Call::Log && !self.text.starts_with('/')
+    }
 }
 
 /// A file name argument: the descriptor of a directory, and the address of a path relative to it.
@@ -164,6 +175,23 @@ impl Decoder {
             }
         };
         operation.filter(|operation| self.wanted.is_none_or(|call| call == operation.call))
+    }
+
+    /// Returns the kinds of I/O that such a thread is about to perform on the data directory.
+    pub(super) fn io_kinds(&self, tid: Tid, number: u64, arguments: [u64; 6]) -> &[IoKind] {
+        let (thread, fd) = (Thread(tid), arguments[0]);
+        if self.wanted.is_none() && READS.contains(&(number as libc::c_long)) {
+            let path = thread.descriptor(fd).and_then(|path| self.shorten(&path));
+            let is_on_data = path.is_some_and(|path| !path.starts_with('/'));
+            return if is_on_data { &[IoKind::Read] } else { &[] };
+        }
+        let operation = self.decode(tid, number, arguments).filter(Operation::is_on_data);
+        match operation.map(|operation| operation.call) {
+            None => &[],
+            Some(Call::Sync) => &[IoKind::Fsync],
+            Some(Call::Write) if thread.syncs_on_write(fd) => &[IoKind::Write, IoKind::Fsync],
+            Some(_) => &[IoKind::Write],
+        }
     }
 
     /// Decodes a write. `buffer` returns the address and length of its first bytes.

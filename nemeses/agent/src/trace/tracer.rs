@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Instant;
 
@@ -81,6 +82,8 @@ struct State {
     pending: BTreeMap<Tid, Hit>,
     /// The replacement for the call that was selected last, if the action changes it.
     interference: Option<Interference>,
+    /// The threads whose sync is being delayed, by the pid of the timer at whose exit they go on.
+    delayed: BTreeMap<Tid, Tid>,
 }
 
 impl State {
@@ -103,7 +106,7 @@ impl State {
 impl Tracer {
     fn new(trace: &Trace, report: &Path) -> Self {
         let trigger = match &trace.action {
-            Action::List => None,
+            Action::List | Action::FailAll { .. } | Action::DelaySyncs { .. } => None,
             Action::Hold(trigger)
             | Action::HoldAll(trigger)
             | Action::Kill { trigger, .. }
@@ -140,11 +143,12 @@ impl Tracer {
         let mut _gate = service.restarts.close_gate()?;
         self.attach(&service.processes)?;
         ready();
-        // Nobody reads the points of `HoldAll`, so it is spared the cost of decoding other calls.
+        // Nobody reads the points of these actions, so they are spared the cost of decoding other calls.
         let wanted = match &self.action {
             Action::HoldAll(Trigger { selector: Selector::Matching { call, .. }, .. }) => {
                 Some(*call)
             }
+            Action::DelaySyncs { .. } => Some(Call::Sync),
             _ => None,
         };
         loop {
@@ -210,17 +214,26 @@ impl Tracer {
     /// exit is then the next event.
     fn handle(&self, tid: Tid, event: Event, decoder: &Decoder) -> Result<()> {
         let stop = (event == Event::Syscall).then(|| ptrace::syscall_stop(tid).ok()).flatten();
-        let operation = match stop {
-            Some(SyscallStop::Entry { number, arguments }) => {
-                decoder.decode(tid, number, arguments)
+        let (mut operation, disturbed) = (None, self.action.disturbed_io());
+        if let Some(SyscallStop::Entry { number, arguments }) = stop {
+            if disturbed.is_empty() {
+                operation = decoder.decode(tid, number, arguments);
+            } else if decoder
+                .io_kinds(tid, number, arguments)
+                .iter()
+                .any(|it| disturbed.contains(it))
+            {
+                return self.disturb(tid);
             }
-            _ => None,
-        };
+        }
         let mut state = self.state();
         if event == Event::Exit {
             state.threads.remove(&tid);
             state.pending.remove(&tid);
             let _ = ptrace::consume(tid);
+            if let Some(thread) = state.delayed.remove(&tid) {
+                let _ = ptrace::resume_to_syscall(thread, 0);
+            }
             return Ok(());
         }
         let signal = if let Event::Signal(signal) = event { signal } else { 0 };
@@ -259,6 +272,26 @@ impl Tracer {
         Ok(())
     }
 
+    /// Fails or delays the call that a thread is entering.
+    fn disturb(&self, tid: Tid) -> Result<()> {
+        let mut state = self.state();
+        state.report.affected += 1;
+        // The undo needs the count to restart the service, so it is written first.
+        self.save(&state)?;
+        if let Action::DelaySyncs { delay_ms } = self.action {
+            // Only this thread can resume the other, and it wakes up only for events of its children.
+            // So the timer is a child process.
+            let timer = Command::new("sleep").arg((delay_ms as f64 / 1e3).to_string()).spawn();
+            let timer = timer.map_err(|error| AgentError::new("run sleep", error))?;
+            state.delayed.insert(timer.id().cast_signed(), tid);
+            // Otherwise the stop would be reported again and again.
+            let _ = ptrace::poll(tid);
+        } else if ptrace::skip_syscall(tid, -i64::from(libc::EIO)).is_ok() {
+            let _ = ptrace::resume_to_syscall(tid, 0);
+        }
+        Ok(())
+    }
+
     /// Counts a call that a thread is entering. Returns a hit if the trigger fires now.
     fn observe(
         &self,
@@ -267,6 +300,7 @@ impl Tracer {
         entry: SyscallStop,
         operation: Operation,
     ) -> Option<Hit> {
+        let is_data = operation.is_on_data();
         let Operation { call, text, absolute, renamed_from } = operation;
         let is_log = call == Call::Log;
         let subject = match is_log {
@@ -287,8 +321,6 @@ impl Tracer {
         if !is_selected {
             return None;
         }
-        // Only the data directory has been handed over to faults.
-        let is_data = !is_log && !text.starts_with('/');
         state.interference = match &self.action {
             Action::Kill { tear: Some(_), .. } | Action::Fail { .. } if !is_data => return None,
             Action::Kill { tear: Some(seed), .. } => {

@@ -3,10 +3,10 @@
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::node::{Node, until};
-use deposed_agent::disk::{Corruption, Damage, DiskFull, IoFault, IoKind, Layer, PowerCut};
+use deposed_agent::disk::{Corruption, Damage, DiskFull, PowerCut};
 use deposed_agent::{Process, Request, Spec};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
@@ -221,113 +221,6 @@ fn full_disk_stays_full_until_undone() {
     assert_eq!(machine.sh("cat log; ls -A data | grep -v lost+found"), "started");
 }
 
-/// Returns a layer whose start and stop scripts only append to `log`.
-fn layer(machine: &Machine) -> Spec {
-    let note = |word: &str| format!("echo {word} >>{}/log", machine.path().display());
-    let data = machine.path().join("data");
-    Spec::DiskLayer(Layer {
-        data,
-        stop: note("stopped"),
-        start: note("started"),
-        is_stopped: false,
-    })
-}
-
-/// A script that exercises every kind of file operation and prints the resulting tree.
-const WORK: &str = "set -e; cd data; umask 027; cp -a /usr/share/common-licenses /etc/alternatives .
-mkdir -p a/b; echo one >a/b/file; echo two >>a/b/file; ln a/b/file a/hard; ln -s b/file a/soft; mv a/b/file a/moved
-chmod 640 a/moved; chown 7:8 a/hard; mkfifo a/fifo; truncate -s 3 a/hard
-fallocate -l 100K a/big; dd if=/dev/zero of=a/big bs=1k count=3 conv=notrunc,fsync 2>/dev/null; sync a
-flock a/big true; rm -r a/b; exec 3<>a/gone; rm a/gone; echo kept >&3; grep -q kept /proc/self/fd/3 || true
-mkdir -m 2775 shared; chgrp 9 shared; chmod g+s shared; touch shared/new; df . >/dev/null; mv -n a/big a/moved
-setpriv --reuid 7 --regid 8 --clear-groups sh -c '! touch mine 2>/dev/null'; chmod 777 .
-setpriv --reuid 7 --regid 8 --clear-groups touch mine; chmod 755 .
-touch -hd @1000000001 a/soft; touch -d @1000000000 a/big; stat -c %Y a/soft a/big alternatives/README
-find . -name lost+found -prune -o -printf '%P %y %m %n %U %G %l\\n' | sort; find . -type f -exec cksum {} + | sort";
-
-#[test]
-fn layer_behaves_like_the_underlying_file_system() {
-    let (with, without) = (Machine::new(), Machine::new());
-    let mut node = with.agent();
-    node.apply(layer(&with));
-    assert!(with.sh("cat /proc/mounts").contains("data fuse.deposed rw"));
-    assert_eq!(with.sh("cat log"), "stopped\nstarted");
-    let (done, expected) = (with.sh(WORK), without.sh(WORK));
-    assert!(done.lines().count() > 20, "{done}");
-    assert_eq!(done, expected);
-    let status = "cd data; find . -type f -exec cksum {} + | sort";
-    let before = with.sh(status);
-    node.undo();
-    assert!(!with.sh("cat /proc/mounts").contains("fuse.deposed"));
-    assert_eq!(with.sh(status), before);
-    assert!(with.sh("cat log").ends_with("stopped\nstarted"), "{}", with.sh("cat log"));
-}
-
-#[test]
-fn io_fault_affects_only_the_selected_operations() {
-    let machine = Machine::new();
-    let data = machine.path().join("data");
-    machine.sh("echo old >data/file");
-    let mut node = machine.agent();
-    node.try_apply_as("layer-1", layer(&machine)).unwrap();
-    let tries = [
-        (IoKind::Read, "cat data/file"),
-        (IoKind::Write, "echo new | dd of=data/file conv=notrunc"),
-        (IoKind::Fsync, "sync data/file"),
-    ];
-    for (wrong, _) in &tries {
-        machine.sh("cat data/file");
-        let fault = IoFault { data: data.clone(), fail: vec![*wrong], fsync_ms: 0 };
-        let seen = node.apply(Spec::IoFault(fault));
-        assert!(seen.summary.contains(": 0 requests"), "{}", seen.summary);
-        for (what, script) in &tries {
-            let output = machine.sh(&format!("({script}) 2>&1"));
-            assert_eq!(output.contains("Input/output error"), what == wrong, "{wrong:?} {output}");
-        }
-        until("it is counted", || !node.prove().summary.contains(": 0 requests"));
-        node.undo();
-        for (_, script) in &tries {
-            let output = machine.sh(&format!("({script}) 2>&1"));
-            assert!(!output.contains("error"), "{output}");
-        }
-    }
-    node.apply(Spec::IoFault(IoFault { data, fail: vec![], fsync_ms: 400 }));
-    let took = || {
-        let (start, output) = (Instant::now(), machine.sh("sync data/file; cat data/file"));
-        (start.elapsed() >= Duration::from_millis(400), output)
-    };
-    assert_eq!(took(), (true, "new".to_owned()));
-    node.undo();
-    until("a sync takes no time", || !took().0);
-    node.undo_as("layer-1");
-    assert_eq!(machine.sh("ls -A data | grep -v lost+found; cat data/file"), "file\nnew");
-}
-
-#[test]
-fn watchdog_unmounts_a_dead_or_stopped_layer() {
-    for signal in [Signal::SIGKILL, Signal::SIGSTOP] {
-        let machine = Machine::new();
-        machine.sh("echo old >data/file");
-        let mut node = machine.agent();
-        node.apply(layer(&machine));
-        let holder = std::fs::read(node.state().volatile().join("faults/test-1.holder")).unwrap();
-        let holder: Process = serde_json::from_slice(&holder).unwrap();
-        holder.signal(signal).unwrap();
-        if signal == Signal::SIGKILL {
-            until("it is gone", || !holder.is_alive());
-            let output = machine.sh("cat data/file 2>&1");
-            assert!(output.contains("connect"), "{output}");
-            let seen = node.prove();
-            assert!(seen.summary.contains("holder process has exited"), "{seen:?}");
-        }
-        node.kill_agent();
-        node.end_lease();
-        until("it is undone", || node.is_clean());
-        assert_eq!(machine.sh("cat data/file; grep -c fuse.deposed /proc/mounts"), "old\n0");
-        assert!(machine.sh("cat log").ends_with("stopped\nstarted"));
-    }
-}
-
 /// Returns a corruption of a store that runs only while `file` is absent or intact.
 fn damage(machine: &Machine, corruption: Corruption, seed: u64) -> Spec {
     let there = |script: &str| format!("cd {}; {script}", machine.path().display());
@@ -473,7 +366,7 @@ impl Machine {
                 until("it is dead", || !process.is_alive());
             }
         }
-        self.sh("while grep -q fuse.deposed /proc/mounts; do umount -l data/store; done; rm -f runs log");
+        self.sh("rm -f runs log");
         std::fs::remove_dir_all(node.state().volatile()).unwrap();
     }
 
@@ -497,17 +390,6 @@ impl Machine {
 fn heal_undoes_persistent_faults_after_a_reboot() {
     let machine = Machine::new();
     machine.sh("mkdir data/store; printf right >data/store/file");
-    let data = machine.path().join("data/store");
-    let mut node = machine.agent();
-    let start = format!("echo started >>{}/log", machine.path().display());
-    let lay = Layer { data: data.clone(), stop: "true".into(), start, is_stopped: false };
-    node.try_apply_as("layer-1", Spec::DiskLayer(lay)).unwrap();
-    node.apply(Spec::IoFault(IoFault { data, fail: vec![IoKind::Write], fsync_ms: 0 }));
-    machine.reboot(&mut node);
-    assert_eq!(machine.sh("ls -A data/store"), ".deposed-probe\nfile");
-    machine.heal(&node);
-    assert_eq!(machine.sh("ls -A data/store; cat log"), "file");
-
     let mut node = machine.agent();
     node.apply(damage(&machine, Corruption::Flip { files: "file".into() }, 3));
     machine.reboot(&mut node);

@@ -5,9 +5,11 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::{Duration, Instant};
 
 use deposed_agent::trace::{
-    Action, Call, CallFailure, Report, Restarts, Selector, Trace, TracedService, Trigger, When,
+    Action, Call, CallFailure, IoKind, Report, Restarts, Selector, Trace, TracedService, Trigger,
+    When,
 };
 use deposed_agent::{Observation, Process, Spec};
 use nix::sys::signal::Signal;
@@ -124,6 +126,53 @@ fn points_of_new_threads_and_children_are_listed_in_order() {
         ]
     );
     assert_eq!(saver.ask('t').unwrap(), "saved");
+}
+
+#[test]
+fn only_the_selected_io_fails_and_only_until_the_undo() {
+    let calls =
+        [(IoKind::Read, 'r', "1 0"), (IoKind::Write, 'a', "10 0"), (IoKind::Fsync, 's', "0 0")];
+    for (failing, ..) in calls {
+        let mut saver = Saver::start();
+        assert_eq!(saver.ask('a').unwrap(), "10 0");
+        let note = |word| format!("echo {word} >>{}/undo", saver.dir.path().display());
+        let (stop, start) = (note("stopped"), note("started"));
+        let mut node = saver.traced(Action::FailAll { kinds: vec![failing], stop, start });
+        for (kind, request, success) in [calls, calls].concat() {
+            let expected = if kind == failing { "-1 5" } else { success };
+            assert_eq!(saver.ask(request).unwrap(), expected, "{kind:?} while {failing:?} fails");
+        }
+        assert_eq!(report(node.undo()).affected, 2);
+        assert_eq!(saver.read("undo").unwrap(), "stopped\nstarted\n");
+        for (_, request, success) in calls {
+            assert_eq!(saver.ask(request).unwrap(), success);
+        }
+    }
+}
+
+#[test]
+fn every_sync_is_delayed() {
+    let mut saver = Saver::start();
+    let mut node = saver.traced(Action::DelaySyncs { delay_ms: 300 });
+    for request in ['t', 'c'] {
+        let start = Instant::now();
+        assert_eq!(saver.ask(request).unwrap(), "saved");
+        assert!(start.elapsed() >= Duration::from_millis(300));
+    }
+    assert_eq!(report(node.undo()).affected, 2);
+}
+
+#[test]
+fn a_delayed_sync_holds_up_no_other_thread_and_ends_with_the_undo() {
+    let mut saver = Saver::start();
+    let mut node = saver.traced(Action::DelaySyncs { delay_ms: 30_000 });
+    let start = Instant::now();
+    saver.send('t');
+    until("the sync is delayed", || report(node.prove()).affected == 1);
+    assert_eq!(saver.ask('?').unwrap(), "alive");
+    node.undo();
+    assert_eq!(saver.answer().unwrap(), "saved");
+    assert!(start.elapsed() < Duration::from_secs(30));
 }
 
 #[test]

@@ -159,9 +159,7 @@ hand_over() {
     check_no_mounts "${log_file%/*}"
     chown -hR "$owner" "${log_file%/*}/" || exit 1
     if [ -n "$data" ]; then
-        # The layer of an I/O fault hides the directory's identity, which was checked before mounting.
-        real=$(realpath "$data") && grep -qF " $real fuse.deposed " /proc/self/mounts ||
-            real=$(owned_data) || exit 1
+        real=$(owned_data) || exit 1
         check_no_mounts "$real"
         chown -hR "$owner" "$real" && sync -f "$real" || exit 1
         [ ! -d "$records/seed" ] || chown -hR "$owner" "$records/seed" || exit 1
