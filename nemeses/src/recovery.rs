@@ -10,7 +10,7 @@ use crate::network::firewall::cleanup_script;
 
 /// Heals every node and returns the result for each. Idempotent.
 ///
-/// Resumes or boots machines that are frozen or off, undoes the faults in each node's journal, and
+/// Boots machines that are off, undoes the faults in each node's journal, and
 /// removes deposed's firewall rules. Every run starts with this: otherwise the expiring lease of a
 /// dead run could restart a service in the middle of the next one.
 pub async fn heal_all(cluster: &Cluster) -> BTreeMap<String, Result<()>> {

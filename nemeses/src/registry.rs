@@ -43,8 +43,7 @@ impl Nemeses {
             process::kinds(),
             vec![clock::kind()],
             disk::kinds(),
-            machine::kinds(),
-            vec![membership::kind()],
+            vec![machine::kind(), membership::kind()],
         ];
         Self { kinds: kinds.concat() }
     }

@@ -60,7 +60,7 @@ pub use input_error::InputError;
 pub use lane::{FirstStart, Lane, Stop, StopSender};
 pub use leadership::{LEADER_POLL_INTERVAL, NoAnswer, Primaries, PrimariesAnswer, Primary};
 pub use load_control::{LoadControl, LoadOrder, ScenarioProgress};
-pub use machine::{Hold, Loss, Machine, MachineControl, MachineError};
+pub use machine::{Loss, Machine, MachineControl, MachineError};
 pub use membership::{MEMBERSHIP_FAULT, Membership, MembershipScripts};
 pub use nemesis::{
     Choice, ClusterView, Effect, Evidence, FaultContext, FaultError, Nemesis, Series, TargetBias,

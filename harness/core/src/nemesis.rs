@@ -240,7 +240,7 @@ pub enum FaultError {
     /// The system could not be queried or controlled.
     #[error(transparent)]
     System(#[from] SystemError),
-    /// A machine could not be frozen, powered off or inspected.
+    /// A machine could not be powered off or inspected.
     #[error(transparent)]
     Machine(#[from] MachineError),
     /// There is no suitable target at the moment.

@@ -13,7 +13,7 @@
 //! ```
 //!
 //! A node's *machine* is the state that survives a reboot, chiefly its disks. The [`control`] socket
-//! freezes machines and powers them off and on.
+//! powers machines off and on.
 //!
 //! A lab disappears when the process that owns it exits, even by SIGKILL: each init process dies
 //! with its parent, and the kernel then releases links, mounts and loop devices. A helper process

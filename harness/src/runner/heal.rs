@@ -34,7 +34,7 @@ pub async fn heal(
         )));
     }
     let heal_node = async |spec: &NodeSpec| {
-        // A frozen or powered-off node must be running before it accepts a connection.
+        // A powered-off node must be running before it accepts a connection.
         if let Some(control) = machine_control(spec) {
             control.release().await.map_err(Failure::infrastructure)?;
         }

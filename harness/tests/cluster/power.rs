@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use deposed::cluster::inventory::{PowerCommands, Proxy};
 use deposed::cluster::machine_control;
-use deposed_core::Hold;
 
 use crate::sshd::Sshd;
 
@@ -19,7 +18,7 @@ async fn node_that_was_only_unreachable_does_not_count_as_power_cycled() {
     spec.power = Some(PowerCommands { off, on });
     let control = machine_control(&spec).unwrap();
 
-    control.hold(Hold::Off, Duration::ZERO, None).await.unwrap();
+    control.power_off(Duration::ZERO, String::new()).await.unwrap();
     // A new controller, like `deposed heal`, knows nothing of the outage.
     machine_control(&spec).unwrap().release().await.unwrap();
     assert!(sshd.path("on").exists());
@@ -27,6 +26,6 @@ async fn node_that_was_only_unreachable_does_not_count_as_power_cycled() {
     assert!(error.contains("boot id is unchanged"), "{error}");
 
     spec.power.as_mut().unwrap().off = "echo no such domain >&2; false".into();
-    let failed = machine_control(&spec).unwrap().hold(Hold::Off, Duration::ZERO, None).await;
+    let failed = machine_control(&spec).unwrap().power_off(Duration::ZERO, String::new()).await;
     assert!(failed.unwrap_err().to_string().contains("no such domain"));
 }

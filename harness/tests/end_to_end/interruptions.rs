@@ -86,7 +86,7 @@ fn orphaned(sandbox: &Sandbox, name: &str, moments: &[u64]) {
     for moment in moments {
         // `power-off` is left out because a reboot also removes the host's own rules.
         let faults = "partition,reject,kill,pause,clock,packets,disk-power-loss,\
-                      disk-full,disk-error,slow-disk,corrupt:flip=*.wal,wipe,node-freeze";
+                      disk-full,disk-error,slow-disk,corrupt:flip=*.wal,wipe";
         let mut run = lab
             .deposed(&format!("run etcd --time 60s --faults {faults} --fault-interval 10s"))
             .stdout(Stdio::piped())

@@ -1,4 +1,4 @@
-//! Faults that freeze or power off whole nodes.
+//! The fault that powers off whole nodes.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -10,27 +10,27 @@ use crate::sandbox::{Sandbox, until_writes};
 use crate::waiting::within;
 
 #[test]
-fn whole_nodes_freeze_and_lose_their_power() {
+fn whole_nodes_lose_their_power() {
     let sandbox = Sandbox::new();
     let turns = sandbox.one_turn_each("6s");
     sandbox
-        .run(&format!("run etcd {turns} --lab-nodes 3 --faults node-freeze:one,power-off:one"))
+        .run(&format!("run etcd {turns} --lab-nodes 3 --faults power-off:one"))
         .exits(0)
-        .prints(&["valid", " processes frozen", "unsynced bytes lost", "no answer over SSH"]);
-    sandbox.assert_proven_and_healed(&["node-freeze", "power-off"]);
+        .prints(&["valid", "unsynced bytes lost", "no answer over SSH"]);
+    sandbox.assert_proven_and_healed(&["power-off"]);
 }
 
 #[test]
-fn faults_on_a_frozen_or_powered_off_node_do_not_fail_the_run() {
+fn faults_on_a_powered_off_node_do_not_fail_the_run() {
     let sandbox = Sandbox::new();
     let turns = sandbox.one_turn_each("20s");
     let finished = sandbox.run(&format!(
         "run etcd {turns} --lab-nodes 3 --fault-interval 6s --fault-duration 5s \
-         --faults node-freeze:n1,power-off:n2,partition:n1/n2,packets,kill:n3",
+         --faults power-off:n2,partition:n1/n2,packets,kill:n3",
     ));
     // A fault that was skipped every time makes the verdict unknown.
     assert!(matches!(finished.code, Some(0 | 2)), "{}", finished.text);
-    sandbox.assert_proven_and_healed(&["node-freeze", "power-off"]);
+    sandbox.assert_proven_and_healed(&["power-off"]);
     let results = sandbox.json("results.json");
     for (fault, counts) in results["faults"].as_object().unwrap() {
         let number = |of: &str| counts[of].as_u64().unwrap();
@@ -39,9 +39,9 @@ fn faults_on_a_frozen_or_powered_off_node_do_not_fail_the_run() {
 }
 
 #[test]
-fn frozen_and_powered_off_nodes_recover_without_their_controller() {
+fn powered_off_nodes_recover_without_their_controller() {
     let sandbox = Sandbox::new();
-    let lab = DetachedLab::new(&sandbox, "frozen", 3);
+    let lab = DetachedLab::new(&sandbox, "off", 3);
     let stores = || {
         let runs = |node: &&&str| lab.on(node, "grep -qx etcd /proc/[0-9]*/comm").code == Some(0);
         ["n1", "n2", "n3"].iter().filter(runs).count()
@@ -50,15 +50,14 @@ fn frozen_and_powered_off_nodes_recover_without_their_controller() {
         let mut run = lab
             .deposed(
                 "run etcd --output plain \
-                 --faults node-freeze:n1,power-off:n2 --fault-interval 60s --fault-duration 55s",
+                 --faults power-off:n2 --fault-interval 60s --fault-duration 55s",
             )
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let lines = BufReader::new(run.stdout.take().unwrap()).lines().map_while(Result::ok);
-        let injected = lines.filter(|line| line.contains(" fault ")).take(2).count();
-        assert_eq!(injected, 2, "a fault did not come");
+        let mut lines = BufReader::new(run.stdout.take().unwrap()).lines().map_while(Result::ok);
+        assert!(lines.any(|line| line.contains(" fault ")), "the fault did not come");
         sandbox.run(&format!("lab exec --name {} -- ping -c 1 -W 1 10.73.0.2", lab.name)).exits(1);
         for pid in process_tree(run.id()) {
             let _ = Command::new("kill").args(["-s", "KILL", &pid.to_string()]).status();
@@ -85,9 +84,8 @@ fn machine_faults_are_refused_without_machine_control() {
     let bare = lines.map(|line| format!("{line}\n")).collect::<String>();
     assert_ne!(bare, text);
     let file = sandbox.write("bare.toml", &bare);
-    let run = format!("run etcd --cluster {} --faults", file.display());
-    for fault in ["node-freeze", "power-off:n1"] {
-        lab.run(&format!("{run} {fault}")).exits(3).prints(&[fault, "n1: no machine control"]);
-    }
+    lab.run(&format!("run etcd --cluster {} --faults power-off:n1", file.display()))
+        .exits(3)
+        .prints(&["power-off:n1", "n1: no machine control"]);
     lab.on("n1", "test ! -e /var/lib/deposed/etcd").exits(0);
 }

@@ -16,7 +16,7 @@ struct State {
     by_lane: BTreeMap<u32, Lock>,
     /// The number of locks taken so far.
     generation: u64,
-    /// One entry for each time a machine was frozen or powered off.
+    /// One entry for each time a machine was powered off.
     outages: Vec<String>,
     /// One entry for each time a scenario stopped the services of a node.
     stops: Vec<String>,
@@ -224,7 +224,7 @@ impl TargetLocks {
         state.by_lane.values().all(is_over).then_some(state.generation)
     }
 
-    /// Counts how often any of `nodes` has been frozen or powered off.
+    /// Counts how often any of `nodes` has been powered off.
     pub(super) fn outages(&self, nodes: &[String]) -> usize {
         self.state().outages.iter().filter(|node| nodes.contains(node)).count()
     }

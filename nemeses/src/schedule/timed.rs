@@ -176,7 +176,7 @@ impl<'a> Injector<'a> {
         self.driver.sleep_until(end).await;
 
         self.driver.save_for_replay(planned, end.min(self.now()) - applied_at).await;
-        // A node that was frozen or powered off meanwhile cannot report: the first evidence stands.
+        // A node that was powered off meanwhile cannot report: the first evidence stands.
         if run.locks.outages(&choice.nodes) == outages {
             let evidence = conclude(self.driver.fault.nemesis.verify(&run.cx, choice, name).await);
             self.driver.record(event, FaultAction::Hold, Some(evidence)).await;

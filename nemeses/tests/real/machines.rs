@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Hold, Loss, Machine, MachineControl, MachineError};
+use deposed_core::{Loss, Machine, MachineControl, MachineError};
 
 use crate::store::cluster;
 use crate::{Fault, assert_fails, lease, until};
@@ -18,10 +18,7 @@ struct Scripted {
 
 #[async_trait]
 impl MachineControl for Scripted {
-    async fn check(&self, _: Hold) -> Result<(), MachineError> {
-        Ok(())
-    }
-    async fn hold(&self, _: Hold, _: Duration, _: Option<String>) -> Result<(), MachineError> {
+    async fn power_off(&self, _: Duration, _: String) -> Result<(), MachineError> {
         Ok(())
     }
     async fn renew(&self, _: Duration) -> Result<(), MachineError> {
@@ -42,40 +39,28 @@ async fn every_part_of_the_evidence_is_required() {
     assert_fails(Fault::prepare("power-off", &cx, &lease(15)).await, "no machine control");
     let control = Scripted::default();
     net.node(1).set_machine_control(control.clone());
-    let report = |held, switches: Option<u64>, loss| {
-        *control.machine.lock().unwrap() =
-            Machine { held, processes: switches.map(|n| (7, n)).into_iter().collect(), loss };
+    let report = |processes, loss| {
+        *control.machine.lock().unwrap() = Machine { is_off: true, processes, loss: Some(loss) };
     };
-    let mut off = Fault::injected("power-off", &cx).await;
-    let mut freeze = Fault::prepare("node-freeze", &cx, &lease(1)).await.unwrap();
-    freeze.inject().await.unwrap();
-    until("the hold is renewed", || *control.renewals.lock().unwrap() > 1).await;
+    let mut off = Fault::prepare("power-off", &cx, &lease(1)).await.unwrap();
+    off.inject().await.unwrap();
+    until("the outage is renewed", || *control.renewals.lock().unwrap() > 1).await;
     off.until_disproven("SSH still answers").await;
 
     net.node(1).set_unreachable(true);
     assert_fails(off.verify().await, "released early");
     let loss = Loss { synced: true, unsynced: 1000, lost: 900 };
-    for (switches, loss, expected) in [
-        (Some(1), Some(loss), "still alive"),
-        (None, Some(Loss { synced: false, ..loss }), "a synced file was lost"),
-        (None, Some(Loss { lost: 0, ..loss }), "an unsynced file survived"),
+    for (processes, loss, expected) in [
+        (vec![7], loss, "still alive"),
+        (vec![], Loss { synced: false, ..loss }, "a synced file was lost"),
+        (vec![], Loss { lost: 0, ..loss }, "an unsynced file survived"),
     ] {
-        report(Some(Hold::Off), switches, loss);
+        report(processes, loss);
         assert_fails(off.verify().await, expected);
     }
-    report(Some(Hold::Off), None, Some(loss));
+    report(vec![], loss);
     off.verify().await.unwrap();
-
-    report(Some(Hold::Frozen), None, None);
-    assert_fails(freeze.verify().await, "no processes");
-    report(Some(Hold::Frozen), Some(1), None);
-    freeze.verify().await.unwrap();
-    // A signal causes a context switch even in a frozen process.
-    report(Some(Hold::Frozen), Some(2), None);
-    freeze.verify().await.unwrap();
-    report(Some(Hold::Frozen), Some(10), None);
-    assert_fails(freeze.verify().await, "ran during the freeze");
-    assert_fails(freeze.heal().await, "unreachable");
+    assert_fails(off.heal().await, "unreachable");
     net.node(1).set_unreachable(false);
-    freeze.heal().await.unwrap();
+    off.heal().await.unwrap();
 }

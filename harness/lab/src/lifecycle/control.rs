@@ -1,7 +1,7 @@
-//! The lab's control socket, which freezes machines and powers them off and on.
+//! The lab's control socket, which powers machines off and on.
 //!
-//! A frozen or powered-off node cannot heal itself, so every outage has a time to live: unless the
-//! client renews it, the server resumes the machine. The server runs in the process that owns the
+//! A powered-off node cannot heal itself, so every outage has a time to live: unless the
+//! client renews it, the server boots the machine. The server runs in the process that owns the
 //! lab. Each connection carries one JSON request line and one response line.
 
 use std::fs;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use deposed_core::{Hold, Machine as MachineStatus};
+use deposed_core::Machine as MachineStatus;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use serde::{Deserialize, Serialize};
 
@@ -37,16 +37,13 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// An action on one machine. Each is a method of [`deposed_core::MachineControl`].
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Action {
-    /// Checks that this kind of outage is available. Changes nothing.
-    Check(Hold),
-    /// Freezes or powers off the machine for at most this time. After a power-off, the next boot
-    /// runs the shell script.
-    Hold(Hold, Duration, Option<String>),
+    /// Powers the machine off for at most this time. The next boot runs the shell script.
+    PowerOff(Duration, String),
     /// Extends the outage to this time from now. Fails if it has already ended.
     Renew(Duration),
     /// Changes nothing.
     Status,
-    /// Thaws or boots the machine and waits for its sshd. Idempotent.
+    /// Boots the machine if it is off, and waits for its sshd. Idempotent.
     Release,
 }
 
@@ -164,8 +161,7 @@ fn execute(machines: &[Mutex<Machine>], request: Request) -> Result<MachineStatu
         .ok_or_else(|| LabError::Failed(format!("this lab has no node {node:?}")))?;
     let mut machine = lock(machine);
     match action {
-        Action::Check(kind) => machine.check(kind)?,
-        Action::Hold(kind, ttl, start) => machine.hold(kind, ttl, start)?,
+        Action::PowerOff(ttl, start) => machine.begin_outage(ttl, start)?,
         Action::Renew(ttl) => machine.renew(ttl)?,
         Action::Status => {}
         Action::Release => machine.release()?,

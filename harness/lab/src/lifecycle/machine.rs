@@ -1,12 +1,11 @@
 //! A node's machine: the disks, cgroup and outage state that persist across reboots.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use deposed_core::{Hold, Loss, Machine as MachineStatus};
+use deposed_core::{Loss, Machine as MachineStatus};
 
 use crate::error::LabError;
 use crate::lifecycle::sweeper::{Resource, Sweeper};
@@ -39,13 +38,13 @@ pub(crate) struct Machine {
     disks: Disks,
     /// `None` while powered off.
     pub(crate) node: Option<Node>,
-    /// The node's cgroup, or the reason why the host provides none.
-    group: Result<Cgroup, String>,
+    /// The node's cgroup, if the host provides one.
+    group: Option<Cgroup>,
     sweeper: Arc<Sweeper>,
     /// The PID namespace of the latest boot.
     namespace: Option<PidNamespace>,
-    /// The current outage and its expiry.
-    held: Option<(Hold, Instant)>,
+    /// The expiry of the current outage.
+    off_until: Option<Instant>,
     loss: Option<Loss>,
 }
 
@@ -66,8 +65,8 @@ impl Machine {
             sweeper.register(&Resource::Group(dir.clone()));
             Cgroup::make(dir)
         });
-        let group = group.map_err(|error| error.to_string());
-        let boot = Boot { has_cgroup: group.is_ok(), ..boot };
+        let group = group.ok();
+        let boot = Boot { has_cgroup: group.is_some(), ..boot };
         Machine {
             program: program.into(),
             directory: directory.into(),
@@ -77,7 +76,7 @@ impl Machine {
             sweeper,
             node: None,
             namespace: None,
-            held: None,
+            off_until: None,
             loss: None,
         }
     }
@@ -95,7 +94,7 @@ impl Machine {
     /// Starts to boot. Returns at once.
     pub(crate) fn start(&mut self) -> Result<(), LabError> {
         let log = self.directory.join(format!("{}.log", node_name(self.boot.index)));
-        let group = self.group.as_ref().ok().map(Cgroup::reset).transpose()?;
+        let group = self.group.as_ref().map(Cgroup::reset).transpose()?;
         self.node = Some(Node::start(&self.program, &self.boot, group, log)?);
         Ok(())
     }
@@ -135,50 +134,22 @@ impl Machine {
 
     /// Stops the node permanently.
     pub(crate) fn end(&mut self) {
-        self.held = None;
+        self.off_until = None;
         self.node = None;
     }
 
-    /// Fails if this kind of outage is unavailable.
-    pub(crate) fn check(&self, kind: Hold) -> Result<(), LabError> {
-        match (kind, &self.group) {
-            (Hold::Off, _) | (Hold::Frozen, Ok(_)) => Ok(()),
-            (Hold::Frozen, Err(reason)) => {
-                let name = node_name(self.boot.index);
-                Err(LabError::Failed(format!(
-                    "{name} cannot be frozen: this host has no writable cgroup v2 hierarchy ({reason})"
-                )))
-            }
+    /// Powers the node off for `ttl`, or renews its outage. The next boot runs `start`.
+    pub(crate) fn begin_outage(&mut self, ttl: Duration, start: String) -> Result<(), LabError> {
+        if self.off_until.is_some() {
+            return self.renew(ttl);
         }
-    }
-
-    /// Starts or renews an outage. After a power-off, the next boot runs `start`.
-    pub(crate) fn hold(
-        &mut self,
-        kind: Hold,
-        ttl: Duration,
-        start: Option<String>,
-    ) -> Result<(), LabError> {
-        self.check(kind)?;
-        let name = node_name(self.boot.index);
-        match self.held {
-            Some((held, _)) if held == kind => return self.renew(ttl),
-            Some((held, _)) => {
-                return Err(LabError::Failed(format!("{name} is held already: {held:?}")));
-            }
-            None if self.processes().is_empty() => {
-                return Err(LabError::Failed(format!("{name} does not run")));
-            }
-            // Recorded first, so that even a partial outage expires.
-            None => self.held = Some((kind, Instant::now() + ttl)),
+        if self.processes().is_empty() {
+            return Err(LabError::Failed(format!("{} does not run", node_name(self.boot.index))));
         }
-        let done = match kind {
-            Hold::Frozen => self.group.as_ref().map_or(Ok(()), |group| group.freeze(true)),
-            Hold::Off => {
-                self.boot.start = start;
-                self.lose_power()
-            }
-        };
+        // Recorded first, so that even a partial outage expires.
+        self.off_until = Some(Instant::now() + ttl);
+        self.boot.start = Some(start);
+        let done = self.lose_power();
         if done.is_err() {
             self.release()?;
         }
@@ -187,9 +158,9 @@ impl Machine {
 
     /// Extends the outage to `ttl` from now.
     pub(crate) fn renew(&mut self, ttl: Duration) -> Result<(), LabError> {
-        let Some((_, until)) = &mut self.held else {
+        let Some(until) = &mut self.off_until else {
             let name = node_name(self.boot.index);
-            return Err(LabError::Failed(format!("{name} is not held any more")));
+            return Err(LabError::Failed(format!("{name} is not off any more")));
         };
         *until = Instant::now() + ttl;
         Ok(())
@@ -204,10 +175,10 @@ impl Machine {
         // No process may return to user space and see its disk fail. Do not wait for them, though:
         // a thread inside fsync stops only when the sync is complete, which would hide lost writes.
         match &self.group {
-            Ok(group) => group.request_freeze(true)?,
-            Err(_) => self
+            Some(group) => group.request_freeze(true)?,
+            None => self
                 .processes()
-                .into_keys()
+                .into_iter()
                 .filter_map(|pid| Process::of(pid as i32))
                 .for_each(|process| process.kill()),
         }
@@ -216,7 +187,7 @@ impl Machine {
         let end = Instant::now() + EXIT_TIMEOUT;
         while !self.processes().is_empty() {
             if Instant::now() > end {
-                let left = self.processes().into_keys().collect::<Vec<_>>();
+                let left = self.processes();
                 return Err(LabError::Failed(format!("processes of {name} do not end: {left:?}")));
             }
             thread::sleep(POLL_INTERVAL);
@@ -230,20 +201,21 @@ impl Machine {
 
     pub(crate) fn status(&self) -> MachineStatus {
         MachineStatus {
-            held: self.held.map(|(kind, _)| kind),
+            is_off: self.off_until.is_some(),
             processes: self.processes(),
             loss: self.loss,
         }
     }
 
-    fn processes(&self) -> BTreeMap<u32, u64> {
-        self.namespace.as_ref().map_or_else(BTreeMap::new, PidNamespace::processes)
+    fn processes(&self) -> Vec<u32> {
+        self.namespace.as_ref().map_or_else(Vec::new, PidNamespace::processes)
     }
 
-    /// Thaws the node, or boots it if it is off or dead, and waits for its sshd.
+    /// Boots the node if it is off or dead, and waits for its sshd.
     pub(crate) fn release(&mut self) -> Result<(), LabError> {
-        if let Ok(group) = &self.group {
-            group.freeze(false)?;
+        // An outage that failed halfway may have left it frozen.
+        if let Some(group) = &self.group {
+            group.request_freeze(false)?;
         }
         if self.processes().is_empty() {
             self.boot()?;
@@ -251,22 +223,19 @@ impl Machine {
             wait_for_sshd(self.boot.index, Instant::now() + BOOT_TIMEOUT)?;
         }
         self.boot.start = None;
-        self.held = None;
+        self.off_until = None;
         Ok(())
     }
 
     /// Returns whether the outage has expired.
     pub(crate) fn is_expired(&self) -> bool {
-        self.held.is_some_and(|(_, until)| until <= Instant::now())
+        self.off_until.is_some_and(|until| until <= Instant::now())
     }
 
     /// Ends an expired outage. If that fails, the status keeps showing it until a retry succeeds.
     pub(crate) fn release_if_expired(&mut self) {
-        if self.is_expired()
-            && self.release().is_err()
-            && let Some((_, until)) = &mut self.held
-        {
-            *until = Instant::now() + RELEASE_RETRY;
+        if self.is_expired() && self.release().is_err() {
+            self.off_until = Some(Instant::now() + RELEASE_RETRY);
         }
     }
 }

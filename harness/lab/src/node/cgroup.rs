@@ -5,16 +5,12 @@
 //! be killed and would outlive the lab.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use nix::mount::{MsFlags, mount};
 
 use crate::error::LabError;
 use crate::network::hub::PRIVATE_DIRECTORY;
-
-const FREEZE_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A node's cgroup. The sweeper removes it when the lab ends.
 #[derive(Debug)]
@@ -41,24 +37,6 @@ impl Cgroup {
         let file = self.path.join("cgroup.freeze");
         fs::write(&file, if frozen { "1" } else { "0" })
             .map_err(|error| LabError::path("write", &file, error))
-    }
-
-    /// Freezes or thaws all processes and waits for the kernel to confirm it.
-    pub(crate) fn freeze(&self, frozen: bool) -> Result<(), LabError> {
-        self.request_freeze(frozen)?;
-        let deadline = Instant::now() + FREEZE_TIMEOUT;
-        while self.is_frozen() != frozen {
-            if Instant::now() > deadline {
-                return Err(LabError::path("freeze or thaw", &self.path, io::ErrorKind::TimedOut));
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
-    }
-
-    fn is_frozen(&self) -> bool {
-        let events = fs::read_to_string(self.path.join("cgroup.events")).unwrap_or_default();
-        events.lines().any(|line| line == "frozen 1")
     }
 }
 

@@ -1,6 +1,5 @@
 //! Listing a node's processes from the host, by PID namespace.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 
@@ -28,26 +27,20 @@ impl PidNamespace {
         self.number
     }
 
-    /// Returns the total context switches of each process, by host pid.
-    pub(crate) fn processes(&self) -> BTreeMap<u32, u64> {
+    /// Returns the host pids of the live processes.
+    pub(crate) fn processes(&self) -> Vec<u32> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         let within = pids.filter(|pid| {
             fs::metadata(format!("/proc/{pid}/ns/pid")).is_ok_and(|ns| ns.ino() == self.number)
         });
-        within.filter_map(|pid| Some((pid, switches(pid)?))).collect()
+        within.filter(|&pid| has_live_thread(pid)).collect()
     }
 }
 
-/// Sums the context switches of a process's threads. `None` for a zombie.
-fn switches(pid: u32) -> Option<u64> {
-    let tasks = fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten();
-    let statuses: Vec<String> =
-        tasks.filter_map(|task| fs::read_to_string(task.path().join("status")).ok()).collect();
-    let lives = |status: &String| !status.lines().any(|line| line.starts_with("State:\tZ"));
-    statuses.iter().any(lives).then(|| {
-        let lines = statuses.iter().flat_map(|status| status.lines());
-        let counts = lines.filter(|line| line.contains("ctxt_switches:"));
-        counts.filter_map(|line| line.split_whitespace().nth(1)?.parse::<u64>().ok()).sum()
-    })
+/// Returns false for a zombie.
+fn has_live_thread(pid: u32) -> bool {
+    let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let mut statuses = tasks.filter_map(|task| fs::read_to_string(task.path().join("status")).ok());
+    statuses.any(|status| !status.lines().any(|line| line.starts_with("State:\tZ")))
 }

@@ -117,7 +117,7 @@ fn clause(spec: &str, family: FaultFamily, rule: Victim) -> String {
         (_, "failed-call") => format!("get{s} an I/O error or a short write"),
         (_, "kill") => format!("{is} killed"),
         (_, "stop") => format!("{is} stopped"),
-        (_, "pause" | "node-freeze") => format!("{is} paused"),
+        (_, "pause") => format!("{is} paused"),
         (_, "hold") => format!("stall{s} in one thread"),
         (_, "disk-full") => format!("run{s} out of disk space"),
         (_, "disk-error") => format!("get{s} disk errors"),

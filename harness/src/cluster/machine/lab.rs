@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use deposed_core::{Hold, Machine, MachineControl, MachineError};
+use deposed_core::{Machine, MachineControl, MachineError};
 use deposed_lab::control::{Action, ControlClient};
 
 use crate::cluster::inventory::NodeSpec;
@@ -36,17 +36,8 @@ impl LabControl {
 
 #[async_trait]
 impl MachineControl for LabControl {
-    async fn check(&self, kind: Hold) -> Result<(), MachineError> {
-        self.ask(action(kind), Action::Check(kind)).await.map(drop)
-    }
-
-    async fn hold(
-        &self,
-        kind: Hold,
-        ttl: Duration,
-        start: Option<String>,
-    ) -> Result<(), MachineError> {
-        self.ask(action(kind), Action::Hold(kind, ttl, start)).await.map(drop)
+    async fn power_off(&self, ttl: Duration, start: String) -> Result<(), MachineError> {
+        self.ask("power off", Action::PowerOff(ttl, start)).await.map(drop)
     }
 
     async fn renew(&self, ttl: Duration) -> Result<(), MachineError> {
@@ -59,12 +50,5 @@ impl MachineControl for LabControl {
 
     async fn release(&self) -> Result<(), MachineError> {
         self.ask("release", Action::Release).await.map(drop)
-    }
-}
-
-const fn action(kind: Hold) -> &'static str {
-    match kind {
-        Hold::Frozen => "freeze",
-        Hold::Off => "power off",
     }
 }

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use deposed_core::{Command, Hold, Machine, MachineControl, MachineError, Remote, RemoteError};
+use deposed_core::{Command, Machine, MachineControl, MachineError, Remote, RemoteError};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -87,15 +87,7 @@ impl PowerControl {
 
 #[async_trait]
 impl MachineControl for PowerControl {
-    async fn check(&self, kind: Hold) -> Result<(), MachineError> {
-        match kind {
-            Hold::Off => Ok(()),
-            Hold::Frozen => Err(self.error("freeze", "only lab nodes can be frozen")),
-        }
-    }
-
-    async fn hold(&self, kind: Hold, _: Duration, _: Option<String>) -> Result<(), MachineError> {
-        self.check(kind).await?;
+    async fn power_off(&self, _: Duration, _: String) -> Result<(), MachineError> {
         let boot_id = self.boot_id().await.map_err(|error| self.error("power off", error))?;
         *self.outage.lock().await = Some(boot_id);
         self.run("power off", &self.commands.off).await?;
@@ -120,8 +112,7 @@ impl MachineControl for PowerControl {
     }
 
     async fn look(&self) -> Result<Machine, MachineError> {
-        let held = self.outage.lock().await.is_some().then_some(Hold::Off);
-        Ok(Machine { held, ..Machine::default() })
+        Ok(Machine { is_off: self.outage.lock().await.is_some(), ..Machine::default() })
     }
 
     async fn release(&self) -> Result<(), MachineError> {

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use deposed_core::Hold;
 use deposed_lab::control::{Action, ControlClient};
 use nix::sched::{CloneFlags, setns};
 
@@ -113,7 +112,7 @@ fn cgroup_of(pid: i32, controller: &str) -> Option<PathBuf> {
 }
 
 #[test]
-fn sigkill_during_outages_removes_only_the_labs_cgroups() {
+fn sigkill_during_an_outage_removes_only_the_labs_cgroups() {
     let mut controller = controller(2);
     let inits = inits(controller.id());
     let disks: BTreeMap<String, String> = inits.iter().flat_map(|pid| loop_devices(*pid)).collect();
@@ -148,14 +147,13 @@ fn sigkill_during_outages_removes_only_the_labs_cgroups() {
     // The socket is in the controller's private mount namespace.
     let socket = format!("/proc/{}/root/run/deposed/private/control", controller.id());
     let line = |node: &str| ControlClient::new(&socket, node);
-    line("n1").request(Action::Hold(Hold::Frozen, Duration::from_secs(300), None)).unwrap();
-    line("n2").request(Action::Hold(Hold::Off, Duration::from_secs(300), None)).unwrap();
+    line("n2").request(Action::PowerOff(Duration::from_secs(300), String::new())).unwrap();
     let processes = line("n1").request(Action::Status).unwrap().processes;
-    assert!(processes.contains_key(&(inits[0] as u32)), "{processes:?}");
+    assert!(processes.contains(&(inits[0] as u32)), "{processes:?}");
 
     let killed = Instant::now();
     kill_9(controller.id() as i32);
-    eventually("processes are gone", || !processes.keys().any(|pid| runs(*pid as i32)));
+    eventually("processes are gone", || !processes.iter().any(|pid| runs(*pid as i32)));
     eventually("control groups are gone", || !made.iter().any(|dir| dir.exists()));
     eventually("the nodes' own groups are gone", || !own.iter().any(|group| group.exists()));
     eventually("the abandoned group is gone", || !abandoned.exists());

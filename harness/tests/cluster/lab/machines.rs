@@ -1,4 +1,4 @@
-//! Freezing and powering off machines through the control socket.
+//! Powering off machines through the control socket.
 
 use std::fs;
 use std::io::Read;
@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use deposed_core::Hold;
 use deposed_lab::control::{Action, ControlClient};
 use deposed_lab::{DATA_DIR, Hub, Lab, LabNode, LabSpec};
 
@@ -52,36 +51,6 @@ fn on(node: LabNode, path: &str) -> PathBuf {
 }
 
 #[test]
-fn frozen_node_only_answers_pings_until_released() {
-    let hub = Hub::enter().unwrap();
-    let lab = lab(&hub, 2);
-    let [one, two] = lab.nodes()[..] else { panic!("two nodes") };
-    let held = control(&lab, "n1");
-    let before = held.request(Action::Status).unwrap();
-    assert!(before.held.is_none() && before.processes.len() >= 2, "{before:?}");
-    held.request(Action::Check(Hold::Frozen)).unwrap();
-    held.request(Action::Hold(Hold::Frozen, LONG, None)).unwrap();
-    let first = held.request(Action::Status).unwrap();
-    assert_eq!(first.held, Some(Hold::Frozen));
-    assert!(pings(one) && !sshd_responds_within(one, SILENCE));
-    assert!(pings(two) && sshd_responds(two));
-    assert_eq!(held.request(Action::Status).unwrap(), first, "something ran");
-    let error = held.request(Action::Hold(Hold::Off, LONG, None)).unwrap_err().to_string();
-    assert!(error.contains("n1 is held already"), "{error}");
-
-    held.request(Action::Release).unwrap();
-    assert!(sshd_responds(one));
-    assert_eq!(held.request(Action::Status).unwrap().held, None);
-    // A child of sshd that was frozen as it served the check for readiness has exited by now.
-    eventually("every process has run", || {
-        let now = held.request(Action::Status).unwrap().processes;
-        first.processes.iter().all(|(pid, before)| now.get(pid).is_none_or(|now| now > before))
-    });
-    assert_eq!(lab.nodes(), [one, two], "nobody was booted");
-    held.request(Action::Release).unwrap();
-}
-
-#[test]
 fn power_cycle_keeps_only_synced_data() {
     let hub = Hub::enter().unwrap();
     let lab = lab(&hub, 2);
@@ -98,10 +67,13 @@ fn power_cycle_keeps_only_synced_data() {
     let key = fs::read(on(one, "/etc/ssh/ssh_host_ed25519_key")).unwrap();
 
     let held = control(&lab, "n1");
+    let before = held.request(Action::Release).unwrap();
+    assert!(!before.is_off && before.processes.len() >= 2, "{before:?}");
+    assert_eq!(lab.nodes(), [one, two], "nobody was booted");
     let start = "echo started by $(id -un) on $(hostname) >/run/started".to_owned();
-    held.request(Action::Hold(Hold::Off, LONG, Some(start))).unwrap();
+    held.request(Action::PowerOff(LONG, start)).unwrap();
     let view = held.request(Action::Status).unwrap();
-    assert_eq!(view.held, Some(Hold::Off));
+    assert!(view.is_off);
     assert!(view.processes.is_empty(), "{view:?}");
     let loss = view.loss.unwrap();
     assert!(loss.synced && loss.lost > 0, "{loss:?}");
@@ -129,7 +101,7 @@ fn power_cycle_keeps_only_synced_data() {
     assert!(!on(again, "/run/state").exists());
     assert_eq!(fs::read(on(again, "/etc/ssh/ssh_host_ed25519_key")).unwrap(), key);
     // A second power cycle works too.
-    held.request(Action::Hold(Hold::Off, LONG, None)).unwrap();
+    held.request(Action::PowerOff(LONG, String::new())).unwrap();
     held.request(Action::Release).unwrap();
     assert!(sshd_responds(lab.nodes()[0]));
 }
@@ -140,18 +112,20 @@ fn outage_expires_unless_renewed() {
     let lab = lab(&hub, 2);
     let short = Duration::from_secs(2);
     let (one, two) = (control(&lab, "n1"), control(&lab, "n2"));
-    one.request(Action::Hold(Hold::Frozen, short, None)).unwrap();
-    two.request(Action::Hold(Hold::Off, short, None)).unwrap();
+    one.request(Action::PowerOff(short, String::new())).unwrap();
+    two.request(Action::PowerOff(short, String::new())).unwrap();
     for held in [&one, &two] {
-        eventually("it ends by itself", || held.request(Action::Status).unwrap().held.is_none());
+        eventually("it ends by itself", || !held.request(Action::Status).unwrap().is_off);
     }
     assert!(lab.nodes().into_iter().all(sshd_responds));
     let error = one.request(Action::Renew(short)).unwrap_err().to_string();
-    assert!(error.contains("n1 is not held any more"), "{error}");
-    one.request(Action::Hold(Hold::Frozen, short, None)).unwrap();
+    assert!(error.contains("n1 is not off any more"), "{error}");
+    // Powering off may take longer than a short outage lasts.
+    one.request(Action::PowerOff(LONG, String::new())).unwrap();
+    one.request(Action::Renew(short)).unwrap();
     one.request(Action::Renew(LONG)).unwrap();
     std::thread::sleep(2 * short);
-    assert_eq!(one.request(Action::Status).unwrap().held, Some(Hold::Frozen));
+    assert!(one.request(Action::Status).unwrap().is_off);
     let error = control(&lab, "n7").request(Action::Status).unwrap_err().to_string();
     assert!(error.contains("no node \"n7\""), "{error}");
 }
@@ -164,7 +138,7 @@ fn release_boots_a_dead_node() {
     kill_9(node.pid());
     let held = control(&lab, "n1");
     eventually("it is gone", || held.request(Action::Status).unwrap().processes.is_empty());
-    let error = held.request(Action::Hold(Hold::Frozen, LONG, None)).unwrap_err().to_string();
+    let error = held.request(Action::PowerOff(LONG, String::new())).unwrap_err().to_string();
     assert!(error.contains("n1 does not run"), "{error}");
     held.request(Action::Release).unwrap();
     assert!(sshd_responds(node));
