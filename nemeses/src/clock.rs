@@ -20,11 +20,8 @@ use crate::kind::{Built, Exclusion, FaultArgs, NemesisKind, Usage};
 use crate::node_fault::{NodeFault, TargetNode, adapt};
 use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
 
-const OPTIONS: [Keyword; 3] = [
-    ("jump", "step the clock once: jump=-600s"),
-    ("strobe", "alternate between the true time and an offset: strobe=200ms"),
-    ("drift", "run fast or slow: drift=-500ppm"),
-];
+const OPTIONS: [Keyword; 2] =
+    [("jump", "step the clock once: jump=-600s"), ("drift", "run fast or slow: drift=-500ppm")];
 const TEN_YEARS_MS: f64 = 3.2e11;
 /// The relative difference in rate that is tolerated between two healthy clocks.
 const RATE_TOLERANCE: f64 = 1e-3;
@@ -80,11 +77,7 @@ impl Clock {
         let amount = self.amount.unwrap_or(sign * log_uniform(range, rng)).round();
         match change {
             "jump" => ClockChange::Jump { offset_ms: amount as i64 },
-            "drift" => ClockChange::Drift { rate_ppm: amount },
-            _ => ClockChange::Strobe {
-                offset_ms: amount as i64,
-                period_ms: log_uniform(1.0..1000.0, rng) as u64,
-            },
+            _ => ClockChange::Drift { rate_ppm: amount },
         }
     }
 
@@ -208,7 +201,6 @@ mod tests {
         for (change, offsets_ms) in [
             (None, [-20, -5, 5, 20]),
             (Some(ClockChange::Jump { offset_ms: -600 }), [-620, -605, -600, 0]),
-            (Some(ClockChange::Strobe { offset_ms: 300, period_ms: 5 }), [-20, 0, 300, 320]),
             (Some(ClockChange::Drift { rate_ppm: -50_000.0 }), [-120, -100, 0, 20]),
         ] {
             let accepted = offsets_ms.map(|ms| {

@@ -3,7 +3,6 @@
 mod cell;
 mod change;
 mod process;
-mod readings;
 pub(crate) mod system;
 pub mod vdso;
 

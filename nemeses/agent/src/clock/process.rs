@@ -1,8 +1,8 @@
 //! Clock skew for selected processes, on nodes whose system clock must not be changed.
 //!
 //! The processes are patched (see [`vdso`]) to add the offset in a shared [`Cell`] to the kernel's
-//! time. The holder updates the cell, patches new processes and samples their clock. Undoing resets
-//! the cell, which corrects all clocks at once, and then unpatches every process that maps it.
+//! time. The holder sets the cell and patches new processes. Undoing resets the cell,
+//! which corrects all clocks at once, and then unpatches every process that maps it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -17,7 +17,6 @@ use serde_json::{Value, json};
 
 use super::cell::{Cell, Setting, now_ns};
 use super::change::ClockChange;
-use super::readings::{Readings, SAMPLE_INTERVAL};
 use super::vdso::{self, Reading};
 use crate::sys::process_tree::{self, Member};
 use crate::{AgentError, Observation, Primitive, Process, Result, StateDir};
@@ -55,10 +54,6 @@ pub struct ClockUndo {
 }
 
 impl ClockUndo {
-    fn readings(&self) -> Readings {
-        Readings::beside(&self.cell)
-    }
-
     /// Returns the file that must be locked while tracing the store. Removing it forbids further
     /// tracing.
     fn trace_lock(&self) -> PathBuf {
@@ -140,19 +135,17 @@ impl Primitive for Clock {
     fn hold(&self, undo: &ClockUndo, ready: &Path) -> Result<()> {
         let setting = format!("set {}", undo.cell.display());
         let mut cell = Cell::open(&undo.cell).map_err(failed(&setting))?;
-        let (start, base_ns) = (Instant::now(), now_ns());
-        cell.set(self.change.setting(0, base_ns)).map_err(failed(&setting))?;
+        cell.set(self.change.setting(now_ns())).map_err(failed(&setting))?;
         File::create(ready).map_err(failed("signal readiness"))?;
-        std::thread::scope(|scope| {
-            scope.spawn(|| watch(undo));
-            let Some(period) = self.change.period() else { return Ok(()) };
-            loop {
-                let number = (start.elapsed().as_nanos() / period.as_nanos()) as u64 + 1;
-                let next = start + Duration::from_nanos((period.as_nanos() as u64) * number);
-                std::thread::sleep(next.saturating_duration_since(Instant::now()));
-                cell.set(self.change.setting(number, base_ns)).map_err(failed(&setting))?;
-            }
-        })
+        let mut known = BTreeSet::new();
+        while let Some(trace_lock) = undo.lock_tracing() {
+            let scanned = Instant::now();
+            // A failure is retried at the next scan, and reported by `prove`.
+            let _ = patch_new(undo, &mut known);
+            drop(trace_lock);
+            std::thread::sleep(POLL_INTERVAL.max(scanned.elapsed() * IDLE_RATIO));
+        }
+        Ok(())
     }
 
     /// Stops the holder from tracing. If it were killed while borrowing a thread, that thread would
@@ -197,13 +190,8 @@ impl Primitive for Clock {
                     }
                     (None, None) => "the store is not running".into(),
                 };
-            let latest = largest(verified.iter().map(|verified| verified.reading));
             let processes: Vec<Value> = verified.iter().map(Verified::figures).collect();
-            let figures = json!({
-                "asked": self.change,
-                "processes": processes,
-                "readings_ago_ms_ns_ns": undo.readings().figures(latest),
-            });
+            let figures = json!({ "asked": self.change, "processes": processes });
             return Ok(Observation { holds, summary, figures });
         }
     }
@@ -227,7 +215,6 @@ impl Primitive for Clock {
             }
             std::thread::sleep(UNDO_INTERVAL);
         }
-        undo.readings().remove()?;
         crate::sys::files::remove(&undo.cell)
     }
 
@@ -248,13 +235,11 @@ impl Primitive for Clock {
                 None => "the store is not running, and no process is patched".into(),
             },
         };
-        let latest = largest(readings.iter().map(|(_, reading)| *reading));
-        let latest: Vec<Value> = latest.iter().map(Reading::figure).collect();
         let figures: Vec<Value> = readings.iter().map(|(pid, r)| process(*pid, r)).collect();
         Ok(Observation {
             holds: patched.is_empty() && wrong.is_none(),
             summary,
-            figures: json!({ "processes": figures, "readings_ago_ms_ns_ns": latest }),
+            figures: json!({ "processes": figures }),
         })
     }
 }
@@ -284,31 +269,6 @@ fn patch_new(undo: &ClockUndo, known: &mut BTreeSet<Member>) -> Result<usize> {
     Ok(new.len())
 }
 
-/// Patches new processes and samples the clock. Failures are retried at the next scan and reported
-/// by [`Primitive::prove`].
-fn watch(undo: &ClockUndo) {
-    let (mut known, readings) = (BTreeSet::new(), undo.readings());
-    let mut due = Instant::now();
-    while let Some(trace_lock) = undo.lock_tracing() {
-        let scanned = Instant::now();
-        let _ = patch_new(undo, &mut known);
-        // A reading runs code in the process, which one that is paused must not do.
-        let mut processes = known.iter().map(|member| member.process);
-        let reader = processes.find(|process| !process.is_stopped()).map(|process| process.pid);
-        if scanned >= due {
-            due += SAMPLE_INTERVAL;
-            if let Some(Ok(reading)) = reader.map(vdso::read_clock) {
-                readings.record(reading.offset_ns, reading.error_ns);
-            }
-        }
-        drop(trace_lock);
-        std::thread::sleep(POLL_INTERVAL.max(scanned.elapsed() * IDLE_RATIO));
-    }
-    loop {
-        std::thread::park();
-    }
-}
-
 /// A clock reading that matches the cell's setting.
 #[derive(Clone, Copy)]
 struct Verified {
@@ -327,10 +287,8 @@ impl Verified {
 
 /// Reads the clock of each target process and compares it with the cell.
 fn check(undo: &ClockUndo) -> Result<Vec<std::result::Result<Verified, String>>> {
-    let setting = || {
-        let cell = Cell::open(&undo.cell).and_then(|cell| cell.setting());
-        cell.map_err(failed(&format!("read {}", undo.cell.display())))
-    };
+    let setting = Cell::open(&undo.cell).and_then(|cell| cell.setting());
+    let setting = setting.map_err(failed(&format!("read {}", undo.cell.display())))?;
     // A process can have only one tracer.
     let _lock = undo.lock_tracing();
     let mut checks = Vec::new();
@@ -344,19 +302,14 @@ fn check(undo: &ClockUndo) -> Result<Vec<std::result::Result<Verified, String>>>
             }
             Some(true) => {}
         }
-        let before = setting()?;
         let Some(reading) = unless_gone(vdso::read_clock(pid))? else { continue };
-        if setting()? != before {
-            checks.push(Err(format!("the clock of pid {pid} moved whenever it was read")));
-            continue;
-        }
-        let asked = before.offset_at(reading.at_ns);
+        let asked = setting.offset_at(reading.at_ns);
         // While it was read, a clock that runs at another rate went that much further.
         let gained =
-            ((i128::from(before.rate) * i128::from(reading.error_ns)) >> 32).unsigned_abs();
+            ((i128::from(setting.rate) * i128::from(reading.error_ns)) >> 32).unsigned_abs();
         let allowed = u128::from(reading.error_ns) + gained + 2;
         checks.push(if u128::from(reading.offset_ns.abs_diff(asked)) <= allowed {
-            Ok(Verified { pid, reading, setting: before })
+            Ok(Verified { pid, reading, setting })
         } else {
             Err(format!("the clock of pid {pid} is {reading}, not {asked} ns"))
         });

@@ -64,12 +64,6 @@ impl Drop for Store {
     }
 }
 
-/// Applies a change that can be verified only by a reading that falls within one of its periods.
-fn apply_periodic(node: &mut Node, spec: Spec) {
-    node.try_apply(spec).unwrap();
-    until("it is verified", || node.prove().holds);
-}
-
 #[test]
 fn jump_affects_only_the_store_and_is_undone() {
     let (mut node, mut store, mut bystander) = (Node::new(), Store::perl(), Store::perl());
@@ -80,9 +74,6 @@ fn jump_affects_only_the_store_and_is_undone() {
     let (offset, error) =
         (figures["offset_ns"].as_i64().unwrap(), figures["error_ns"].as_u64().unwrap());
     assert!(offset.abs_diff(-600 * SECOND) <= error + 2, "{figures}");
-    until("readings are kept", || {
-        node.prove().figures["readings_ago_ms_ns_ns"].as_array().unwrap().len() >= 2
-    });
     let gone = node.undo();
     assert!(gone.summary.contains("1 process"), "{}", gone.summary);
     assert_eq!((store.offset_s(), bystander.offset_s()), (0, 0));
@@ -113,18 +104,8 @@ fn java_and_erlang_are_affected() {
 }
 
 #[test]
-fn strobe_drift_and_scramble_take_effect() {
+fn drift_takes_effect() {
     let (mut node, mut store) = (Node::new(), Store::perl());
-    apply_periodic(
-        &mut node,
-        store.moved(ClockChange::Strobe { offset_ms: 100_000, period_ms: 30 }),
-    );
-    for wanted in [100, 0, 100] {
-        until("the strobe is there", || store.offset_s() == wanted);
-    }
-    node.undo();
-    assert_eq!(store.offset_s(), 0);
-
     let first = node.apply(store.moved(ClockChange::Drift { rate_ppm: 900_000.0 }));
     until("a drift has gained", || store.offset_s() >= 1);
     let offset = |observation: &deposed_agent::Observation| {
@@ -160,17 +141,11 @@ fn new_processes_are_patched() {
 #[test]
 fn watchdog_restores_the_clock() {
     let (mut node, mut store) = (Node::new(), Store::perl());
-    apply_periodic(
-        &mut node,
-        store.moved(ClockChange::Strobe { offset_ms: 70_000, period_ms: 20 }),
-    );
+    node.apply(store.moved(ClockChange::Jump { offset_ms: 70_000 }));
     node.renew(Duration::from_secs(1));
     node.kill_agent();
     until("it is undone", || node.is_clean());
-    for _ in 0..5 {
-        assert_eq!(store.offset_s(), 0);
-        std::thread::sleep(Duration::from_millis(15));
-    }
+    assert_eq!(store.offset_s(), 0);
     let maps = std::fs::read_to_string(format!("/proc/{}/maps", store.child.id())).unwrap();
     assert!(!maps.contains(".cell"));
 }

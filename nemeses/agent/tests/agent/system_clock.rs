@@ -48,7 +48,7 @@ fn system_clock_is_changed_and_always_restored() {
         assert_ahead(machine, start, 0.0);
         assert_eq!(machine.sh(discipline), before);
         assert_eq!(machine.sh(chronyd), "S");
-        let left = "find /run/deposed -name '*.json' -o -name '*.cell' -o -name '*.readings'";
+        let left = "find /run/deposed -name '*.json' -o -name '*.cell'";
         assert_eq!(machine.sh(left), "");
     };
 
@@ -78,24 +78,12 @@ fn system_clock_is_changed_and_always_restored() {
     });
     let then = machine.node.prove();
     assert!(then.holds && off_ms(&then) > off_ms(&first) + 500.0, "{}", then.summary);
-    let readings = then.figures["readings_ago_ms_ns_ns"].as_array().unwrap();
-    assert!(readings.len() > 4, "{readings:?}");
-    machine.node.undo();
-    assert_restored(&mut machine);
-
-    machine.node.apply(moved(ClockChange::Strobe { offset_ms: 100_000, period_ms: 400 }));
-    for wanted in [100.0, 0.0, 100.0] {
-        until("the strobe is there", || {
-            let (ahead, error) = machine.ahead();
-            (ahead - base - wanted).abs() < error + 0.5
-        });
-    }
     machine.node.undo();
     assert_restored(&mut machine);
 
     // The watchdog heals after the agent is killed.
-    let strobe = ClockChange::Strobe { offset_ms: 100_000, period_ms: 200 };
-    machine.node.apply(moved(strobe.clone()));
+    let jump = ClockChange::Jump { offset_ms: 100_000 };
+    machine.node.apply(moved(jump.clone()));
     machine.node.renew(Duration::from_secs(3));
     machine.sh("kill -9 $(pgrep -f 'deposed-agent serve')");
     until("the watchdog is done", || machine.sh("ls /run/deposed/faults").is_empty());
@@ -103,7 +91,7 @@ fn system_clock_is_changed_and_always_restored() {
 
     // `heal` works after the watchdog is killed too.
     machine.node.renew(Duration::from_secs(600));
-    machine.node.apply(moved(strobe));
+    machine.node.apply(moved(jump));
     machine.sh("kill -9 $(pidof deposed-agent)");
     assert_eq!(machine.sh(chronyd), "T");
     assert_eq!(machine.sh("deposed-agent heal && echo healed"), "healed");

@@ -12,16 +12,14 @@ mod machine;
 mod sync;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::clock::readings::{Readings, SAMPLE_INTERVAL};
 use crate::clock::vdso::Reading;
 use crate::clock::{Cell, ClockChange, Setting, now_ns};
 use crate::process::stop::stop;
@@ -112,40 +110,28 @@ impl Baseline {
 
     /// Returns a reading, the requested setting and any discrepancy between them.
     fn check(&self, machine: &impl Machine) -> Result<(Reading, Setting, Option<String>)> {
-        let setting = || {
-            let read = Cell::open(&self.cell).and_then(|cell| cell.setting());
-            read.map_err(|e| AgentError::new(format!("read {}", self.cell.display()), e))
-        };
-        let before = setting()?;
-        let reading = self.read(machine)?;
-        let (discipline, after) = (machine.discipline()?, setting()?);
-        let asked = before.offset_at(reading.at_ns);
+        let setting = Cell::open(&self.cell).and_then(|cell| cell.setting());
+        let setting = setting.map_err(AgentError::at("read", &self.cell))?;
+        let (reading, discipline) = (self.read(machine)?, machine.discipline()?);
+        let asked = setting.offset_at(reading.at_ns);
         let lasted = (reading.at_ns - self.clocks.real_ns).unsigned_abs();
         let allowed = reading.error_ns + STEP_NS + (lasted as f64 * RATE_ERROR) as u64;
-        let wanted = self.discipline.faster(before.ppm())?;
-        let problem = if after != before {
-            Some("the clock moved whenever it was read".to_owned())
-        } else if reading.offset_ns.abs_diff(asked) > allowed {
+        let wanted = self.discipline.faster(setting.ppm())?;
+        let problem = if reading.offset_ns.abs_diff(asked) > allowed {
             Some(format!("the clock is {reading}, not {asked} ns"))
         } else if discipline.tick != wanted.tick || discipline.freq.abs_diff(wanted.freq) > FREQ {
             Some(format!("the clock runs at {:.9} of its rate", discipline.rate()))
-        } else if before == Setting::default() {
+        } else if setting == Setting::default() {
             Some(format!("no offset is set: clock {reading}"))
         } else {
             None
         };
-        Ok((reading, before, problem))
-    }
-
-    fn readings(&self) -> Readings {
-        Readings::beside(&self.cell)
+        Ok((reading, setting, problem))
     }
 }
 
 impl Primitive for SystemClock {
     type Undo = Baseline;
-
-    const HELD: bool = true;
 
     fn plan(&self, state: &StateDir) -> Result<Baseline> {
         let machine = RealMachine::exclusive(&self.others)?;
@@ -159,50 +145,14 @@ impl Primitive for SystemClock {
     }
 
     fn apply(&self, undo: &Baseline) -> Result<()> {
-        let action =
-            |error: io::Error| AgentError::new(format!("make {}", undo.cell.display()), error);
-        if let Some(dir) = undo.cell.parent() {
-            fs::create_dir_all(dir).map_err(action)?;
-        }
-        Cell::create(&undo.cell).map_err(action)?;
-        stop(&undo.daemons)
-    }
-
-    fn hold(&self, undo: &Baseline, ready: &Path) -> Result<()> {
         let machine = RealMachine::exclusive(&self.others)?;
-        let mut cell = Cell::open(&undo.cell)
-            .map_err(|e| AgentError::new(format!("open {}", undo.cell.display()), e))?;
-        let base_ns = undo.read(&machine)?.at_ns;
-        let mut set = |number: u64| {
-            let setting = self.change.setting(number, base_ns);
-            let writing = |e: io::Error| AgentError::new(format!("set {}", undo.cell.display()), e);
-            cell.set(setting).map_err(writing)?;
-            undo.set(&machine, setting)
-        };
-        set(0)?;
-        File::create(ready).map_err(|e| AgentError::new("signal readiness", e))?;
-        let start = Instant::now();
-        let (mut read_at, readings) = (start, undo.readings());
-        let period = self.change.period();
-        let mut next = period.map(|period| (1, start + period));
-        loop {
-            let until = next.map_or(read_at, |(_, at)| at.min(read_at));
-            std::thread::sleep(until.saturating_duration_since(Instant::now()));
-            let now = Instant::now();
-            if let (Some((number, at)), Some(period)) = (next, period)
-                && now >= at
-            {
-                // Periods that were slept through are left out.
-                let number = number.max(((now - start).as_nanos() / period.as_nanos()) as u64);
-                set(number)?;
-                next = Some((number + 1, start + period * (number + 1) as u32));
-            }
-            if now >= read_at {
-                read_at += SAMPLE_INTERVAL;
-                let reading = undo.read(&machine)?;
-                readings.record(reading.offset_ns, reading.error_ns);
-            }
-        }
+        let created = undo.cell.parent().map_or(Ok(()), fs::create_dir_all);
+        let cell = created.and_then(|()| Cell::create(&undo.cell));
+        let mut cell = cell.map_err(AgentError::at("make", &undo.cell))?;
+        stop(&undo.daemons)?;
+        let setting = self.change.setting(undo.read(&machine)?.at_ns);
+        cell.set(setting).map_err(AgentError::at("set", &undo.cell))?;
+        undo.set(&machine, setting)
     }
 
     fn prove(&self, undo: &Baseline) -> Result<Observation> {
@@ -238,7 +188,6 @@ impl Primitive for SystemClock {
             "offset_ns": reading.offset_ns,
             "error_ns": reading.error_ns,
             "stopped": undo.daemons,
-            "readings_ago_ms_ns_ns": undo.readings().figures(Some(reading)),
         });
         Ok(Observation { holds: problem.is_none(), summary, figures })
     }
@@ -250,7 +199,6 @@ impl Primitive for SystemClock {
             undo.restore(&machine)?;
         }
         undo.daemons.iter().try_for_each(|daemon| daemon.signal(Signal::SIGCONT))?;
-        undo.readings().remove()?;
         crate::sys::files::remove(&undo.cell)
     }
 
@@ -269,11 +217,7 @@ impl Primitive for SystemClock {
             Some(daemon) => format!("{} is still stopped", sync::name(daemon.pid)),
             None => format!("the machine's clock {reading}"),
         };
-        let figures = json!({
-            "offset_ns": reading.offset_ns,
-            "error_ns": reading.error_ns,
-            "readings_ago_ms_ns_ns": [reading.figure()],
-        });
+        let figures = json!({ "offset_ns": reading.offset_ns, "error_ns": reading.error_ns });
         Ok(Observation { holds: !wrong && paused.is_none(), summary, figures })
     }
 }
@@ -359,30 +303,21 @@ mod tests {
 
     #[test]
     fn every_change_is_restored_exactly() {
-        let motions = [
-            ClockChange::Jump { offset_ms: -600_000 },
-            ClockChange::Strobe { offset_ms: 5_000, period_ms: 10 },
-            ClockChange::Drift { rate_ppm: 50_000.0 },
-        ];
+        let motions =
+            [ClockChange::Jump { offset_ms: -600_000 }, ClockChange::Drift { rate_ppm: 50_000.0 }];
         for change in motions {
             let machine = SimulatedClock::new();
             let (before, dir) = (machine.discipline().unwrap(), tempfile::tempdir().unwrap());
             let baseline = Baseline::new(&machine, dir.path().join("wall.cell")).unwrap();
             let mut cell = Cell::create(&baseline.cell).unwrap();
             machine.pass(S);
-            let base_ns = baseline.read(&machine).unwrap().at_ns;
-            for number in 0..5 {
-                let setting = change.setting(number, base_ns);
-                cell.set(setting).unwrap();
-                baseline.set(&machine, setting).unwrap();
+            let setting = change.setting(baseline.read(&machine).unwrap().at_ns);
+            cell.set(setting).unwrap();
+            baseline.set(&machine, setting).unwrap();
+            for second in 0..5 {
                 machine.pass(S);
                 let (reading, _, problem) = baseline.check(&machine).unwrap();
-                let has_offset = setting != Setting::default();
-                assert_eq!(
-                    problem.is_none(),
-                    has_offset,
-                    "{change} {number}: {reading} {problem:?}"
-                );
+                assert_eq!(problem, None, "{change} {second}: {reading}");
                 assert_ne!(machine.discipline().unwrap().status & libc::STA_UNSYNC, 0);
             }
             machine.sleep(3600 * S);
@@ -401,7 +336,7 @@ mod tests {
         let baseline = Baseline::new(&machine, dir.path().join("wall.cell")).unwrap();
         let mut cell = Cell::create(&baseline.cell).unwrap();
         let drift = ClockChange::Drift { rate_ppm: -100_000.0 + 500.0 };
-        let setting = drift.setting(0, baseline.read(&machine).unwrap().at_ns);
+        let setting = drift.setting(baseline.read(&machine).unwrap().at_ns);
         cell.set(setting).unwrap();
         baseline.set(&machine, setting).unwrap();
         machine.pass(10 * S);
