@@ -199,7 +199,7 @@ impl FaultArgs<'_> {
         if let Some((option, target)) = text.split_once(':') {
             return (Some(option), Some(target));
         }
-        let first = text.split('+').next().and_then(|part| part.split("..").next()).unwrap_or(text);
+        let first = text.split('+').next().unwrap_or(text);
         let is_option = Target::parse(first, &self.node_names()).is_err()
             && (first.contains('=')
                 || first.starts_with(|c: char| c.is_ascii_digit())

@@ -260,9 +260,7 @@ impl Nemeses {
             (kind.build)(&FaultArgs { argument, qualifier, trigger, nodes, system, shared })?;
 
         let info = system.info();
-        let words = || {
-            argument.unwrap_or_default().split([':', '+', '/']).flat_map(|word| word.split(".."))
-        };
+        let words = || argument.unwrap_or_default().split([':', '+', '/']);
         let names_primaries = words().any(|word| word == "primaries");
         if names_primaries && system.primaries().is_none() {
             return Err(format!(

@@ -21,7 +21,7 @@ use crate::Result;
 use crate::agents::Agents;
 use crate::evidence::{combine, ensure, on_nodes, sh};
 use crate::kind::{Built, FaultArgs};
-use crate::syntax::{Keyword, TIME_UNITS, log_uniform, node_list, option_index, quantity, split};
+use crate::syntax::{Keyword, TIME_UNITS, log_uniform, option_index, quantity, split};
 use crate::target::Target;
 
 pub(super) const OPTIONS: [Keyword; 5] = [
@@ -45,23 +45,12 @@ pub(super) fn build(args: &FaultArgs<'_>) -> Built {
         return Err("this fault acts on whole links and cannot target a service or port".into());
     }
     let (option, target) = args.option_and_target(&OPTIONS);
-    let (target, peers) = match target.and_then(|text| text.split_once('/')) {
-        Some((one, other)) if one.contains("..") || other.contains("..") => {
-            return Err(
-                "give either links, as in n1..n2+n1..n3, or two sides, as in n1/n2+n3".into()
-            );
-        }
-        Some((one, other)) => (Some(one), Some(Target::parse(other, &nodes)?)),
-        None => (target, None),
-    };
-    let (links, target) = match target {
-        Some(text) if text.contains("..") => (Some(parse_links(text, &nodes)?), None),
-        text => (None, text.map(|text| Target::parse(text, &nodes)).transpose()?),
-    };
+    let (target, peers) = target.map(|text| split(text, '/')).unzip();
+    let parse = |text: Option<&str>| text.map(|text| Target::parse(text, &nodes)).transpose();
+    let (target, peers) = (parse(target)?, parse(peers.flatten())?);
     let shape = option.map(parse_shape).transpose()?;
     Ok(Box::new(Packets {
         shape,
-        links,
         target,
         peers,
         agents: args.shared.agents.clone(),
@@ -118,16 +107,6 @@ fn draw_shape(rng: &mut ChaCha8Rng) -> Shape {
     with_implied_delay(shape)
 }
 
-/// Parses links such as `n1..n2+n3..n2`.
-fn parse_links(text: &str, nodes: &[String]) -> Result<Links, String> {
-    let parse = |link: &str| {
-        let (from, to) = link.split_once("..").ok_or("expected a link such as n1..n2")?;
-        node_list(&format!("{from}+{to}"), nodes, &[])?;
-        Ok((from.to_owned(), to.to_owned()))
-    };
-    text.split('+').map(parse).collect()
-}
-
 /// Returns the links between `targets` and all other `nodes`, in both directions.
 fn links_of(targets: &[String], nodes: &[String]) -> Links {
     let pairs = targets.iter().flat_map(|a| nodes.iter().flat_map(move |b| [(a, b), (b, a)]));
@@ -164,7 +143,6 @@ impl Degradation {
 
 struct Packets {
     shape: Option<Shape>,
-    links: Option<Links>,
     target: Option<Target>,
     /// The other ends of the target's links, if not all of them are meant.
     peers: Option<Target>,
@@ -215,8 +193,7 @@ impl Nemesis for Packets {
         let view = &ClusterView { bias, ..view.clone() };
         let target = self.target.clone().unwrap_or_else(|| Target::draw(view, rng));
         let peers = self.peers.as_ref().map_or(view.available.clone(), |it| it.select(view, rng));
-        let links =
-            self.links.clone().unwrap_or_else(|| links_of(&target.select(view, rng), &peers));
+        let links = links_of(&target.select(view, rng), &peers);
         if links.is_empty() {
             return Err(FaultError::NoTarget(format!("no available link matches `{target}`")));
         }

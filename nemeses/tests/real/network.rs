@@ -218,7 +218,7 @@ async fn a_delay_affects_only_its_link_and_its_removal_is_detected() {
             .parse()
             .unwrap()
     };
-    let mut packets = Fault::proven("packets:delay=200ms:n1..n2", &cx).await;
+    let mut packets = Fault::proven("packets:delay=200ms:n1/n2", &cx).await;
     assert!(min_rtt(2) >= 199.0 && min_rtt(3) < 199.0);
     net.on_all("iptables -t mangle -F DEPOSED-QUEUE");
     packets.until_disproven("a ping took only").await;
