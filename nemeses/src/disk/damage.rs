@@ -268,8 +268,7 @@ impl NodeFault for Damage {
     }
 
     async fn inject(&self, node: &TargetNode, state: &mut State) -> Result<()> {
-        // `harm` is the field's name in older schedules.
-        let corruption = node.parameter("harm").or_else(|_| node.parameter("corruption"))?;
+        let corruption = node.parameter("corruption")?;
         let damage = disk::Damage {
             data: node.data.clone().into(),
             choice: self.file_choice(node, &corruption),

@@ -380,6 +380,12 @@ pub(super) fn conclude(result: Result<Evidence>) -> Evidence {
     result.unwrap_or_else(|error| Evidence::new(Effect::Indeterminate, error.to_string()))
 }
 
+/// Turns a failure to apply a fault into evidence. Only one that found no target changed nothing.
+pub(super) fn not_applied(error: &FaultError) -> Evidence {
+    let skipped = matches!(error, FaultError::NoTarget(_));
+    Evidence::new(if skipped { Effect::Skipped } else { Effect::Indeterminate }, error.to_string())
+}
+
 /// Sets a field, first wrapping any value from a custom nemesis that is not an object.
 fn set_field(object: &mut Value, key: &str, value: impl Into<Value>) {
     if !object.is_object() && !object.is_null() {

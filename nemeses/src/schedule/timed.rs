@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use deposed_core::{Choice, ClusterView, Effect, Evidence, FaultError, Primary, Prolongation};
+use deposed_core::{Choice, ClusterView, Effect, FaultError, Primary, Prolongation};
 use deposed_history::{FaultAction, FaultEvent};
 
-use super::driver::{Driver, Planned, TRIGGER_POLL_INTERVAL, conclude};
+use super::driver::{Driver, Planned, TRIGGER_POLL_INTERVAL, conclude, not_applied};
 use super::groups::{names, targeted};
 use super::timing::Timing;
 use crate::Result;
@@ -119,11 +119,8 @@ impl<'a> Injector<'a> {
         event: &FaultEvent,
         error: &FaultError,
     ) -> Effect {
-        let effect = match error {
-            FaultError::NoTarget(_) => Effect::Skipped,
-            _ => Effect::Indeterminate,
-        };
-        let evidence = Evidence::new(effect, error.to_string());
+        let evidence = not_applied(error);
+        let effect = evidence.effect;
         self.driver.record(event, FaultAction::Inject, Some(evidence)).await;
         // It may have taken effect, so a replay has to try it too.
         if effect != Effect::Skipped {

@@ -84,7 +84,6 @@ pub struct Damage {
     /// The kind of corruption.
     pub corruption: Corruption,
     /// The preferences among the files.
-    #[serde(default)]
     pub choice: FileChoice,
     /// The random seed that selects the file and offset.
     pub seed: u64,

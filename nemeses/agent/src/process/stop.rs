@@ -36,14 +36,9 @@ impl Stopped {
     fn processes(&self) -> Vec<Process> {
         let run = |script: &String| Tool::new("/bin/sh").args(["-c", script]).run().ok();
         let listed = self.targets.list.as_ref().and_then(run).unwrap_or_default();
-        let parse = |line: &str| {
-            let (pid, ticks) = line.split_once(' ')?;
-            Some(Process { pid: pid.parse().ok()?, start_ticks: ticks.parse().ok()? })
-        };
         let mut all = self.targets.processes.clone();
-        all.extend(
-            listed.lines().filter_map(parse).filter(|p| !self.targets.processes.contains(p)),
-        );
+        let listed = Process::parse_list(&listed).into_iter();
+        all.extend(listed.filter(|process| !self.targets.processes.contains(process)));
         all.retain(|process| !self.excluded.contains(process));
         all
     }

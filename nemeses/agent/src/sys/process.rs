@@ -92,6 +92,18 @@ impl Process {
         (!matches!(fields[0].as_str(), "Z" | "X")).then_some(Self { pid, start_ticks })
     }
 
+    /// Parses the lines `PID START_TICKS` that a service's scripts print. Other lines are skipped.
+    pub(crate) fn parse_list(text: &str) -> Vec<Self> {
+        let parse = |line: &str| {
+            let mut words = line.split(' ');
+            Some(Self {
+                pid: words.next()?.parse().ok()?,
+                start_ticks: words.next()?.parse().ok()?,
+            })
+        };
+        text.lines().filter_map(parse).collect()
+    }
+
     /// Returns whether the process is still alive.
     pub fn is_alive(self) -> bool {
         Self::of(self.pid) == Some(self)

@@ -60,12 +60,8 @@ impl Restarts {
             Self::Gated(directory) => (fs::read_to_string(directory.join("main")).ok(), 3),
             Self::Polled(script) => (Tool::new("/bin/sh").args(["-c", script]).run().ok(), 50),
         };
-        let parse = |line: &str| {
-            let mut words = line.split(' ');
-            let (pid, start_ticks) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-            Some(Process { pid, start_ticks }).filter(|process| process.is_alive())
-        };
-        let processes = Vec::from_iter(list.unwrap_or_default().lines().filter_map(parse));
+        let mut processes = Process::parse_list(&list.unwrap_or_default());
+        processes.retain(|process| process.is_alive());
         if processes.is_empty() {
             std::thread::sleep(Duration::from_millis(pause_ms));
         }

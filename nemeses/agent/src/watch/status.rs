@@ -40,11 +40,7 @@ struct Status {
 impl Status {
     /// Returns whether the service has just the processes that this status lists.
     fn lists_processes(&self) -> bool {
-        let parse = |line: &str| {
-            let (pid, ticks) = line.split_once(' ')?;
-            Some(Process { pid: pid.parse().ok()?, start_ticks: ticks.parse().ok()? })
-        };
-        let listed = Vec::from_iter(self.output.lines().filter_map(parse));
+        let listed = Process::parse_list(&self.output);
         // Which of several processes is the server shows only once it listens.
         if listed.len() > 1 && !self.output.contains("\nlistens ") {
             return false;

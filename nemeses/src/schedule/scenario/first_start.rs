@@ -15,12 +15,12 @@ use rand::seq::IndexedRandom;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::injection::{choose, not_applied};
+use super::injection::choose;
 use super::{injections, replicas};
 use crate::Result;
 use crate::evidence::sh;
 use crate::schedule::coordinator::Coordinator;
-use crate::schedule::driver::{Driver, TRIGGER_POLL_INTERVAL, conclude};
+use crate::schedule::driver::{Driver, TRIGGER_POLL_INTERVAL, conclude, not_applied};
 use crate::schedule::fault::Fault;
 
 /// The number of the injection's lock and random numbers, which no later injection has.

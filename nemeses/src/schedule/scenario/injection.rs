@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use crate::Result;
 use crate::kind::Exclusion;
 use crate::schedule::coordinator::Coordinator;
-use crate::schedule::driver::{Driver, Planned, TRIGGER_POLL_INTERVAL, conclude};
+use crate::schedule::driver::{Driver, Planned, TRIGGER_POLL_INTERVAL, conclude, not_applied};
 use crate::schedule::fault::Fault;
 
 /// The stages of an injection, in order.
@@ -427,9 +427,4 @@ async fn until_started(cx: &FaultContext, nodes: &[String]) {
             }
         }
     }
-}
-
-pub(super) fn not_applied(error: &FaultError) -> Evidence {
-    let skipped = matches!(error, FaultError::NoTarget(_));
-    Evidence::new(if skipped { Effect::Skipped } else { Effect::Indeterminate }, error.to_string())
 }
