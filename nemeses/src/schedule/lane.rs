@@ -82,8 +82,7 @@ async fn generate(lane: &mut Injector<'_>) -> Result<()> {
     let run = lane.driver.run;
     let mut rotation = Rotation::new(lane.driver.fault.kind.restarts_services);
     let mut next = run.timing.first_start(lane.driver.index);
-    let mut never_injected =
-        Some("the run ended before this fault's turn; raise --time".to_owned());
+    let mut obstacle = "the run ended before this fault's turn; raise --time".to_owned();
     while lane.driver.sleep_until(next).await {
         let timing = lane.timing();
         let _turn = run.take_turn(lane.is_series()).await;
@@ -95,7 +94,7 @@ async fn generate(lane: &mut Injector<'_>) -> Result<()> {
         let round = match draw(lane, view, &mut rotation, &timing) {
             Ok(round) => round,
             Err(error) => {
-                never_injected = never_injected.map(|_| error.to_string());
+                obstacle = error.to_string();
                 // A fault may never find a target, so the run does not wait for it.
                 if !lane.is_series() && !run.timing.fits(now) {
                     lane.prolongation = None;
@@ -104,7 +103,6 @@ async fn generate(lane: &mut Injector<'_>) -> Result<()> {
                 continue;
             }
         };
-        never_injected = None;
         lane.inject_and_heal(&round.planned, &round.hold).await?;
         rest(lane, round.reach, &timing).await;
         match lane.driver.fault.nemesis.series() {
@@ -116,8 +114,8 @@ async fn generate(lane: &mut Injector<'_>) -> Result<()> {
             }
         }
     }
-    if let Some(reason) = never_injected {
-        lane.driver.record_skipped(Value::Null, reason).await;
+    if lane.injections == 0 {
+        lane.driver.record_skipped(Value::Null, obstacle).await;
     }
     Ok(())
 }
@@ -160,20 +158,23 @@ fn draw(
     let disabled = lane.driver.fault.nemesis.disabled_nodes(&view, &planned.choice);
     let leaders = replaced(&lane.primaries, &disabled);
     let hits_majority = disabled.len() * 2 > view.nodes.len();
-    let reach = match (view.primaries.is_empty(), leaders.is_empty() && !hits_majority) {
-        (true, _) => Reach::Unknown,
-        (false, true) => Reach::Followers,
-        (false, false) => Reach::Leadership,
+    let reach = if view.primaries.is_empty() {
+        Reach::Unknown
+    } else if hits_majority || !leaders.is_empty() {
+        Reach::Leadership
+    } else {
+        Reach::Followers
     };
-    let hold = match timing.exact_duration {
-        true => Hold { duration, deposes: Vec::new() },
-        false => adapt(lane, &view, Hold { duration, deposes: leaders }, hits_majority, timing),
+    let hold = if timing.exact_duration {
+        Hold { duration, deposes: Vec::new() }
+    } else {
+        fit_hold(lane, &view, Hold { duration, deposes: leaders }, hits_majority, timing)
     };
     Ok(Round { planned, hold, gap, reach })
 }
 
 /// Fits a drawn hold to what the fault hits, so that the store has to react to it.
-fn adapt(
+fn fit_hold(
     lane: &Injector<'_>,
     view: &ClusterView,
     Hold { duration, mut deposes }: Hold,
@@ -203,6 +204,7 @@ fn adapt(
 /// Lets the store recover before the turn passes on, or before the next step of a series.
 async fn rest(lane: &mut Injector<'_>, reach: Reach, timing: &Timing) {
     if !timing.takes_turns() {
+        // The lanes overlap, so only a series has anything to wait for.
         if lane.is_series() {
             lane.driver.sleep(timing.rest).await;
         }

@@ -28,7 +28,8 @@ pub(super) struct Injector<'a> {
     pub(super) driver: Driver<'a>,
     /// The primaries of all groups at the time of the last view.
     pub(super) primaries: Vec<Primary>,
-    injections: usize,
+    /// The number of injections so far.
+    pub(super) injections: usize,
     /// Held while the run has to wait for this lane: until its first turn, its series or its replay
     /// is over.
     pub(super) prolongation: Option<Prolongation>,
