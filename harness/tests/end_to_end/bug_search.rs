@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::documentation::{arguments, shell_commands};
 use crate::processes::signal;
 use crate::sandbox::{Finished, Sandbox};
 use crate::waiting::within;
@@ -22,10 +23,19 @@ fn is_the_tutorials(finding: &Value) -> bool {
 /// microseconds between the two calls loses data.
 #[test]
 fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
+    let commands = shell_commands(include_str!("../../docs/tutorial.md"));
+    let [new, copy, doctor, search, fix, search_again] = commands[..] else {
+        panic!("this test must run each of {commands:#?}");
+    };
     let sandbox = Sandbox::new();
-    sandbox.run("new journalkv").exits(0);
-    sandbox.write("journalkv/server.py", include_str!("../../examples/tutorial/server.py"));
-    sandbox.write("journalkv/system.toml", include_str!("../../examples/tutorial/system.toml"));
+    let shell = |script: &str| {
+        let mut bash = sandbox.command("bash".as_ref(), "-c");
+        bash.arg(script).env("source", concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+        Finished::of(bash.output().unwrap()).exits(0);
+    };
+    sandbox.run(arguments(new)).exits(0);
+    shell(copy);
+    sandbox.run(arguments(doctor)).exits(0);
     sandbox.run("validate journalkv --resume").exits(4).prints(&["nothing to resume"]);
 
     let dir = sandbox.results().join("validations/journalkv/latest");
@@ -36,7 +46,7 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
     // A walk may come upon another defect first.
     let finding =
         || scorecard()["findings"].as_array()?.iter().find(|it| is_the_tutorials(it)).cloned();
-    let mut validate = sandbox.deposed("validate journalkv --budget 10m --jobs 1 --seed 1");
+    let mut validate = sandbox.deposed(&format!("{} --jobs 1 --seed 1", arguments(search)));
     let mut child = validate.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     within(Duration::from_secs(900), "a finding that recurs", || {
         assert!(child.try_wait().unwrap().is_none(), "no finding recurred: {:#}", scorecard());
@@ -71,6 +81,13 @@ fn the_tutorial_finds_a_crash_consistency_bug_and_its_command_reproduces_it() {
     let resumed = scorecard();
     assert!(resumed["trials"].as_u64() > first["trials"].as_u64(), "{resumed:#}");
     assert!(resumed["interrupted"].is_null(), "{resumed:#}");
+
+    // The second search is cut short, so it shows only that the changed server still works.
+    shell(fix);
+    let server = std::fs::read_to_string(sandbox.dir.path().join("journalkv/server.py")).unwrap();
+    assert!(server.contains("os.rename") && !server.contains("os.remove"), "{server}");
+    let brief = arguments(search_again).replace("--budget 5m", "--budget 15s --jobs 1 --seed 1");
+    sandbox.run(&brief).exits(2).prints(&["scorecard.html"]);
 }
 
 #[test]

@@ -1,11 +1,33 @@
-//! The commands in the documentation parse, its links resolve, and manual pages are complete.
+//! The examples in the documentation work, and its links resolve. `bug_search` follows the tutorial.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-use crate::sandbox::Sandbox;
+use crate::sandbox::{Sandbox, until_writes};
+
+const README: &str = include_str!("../../../README.md");
+const CHECKING: &str = include_str!("../../docs/checking.md");
+
+/// Returns the contents of a document's code blocks in one language.
+fn blocks<'a>(document: &'a str, language: &str) -> Vec<&'a str> {
+    let all = document.split("```").skip(1).step_by(2);
+    all.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
+}
+
+/// Returns the lines of a document's shell blocks, without their comments.
+pub(crate) fn shell_commands(document: &str) -> Vec<&str> {
+    let lines = blocks(document, "sh").into_iter().flat_map(str::lines);
+    lines.map(|line| line.split(" #").next().unwrap().trim_end()).collect()
+}
+
+/// Returns what follows the program's name in a command that runs deposed.
+#[track_caller]
+pub(crate) fn arguments(command: &str) -> &str {
+    let programs = ["deposed ", "$ deposed ", "cargo run --release -- "];
+    programs.iter().find_map(|program| command.strip_prefix(program)).expect(command)
+}
 
 /// The path and text of each user-facing document.
 fn documents() -> Vec<(PathBuf, String)> {
@@ -33,6 +55,55 @@ fn documented_commands_parse() {
         }
     }
     assert!(count > 20 && errors.is_empty(), "{count} commands\n{}", errors.join("\n"));
+}
+
+/// Commands that take minutes are cut short by further flags, and the upgrade is only a dry run.
+/// `faults` and `upgrades` run such tests to their end.
+#[test]
+fn the_commands_of_the_readme_run() {
+    let commands = shell_commands(README);
+    let [run, tests, check, logs, export, validate, new, doctor, suite, upgrade, hosts, foreign] =
+        commands[..]
+    else {
+        panic!("this test must run each of {commands:#?}");
+    };
+    assert_eq!(tests, "cargo test --workspace");
+    let sandbox = Sandbox::new();
+    let run_with = |command, flags: &str| sandbox.run(&format!("{} {flags}", arguments(command)));
+    run_with(run, &until_writes(200)).exits(0);
+
+    // On a slow machine, `--time` could end the partition before the failover.
+    let violation = blocks(README, "console")[0].lines().next().unwrap();
+    run_with(violation.strip_suffix(" --time 15s").unwrap(), sandbox.one_turn_each("6s"))
+        .exits(1)
+        .prints(&["acknowledged writes lost", "An acknowledged write to"]);
+    run_with(check, "").exits(1);
+    run_with(logs, "").exits(0).prints(&["FAULT", "WITNESS"]);
+    run_with(export, "").exits(0).prints(&["issue.md"]);
+
+    // The verdict is `unknown`, or `invalid` if the first faults already meet a bug of etcd.
+    let validated = run_with(validate, "--budget 15s --jobs 1").prints(&["scorecard.html"]);
+    assert!(matches!(validated.code, Some(1 | 2)), "{}", validated.text);
+    run_with(new, "").exits(0);
+    run_with(doctor, "--lab-nodes 1").exits(0);
+    run_with(suite, "--only canary").exits(0).prints(&["1 passed"]);
+    run_with(upgrade, "--dry-run").exits(0).prints(&["inject upgrade"]);
+    sandbox.write("cluster.toml", "nodes = [{ addr = '127.0.0.2' }, { addr = '127.0.0.3' }]");
+    run_with(hosts, "").exits(0).prints(&["127.0.0.3"]);
+    sandbox.write("history.edn", blocks(CHECKING, "edn")[1]);
+    run_with(foreign, "").exits(0);
+}
+
+#[test]
+fn the_worked_examples_have_the_documented_anomalies() {
+    let sandbox = Sandbox::new();
+    let (histories, sessions) = (blocks(CHECKING, "edn"), blocks(CHECKING, "console"));
+    assert_eq!((histories.len(), sessions.len()), (3, 3));
+    for (history, session) in histories.into_iter().zip(sessions) {
+        let (command, output) = session.split_once('\n').unwrap();
+        sandbox.write(arguments(command).split(' ').nth(1).unwrap(), history);
+        sandbox.run(arguments(command)).exits(1).prints(&[output.trim_end()]);
+    }
 }
 
 #[test]
