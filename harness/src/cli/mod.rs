@@ -108,6 +108,7 @@ pub fn main(registry: Registry) -> ExitCode {
             return code.into();
         }
     };
+    let _owner = sudo::UserOwned::volume();
     let done = match cli.command {
         Command::Run(args) => run::main(&args, &registry),
         Command::Validate(args) => validate::main(&args, &registry),
