@@ -259,6 +259,9 @@ impl System for DescribedSystem {
     async fn configure(&self, remote: &dyn Remote) -> Result<(), SystemError> {
         let config = self.config(remote.node())?;
         let state = NodeState::new(self.name(), remote.node());
+        if let Some(hosts) = &config.hosts {
+            state.name_hosts(remote, &hosts.own, &hosts.lines).await?;
+        }
         let mut deployed = BTreeSet::new();
         for store in [Build::Old, Build::New].into_iter().filter_map(|build| self.build(build)) {
             self.deploy(store, &state, remote).await?;

@@ -19,6 +19,8 @@ pub(super) struct NodeConfig {
     pub(super) commands: Vec<(String, String)>,
     pub(super) services: Vec<Service>,
     pub(super) files: Vec<NodeFile>,
+    /// The names under `hosts`.
+    pub(super) hosts: Option<HostNames>,
     pub(super) install: Vec<String>,
     pub(super) init: Option<String>,
     pub(super) version: Option<String>,
@@ -59,6 +61,12 @@ impl Starting {
     pub(super) async fn is_over(&self) -> bool {
         timeout(READINESS_PATIENCE, self.0.closed()).await.is_ok()
     }
+}
+
+pub(super) struct HostNames {
+    pub(super) own: String,
+    /// The names of all nodes, as lines of `/etc/hosts`.
+    pub(super) lines: String,
 }
 
 pub(super) struct NodeFile {

@@ -73,6 +73,8 @@ pub(super) struct SystemFile {
     pub(super) lab_disk_gib: Option<NonZeroU16>,
     /// The role of the nodes that hold the data, if not all do.
     pub(super) replicas: Option<Spanned<String>>,
+    /// The host names of each node, separated by spaces. In a lab, the first becomes the node's own.
+    pub(super) hosts: Option<Spanned<Vec<String>>>,
     /// The settings of a run without flags.
     #[serde(default)]
     pub(super) defaults: RunDefaults,
@@ -181,7 +183,7 @@ pub(super) struct BuildsSection {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct UploadSection {
-    /// The path on the controller, relative to this file.
+    /// The path on the controller, relative to this file. A node for which it is empty gets no file.
     pub(super) from: Template,
     /// The absolute path on the node.
     pub(super) to: Template,

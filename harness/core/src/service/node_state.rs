@@ -49,6 +49,22 @@ impl NodeState {
         self.run(remote, &step, &format!("seal_file {}", quote(path))).await.map(drop)
     }
 
+    /// Gives a lab node the host name `own`, and adds `lines` to its `/etc/hosts`, until teardown. A real
+    /// host is left as it is.
+    ///
+    /// # Errors
+    /// [`SystemError::Remote`] if the node is unreachable, or is a real host on which one of the names
+    /// does not lead to its address.
+    pub async fn name_hosts(
+        &self,
+        remote: &dyn Remote,
+        own: &str,
+        lines: &str,
+    ) -> Result<(), SystemError> {
+        let script = format!("name_hosts {} {}", quote(own), quote(lines));
+        self.run(remote, "set the host names", &script).await.map(drop)
+    }
+
     /// Creates an empty directory that teardown deletes.
     ///
     /// # Errors

@@ -156,14 +156,21 @@ fn start_sshd() -> Result<u32, LabError> {
 /// Writes the node's host name, hosts file and SSH configuration to `/etc`.
 fn write_etc(etc: &Path, boot: &Boot) -> Result<(), LabError> {
     let name = node_name(boot.index);
-    sethostname(&name).map_err(|error| LabError::io("set the host name", error))?;
-    let mut hosts = String::from("127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n");
+    let heading = format!("# the lab node {name}\n");
+    let mut hosts =
+        format!("{heading}127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n");
     for index in 1..=boot.nodes {
         hosts += &format!("{} {}\n", node_v4(index), node_name(index));
     }
     hosts += &format!("{CONTROLLER_V4} controller\n");
-    write(&etc.join("hosts"), 0o644, &hosts)?;
-    write(&etc.join("hostname"), 0o644, &format!("{name}\n"))?;
+    // The names that a description has given to the node survive a reboot.
+    let read = |file| fs::read_to_string(etc.join(file)).unwrap_or_default();
+    if !read("hosts").starts_with(&heading) || read("hostname").is_empty() {
+        write(&etc.join("hostname"), 0o644, &format!("{name}\n"))?;
+        write(&etc.join("hosts"), 0o644, &hosts)?;
+    }
+    sethostname(read("hostname").trim())
+        .map_err(|error| LabError::io("set the host name", error))?;
     write(&etc.join("resolv.conf"), 0o644, "# a node of a lab: no name server can be reached\n")?;
     write(
         &etc.join("machine-id"),

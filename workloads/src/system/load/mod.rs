@@ -15,8 +15,8 @@ use deposed_checkers::Guarantees;
 use deposed_core::{Node, NodeState, SystemInfo, SystemSource};
 
 use super::described::{DescribedSystem, SystemSummary};
-use super::node_config::{Contents, NodeConfig, NodeFile, PrimaryQuery, StateCommands};
-use super::schema::{SystemFile, locate};
+use super::node_config::{Contents, HostNames, NodeConfig, NodeFile, PrimaryQuery, StateCommands};
+use super::schema::{IDENTIFIER_RULE, SystemFile, is_identifier, locate};
 use super::source::{LoadError, find_system};
 pub use image::{DeclaredImages, check_takes_image, declared_images};
 pub use options::SystemOptions;
@@ -238,6 +238,23 @@ fn render_shared(
     }
 }
 
+fn host_names(file: &SystemFile, nodes: &[Node], r: &mut Renderer<'_>) -> Option<HostNames> {
+    let hosts = file.hosts.as_ref()?;
+    let (count, mut names) =
+        (hosts.get_ref().len(), hosts.get_ref().iter().flat_map(|it| it.split(' ')));
+    if count != nodes.len() {
+        r.error("hosts", hosts, format!("names {count} nodes, but there are {}", nodes.len()));
+    } else if let Some(name) = names.find(|name| !is_identifier(name)) {
+        r.error("hosts", hosts, format!("`{name}`: {IDENTIFIER_RULE}"));
+    }
+    let named = nodes.iter().zip(hosts.get_ref());
+    let mut own = named.clone().find(|(node, _)| *node == r.node)?.1.split(' ');
+    // `hostname` refuses the `_` that the name of a container may have.
+    let own = own.find(|name| !name.contains('_')).unwrap_or(&r.node.name).to_owned();
+    let lines = named.map(|(node, names)| format!("{} {names}\n", node.addr)).collect();
+    Some(HostNames { own, lines })
+}
+
 fn render_node(
     file: &SystemFile,
     source: &SystemSource,
@@ -248,9 +265,12 @@ fn render_node(
 ) -> Option<NodeConfig> {
     let (mut services, mut files) = services::render(file, options, r);
     for upload in &file.install.upload {
-        let from =
-            source.dir.clone().unwrap_or_default().join(r.text("install.upload", &upload.from));
+        let from = r.text("install.upload", &upload.from);
         let path = r.path("install.upload", &upload.to);
+        if from.is_empty() {
+            continue;
+        }
+        let from = source.dir.clone().unwrap_or_default().join(from);
         files.push(NodeFile {
             path,
             contents: Contents::Upload(from),
@@ -294,6 +314,7 @@ fn render_node(
         commands: std::mem::take(&mut r.commands),
         services,
         files,
+        hosts: host_names(file, nodes, r),
         install,
         init,
         version,

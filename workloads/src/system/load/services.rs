@@ -63,8 +63,14 @@ pub(super) fn render(
         r.define("log", service.log_dir.clone());
         if r.has_role(section.get_ref().role.as_ref()) {
             r.use_build(options.build_of(&service.name));
-            commands(&mut service, field, section, r);
+            let exports = commands(&mut service, field, section, r);
             readiness(&mut service, field, section, &ports, r);
+            // Like a container's health check, that in an image has the service's environment.
+            if let (Readiness::Command(check), Some(_)) =
+                (&mut service.ready, &section.get_ref().image)
+            {
+                check.insert_str(0, &exports);
+            }
             r.use_build(options.store.as_ref());
             let logs =
                 section.get_ref().logs.iter().chain(&file.logs.files).chain(&file.logs.audit);
@@ -112,12 +118,13 @@ fn ports(file: &SystemFile, r: &mut Renderer<'_>) -> BTreeMap<String, ServicePor
     ports
 }
 
+/// Renders the service's commands. Returns the lines that export its `env`.
 fn commands(
     service: &mut Service,
     field: &str,
     at: &Spanned<ServiceSection>,
     r: &mut Renderer<'_>,
-) {
+) -> String {
     let section = at.get_ref();
     if !is_identifier(&service.name) {
         r.error(field, at, IDENTIFIER_RULE);
@@ -179,6 +186,7 @@ fn commands(
     } else if section.start.is_none() && section.image.is_none() {
         r.error(field, at, "needs `start`, `image`, or `unit` to attach to a systemd unit");
     }
+    exports
 }
 
 fn readiness(

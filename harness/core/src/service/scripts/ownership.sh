@@ -2,6 +2,7 @@
 #   data/KEY, log/KEY  a claimed directory: its identity, original owner and mode, and real path
 #   files/KEY/         a written file: its path, the original if there was one, and a checksum
 #   parents            the parent directories that had to be created
+#   named              exists while a lab node has the host name of a description
 #   upgraded           exists while the node uses the second build of the store
 
 key() { printf %s "$1" | sha256sum | cut -c 1-32; }
@@ -162,6 +163,24 @@ restore_file() {
     fi
 }
 
+# Gives a lab node the host name $1, and the lines $2 of /etc/hosts. A real host is only checked.
+name_hosts() {
+    if [ ! -b /dev/deposed-data ]; then
+        printf %s "$2" | while read -r address names; do
+            for name in $names; do
+                getent ahosts "$name" | grep -q "^$address " ||
+                    die "the host name $name does not lead to $address: add it to /etc/hosts or to your DNS"
+            done
+        done
+        return
+    fi
+    # A name such as n1 or controller may now mean another node.
+    kept=$(taken=" $(echo $2) " awk '/^#/ || !index(ENVIRON["taken"], " " $2 " ")' /etc/hosts) &&
+        back_up_file /etc/hosts && back_up_file /etc/hostname && : >"$state/named" && sync_state &&
+        printf '%s\n%s' "$kept" "$2" >/etc/hosts && seal_file /etc/hosts &&
+        echo "$1" >/etc/hostname && seal_file /etc/hostname && hostname -F /etc/hostname
+}
+
 teardown() {
     [ -d "$state" ] || return 0
     # Reverse start order.
@@ -172,6 +191,7 @@ teardown() {
     for record in "$state"/files/*; do
         restore_file "$record" && rm -f "$record/path" && rm -rf "$record" || exit 1
     done
+    [ ! -e "$state/named" ] || { hostname -F /etc/hostname && rm "$state/named"; } || exit 1
     for record in "$state"/data/*; do
         [ -e "$record" ] || continue
         real=
