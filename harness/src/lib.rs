@@ -58,6 +58,7 @@ pub mod analysis;
 mod child;
 pub mod cli;
 pub mod cluster;
+mod compose;
 mod credentials;
 pub mod event;
 pub mod exit;

@@ -1,13 +1,16 @@
 //! `deposed new`: writes the starting point for testing a store of one's own.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::anyhow;
+use deposed_core::quote;
 use deposed_workloads::{ImageConfig, ImageReference};
 
-use super::output::with_progress;
+use super::output::{lines, with_progress};
 use super::schema::Format;
 use super::{note, out};
+use crate::compose::{self, Container, Layout};
 use crate::plan::fetch_image;
 use crate::{Failure, exit};
 
@@ -27,8 +30,11 @@ pub(super) struct Args {
     /// Describe a store that runs from this container image, instead of the toy server
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
+    /// Translate this Compose file. --image then replaces the store's image
+    #[arg(long, value_name = "COMPOSE_FILE")]
+    from: Option<PathBuf>,
     /// Do not install skopeo to look into the image
-    #[arg(long, requires = "image")]
+    #[arg(long)]
     no_install: bool,
 }
 
@@ -44,21 +50,31 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     let failed = |error: std::io::Error| Failure::usage(anyhow!("cannot create {dir}: {error}"));
     let image = args.image.as_ref().map(|image| ImageReference::parse(image, ".".as_ref()));
     let image = image.transpose().map_err(Failure::usage)?;
+    let mut omissions = Vec::new();
+    let layout = args.from.as_ref().map(|file| {
+        let layout =
+            compose::read(file, &mut omissions).and_then(|all| Layout::of(&all, &mut omissions));
+        layout.map_err(|error| Failure::usage(anyhow!("{}: {error:#}", file.display())))
+    });
+    let layout = layout.transpose()?;
     std::fs::create_dir(&args.name).map_err(failed)?;
     std::fs::write(args.name.join("system.schema.json"), Format::System.schema())
         .map_err(failed)?;
-    if let Some(image) = image {
-        let config = inspect(&image, args.no_install).unwrap_or_else(|error| {
-            note(&format!("{error}\nThe description lacks the image's ports and volume."));
-            ImageConfig::default()
-        });
+    let description = match (args.from.as_ref().zip(layout), image) {
+        (Some((file, layout)), image) => Some(translate(args, file, &layout, image, omissions)?),
+        (None, Some(image)) => {
+            let config = inspect(&image, args.no_install).unwrap_or_default();
+            Some(describe_image(&name, &image, &config))
+        }
+        (None, None) => None,
+    };
+    if let Some(description) = description {
         for (file, text) in TEMPLATE.iter().filter(|(file, _)| file.ends_with("client.py")) {
             std::fs::write(args.name.join(file), text).map_err(failed)?;
         }
-        let description = describe_image(&name, &image, &config);
         std::fs::write(args.name.join("system.toml"), description).map_err(failed)?;
         out(&format!(
-            "Created system.toml and client.py in {dir}. Give the store its arguments in the \
+            "Created system.toml and client.py in {dir}. Check the store's arguments in the \
              first, make the second speak its protocol, and then try:\n\n    \
              deposed doctor {dir}/system.toml\n"
         ))?;
@@ -74,9 +90,70 @@ pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     Ok(exit::VALID)
 }
 
-fn inspect(image: &ImageReference, no_install: bool) -> Result<ImageConfig, Failure> {
-    let build = with_progress(|notice| fetch_image(image, None, !no_install, notice))?;
-    ImageConfig::of(&build).map_err(Failure::infrastructure)
+/// Returns the configuration of an image, or says why it cannot.
+fn inspect(image: &ImageReference, no_install: bool) -> Option<ImageConfig> {
+    let build = with_progress(|notice| fetch_image(image, None, !no_install, notice));
+    let config = build.and_then(|build| ImageConfig::of(&build).map_err(Failure::infrastructure));
+    let explain = |error: &Failure| {
+        note(&format!("{error}\nThe description lacks the image's ports and volume."));
+    };
+    config.inspect_err(explain).ok()
+}
+
+/// Returns the description for a Compose file, and prints what it lacks.
+fn translate(
+    args: &Args,
+    file: &Path,
+    layout: &Layout,
+    store: Option<ImageReference>,
+    omissions: Vec<String>,
+) -> Result<String, Failure> {
+    let image = match store {
+        Some(image) => (image.to_string(), inspect(&image, args.no_install).unwrap_or_default()),
+        None => find_image(args, file, &layout.replicas[0])?,
+    };
+    // A relative path stays valid if both directories move, as they do into a container.
+    let project = if args.name.components().count() == 1 {
+        Path::new("..").join(file)
+    } else {
+        std::path::absolute(file).map_err(Failure::usage)?
+    };
+    let name = args.name.file_name().unwrap_or_default().to_string_lossy();
+    let (text, omissions) =
+        compose::describe(&name, layout, &image, &project.with_file_name(""), omissions);
+    out(&lines(omissions.iter().map(|omission| format!("Not translated: {omission}"))))?;
+    Ok(text)
+}
+
+/// Returns the name and the configuration of a container's image, from the local Docker or else from
+/// its registry. A missing image is named as an archive, and the user is told how to make that.
+fn find_image(
+    args: &Args,
+    file: &Path,
+    container: &Container,
+) -> Result<(String, ImageConfig), Failure> {
+    let Container { image, is_built, .. } = container;
+    let in_registry =
+        ImageReference::parse(image, &file.with_file_name("")).map_err(Failure::usage)?;
+    let archive = format!("{}.tar", image.replace(|c: char| !c.is_ascii_alphanumeric(), "-"));
+    let (path, reference) = (args.name.join(&archive), format!("./{archive}"));
+    let saved = Command::new("docker").args(["save", "-o"]).arg(&path).arg(image).output();
+    if saved.is_ok_and(|output| output.status.success()) {
+        let saved = ImageReference::parse(&reference, &args.name).map_err(Failure::usage)?;
+        return Ok((reference, inspect(&saved, args.no_install).unwrap_or_default()));
+    }
+    // In a registry, the name of an image that is built here may be somebody else's.
+    if !is_built && let Some(config) = inspect(&in_registry, args.no_install) {
+        return Ok((in_registry.to_string(), config));
+    }
+    let [path, file] = [&*path, file].map(|path| quote(&path.to_string_lossy()));
+    let fetch = if *is_built {
+        format!("docker compose -f {file} build && docker save -o {path} {image}")
+    } else {
+        format!("skopeo copy docker://{image} docker-archive:{path}")
+    };
+    note(&format!("the image {image} is missing. Before a run, get it with:\n\n    {fetch}\n"));
+    Ok((reference, ImageConfig::default()))
 }
 
 /// Fills in the template for an image. Whatever comes from the image is escaped.

@@ -1,7 +1,10 @@
-//! A store that runs from a container image, which a real registry serves behind a password.
+//! A store that runs from a container image: from a real registry behind a password, or a Compose file.
 
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use deposed_lab::packages::{self, Install, Requirement};
 use serde_json::json;
@@ -69,12 +72,59 @@ fn logged_in(mut command: Command) -> Command {
     command
 }
 
-#[test]
-fn etcd_runs_from_an_image_under_faults() {
+fn install_programs() {
     let wanted = [("etcd", "etcd-server"), ("etcdctl", "etcd-client")].into_iter();
     let wanted = wanted.chain(["skopeo", "docker-registry"].map(|name| (name, name)));
     let wanted = Vec::from_iter(wanted.map(|(program, name)| Requirement::new(program, name)));
     packages::ensure(&wanted, Install::Yes, &mut |_| {}).unwrap();
+}
+
+#[test]
+fn a_compose_file_becomes_a_cluster_whose_nodes_keep_their_names() {
+    install_programs();
+    let sandbox = Sandbox::new();
+    let dir = sandbox.dir.path();
+    sandbox.write("compose.yaml", include_str!("compose.yaml"));
+    sandbox.write("build.sh", include_str!("build.sh"));
+    let finish = |mut command: Command| {
+        Finished::of(command.env("XDG_CACHE_HOME", dir.join("cache")).output().unwrap())
+    };
+    finish(sandbox.command("sh".as_ref(), "build.sh etcd.tar 1001")).exits(0);
+    let new = "new mine --from compose.yaml --image etcd.tar";
+    finish(sandbox.deposed(new)).exits(0).prints(&["Not translated: the service dashboard"]);
+    finish(sandbox.deposed(new)).exits(64).prints(&["cannot create mine"]);
+
+    let text = std::fs::read_to_string(dir.join("mine/system.toml")).unwrap();
+    let text = text.split_once("\n[client]").unwrap().0.replace("supports =", "# supports =");
+    let client = "[client]\nkind = 'etcd'\nendpoint = '{{ node.client_addr }}:{{ ports.client }}'";
+    // The second node must have its name at every start, also after a reboot.
+    let start = "exec deposed_entrypoint";
+    let named = format!("[ {{{{ node.index }}}} != 1 ] || [ $(hostname) = second ] && {start}");
+    sandbox.write("mine/system.toml", &format!("{}\n{client}", text.replace(start, &named)));
+    let turns = sandbox.one_turn_each("5s");
+    let run = format!("run mine {turns} --rate 100 --faults power-off:all --fault-duration 1s");
+    finish(sandbox.deposed(&run)).exits(0);
+    sandbox.assert_proven_and_healed(&["power-off"]);
+    finish(sandbox.deposed("run mine --lab-nodes 5")).exits(64).prints(&["hosts: names 3 nodes"]);
+}
+
+#[test]
+fn in_the_container_new_files_belong_to_the_owner_of_the_volume() {
+    let sandbox = Sandbox::new();
+    let (dir, older) = (sandbox.dir.path(), sandbox.write("older", ""));
+    // Files that were created within two seconds before the command count as its own.
+    std::thread::sleep(Duration::from_secs(3));
+    std::os::unix::fs::chown(dir, Some(1234), Some(1235)).unwrap();
+    let mut new = sandbox.deposed("new mine");
+    Finished::of(new.env("DEPOSED_VOLUME", dir).env_remove("SUDO_UID").output().unwrap()).exits(0);
+    let owner = |path: &Path| path.metadata().map(|file| (file.uid(), file.gid())).unwrap();
+    let paths = [dir.join("mine"), dir.join("mine/client.py"), older];
+    assert_eq!(paths.map(|path| owner(&path)), [(1234, 1235), (1234, 1235), (0, 0)]);
+}
+
+#[test]
+fn etcd_runs_from_an_image_under_faults() {
+    install_programs();
     let sandbox = Sandbox::new();
     let registry = ImageRegistry::start(&sandbox);
     let digest = registry.publish(&sandbox, 1001);

@@ -1,0 +1,15 @@
+//! Translation of a Compose file into a `system.toml`, for `deposed new --from`.
+//!
+//! `syntax` parses the file, `container` resolves its services against the files around it, `layout`
+//! finds the replicas, and `describe` writes the description. Only `container` reads files.
+
+mod container;
+mod describe;
+mod layout;
+mod syntax;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use container::{Container, read};
+pub(crate) use describe::describe;
+pub(crate) use layout::Layout;

@@ -1,0 +1,177 @@
+//! Translates the files in `tests/compose`, and loads the results as a run would.
+
+use std::path::{Path, PathBuf};
+
+use deposed_core::{Configuration, Node, System, SystemSource};
+use deposed_workloads::{ImageConfig, SystemOptions, load_source};
+
+use super::{Layout, describe, read};
+
+struct Translation {
+    text: String,
+    omissions: Vec<String>,
+    nodes: Vec<Configuration>,
+}
+
+impl Translation {
+    fn of(project: &str) -> Self {
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compose").join(project);
+        let mut omissions = Vec::new();
+        let containers = read(&dir.join("compose.yaml"), &mut omissions).unwrap();
+        let layout = Layout::of(&containers, &mut omissions).unwrap();
+        let image = (layout.replicas[0].image.clone(), ImageConfig::default());
+        let (text, omissions) = describe("mine", &layout, &image, "..".as_ref(), omissions);
+        assert!(!text.contains("hunter2"), "{text}");
+
+        let node = |i: u8| Node::new(format!("n{i}"), [10, 0, 0, i].into());
+        let nodes = Vec::from_iter((1..).take(layout.replicas.len()).map(node));
+        let source = SystemSource { label: project.into(), text: text.clone(), dir: None };
+        let system = load_source(&source, &nodes, &SystemOptions::default());
+        let system = system.unwrap_or_else(|error| panic!("{error}\n{text}"));
+        Self { text, omissions, nodes: nodes.iter().map(|it| system.configuration(it)).collect() }
+    }
+
+    /// Runs a node's command after the service's `env`. Returns each word that reaches the image
+    /// between brackets, and then the value of `variable`.
+    fn run(&self, node: usize, field: &str, variable: &str) -> String {
+        let commands = &self.nodes[node].commands;
+        let find = |field| commands.iter().find(|(key, _)| key == field).map(|(_, it)| &**it);
+        let script = format!(
+            "show() {{ printf '[%s]' \"$@\"; printf %s \"${{{variable}-unset}}\"; }}\n{}{}",
+            find("service.env").unwrap_or_default(),
+            find(field).unwrap().replace("exec deposed_", "deposed_")
+        );
+        let script =
+            script.replace("deposed_entrypoint", "show").replace("deposed_image", "show image");
+        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[track_caller]
+    fn has(&self, lines: &[&str]) {
+        for line in lines {
+            assert!(self.text.lines().any(|it| it == *line), "{line}\n{}", self.text);
+        }
+    }
+}
+
+#[test]
+fn merges_and_variables_are_resolved_without_secrets_or_our_environment() {
+    let etcd = Translation::of("etcd");
+    etcd.has(&[
+        r#"hosts = ["etcd1 first", "etcd2", "etcd3"]"#,
+        r#"image = "quay.io/coreos/etcd:v3.5.0""#,
+        r#"image_data = "/data""#,
+        "ports = { client = 2379, tcp2380 = 2380 }",
+        r#"ready.run = "deposed_image etcdctl endpoint health""#,
+        r#"ETCD_SNAPSHOT_COUNT = "100""#,
+        r#"BACKUP_URL = "s3://me:deposed-placeholder@backups""#,
+    ]);
+    assert_eq!(
+        etcd.run(2, "service.start", "ETCD_ADVERTISE_CLIENT_URLS"),
+        "[etcd][--name][c][--data-dir=/data]http://etcd3:2379"
+    );
+    let omissions = [
+        "the secret in ROOT_PASSWORD, for which `deposed-placeholder` stands",
+        "the secret in BACKUP_URL, for which `deposed-placeholder` stands",
+        "the service prometheus",
+        "HOME, which is not set in .env",
+    ];
+    assert_eq!(etcd.omissions, omissions);
+}
+
+#[test]
+fn a_job_initializes_the_store_before_it_must_be_healthy() {
+    let roach = Translation::of("cockroach");
+    roach.has(&[
+        "nodes = 2",
+        r#"ready.port = "client""#,
+        "ports = { client = 26257, tcp8080 = 8080 }",
+    ]);
+    assert_eq!(roach.run(0, "init.run", "X"), "[init][--insecure][--host=roach1]unset");
+    let health = "`healthcheck`, which a replica lacks or which may need [init] first";
+    assert_eq!(roach.omissions, ["the service lb", "`ulimits`", health]);
+}
+
+#[test]
+fn each_node_gets_its_own_files_and_the_stores_templates_stay_as_they_are() {
+    let consul = Translation::of("consul");
+    consul.has(&[
+        r#"hosts = ["server1 seed", "second.dc1 server2"]"#,
+        r#"ports = { client = 8500, udp8600 = "udp/8600" }"#,
+    ]);
+    assert_eq!(
+        consul.run(1, "service.start", "X"),
+        r#"[agent][-bind][{{ GetInterfaceIP "eth0" }}]unset"#
+    );
+    let files = |node: usize| {
+        Vec::from_iter(consul.nodes[node].uploads.iter().map(|it| (it.from.clone(), &*it.to)))
+    };
+    let one = (PathBuf::from("../conf/one.json"), "/consul/config/one.json");
+    assert_eq!(files(0), std::slice::from_ref(&one));
+    assert_eq!(files(1), [one, ("../conf/two.json".into(), "/consul/config/two.json")]);
+    let omissions = [
+        "the address 10.5.0.2: use the host name instead",
+        "the ports 21000-21255:21000-21255",
+        "the mount at /var/run/docker.sock",
+        "no volume: set `image_data`, or disk faults miss the data",
+    ];
+    assert_eq!(consul.omissions, omissions);
+}
+
+#[test]
+fn a_primary_is_one_of_the_replicas_and_keeps_its_own_command() {
+    let redis = Translation::of("redis");
+    redis.has(&[r#"hosts = ["primary", "replica-1", "replica-2"]"#, "sequential = true"]);
+    assert_eq!(redis.run(0, "service.start", "ROLE"), "[redis-server][--appendonly][yes]unset");
+    assert_eq!(
+        redis.run(2, "service.start", "ROLE"),
+        "[redis-server][--appendonly][yes][--save][][--replicaof][primary][6379]a replica"
+    );
+    assert_eq!(
+        redis.run(1, "service.ready", "AUTH"),
+        r#"[image][/bin/sh][-c][redis-cli -a "$AUTH" ping]007"#
+    );
+    assert_eq!(redis.omissions[..2], ["the service sentinel-1", "the service sentinel-2"]);
+}
+
+#[test]
+fn services_with_the_same_build_are_replicas() {
+    let zoo = Translation::of("zookeeper");
+    zoo.has(&[
+        r#"image = "zoo-zoo1""#,
+        r#"user = "1000""#,
+        r#"image_data = ["/data", "/datalog"]"#,
+        r#"ZOO_SERVERS = "server.1=zoo1:2888:3888;2181 server.2=zoo2:2888:3888;2181""#,
+    ]);
+    assert_eq!(
+        zoo.run(1, "service.start", "ID"),
+        "[image][sh][-c][echo $ID >/data/myid && exec zkServer.sh start-foreground ]2"
+    );
+    let omissions = [
+        "$FLAGS is not set in .env, so it is empty",
+        "the service zoo3",
+        "the service certs, on which the store depends",
+        "the secret in LICENSE_KEY, for which `deposed-placeholder` stands",
+        "no port: correct `ports`",
+    ];
+    assert_eq!(zoo.omissions, omissions);
+}
+
+#[test]
+fn an_error_has_its_line() {
+    for (service, expected) in [
+        ("image: a: b", "line 3"),
+        ("image: a\n    command: { a: b }", "line 4"),
+        ("image: ${IMAGE:?name it}", "line 3"),
+        ("<<: *missing", "line 3"),
+        ("image: a\n    command: echo \"a", "`db` at line 3: a quote is not closed"),
+        ("command: run", "`db` at line 3: it needs an `image`"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("compose.yaml");
+        std::fs::write(&file, format!("services:\n  db:\n    {service}\n")).unwrap();
+        let error = format!("{:#}", read(&file, &mut Vec::new()).err().unwrap());
+        assert!(error.contains(expected), "{service}: {error}");
+    }
+}
