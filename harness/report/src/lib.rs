@@ -1,7 +1,7 @@
 //! Reports on runs, as HTML, Markdown, JSON and terminal lines.
 //!
 //! A [`Report`] words and draws the assessment of a run, and every format is one of its methods.
-//! It measures and decides nothing. A [`Comparison`] sets two groups of runs side by side.
+//! It measures and decides nothing.
 //! Data flows through four stages:
 //!
 //! 1. `summary` words the verdict and the findings.
@@ -26,7 +26,6 @@ pub use document::issue::{Issue, NodeSetup};
 pub use render::OutputFile;
 pub use render::picture::Picture;
 pub use render::terminal::{Line, check_line};
-pub use summary::comparison::{ComparedRun, Comparison};
 pub use summary::journal::{JournalEntry, JournalSource, journal_lines};
 pub use summary::key_history::KEY_HISTORY_FILE;
 pub use summary::{Report, ShrinkSummary};

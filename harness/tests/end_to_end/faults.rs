@@ -26,9 +26,6 @@ fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_director
     std::fs::remove_file(dir.join("report.html")).unwrap();
     sandbox.run("check latest").exits(0);
     assert!(dir.join("report.html").is_file());
-    // A run can be compared with a directory of runs, but not with an empty one.
-    sandbox.run("compare latest etcd").exits(0).prints(&["Failover time", "comparison.html"]);
-    sandbox.run("compare latest comparisons").exits(4);
 }
 
 #[test]

@@ -163,7 +163,7 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
     let options = settings::behavioral_options(&plan.system.options).join(", ");
     facts.push((
         "Configuration",
-        Text::from(settings::test_description(plan, Some(report.assessment.load_ns)) + " ")
+        Text::from(settings::test_description(plan, report.assessment.load_ns) + " ")
             .and(Style::Soft, text::cut(&options, 300)),
     ));
     facts.push(("Reproduce", Text::new(Style::Code, settings::command(plan))));

@@ -1,7 +1,6 @@
 //! The content of reports and comparisons, in one model from which HTML and Markdown are rendered.
 
 mod anomalies;
-pub(crate) mod comparison;
 mod details;
 pub(crate) mod explorer;
 mod first_page;

@@ -8,7 +8,6 @@ pub(crate) mod terminal;
 use crate::document::{self, issue::Issue, model::Document};
 use crate::scorecard::{SCORECARD_FILE, Scorecard, ScorecardComparison};
 use crate::summary::Report;
-use crate::summary::comparison::Comparison;
 
 /// The longest piece of text in a document, in characters.
 const TEXT_MAX: usize = 2_000;
@@ -41,14 +40,6 @@ impl Report<'_> {
         let mut value = serde_json::json!(self.results());
         value.sort_all_objects();
         format!("{value:#}\n")
-    }
-}
-
-impl Comparison<'_> {
-    /// Renders `comparison.html`, and `comparison.md` with its diagrams. `examples` is empty, or
-    /// has one run of each side, whose timeline is shown.
-    pub fn files(&self, examples: &[Report<'_>]) -> Vec<OutputFile> {
-        pages(&document::comparison::document(self, examples), "comparison")
     }
 }
 

@@ -5,10 +5,7 @@ use std::fmt;
 use deposed_analysis::{Check, GuaranteeResult, Standing, Status};
 use deposed_checkers::Verdict;
 
-use crate::dashboard::text_table;
-use crate::document::{self, model::Block};
 use crate::summary::Report;
-use crate::summary::comparison::Comparison;
 use crate::summary::guarantees::color;
 use crate::summary::witness::Witness;
 use crate::text::{self, clean, sentence};
@@ -144,36 +141,4 @@ impl Report<'_> {
         }
         vec![row(label, &title)]
     }
-}
-
-impl Comparison<'_> {
-    /// Returns the title and the main tables, with aligned columns.
-    pub fn terminal(&self) -> String {
-        let document = document::comparison::document(self, &[]);
-        let mut out = text::wrap("", &clean(&document.title)) + "\n";
-        for block in document.blocks.into_iter().filter(|block| !block.is_empty()) {
-            let Block::Table(head, body) = block else { continue };
-            let mut rows = vec![head];
-            for row in body {
-                rows.push(
-                    row.iter().map(|cell| cell.0.iter().map(|(_, t)| clean(t)).collect()).collect(),
-                );
-            }
-            let mut table = text_table(&rows);
-            if table.lines().any(|line| line.chars().count() > text::COLUMNS) {
-                table = text_table(&Vec::from_iter(rows.iter().flat_map(|row| details_below(row))));
-            }
-            out += &format!("\n{}", table.trim_end());
-            out.push('\n');
-        }
-        out
-    }
-}
-
-/// Moves the parenthesized part of each cell into a second row.
-fn details_below(row: &[String]) -> Vec<Vec<String>> {
-    let parts = row.iter().map(|cell| cell.split_at(cell.find(" (").unwrap_or(cell.len())));
-    let (main, details): (Vec<String>, Vec<String>) =
-        parts.map(|(main, detail)| (main.into(), detail.trim_start().into())).unzip();
-    if details.iter().all(String::is_empty) { vec![main] } else { vec![main, details] }
 }

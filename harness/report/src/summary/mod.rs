@@ -2,7 +2,6 @@
 
 mod advice;
 mod caveats;
-pub(crate) mod comparison;
 pub(crate) mod glossary;
 pub(crate) mod guarantees;
 pub(crate) mod headline;

@@ -97,14 +97,10 @@ fn faults(plan: &Plan) -> String {
 }
 
 /// Describes the cluster, the load and the faults. A scenario ends before its time limit, so its
-/// length is `load_ns`, if that is known.
-pub(crate) fn test_description(plan: &Plan, load_ns: Option<u64>) -> String {
-    let limit = text::duration(plan.limits.time.as_nanos() as u64);
-    let length = match (&plan.faults.scenario, load_ns) {
-        (None, _) => limit,
-        (Some(_), Some(load_ns)) => text::duration(load_ns),
-        (Some(_), None) => format!("at most {limit}"),
-    };
+/// length is `load_ns`.
+pub(crate) fn test_description(plan: &Plan, load_ns: u64) -> String {
+    let limit_ns = plan.limits.time.as_nanos() as u64;
+    let length = text::duration(if plan.faults.scenario.is_some() { load_ns } else { limit_ns });
     format!(
         "{}; {} workload with {} for {length}; faults: {}.",
         text::counted(plan.cluster.nodes.len() as u64, "node"),
@@ -146,11 +142,10 @@ mod tests {
 
     #[test]
     fn the_time_limit_of_a_scenario_is_not_its_length() {
-        let (mut plan, load_ns) = (Plan::new("toy", 1), Some(8_000_000_000));
+        let (mut plan, load_ns) = (Plan::new("toy", 1), 8_000_000_000);
         plan.limits.time = Duration::from_secs(90);
         assert!(test_description(&plan, load_ns).contains(" for 90 s;"));
         plan.faults.scenario = Some(Default::default());
         assert!(test_description(&plan, load_ns).contains(" for 8 s;"));
-        assert!(test_description(&plan, None).contains(" for at most 90 s;"));
     }
 }

@@ -1,11 +1,9 @@
 //! The pages in Chromium: layout, printing, and the explorer under mouse and keyboard input.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use deposed_report::Comparison;
 use serde_json::json;
 
 use crate::chromium::Chromium;
-use crate::comparison::compared;
 use crate::samples::{self, failover};
 
 /// Lists the labels that leave their diagram or overlap another, as the browser laid them out.
@@ -88,16 +86,13 @@ fn the_explorer_responds_to_input(browser: &mut Chromium) {
 
 fn pages_are_legible_and_short(browser: &mut Chromium) {
     let runs = [failover(false, &[]), failover(true, &[]), samples::crowded(), samples::hostile()];
-    let (a, b) = ([compared(&runs[0])], [compared(&runs[1])]);
-    let files = Comparison::new(&a, &b).unwrap().files(&[runs[0].report(), runs[1].report()]);
-    let comparison = (samples::find(&files, "comparison.html").to_owned(), 1);
-    for (page, max) in runs.iter().map(|run| (run.file("report.html"), 5)).chain([comparison]) {
-        browser.open(&page);
+    for run in runs {
+        browser.open(&run.file("report.html"));
         let title = browser.text("h1");
         assert_eq!(browser.eval(BAD_LABELS), json!([]), "{title}");
         let pdf = browser.call("Page.printToPDF", json!({}));
         let pdf = BASE64_STANDARD.decode(pdf["data"].as_str().unwrap()).unwrap();
         let pages = String::from_utf8_lossy(&pdf).matches("/Type /Page\n").count();
-        assert!((1..=max).contains(&pages), "{title}: {pages} pages");
+        assert!((1..=5).contains(&pages), "{title}: {pages} pages");
     }
 }

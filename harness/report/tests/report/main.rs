@@ -3,7 +3,6 @@
 
 mod browser;
 mod chromium;
-mod comparison;
 mod content;
 mod dashboard;
 mod diagnosis;
