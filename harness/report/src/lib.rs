@@ -24,7 +24,6 @@ mod text;
 pub use deposed_analysis::HitRate;
 pub use document::issue::{Issue, NodeSetup};
 pub use render::OutputFile;
-pub use render::picture::Picture;
 pub use render::terminal::{Line, check_line};
 pub use summary::journal::{JournalEntry, JournalSource, journal_lines};
 pub use summary::key_history::KEY_HISTORY_FILE;

@@ -1,10 +1,9 @@
 //! `deposed check`: checks a run directory again, or a history file from any source.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::anyhow;
 use deposed_analysis::Check;
 use deposed_checkers::{
     Analysis, Checker, Guarantee, Guarantees, MODELS, ModelError, ModelOptions, Stats, Verdict,
@@ -13,13 +12,13 @@ use deposed_checkers::{
 use deposed_core::Function;
 use deposed_core::plan::{Limits, Plan};
 use deposed_history::{Format, History, OpRef, ReadOptions, ValueRef};
-use deposed_report::{Picture, check_line, wrap};
+use deposed_report::{check_line, wrap};
 
 use super::output::{lines, stderr_events};
 use super::values::GuaranteeArgs;
 use super::{ResultsArgs, duration, note, out};
 use crate::analysis::{analyze, load_history, run_checker};
-use crate::run_dir::{RunDir, resolve_inside, write_atomically};
+use crate::run_dir::{RunDir, resolve_inside};
 use crate::{Failure, Registry, exit};
 
 /// Number of anomalies explained per checker on a terminal.
@@ -68,19 +67,11 @@ pub(super) struct Args {
     /// Print the checkers' results as JSON
     #[arg(long)]
     json: bool,
-    /// Write a diagram of each violation to this directory, as SVG
-    #[arg(long, value_name = "DIR")]
-    draw: Option<PathBuf>,
     #[command(flatten)]
     results: ResultsArgs,
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
-    if let Some(dir) = &args.draw {
-        fs::create_dir_all(dir)
-            .with_context(|| format!("--draw {}", dir.display()))
-            .map_err(Failure::usage)?;
-    }
     // This includes pipes, such as /dev/stdin.
     if args.input.exists() && !args.input.is_dir() {
         return args.check_file(&args.input, Plan::default(), registry);
@@ -143,7 +134,7 @@ impl Args {
         }
         let analyzed = analyze(dir, plan, registry, &self.only, &stderr_events())?;
         if !self.only.is_empty() {
-            return self.print(&analyzed.history, &analyzed.checks, None);
+            return self.print(&analyzed.checks, None);
         }
         let report = analyzed.report();
         let was_invalid = dir.results().is_ok_and(|results| results.verdict == Verdict::Invalid);
@@ -159,7 +150,7 @@ impl Args {
             report.verdict_lines()
         });
         let text = format!("{}\n{}", lines(analyzed.checks.iter().map(check_line)), lines(summary));
-        self.print(&analyzed.history, &analyzed.checks, Some((report.verdict(), text)))
+        self.print(&analyzed.checks, Some((report.verdict(), text)))
     }
 
     fn check_file(&self, path: &Path, plan: Plan, registry: &Registry) -> Result<u8, Failure> {
@@ -200,7 +191,7 @@ impl Args {
             .iter()
             .map(|checker| run_checker(&history, &**checker, &plan.limits, &events))
             .collect();
-        self.print(&history, &checks, None)
+        self.print(&checks, None)
     }
 
     fn model(
@@ -242,12 +233,7 @@ impl Args {
     }
 
     /// Prints JSON, `text`, or by default each check with its evidence. Returns the exit code.
-    fn print(
-        &self,
-        history: &History,
-        checks: &[Check],
-        assessed: Option<(Verdict, String)>,
-    ) -> Result<u8, Failure> {
+    fn print(&self, checks: &[Check], assessed: Option<(Verdict, String)>) -> Result<u8, Failure> {
         let analyses: Vec<&Analysis> = checks.iter().map(|check| &check.analysis).collect();
         if let Some(name) =
             self.only.iter().find(|name| analyses.iter().all(|analysis| analysis.checker != **name))
@@ -268,15 +254,6 @@ impl Args {
         } else {
             text.unwrap_or_else(explained)
         })?;
-        let Some(dir) = &self.draw else { return Ok(exit::of(verdict)) };
-        for (number, anomaly) in (1..).zip(analyses.iter().flat_map(|analysis| &analysis.anomalies))
-        {
-            let path = dir.join(format!("{number}-{}.svg", anomaly.kind));
-            let svg = Picture::new(history, anomaly).svg();
-            write_atomically(&path, |file| file.write_all(svg.as_bytes()))
-                .with_context(|| format!("write {}", path.display()))
-                .map_err(Failure::infrastructure)?;
-        }
         Ok(exit::of(verdict))
     }
 }

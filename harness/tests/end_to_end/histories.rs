@@ -38,9 +38,6 @@ fn a_foreign_history_is_checked_whether_or_not_it_is_compressed() {
 fn flags_that_do_not_suit_a_file_are_refused() {
     let sandbox = Sandbox::new();
     let original = sandbox.write("foreign.edn", FOREIGN).display().to_string();
-    let nowhere = sandbox.dir.path().join("foreign.edn/drawn");
-    let draw = format!("check {original} --model register --draw {}", nowhere.display());
-    sandbox.run(&draw).exits(64).prints(&["--draw"]);
     let only = format!("check {original} --model register --only staleness");
     sandbox.run(&only).exits(64).prints(&["--only"]);
 }

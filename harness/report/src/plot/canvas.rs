@@ -167,23 +167,6 @@ impl Canvas {
         }
     }
 
-    /// Appends a paragraph below the diagram, wrapped between words.
-    pub(crate) fn paragraph(&mut self, class: &str, paragraph: &str) {
-        let (room, mut lines) = (self.width - 16.0, Vec::<String>::new());
-        for word in paragraph.split(' ') {
-            match lines.last_mut() {
-                Some(line) if text_width(class, &format!("{line} {word}")) <= room => {
-                    *line += &format!(" {word}")
-                }
-                _ => lines.push(shorten(class, word, room)),
-            }
-        }
-        for line in lines {
-            self.height += 20.0;
-            self.label(class, (4.0, self.height - 10.0), Anchor::Start, &line);
-        }
-    }
-
     /// Returns the SVG element for a page that includes the style sheet.
     pub(crate) fn inline(&self) -> Markup {
         self.svg(html! {})

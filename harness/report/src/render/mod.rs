@@ -2,7 +2,6 @@
 
 mod html;
 mod markdown;
-pub(crate) mod picture;
 pub(crate) mod terminal;
 
 use crate::document::{self, issue::Issue, model::Document};

@@ -3,7 +3,7 @@
 use deposed_analysis::{Ending, Results};
 use deposed_checkers::{Stats, Verdict};
 use deposed_history::Position;
-use deposed_report::{Picture, ShrinkSummary};
+use deposed_report::ShrinkSummary;
 use serde_json::json;
 
 use crate::samples::{self, MS, Sample, failover};
@@ -185,16 +185,14 @@ fn a_long_history_is_reduced_to_the_window_around_its_witness() {
 }
 
 #[test]
-fn a_picture_marks_the_contradiction_and_counts_what_it_leaves_out() {
-    let sample = samples::stale_read(97);
+fn a_witness_marks_the_contradiction_and_counts_what_it_leaves_out() {
+    let mut sample = samples::stale_read(97);
     assert_eq!(sample.report().title(), "store 3.0: stale reads on 1 key without any fault");
-    let mut anomaly = sample.checks[0].analysis.anomalies[0].clone();
-    let picture = Picture::new(&sample.history, &anomaly);
+    let diagram = sample.file("report-witness-1.svg");
     for part in ["T3: read → n3", "operation ok offending", "curve contradictory"] {
-        assert!(picture.svg().contains(part), "{part}");
+        assert!(diagram.contains(part), "{part}");
     }
+    let anomaly = &mut sample.checks[0].analysis.anomalies[0];
     anomaly.witness = (0..200).step_by(2).map(Position::new).collect();
-    assert!(Picture::new(&sample.history, &anomaly).svg().contains("76 further operations"));
-    (anomaly.witness, anomaly.edges) = (vec![Position::new(9_999)], vec![]);
-    assert!(Picture::new(&sample.history, &anomaly).svg().contains("stale-read"));
+    assert!(sample.file("report.md").contains("76 further operations"));
 }
