@@ -3,7 +3,6 @@
 mod check;
 mod client;
 mod compare;
-mod completions;
 mod doctor;
 mod doctor_system;
 mod export;
@@ -12,7 +11,6 @@ mod hosts;
 mod lab;
 mod list;
 mod logs;
-mod man;
 mod new;
 mod output;
 mod plan_args;
@@ -77,10 +75,6 @@ enum Command {
     Lab(lab::Args),
     Heal(heal::Args),
     Schema(schema::Args),
-    Completions(completions::Args),
-    // Only packagers need it.
-    #[command(hide = true)]
-    Man(man::Args),
     #[command(hide = true)]
     Client(client::Args),
     #[command(hide = true)]
@@ -126,8 +120,6 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Lab(args) => lab::main(args, &registry),
         Command::Heal(args) => heal::main(&args),
         Command::Schema(args) => schema::main(&args),
-        Command::Completions(args) => completions::main(&args),
-        Command::Man(args) => man::main(&args),
         Command::Client(args) => client::main(&args, &registry),
     };
     done.unwrap_or_else(|failure| {
@@ -137,7 +129,7 @@ pub fn main(registry: Registry) -> ExitCode {
     .into()
 }
 
-/// The definition of the command line, for completions, manual pages and tests of the documentation.
+/// The definition of the command line, for tests of the documentation.
 pub fn command() -> clap::Command {
     use clap::CommandFactory;
     Cli::command()

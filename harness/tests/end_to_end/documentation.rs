@@ -124,16 +124,3 @@ fn relative_links_resolve() {
         }
     }
 }
-
-#[test]
-fn every_visible_command_has_a_manual_page() {
-    let sandbox = Sandbox::new();
-    let dir = sandbox.results().join("man1");
-    sandbox.run(&format!("man {}", dir.display())).exits(0);
-    for command in deposed::cli::command().get_subcommands() {
-        let page = dir.join(format!("deposed-{}.1", command.get_name()));
-        assert_eq!(page.is_file(), !command.is_hide_set(), "{}", page.display());
-    }
-    let page = fs::read_to_string(dir.join("deposed-run.1")).unwrap();
-    assert!(page.contains(r"\-\-fault\-duration"), "{page}");
-}
