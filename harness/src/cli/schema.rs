@@ -1,17 +1,13 @@
 //! `deposed schema`: prints the JSON Schema of a file format.
 
-use clap::CommandFactory;
 use schemars::generate::SchemaSettings;
 
 use super::out;
-use super::suite::select::CellArgs;
-use crate::cluster::inventory::cluster_schema;
-use crate::suite::schema::suite_schema;
 use crate::{Failure, exit};
 
 /// Print the JSON Schema of a file format, with which editors complete and check such files.
 ///
-/// Save it, and begin the TOML file with a line such as `#:schema ./cluster.schema.json`.
+/// Save it, and begin the TOML file with a line such as `#:schema ./system.schema.json`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// The kind of file
@@ -22,10 +18,6 @@ pub(super) struct Args {
 pub(super) enum Format {
     /// A system.toml
     System,
-    /// A cluster.toml
-    Cluster,
-    /// A suite
-    Suite,
 }
 
 impl Format {
@@ -35,8 +27,6 @@ impl Format {
         let generator = SchemaSettings::draft07().into_generator();
         let schema = match self {
             Self::System => deposed_workloads::system_schema(generator),
-            Self::Cluster => cluster_schema(generator),
-            Self::Suite => suite_schema(generator, &CellArgs::command()),
         };
         format!("{:#}\n", schema.as_value())
     }

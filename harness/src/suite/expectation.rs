@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use deposed_analysis::FindingRecord;
 use deposed_analysis::nightly::{CellStatus, RunSummary};
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::attempt::Attempt;
@@ -16,7 +15,7 @@ use crate::exit;
 const CUT_OFF_MAX: u32 = 10;
 
 /// The result required of a cell. The default requires a `valid` run.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct Expectation {
     /// Anomalies of which at least one must occur, whether or not it is permitted.
@@ -30,17 +29,13 @@ pub(crate) struct Expectation {
     /// The measure or anomaly whose longest duration is reported, and bounded by the next two.
     window: Option<String>,
     #[serde(with = "humantime_serde")]
-    #[schemars(with = "Option<String>")]
     window_min: Option<Duration>,
     #[serde(with = "humantime_serde")]
-    #[schemars(with = "Option<String>")]
     window_max: Option<Duration>,
     /// The least fraction of the run in which the store must serve writes.
-    #[schemars(with = "Option<String>", pattern("%$"))]
     availability_min: Option<Percentage>,
     /// The longest that a failover may take.
     #[serde(with = "humantime_serde")]
-    #[schemars(with = "Option<String>")]
     failover_max: Option<Duration>,
 }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use deposed_analysis::nightly::{KnownIssue, TestedConfig};
 use deposed_workloads::{ImageReference, SUITES};
-use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
@@ -36,7 +35,7 @@ const STORE_KEYS: [&str; 9] = [
 ];
 
 /// A suite file as written.
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct SuiteFile {
     /// The name under which results are stored. The default is the file's name.
@@ -47,7 +46,6 @@ pub(crate) struct SuiteFile {
     pub(crate) about: String,
     /// The time after which no further cell is started, such as `8h`.
     #[serde(default, with = "humantime_serde")]
-    #[schemars(with = "Option<String>")]
     budget: Option<Duration>,
     /// The number of times that a cell is repeated after a failure of the infrastructure.
     retries: Option<u32>,
@@ -55,14 +53,11 @@ pub(crate) struct SuiteFile {
     pub(crate) known_issues: Option<PathBuf>,
     /// Known issues that are listed in the suite itself.
     #[serde(default)]
-    #[schemars(with = "Vec<KnownIssue>")]
     issues: Vec<Table>,
     /// The keys that every cell has unless it overrides them.
     #[serde(default)]
-    #[schemars(with = "Entry")]
     pub(crate) defaults: Table,
     /// The runs and validations, each with the flags of `deposed run` as its keys.
-    #[schemars(with = "Vec<Entry>")]
     pub(crate) cells: Vec<Table>,
     /// The directory that relative paths start from.
     #[serde(skip)]
@@ -70,7 +65,7 @@ pub(crate) struct SuiteFile {
 }
 
 /// The keys of one combination of a matrix.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
 struct Entry {
     /// The cell's name. The default is the system's.
     name: Option<String>,
@@ -79,7 +74,6 @@ struct Entry {
     about: String,
     /// Names and values by which the results are grouped.
     #[serde(default)]
-    #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
     labels: Table,
     /// A bundled system, or the path of a `system.toml`.
     system: String,
@@ -87,22 +81,19 @@ struct Entry {
     seeds: Option<Seeds>,
     /// The budget of a validation, which then takes the place of a run.
     #[serde(default, with = "humantime_serde")]
-    #[schemars(with = "Option<String>")]
     validate: Option<Duration>,
     /// The time after which an attempt is ended.
     #[serde(default, with = "humantime_serde")]
-    #[schemars(with = "Option<String>")]
     timeout: Option<Duration>,
     /// The required result. The default is `valid`.
     #[serde(default)]
     expect: Expectation,
     /// All other keys are flags of `deposed run`.
     #[serde(flatten)]
-    #[schemars(skip)]
     flags: Table,
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
 #[serde(untagged, expecting = "expected a positive number of random seeds, or a list of seeds")]
 enum Seeds {
     Random(NonZeroU16),

@@ -12,6 +12,5 @@ pub(crate) mod file;
 pub(crate) mod manifest;
 pub(crate) mod prune;
 pub(crate) mod publish;
-pub(crate) mod schema;
 pub(crate) mod slurm;
 pub(crate) mod worker;

@@ -1,4 +1,4 @@
-//! The JSON Schemas accept real files and reject mistakes, as judged by an independent validator.
+//! The JSON Schema accepts real files and rejects mistakes, as judged by an independent validator.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -22,12 +22,12 @@ for path in sys.argv[2:]:
 sys.exit("\n".join(errors) or 0)
 "#;
 
-/// Validates files against the output of `deposed schema FORMAT`.
-fn validate(sandbox: &Sandbox, format: &str, files: &[PathBuf]) -> Finished {
+/// Validates files against the output of `deposed schema system`.
+fn validate(sandbox: &Sandbox, files: &[PathBuf]) -> Finished {
     let validator = Requirement { program: None, package: "python3-jsonschema".into() };
     ensure(&[validator], Install::Yes, &mut |_| {}).unwrap();
     assert!(!files.is_empty());
-    let schema = sandbox.run(&format!("schema {format}")).exits(0).text;
+    let schema = sandbox.run("schema system").exits(0).text;
     let schema = sandbox.write("schema.json", &schema);
     let mut python = Command::new("/usr/bin/python3");
     Finished::of(python.args(["-c", VALIDATE]).arg(schema).args(files).output().unwrap())
@@ -42,24 +42,15 @@ fn toml_files(dirs: &[&str]) -> Vec<PathBuf> {
 }
 
 #[test]
-fn bundled_files_match_their_schemas() {
+fn bundled_files_match_the_schema() {
     let sandbox = Sandbox::new();
     let systems = ["workloads/systems", "workloads/systems/attach", "harness/template"];
-    validate(&sandbox, "system", &toml_files(&systems)).exits(0);
-    validate(&sandbox, "suite", &toml_files(&["workloads/suites"])).exits(0);
-    let cluster =
-        "password = 'env:P'\n[[nodes]]\naddr = 'a'\nport = 2\npower = { on = 'x', off = 'y' }";
-    validate(&sandbox, "cluster", &[sandbox.write("cluster.toml", cluster)]).exits(0);
+    validate(&sandbox, &toml_files(&systems)).exits(0);
 }
 
 #[test]
 fn mistakes_do_not_match() {
     let sandbox = Sandbox::new();
-    for (format, text, messages) in [
-        ("system", "nmae = 'x'\nmin_nodes = 'two'", ["'nmae'", "'two' is not of type"]),
-        ("cluster", "sudo = 'yes'\n[[nodes]]\nadr = 'a'", ["'adr'", "$.sudo"]),
-        ("suite", "[[cells]]\nfault = 'kill'\nfail-fast = 1", ["'fault'", "1 is not of type"]),
-    ] {
-        validate(&sandbox, format, &[sandbox.write("bad.toml", text)]).exits(1).prints(&messages);
-    }
+    let file = sandbox.write("bad.toml", "nmae = 'x'\nmin_nodes = 'two'");
+    validate(&sandbox, &[file]).exits(1).prints(&["'nmae'", "'two' is not of type"]);
 }

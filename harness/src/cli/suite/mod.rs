@@ -4,7 +4,7 @@ mod execute;
 mod executor;
 mod progress;
 mod publish;
-pub(super) mod select;
+mod select;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

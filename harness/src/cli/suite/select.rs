@@ -45,7 +45,7 @@ pub(super) struct SelectArgs {
 /// The arguments of `deposed run` that a suite file may set. Consent and clusters are not among them.
 #[derive(Parser)]
 #[command(no_binary_name = true, disable_help_flag = true)]
-pub(in crate::cli) struct CellArgs {
+struct CellArgs {
     system: String,
     /// Number of nodes in the temporary lab [default: the system's, or 5]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=i64::from(deposed_lab::MAX_NODES)))]

@@ -4,15 +4,8 @@
 
 use std::path::Path;
 
-use schemars::{Schema, SchemaGenerator};
-
 use super::secret::LiteralSecretError;
 use super::settings::Settings;
-
-/// Returns the JSON Schema of the file.
-pub(crate) fn cluster_schema(generator: SchemaGenerator) -> Schema {
-    generator.into_root_schema_for::<Settings>()
-}
 
 /// Parses the text of a file, or describes its first mistake. `path` is for messages.
 pub(super) fn parse(text: &str, path: &Path) -> Result<Settings, String> {

@@ -15,7 +15,6 @@ mod ssh_config;
 mod tests;
 
 pub use args::ClusterArgs;
-pub(crate) use cluster_file::cluster_schema;
 pub use environment::ControllerEnv;
 pub use node_spec::{ClockOwner, HostKeyPolicy, NodeSpec, PowerCommands, Proxy, SshHost, Sudo};
 pub use resolve::{Inventory, InventoryError};

@@ -7,13 +7,12 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 use deposed_core::Node;
-use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::Secret;
 
 /// The policy for checking SSH host keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ValueEnum, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum HostKeyPolicy {
     /// Require the key to be in a known-hosts file.
@@ -26,7 +25,7 @@ pub enum HostKeyPolicy {
 }
 
 /// Whether commands on a node run through sudo.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Sudo {
     /// Use sudo unless the login user is root.
@@ -37,7 +36,7 @@ pub enum Sudo {
 }
 
 /// Whether clock faults may set a node's system clock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ClockOwner {
     /// The node has its kernel to itself, so the clock may be set.
@@ -49,7 +48,7 @@ pub enum ClockOwner {
 
 /// Shell commands that switch a node's power. They run on the controller, with the node's name in
 /// `DEPOSED_NODE`.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PowerCommands {
     /// Cuts the power without a clean shutdown.

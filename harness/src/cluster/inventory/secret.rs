@@ -39,16 +39,6 @@ pub enum SecretSource {
     Prompt,
 }
 
-impl schemars::JsonSchema for SecretSource {
-    fn schema_name() -> std::borrow::Cow<'static, str> {
-        "SecretSource".into()
-    }
-
-    fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-        schemars::json_schema!({ "type": "string", "pattern": "^(env:.+|file:.+|prompt)$" })
-    }
-}
-
 /// An invalid [`SecretSource`]. The message omits the value, which may be the secret.
 #[derive(Debug, thiserror::Error)]
 #[error("secrets cannot be given literally: use env:NAME, file:PATH or prompt")]

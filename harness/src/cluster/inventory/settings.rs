@@ -3,15 +3,13 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use schemars::JsonSchema;
-
 use super::{ClockOwner, HostKeyPolicy, PowerCommands, SecretSource, Sudo};
 
 /// The value of `ssh_config` that ignores OpenSSH's configuration.
 pub(super) const NO_SSH_CONFIG: &str = "none";
 
 /// The settings in a node's table, or at the top of `cluster.toml`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Settings {
     /// One table for each node. The settings outside of them apply to all nodes.
