@@ -33,7 +33,7 @@ pub(crate) fn change(dir: &SuiteDir, registry: &Registry, local_labs: bool) -> O
         return Some("the store".into());
     }
     let mut plans = BTreeMap::new();
-    for cell in dir.manifest.own_cells() {
+    for cell in &dir.manifest.cells {
         let runs = dir.run_dirs(cell);
         let recorded = runs.iter().filter_map(|path| RunDir::open(path)?.plan().ok());
         plans.extend(recorded.filter(|plan| plan.environment.is_some()).map(|p| (store(cell), p)));
@@ -79,7 +79,7 @@ fn changed_files(mut plan: Plan, registry: &Registry) -> Option<String> {
 /// Lists what the execution's runs have tested so far.
 pub(crate) fn tested(dir: &SuiteDir) -> Tested {
     let mut tested = Tested::new();
-    for cell in dir.manifest.own_cells() {
+    for cell in &dir.manifest.cells {
         let runs = dir.run_dirs(cell);
         let builds = runs.iter().filter_map(|run| summarize(run)?.1.tested());
         tested.entry(store(cell)).or_default().extend(builds);

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
-use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
@@ -64,69 +63,6 @@ impl SuiteDir {
         let mut all: Vec<_> = dirs.flat_map(|entry| Self::all(&entry.path(), warn)).collect();
         all.sort_by_key(|dir| dir.manifest.started);
         all
-    }
-
-    /// Copies shards into one execution below `results`. Cells of missing shards are not run.
-    pub(crate) fn merge(results: &Path, shards: &[Self]) -> Result<Self, Failure> {
-        let Some(first) =
-            shards.iter().map(|shard| &shard.manifest).min_by_key(|manifest| manifest.started)
-        else {
-            return Err(Failure::nothing_selected(anyhow!(
-                "found no results of `deposed suite run --shard` there"
-            )));
-        };
-        let outline = |manifest: &Manifest| {
-            let cells = manifest.cells.iter().map(|c| {
-                (c.number, c.name.clone(), c.subject.clone(), c.portable_args(), c.expect.clone())
-            });
-            (
-                (manifest.name.clone(), manifest.label.clone()),
-                manifest.shard.map(|(_, count)| count),
-                cells.collect::<Vec<_>>(),
-            )
-        };
-        for (index, Self { path, manifest }) in shards.iter().enumerate() {
-            let repeated =
-                shards[..index].iter().any(|other| other.manifest.shard == manifest.shard);
-            if repeated || outline(manifest) != outline(first) {
-                let problem = if repeated {
-                    "repeats a shard"
-                } else {
-                    "is a shard of a different suite or label"
-                };
-                return Err(Failure::usage(anyhow!(
-                    "{} {problem}: pass each shard of one execution once",
-                    path.display()
-                )));
-            }
-        }
-        let marker = |merged: &Self, shard: &Self| {
-            merged.path.join(format!("shard-{}.merged", slug(&shard.manifest.id)))
-        };
-        // A repeated merge updates the same night, so that no run is counted twice.
-        let earlier = Self::all(&results.join(SUITES_DIR).join(slug(&first.name)), &|_| {})
-            .into_iter()
-            .find(|dir| shards.iter().any(|shard| marker(dir, shard).exists()));
-        let manifest =
-            Manifest { id: format!("{}-merged", first.id), shard: None, ..first.clone() };
-        let merged = earlier.map_or_else(|| Self::create(results, manifest), Ok)?;
-        for shard in shards.iter().filter(|shard| !marker(&merged, shard).exists()) {
-            if shard.manifest.own_cells().any(|cell| merged.cell_dir(cell).exists()) {
-                return Err(Failure::usage(anyhow!(
-                    "another execution of the shard {} was merged earlier: use another --results directory",
-                    shard.path.display()
-                )));
-            }
-        }
-        for shard in shards {
-            write(&marker(&merged, shard), "")?;
-            for cell in shard.manifest.own_cells().filter(|cell| shard.cell_dir(cell).exists()) {
-                // A shard that has been resumed since the last merge has further attempts.
-                let from = shard.cell_dir(cell);
-                copy_tree(&from, &merged.cell_dir(cell)).map_err(io_failure("copy", &from))?;
-            }
-        }
-        Ok(merged)
     }
 
     /// Locks the execution against a second coordinator until the file is closed.
@@ -214,7 +150,7 @@ impl SuiteDir {
 
     /// Describes the first cell that could not be run, if there is one.
     pub(crate) fn failure(&self) -> Option<String> {
-        self.manifest.own_cells().find_map(|cell| {
+        self.manifest.cells.iter().find_map(|cell| {
             let Evaluation { status, detail, .. } = self.evaluate(cell);
             let log = self.cell_dir(cell).display().to_string();
             (status == CellStatus::Error)
@@ -224,7 +160,7 @@ impl SuiteDir {
 
     /// The cells that need another attempt.
     pub(crate) fn pending(&self) -> Vec<&Cell> {
-        self.manifest.own_cells().filter(|cell| !self.evaluate(cell).finished).collect()
+        self.manifest.cells.iter().filter(|cell| !self.evaluate(cell).finished).collect()
     }
 
     /// The exit code for the status of the execution.
@@ -235,7 +171,7 @@ impl SuiteDir {
             CellStatus::Failed | CellStatus::Missed => exit::INVALID,
             CellStatus::Unknown | CellStatus::NotRun => exit::UNKNOWN,
             CellStatus::Error
-                if self.manifest.own_cells().flat_map(|cell| self.attempts(cell)).any(is_bug) =>
+                if self.manifest.cells.iter().flat_map(|cell| self.attempts(cell)).any(is_bug) =>
             {
                 exit::BUG
             }
@@ -278,7 +214,7 @@ impl SuiteDir {
                 runs: attempts.into_iter().filter_map(|attempt| attempt.run).collect(),
             }
         };
-        let cells: Vec<_> = self.manifest.own_cells().map(result).collect();
+        let cells: Vec<_> = self.manifest.cells.iter().map(result).collect();
         // Slurm tasks go on without their coordinator.
         let in_progress = is_locked(&self.path.join(".lock")) || cells.iter().any(|c| c.running);
         Night {
@@ -318,18 +254,4 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<(), Failure> {
 
 pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
     write(path, &(serde_json::to_string_pretty(value).map_err(Failure::bug)? + "\n"))
-}
-
-fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let (kind, target) = (entry.file_type()?, to.join(entry.file_name()));
-        if kind.is_dir() {
-            copy_tree(&entry.path(), &target)?;
-        } else if kind.is_file() {
-            fs::copy(entry.path(), target)?;
-        }
-    }
-    Ok(())
 }

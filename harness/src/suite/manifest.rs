@@ -26,9 +26,6 @@ pub(crate) struct Manifest {
     pub(crate) retries: u32,
     pub(crate) known_issues: Vec<KnownIssue>,
     pub(crate) fail_on: FailOn,
-    /// The 1-based number of this shard, and the number of shards.
-    pub(crate) shard: Option<(usize, usize)>,
-    /// The cells of all shards, so that a merge notices a missing shard.
     pub(crate) cells: Vec<Cell>,
 }
 
@@ -45,15 +42,8 @@ impl Manifest {
             retries: 2,
             known_issues: Vec::new(),
             fail_on: FailOn::Any,
-            shard: None,
             cells: Vec::new(),
         }
-    }
-
-    /// The cells of this shard.
-    pub(crate) fn own_cells(&self) -> impl Iterator<Item = &Cell> {
-        let (number, count) = self.shard.unwrap_or((1, 1));
-        self.cells.iter().skip(number - 1).step_by(count)
     }
 }
 
@@ -140,16 +130,6 @@ impl Cell {
     /// The expected duration of one attempt, including setup and checking.
     pub(crate) fn estimate(&self) -> Duration {
         self.time + Duration::from_secs(15)
-    }
-
-    /// The arguments other than paths, which may differ between the machines that run shards.
-    pub(super) fn portable_args(&self) -> Vec<String> {
-        let is_path = |arg: &str| {
-            ["--store-path=", "--store-image=/", "--schedule="]
-                .iter()
-                .any(|flag| arg.starts_with(flag))
-        };
-        self.args.iter().skip(1).filter(|arg| !is_path(arg)).cloned().collect()
     }
 
     /// Whether `--only WORD` selects the cell.

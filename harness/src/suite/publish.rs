@@ -25,13 +25,11 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    /// Reads all executions except shards, which count once they are merged.
+    /// Reads all executions.
     pub(crate) fn load(results: &Path, warn: &dyn Fn(&str)) -> Self {
         let mut nights: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for dir in SuiteDir::all(&results.join(SUITES_DIR), warn) {
-            if dir.manifest.shard.is_none() {
-                nights.entry(dir.manifest.name.clone()).or_default().push(dir.night());
-            }
+            nights.entry(dir.manifest.name.clone()).or_default().push(dir.night());
         }
         nights.values_mut().for_each(|nights| reopen_known_issues(nights));
         Self { nights }
@@ -41,7 +39,7 @@ impl Archive {
         self.nights.values().filter_map(|nights| Triage::new(nights)).collect()
     }
 
-    /// Returns the nights of an execution's suite up to the execution itself, even if it is a shard.
+    /// Returns the nights of an execution's suite up to the execution itself.
     pub(crate) fn nights_until(&self, dir: &SuiteDir) -> Vec<Night> {
         let all = self.nights.get(&dir.manifest.name).into_iter().flatten();
         let earlier = all.filter(|night| night.started < dir.manifest.started);

@@ -62,8 +62,7 @@ impl ExecuteArgs {
             // An execution that cannot be resumed keeps the results that it has.
             Err(failure) if self.resume => return Err(self.publish.alert("suite run", failure)),
             Err(failure) => {
-                let (label, shard) = (self.label.clone(), self.select.shard);
-                let manifest = Manifest { label, shard, ..Manifest::new(&name) };
+                let manifest = Manifest { label: self.label.clone(), ..Manifest::new(&name) };
                 return Err(self.publish.record_failure(manifest, failure));
             }
         };
@@ -105,10 +104,8 @@ impl ExecuteArgs {
     /// Returns it with its cluster files.
     fn reopen(&self, name: &str, registry: &Registry) -> Result<(SuiteDir, Vec<PathBuf>), Failure> {
         let root = self.publish.results.results.join(SUITES_DIR).join(name);
-        let is_own = |dir: &SuiteDir| {
-            dir.manifest.shard == self.select.shard && !dir.manifest.cells.is_empty()
-        };
-        let dir = SuiteDir::all(&root, &note).into_iter().rfind(is_own).ok_or_else(|| {
+        let was_planned = |dir: &SuiteDir| !dir.manifest.cells.is_empty();
+        let dir = SuiteDir::all(&root, &note).into_iter().rfind(was_planned).ok_or_else(|| {
             Failure::nothing_selected(anyhow!("nothing to resume in {}", root.display()))
         })?;
         let earlier = dir.manifest.cluster.as_deref().or(Some(ClusterPlan::EMBEDDED));

@@ -20,10 +20,7 @@ impl<'a> Progress<'a> {
     pub(super) fn new(dir: &'a SuiteDir) -> Self {
         let style = ProgressStyle::with_template(" {bar:24} {pos}/{len} {wide_msg}")
             .expect("the template is valid");
-        Self {
-            dir,
-            bar: ProgressBar::new(dir.manifest.own_cells().count() as u64).with_style(style),
-        }
+        Self { dir, bar: ProgressBar::new(dir.manifest.cells.len() as u64).with_style(style) }
     }
 
     pub(super) fn note(&self, line: &str) {
@@ -39,7 +36,7 @@ impl<'a> Progress<'a> {
         work: impl FnOnce() -> T + Send,
     ) -> T {
         let (dir, bar) = (self.dir, &self.bar);
-        let (mut pending, total) = (dir.pending(), dir.manifest.own_cells().count());
+        let (mut pending, total) = (dir.pending(), dir.manifest.cells.len());
         bar.set_position((total - pending.len()) as u64);
         self.note(&format!("running {} of {total} cells in {}", pending.len(), dir.path.display()));
         let estimate = |cells: &[&Cell]| cells.iter().map(|cell| cell.estimate()).sum::<Duration>();

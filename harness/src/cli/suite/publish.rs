@@ -87,9 +87,7 @@ impl PublishArgs {
         let triage = triage(&nights);
         let path = std::path::absolute(results).unwrap_or_else(|_| results.clone());
         let base = self.results_url.clone().unwrap_or_else(|| path.display().to_string());
-        // A shard's results are news only once they are merged, but its problems are at once.
-        let is_due = dir.manifest.shard.is_none() || triage.latest.problem.is_some();
-        if let Some(webhook) = self.webhook().filter(|_| is_due)
+        if let Some(webhook) = self.webhook()
             && let Err(error) = webhook.notify(dir, notification(&triage, &base))
         {
             note(&format!("the webhook failed: {error}"));

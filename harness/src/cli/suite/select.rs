@@ -24,9 +24,6 @@ pub(super) struct SelectArgs {
     /// Only cells with this word in their name, system or labels; `breaks` selects those that must find an anomaly, `holds` the others
     #[arg(long, value_name = "WORD", value_delimiter = ',')]
     pub(super) only: Vec<String>,
-    /// Only every Nth cell, starting with the Ith; combine the results with `deposed suite merge`
-    #[arg(long, value_name = "I/N", value_parser = shard)]
-    pub(super) shard: Option<(usize, usize)>,
     /// Number of random seeds for the cells that do not set their own
     #[arg(long, value_name = "N")]
     pub(super) seeds: Option<NonZeroU16>,
@@ -79,13 +76,11 @@ impl SelectArgs {
         manifest
             .cells
             .retain(|cell| self.only.is_empty() || self.only.iter().any(|word| cell.matches(word)));
-        manifest.shard = self.shard;
         manifest.cluster = pool.first().map(|hosts| hosts.plan.origin.clone());
-        if manifest.own_cells().next().is_none() {
+        if manifest.cells.is_empty() {
             return Err(Failure::nothing_selected(anyhow!(
-                "nothing to run: {} has {} cells",
-                file.name,
-                manifest.cells.len()
+                "nothing to run: {} has no cells",
+                file.name
             )));
         }
         Ok(manifest)
@@ -130,7 +125,7 @@ impl SelectArgs {
     ) -> Result<u8, Failure> {
         let manifest =
             self.plan(file, &Hosts::choose_pool(&self.cluster, None, None)?, registry)?;
-        let cells: Vec<_> = manifest.own_cells().collect();
+        let cells = &manifest.cells;
         if format == Format::Json {
             return print_json(&cells);
         }
@@ -153,13 +148,4 @@ impl SelectArgs {
 fn arguments(cell: &Cell) -> String {
     let command = if cell.task == Task::Validate { "validate" } else { "run" };
     format!("{command} {}", cell.args.join(" "))
-}
-
-fn shard(text: &str) -> Result<(usize, usize), &'static str> {
-    let parsed = text
-        .split_once('/')
-        .and_then(|(number, count)| number.parse().ok().zip(count.parse().ok()));
-    parsed
-        .filter(|(number, count)| (1..=*count).contains(number))
-        .ok_or("expected I/N with I from 1 to N, such as 2/4")
 }

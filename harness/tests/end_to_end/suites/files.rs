@@ -34,7 +34,7 @@ fn the_documented_examples_are_valid() {
         [guide, &example("deposed-nightly.service"), &example("github-workflow.yml")].concat();
     let command =
         regex::Regex::new(r"(?m)(?:^|run: |bin/)(deposed (?:suite|runs)[^#\n]*)").unwrap();
-    for found in command.captures_iter(&text.replace("${{ matrix.shard }}", "1")) {
+    for found in command.captures_iter(&text) {
         deposed::cli::command().try_get_matches_from(found[1].split_whitespace()).unwrap();
     }
 }

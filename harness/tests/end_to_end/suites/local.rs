@@ -1,6 +1,5 @@
-//! The local executor: resumption, limits, failing cells, cluster pools and shards.
+//! The local executor: resumption, limits, failing cells and cluster pools.
 
-use super::CANARY;
 use crate::lab::DetachedLab;
 use crate::sandbox::Sandbox;
 
@@ -74,27 +73,6 @@ fn a_cluster_runs_one_cell_at_a_time_and_a_retry_avoids_a_broken_one() {
     sandbox.write_suite("retries = 1\ncells = [{ seeds = 2 }]");
     lab.run(&format!("suite run s.toml --cluster broken.toml --cluster {working}")).exits(0);
     assert!(sandbox.cells().iter().any(|cell| cell.ends_with("passed 2")));
-}
-
-#[test]
-fn shards_merge_into_one_night_and_a_missing_shard_shows() {
-    let sandbox = Sandbox::new();
-    sandbox.write_suite(&format!("cells = [{{ name = 'a' }}, {CANARY}]"));
-    sandbox.run("suite run s.toml --shard 1/2 --results shards/1").exits(0);
-    sandbox.run("suite merge shards").exits(2);
-    assert_eq!(sandbox.cells(), ["a passed 1", "canary not-run 0"]);
-    sandbox.run("suite run s.toml --shard 2/2 --results shards/2 --budget 1s").exits(2);
-    sandbox.run("suite merge shards").exits(2);
-    sandbox.run("suite run s.toml --shard 2/2 --results shards/2 --resume").exits(0);
-    sandbox.run("suite merge shards shards/1").exits(64).prints(&["repeats a shard"]);
-    sandbox.run("suite merge shards").exits(0).prints(&["2 passed"]);
-    assert_eq!(sandbox.run("runs --workload register").text.lines().count(), 2);
-
-    sandbox.run("suite run s.toml --shard 1/2 --results again --budget 1s").exits(2);
-    sandbox.run("suite merge again shards/2").exits(64).prints(&["was merged earlier"]);
-    sandbox.write_suite(&format!("cells = [{{ name = 'a', concurrency = 1 }}, {CANARY}]"));
-    sandbox.run("suite run s.toml --shard 1/2 --results other --budget 1s").exits(2);
-    sandbox.run("suite merge other shards/2").exits(64).prints(&["a different suite"]);
 }
 
 #[test]

@@ -153,11 +153,9 @@ fn a_night_that_cannot_start_is_red_and_calls_the_webhook() {
     };
     sandbox.write("broken.toml", "name = 's'\ncells = [{");
     sandbox.write_suite("cells = [{ faults = 'meteor' }]");
-    for (command, code, reason) in [
-        ("run broken.toml", 64, "broken.toml"),
-        ("run s.toml", 64, "meteor"),
-        ("merge nowhere", 4, "found no results"),
-    ] {
+    for (command, code, reason) in
+        [("run broken.toml", 64, "broken.toml"), ("run s.toml", 64, "meteor")]
+    {
         fails(command, code, reason);
         let metrics = fs::read_to_string(sandbox.night("metrics.prom")).unwrap();
         assert!(metrics.contains("deposed_suite_success{suite=\"s\"} 0"), "{metrics}");
