@@ -33,15 +33,11 @@ pub(super) struct Args {
     /// are checked as for etcd
     #[arg(long = "for", value_name = "SYSTEM")]
     for_system: Option<String>,
-
-    /// Print the findings as JSON
-    #[arg(long)]
-    json: bool,
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     if args.trial.system.is_some() {
-        return super::doctor_system::main(&args.trial, &args.cluster, args.json, registry);
+        return super::doctor_system::main(&args.trial, &args.cluster, registry);
     }
     let mut plan =
         Plan::new(args.for_system.as_deref().unwrap_or(deposed_workloads::REFERENCE_SYSTEM), 0);
@@ -70,14 +66,9 @@ pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
             .retain(|it| it.state == Severity::Fail || (it.check == "faults" && it.node == *first));
     }
     let failed = findings.iter().any(|finding| finding.state == Severity::Fail);
-    if args.json {
-        let text = serde_json::to_string_pretty(&findings).map_err(Failure::bug)?;
-        out(&format!("{text}\n"))?;
-    } else {
-        out(&render(&findings))?;
-        if lab.is_some() && !failed {
-            out("This machine can host a lab.\n")?;
-        }
+    out(&render(&findings))?;
+    if lab.is_some() && !failed {
+        out("This machine can host a lab.\n")?;
     }
     Ok(if failed { exit::INFRASTRUCTURE } else { exit::VALID })
 }

@@ -47,7 +47,6 @@ pub(super) struct SystemArgs {
 pub(super) fn main(
     args: &SystemArgs,
     cluster: &ClusterArgs,
-    json: bool,
     registry: &Registry,
 ) -> Result<u8, Failure> {
     let mut plan = Plan::new(args.system.as_deref().unwrap_or_default(), 0);
@@ -86,15 +85,10 @@ pub(super) fn main(
     })?;
     // This clears the spinner.
     drop(events);
-    if json {
-        out(&(serde_json::to_string_pretty(&checks).map_err(Failure::bug)? + "\n"))?;
-    } else {
-        for check in &checks {
-            let status = if check.passed { "ok" } else { "FAIL" };
-            let line =
-                deposed_report::wrap(&format!("{status:<5} {:<14} ", check.step), &check.detail);
-            out(&format!("{}\n", line.trim_end()))?;
-        }
+    for check in &checks {
+        let status = if check.passed { "ok" } else { "FAIL" };
+        let line = deposed_report::wrap(&format!("{status:<5} {:<14} ", check.step), &check.detail);
+        out(&format!("{}\n", line.trim_end()))?;
     }
     if !logs.is_empty() {
         match keep(&logs) {

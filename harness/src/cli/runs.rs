@@ -1,6 +1,7 @@
 //! `deposed runs` and `deposed runs prune`: list and delete stored runs.
 
 use std::io::IsTerminal;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -9,49 +10,16 @@ use deposed_report::dashboard::text_table;
 use indicatif::HumanBytes;
 
 use super::{ResultsArgs, duration, note, out};
-use crate::suite::dir::SUITES_DIR;
 use crate::suite::prune::{self, Candidate, StoredRun};
 use crate::suite::publish::write_dashboard;
 use crate::{Failure, exit};
 
-/// The output format of a listing.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Format {
-    #[default]
-    Text,
-    Json,
-}
-
 /// List stored runs, newest first, or delete old ones.
-///
-///   deposed runs --verdict invalid --since 7d
-///   deposed runs --suite nightly --anomaly stale-read --output json
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, args_conflicts_with_subcommands = true)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(super) struct Args {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Only runs of this system
-    #[arg(long, value_name = "NAME")]
-    system: Option<String>,
-    /// Only runs of this workload
-    #[arg(long, value_name = "NAME")]
-    workload: Option<String>,
-    /// Only runs of this suite
-    #[arg(long, value_name = "NAME")]
-    suite: Option<String>,
-    /// Only runs with this verdict
-    #[arg(long, value_parser = ["valid", "invalid", "unknown", "unchecked"])]
-    verdict: Option<String>,
-    /// Only runs that found this anomaly, given by its name or id, even if it was permitted
-    #[arg(long, value_name = "NAME")]
-    anomaly: Option<String>,
-    /// Only runs newer than this, e.g. 12h or 7d
-    #[arg(long, value_name = "AGE", value_parser = duration)]
-    since: Option<Duration>,
-    /// Output format
-    #[arg(long, value_enum, default_value_t)]
-    output: Format,
     #[command(flatten)]
     results: ResultsArgs,
 }
@@ -63,52 +31,22 @@ enum Command {
 
 pub(super) fn main(args: &Args) -> Result<u8, Failure> {
     match &args.command {
-        None => list(args),
+        None => list(&args.results.results),
         Some(Command::Prune(args)) => prune(args),
     }
 }
 
-fn list(args: &Args) -> Result<u8, Failure> {
-    let results = &args.results.results;
-    let root = args
-        .suite
-        .as_ref()
-        .map_or_else(|| results.clone(), |suite| results.join(SUITES_DIR).join(suite));
-    let is = |wanted: &Option<String>, actual: &str| {
-        wanted.as_ref().is_none_or(|wanted| wanted == actual)
-    };
-    let matching = StoredRun::all(&root).into_iter().rev().filter(|run| {
-        is(&args.system, &run.subject.system)
-            && is(&args.workload, &run.subject.workload)
-            && is(&args.verdict, verdict(run))
-            && args
-                .anomaly
-                .as_ref()
-                .is_none_or(|name| run.findings.iter().any(|found| found.signature.matches(name)))
-            && args.since.is_none_or(|age| run.created >= ago(age))
-    });
-    let runs: Vec<_> = matching.collect();
-    // A name that some run has is right, even if it comes from a checker that the user added.
-    let is_id = |name: &str| name.chars().all(|c| c.is_ascii_hexdigit());
-    if let Some(name) = args.anomaly.as_deref().filter(|name| runs.is_empty() && !is_id(name)) {
-        deposed_core::check_anomaly_name(name)
-            .map_err(|error| Failure::nothing_selected(anyhow!("--anomaly: {error}")))?;
-    }
-    if args.output == Format::Json {
-        return print_json(&runs);
-    }
+fn list(results: &Path) -> Result<u8, Failure> {
+    let runs = StoredRun::all(results);
     if runs.is_empty() {
-        return Err(Failure::nothing_selected(anyhow!(
-            "no matching runs below {}",
-            root.display()
-        )));
+        return Err(Failure::nothing_selected(anyhow!("no runs below {}", results.display())));
     }
     let mut rows = vec![
         ["id", "started (UTC)", "verdict", "system", "workload", "faults", "violations"]
             .map(String::from)
             .to_vec(),
     ];
-    rows.extend(runs.iter().map(|run| {
+    rows.extend(runs.iter().rev().map(|run| {
         let started = run.created.format("%Y-%m-%d %H:%M").to_string();
         let system =
             format!("{} {}", run.subject.system, run.version.as_deref().unwrap_or_default());
@@ -210,10 +148,6 @@ fn ago(age: Duration) -> DateTime<Utc> {
         .ok()
         .and_then(|age| Utc::now().checked_sub_signed(age))
         .unwrap_or_default()
-}
-
-pub(super) fn print_json(value: &impl serde::Serialize) -> Result<u8, Failure> {
-    out(&(serde_json::to_string_pretty(value).map_err(Failure::bug)? + "\n")).map(|()| exit::VALID)
 }
 
 /// Parses a size in bytes. The unit is required, because a bare `20` is more likely gigabytes.

@@ -13,7 +13,6 @@ use deposed_nemeses::{Nemeses, SharedState, perform_action};
 use deposed_workloads::client::exercise;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
-use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::clients::StartedClients;
@@ -35,7 +34,7 @@ pub struct Conformance {
 }
 
 /// The result of one step of [`check_conformance`].
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub struct ConformanceCheck {
     /// The lifecycle step or the operation.
     pub step: String,

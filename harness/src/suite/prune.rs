@@ -8,7 +8,6 @@ use chrono::{DateTime, Utc};
 use deposed_analysis::FindingRecord;
 use deposed_analysis::nightly::TestedConfig;
 use deposed_checkers::Verdict;
-use serde::Serialize;
 
 use super::attempt::summarize;
 use super::publish::Archive;
@@ -16,15 +15,13 @@ use crate::Failure;
 use crate::run_dir::{RunDir, io_failure};
 
 /// A run directory, whether or not it belongs to a suite.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub(crate) struct StoredRun {
     pub(crate) id: String,
     pub(crate) created: DateTime<Utc>,
-    #[serde(flatten)]
     pub(crate) subject: TestedConfig,
     pub(crate) version: Option<String>,
     pub(crate) faults: String,
-    pub(crate) seed: u64,
     /// `None` if the run was never checked.
     pub(crate) verdict: Option<Verdict>,
     pub(crate) findings: Vec<FindingRecord>,
@@ -47,7 +44,6 @@ impl StoredRun {
                 faults: plan.fault_specs().join(","),
                 id: plan.id,
                 created: plan.created,
-                seed: plan.seed,
                 subject: TestedConfig {
                     system: plan.system.name,
                     workload: plan.workload.name,

@@ -53,7 +53,6 @@ fn common_slips_are_answered_with_the_right_flag_or_name() {
         ("run etcd -o election_ms=100 --dry-run", 64, "use --set"),
         ("run etcd --set ops-per-key=5 --dry-run", 64, "use -o"),
         ("run etcd --faults kill:leader --dry-run", 64, "`primaries`"),
-        ("runs --anomaly stale-raed", 4, "did you mean `stale-read`?"),
     ] {
         sandbox.run(words).exits(code).prints(&[advice]);
     }

@@ -15,7 +15,6 @@ use self::execute::ExecuteArgs;
 pub(super) use self::execute::listen;
 pub(super) use self::executor::ExecutorArgs;
 use self::select::SelectArgs;
-use super::runs::Format;
 use super::{ResultsArgs, note, out};
 use crate::suite::file::SuiteFile;
 use crate::suite::publish::write_dashboard;
@@ -55,9 +54,6 @@ enum Command {
         suite: Option<String>,
         #[command(flatten)]
         select: SelectArgs,
-        /// Output format
-        #[arg(long, value_enum, default_value_t, requires = "suite")]
-        output: Format,
     },
     /// Rebuild the dashboard of all suites from their run directories
     Dashboard(ResultsArgs),
@@ -69,8 +65,8 @@ enum Command {
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
     match &args.command {
         Command::Run { suite, execute } => execute.run(suite, registry),
-        Command::List { suite: Some(suite), select, output } => {
-            select.list(SuiteFile::find(suite)?, *output, registry)
+        Command::List { suite: Some(suite), select } => {
+            select.list(SuiteFile::find(suite)?, registry)
         }
         Command::List { suite: None, .. } => {
             let row = |(name, _)| SuiteFile::find(name).map(|file| vec![file.name, file.about]);

@@ -11,7 +11,6 @@ use deposed_report::dashboard::text_table;
 use crate::cli::hosts::Hosts;
 use crate::cli::out;
 use crate::cli::plan_args::PlanArgs;
-use crate::cli::runs::{Format, print_json};
 use crate::plan::{self, Consent, Plan};
 use crate::run_dir::RESULTS;
 use crate::suite::file::SuiteFile;
@@ -117,18 +116,10 @@ impl SelectArgs {
         Ok(on(pool.first().map_or(&lab, |hosts| &hosts.plan))?.plan)
     }
 
-    pub(super) fn list(
-        &self,
-        file: SuiteFile,
-        format: Format,
-        registry: &Registry,
-    ) -> Result<u8, Failure> {
+    pub(super) fn list(&self, file: SuiteFile, registry: &Registry) -> Result<u8, Failure> {
         let manifest =
             self.plan(file, &Hosts::choose_pool(&self.cluster, None, None)?, registry)?;
         let cells = &manifest.cells;
-        if format == Format::Json {
-            return print_json(&cells);
-        }
         let mut rows = vec![["cell", "expected", "deposed"].map(String::from).to_vec()];
         rows.extend(
             cells

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use deposed_core::Node;
 
 /// The severity of a diagnosis.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
     /// The check passed.
     Ok,
@@ -17,7 +16,7 @@ pub enum Severity {
 }
 
 /// The result of one check on one node.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnosis {
     /// The node's name.
     pub node: Arc<str>,

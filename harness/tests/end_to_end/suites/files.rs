@@ -26,9 +26,9 @@ fn the_documented_examples_are_valid() {
         assert!(guide.contains(&example(name)), "the guide differs from {name}");
         sandbox.write(name, &example(name));
     }
-    let listed = sandbox.run("suite list suite.toml --output json").exits(0);
-    let cells: Vec<serde_json::Value> = serde_json::from_str(&listed.text).unwrap();
-    assert_eq!((cells.len(), &cells[3]["name"]), (13, &"etcd/3.4.16/register/kill,pause#2".into()));
+    let listed = sandbox.run("suite list suite.toml").exits(0).prints(&["13 cells"]).text;
+    let fourth = listed.lines().nth(4).unwrap();
+    assert!(fourth.contains("etcd/3.4.16/register/kill,pause#2"), "{listed}");
 
     let text =
         [guide, &example("deposed-nightly.service"), &example("github-workflow.yml")].concat();

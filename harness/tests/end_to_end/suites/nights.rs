@@ -73,13 +73,12 @@ fn a_defect_is_new_then_seen_before_then_known_and_its_evidence_survives_pruning
     )
     .exits(0);
 
-    let ids = |flags: &str| {
-        let runs: Vec<Value> =
-            serde_json::from_str(&sandbox.run(&format!("runs --output json {flags}")).text)
-                .unwrap();
-        runs.iter().map(|run| run["id"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+    let ids = |word: &str| {
+        let table = sandbox.run("runs").exits(0).text;
+        let rows = table.lines().skip(1).filter(|row| row.contains(word));
+        rows.map(|row| row.split_whitespace().next().unwrap().to_owned()).collect::<Vec<_>>()
     };
-    let evidence = ids("--verdict invalid --anomaly duplicate-token");
+    let evidence = ids("duplicate-token");
     fs::create_dir(sandbox.results().join("notes")).unwrap();
     let foreign = [
         sandbox.write("results/notes/status", "mine"),
