@@ -4,7 +4,7 @@ use deposed_analysis::Check;
 use deposed_history::Injection;
 
 use super::model::{Block, Style, Text};
-use crate::plot::{clock, performance::Performance};
+use crate::plot::performance::Performance;
 use crate::summary::journal::journal_lines;
 use crate::summary::{Report, glossary, settings};
 use crate::text::{self, count, fault, sentence};
@@ -55,14 +55,12 @@ fn plots(report: &Report<'_>) -> Vec<Block> {
         return Vec::new();
     }
     let performance = Performance::new(report);
-    let mut blocks = vec![
+    vec![
         Block::Figure("throughput".into(), performance.throughput()),
         Block::Figure("latency".into(), performance.latency()),
         Block::Figure("availability".into(), performance.availability()),
-    ];
-    blocks.extend(clock::draw(report).map(|plot| Block::Figure("clocks".into(), plot)));
-    blocks.push(Block::Note("Shading marks the times at which a fault was active.".into()));
-    blocks
+        Block::Note("Shading marks the times at which a fault was active.".into()),
+    ]
 }
 
 fn faults(report: &Report<'_>) -> Block {

@@ -1,7 +1,6 @@
 //! SVG diagrams. Colors come from a style sheet, so they follow the page's light or dark theme.
 
 pub(crate) mod canvas;
-pub(crate) mod clock;
 mod frame;
 pub(crate) mod performance;
 pub(crate) mod timeline;

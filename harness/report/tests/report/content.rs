@@ -155,7 +155,6 @@ fn output_is_repeatable_and_results_can_be_read_back() {
 fn markdown_refers_to_self_contained_diagrams() {
     let files = samples::crowded().report().files();
     let markdown = samples::find(&files, "report.md");
-    assert!(markdown.contains("report-clocks.svg"));
     assert_eq!(markdown.matches("report-witness-").count(), 9, "one for each kind");
     for image in markdown.lines().filter(|line| line.starts_with("![")) {
         let svg = samples::find(&files, image.split(['(', ')']).nth(1).unwrap());

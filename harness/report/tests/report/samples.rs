@@ -291,10 +291,9 @@ pub(crate) fn hostile() -> Sample {
 /// Many short faults, failovers and kinds of anomaly.
 pub(crate) fn crowded() -> Sample {
     let mut script = stale_read_script("n3", 300);
-    let readings = json!({ "readings_ago_ms_ns_ns": [[0, -30_000 * MS as i64, 5]] });
     for i in 0..60 {
         let (at, node) = (i as u64 * 170, ["n1", "n2", "database-3.eu-west.example.com"][i % 3]);
-        script.fault(["clock", "disk-power-loss"][i % 2], at, at + 300, node, &readings);
+        script.fault(["clock", "disk-power-loss"][i % 2], at, at + 300, node, &json!({}));
         script.leaders(at + 50, &[(node, at)]);
     }
     let mut sample = script.check("register", 10, &registers());
