@@ -41,7 +41,7 @@ mod timeline;
 mod upgrade;
 pub mod validation;
 
-pub use assessment::{Assessment, FailedInjections, GuaranteeResult, Standing, Untried};
+pub use assessment::{Assessment, FailedInjections, GuaranteeResult, Standing};
 pub use caveats::Caveat;
 pub use checker_result::Check;
 pub use checks::checkers;

@@ -10,7 +10,7 @@ fn a_correct_store_passes_under_proven_faults_and_leaves_a_complete_run_director
         .run(&format!("run etcd {turns} --faults partition,kill:primaries,pause --fail-fast"))
         .exits(0)
         .prints(&["valid", "partition", "kill", "pause", "report.html"])
-        .prints(&["not tried", "power loss", "deposed validate etcd"]);
+        .prints(&["not tried", "deposed validate etcd"]);
     let results = sandbox.json("results.json");
     assert_eq!(results["verdict"], "valid");
     sandbox.assert_proven_and_healed(&["partition", "kill", "pause"]);

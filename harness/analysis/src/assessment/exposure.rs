@@ -1,4 +1,4 @@
-//! The faults that a run exposed the store to, and those that it left out.
+//! The limits of the faults that a run exposed the store to: those that failed, leaked or were short.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,41 +6,8 @@ use std::time::Duration;
 use deposed_core::FaultFamily;
 use deposed_history::{Call, Effect, Injection, Server, Value};
 
-use super::challenges::hit_nodes;
 use crate::service::{is_progress, is_write};
 use crate::{Assessment, acts_as};
-
-/// The families that any store can be given.
-const FAMILIES: [FaultFamily; 7] = [
-    FaultFamily::Partition,
-    FaultFamily::Crash,
-    FaultFamily::Pause,
-    FaultFamily::PowerLoss,
-    FaultFamily::Clock,
-    FaultFamily::Disk,
-    FaultFamily::Packets,
-];
-
-/// Something that is known to reveal bugs, and that a run did not do.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Untried {
-    /// A fault that lasts as long as the system's failover time, which is given.
-    LongFault(Duration),
-    /// A fault on the leader.
-    Leader,
-    /// A fault on followers only.
-    Followers,
-    /// A crash of a majority.
-    MajorityCrash,
-    /// A partition with a bridge, a ring or a link that works in one direction.
-    PartialPartition,
-    /// Any fault of a family.
-    Family(FaultFamily),
-    /// A fault at a chosen file operation or log line.
-    CrashPoints,
-    /// A load without a rate limit.
-    FullRate,
-}
 
 /// The injections of one fault that were skipped or whose effect was not confirmed.
 #[derive(Debug)]
@@ -108,46 +75,6 @@ impl Assessment<'_> {
         writes
     }
 
-    /// Returns what the run left out. Empty for a history that was recorded by another tool, or
-    /// without the families of its faults.
-    pub fn untried(&self) -> Vec<Untried> {
-        let (plan, nodes) = (self.run.plan, self.run.plan.cluster.nodes.len());
-        if nodes == 0 || self.faults.iter().any(|injection| injection.family().is_none()) {
-            return Vec::new();
-        }
-        let proven = || self.proven_faults();
-        let of = |family: FaultFamily| proven().filter(move |injection| acts_as(injection, family));
-        let had = |family| of(family).next().is_some();
-        let mut untried = Vec::from_iter(self.unreached_failover_time().map(Untried::LongFault));
-        if nodes > 1 {
-            let roles: Vec<bool> =
-                proven().filter_map(|injection| self.hit_leader(injection)).collect();
-            let partial = |injection: &Injection| {
-                let shape = injection.choice.get("shape").and_then(Value::as_str);
-                matches!(shape, Some("bridge" | "majorities-ring" | "one-way"))
-            };
-            let majority = |injection: &Injection| injection.nodes.len() * 2 > nodes;
-            let missed = [
-                (Untried::Leader, !roles.is_empty() && !roles.contains(&true)),
-                (Untried::Followers, !roles.is_empty() && !roles.contains(&false)),
-                (
-                    Untried::MajorityCrash,
-                    had(FaultFamily::Crash) && !of(FaultFamily::Crash).any(majority),
-                ),
-                (Untried::PartialPartition, had(FaultFamily::Partition) && !proven().any(partial)),
-            ];
-            untried.extend(missed.into_iter().filter_map(|(what, missed)| missed.then_some(what)));
-        }
-        let possible = |family: &FaultFamily| {
-            nodes > 1 || !matches!(family, FaultFamily::Partition | FaultFamily::Packets)
-        };
-        let families = FAMILIES.into_iter().filter(possible);
-        untried.extend(families.filter(|family| !had(*family)).map(Untried::Family));
-        untried.extend(proven().all(|e| e.hits().is_empty()).then_some(Untried::CrashPoints));
-        untried.extend(plan.load.rate.map(|_| Untried::FullRate));
-        untried
-    }
-
     /// Returns the system's failover time if nodes were taken out of service, but never for that
     /// long and without a failover. The rest of the cluster may then not have noticed.
     pub(crate) fn unreached_failover_time(&self) -> Option<Duration> {
@@ -167,15 +94,6 @@ impl Assessment<'_> {
 
     fn proven_faults(&self) -> impl Iterator<Item = &Injection> {
         self.faults.iter().filter(|injection| injection.effect() == Effect::Proven)
-    }
-
-    /// Returns whether a fault hit a leader, if there was one.
-    fn hit_leader(&self, injection: &Injection) -> Option<bool> {
-        let time = injection.begin.time;
-        let terms = self.timeline.terms.iter().filter(|term| term.time.distance(time) == 0);
-        let leaders: Vec<&str> = terms.map(|term| &*term.node).collect();
-        let hit = hit_nodes(injection);
-        (!leaders.is_empty()).then(|| hit.iter().any(|node| leaders.contains(node)))
     }
 }
 
@@ -212,22 +130,5 @@ mod tests {
         let script = "ok-write:n1 partition:n1 ok-write:n1 ok-write:n1 ok:n1 refuse-write:n1 \
                       ok-write:n2 heal:n1 ok-write:n1 kill:n2 ok-write:n2 heal:n2";
         assess(script, |run| assert_eq!(run.writes_while_isolated(), [("n1", 2)].into()));
-    }
-
-    #[test]
-    fn what_was_proven_is_not_listed_as_untried() {
-        use Untried::{Family, Followers, Leader, MajorityCrash, PartialPartition};
-        let [crash, partition] = [FaultFamily::Crash, FaultFamily::Partition].map(Family);
-        for (script, expected) in [
-            ("lead:n1", vec![partition, crash]),
-            ("lead:n1 kill:n1 heal:n1", vec![Followers, MajorityCrash, partition]),
-            ("lead:n1 partition:n2 heal:n2", vec![Leader, PartialPartition, crash]),
-            ("lead:n1 kill:n1 heal:n1 partition:n2 heal:n2", vec![MajorityCrash, PartialPartition]),
-        ] {
-            let mut untried = assess(script, |run| run.untried());
-            untried
-                .truncate(untried.iter().position(|u| *u == Family(FaultFamily::Pause)).unwrap());
-            assert_eq!(untried, expected, "{script}");
-        }
     }
 }

@@ -25,7 +25,7 @@ use crate::run::Run;
 use crate::service::Service;
 use crate::timeline::Timeline;
 use crate::upgrade::Upgrade;
-pub use exposure::{FailedInjections, Untried};
+pub use exposure::FailedInjections;
 pub(crate) use standing::NOT_PROMISED;
 pub use standing::{GuaranteeResult, Standing};
 

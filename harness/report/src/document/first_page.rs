@@ -156,7 +156,7 @@ fn facts(report: &Report<'_>) -> Vec<(&'static str, Text)> {
     let caveats = report.fault_caveats();
     facts.extend((!caveats.is_empty()).then(|| ("About the faults", caveats.join(" ").into())));
     facts.extend(report.untried_sentence().map(|untried| {
-        let text = Text::from(untried + " For a wider search: ");
+        let text = Text::from(format!("{untried} For a wider search: "));
         ("Not tried", text.and(Style::Code, report.validate_command()))
     }));
     facts.extend(report.ending().map(|ending| ("Ending", sentence(&ending).into())));

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use deposed_analysis::{Caveat, FailedInjections, Untried};
+use deposed_analysis::{Caveat, FailedInjections};
 use deposed_checkers::Verdict;
-use deposed_core::FaultFamily;
 use deposed_history::Injection;
 
 use super::Report;
@@ -82,36 +81,13 @@ impl Report<'_> {
         self.caveats().into_iter().map(sentence).collect()
     }
 
-    /// Lists what a valid run left out. Other verdicts promise nothing that this would qualify.
-    pub(crate) fn untried_sentence(&self) -> Option<String> {
-        let mut items: Vec<String> = self.untried().into_iter().map(phrase).collect();
-        (self.verdict() == Verdict::Valid && !items.is_empty()).then(|| {
-            items.push("other workloads and settings".into());
-            text::sentence(&items.join(", "))
-        })
+    /// Says that a valid run left much out. Other verdicts promise nothing that this would qualify.
+    pub(crate) fn untried_sentence(&self) -> Option<&'static str> {
+        (self.verdict() == Verdict::Valid).then_some("Other faults, workloads and settings.")
     }
 
     /// Returns the command that searches the system more widely.
     pub(crate) fn validate_command(&self) -> String {
         format!("deposed validate {}", deposed_core::quote(&self.run.plan.system.locator))
     }
-}
-
-fn phrase(untried: Untried) -> String {
-    match untried {
-        Untried::LongFault(time) => {
-            let time = text::duration_ms(time.as_millis() as u64);
-            return format!("an outage as long as the failover time of {time}");
-        }
-        Untried::Leader => "faults on the leader",
-        Untried::Followers => "faults on followers only",
-        Untried::MajorityCrash => "a crash of a majority",
-        Untried::PartialPartition => "bridged or one-way partitions",
-        Untried::Family(FaultFamily::Disk) => "disk faults",
-        Untried::Family(FaultFamily::Packets) => "lossy or slow links",
-        Untried::Family(other) => other.title(),
-        Untried::CrashPoints => "crash points",
-        Untried::FullRate => "full load",
-    }
-    .into()
 }

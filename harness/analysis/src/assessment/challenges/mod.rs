@@ -28,7 +28,6 @@ use deposed_history::{Effect, Injection, Position};
 
 use self::accesses::{Access, Accesses};
 use self::data::ReadBack;
-pub(crate) use self::situation::hit_nodes;
 use self::situation::{Challenged, SPARED_LEADER, Situation, State, require};
 use super::standing::{NOT_PROMISED, Standing};
 use crate::column::Column;

@@ -144,7 +144,7 @@ impl<'a> Situation<'a> {
 
 /// Returns the nodes that a fault hit. A partition counts for the minority that it cut off, or else
 /// for the side that its description names first, which is the smaller one.
-pub(crate) fn hit_nodes(fault: &Injection) -> Vec<&str> {
+fn hit_nodes(fault: &Injection) -> Vec<&str> {
     match fault.choice.get("cut").and_then(Value::as_str) {
         Some(_) if !fault.absent_nodes().is_empty() => fault.absent_nodes(),
         Some(cut) if cut.contains(" | ") => {
