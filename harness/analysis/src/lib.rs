@@ -32,6 +32,7 @@ mod reply;
 mod results;
 mod run;
 #[cfg(test)]
+#[path = "tests/script.rs"]
 mod script;
 mod service;
 mod signature;

@@ -4,6 +4,7 @@ mod claims;
 mod epochs;
 mod groups;
 #[cfg(test)]
+#[path = "tests/script.rs"]
 pub(crate) mod script;
 mod writes;
 
