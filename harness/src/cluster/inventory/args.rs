@@ -33,7 +33,7 @@ impl ClusterArgs {
         std::path::absolute(file).as_ref().unwrap_or(file).display().to_string()
     }
 
-    /// Builds the inventory. Blocks to read files, resolve host names and prompt for secrets.
+    /// Builds the inventory. Blocks to read files and resolve host names.
     ///
     /// # Errors
     /// The mistakes in the flags, `cluster.toml` and the SSH configuration, including host names

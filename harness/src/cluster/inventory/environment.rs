@@ -1,14 +1,9 @@
-//! The controller's environment: home directory, variables, SSH agent and terminal.
+//! The controller's environment: home directory, variables and SSH agent.
 
-use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-
-use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 
 /// A function that looks up an environment variable.
 type Lookup = Box<dyn Fn(&str) -> Option<String>>;
-/// A function that prompts for a secret with the given label.
-type Prompter = Box<dyn Fn(&str) -> std::io::Result<String>>;
 
 /// The inputs to an inventory that come from the controller's environment.
 pub struct ControllerEnv {
@@ -20,8 +15,6 @@ pub struct ControllerEnv {
     pub agent: Option<PathBuf>,
     /// Looks up an environment variable.
     pub env: Lookup,
-    /// Prompts for a secret.
-    pub ask: Prompter,
 }
 
 impl ControllerEnv {
@@ -33,7 +26,6 @@ impl ControllerEnv {
             home,
             agent: std::env::var_os("SSH_AUTH_SOCK").map(PathBuf::from),
             env: Box::new(|name| std::env::var(name).ok()),
-            ask: Box::new(ask),
         }
     }
 
@@ -44,20 +36,4 @@ impl ControllerEnv {
             Err(_) => base.join(written),
         }
     }
-}
-
-/// Prompts on the controlling terminal, with echo off.
-fn ask(what: &str) -> std::io::Result<String> {
-    let mut terminal = std::fs::OpenOptions::new().read(true).write(true).open("/dev/tty")?;
-    write!(terminal, "{what}: ")?;
-    let before = tcgetattr(&terminal)?;
-    let mut silent = before.clone();
-    silent.local_flags.remove(LocalFlags::ECHO);
-    tcsetattr(&terminal, SetArg::TCSAFLUSH, &silent)?;
-    let mut line = String::new();
-    let read = BufReader::new(&terminal).read_line(&mut line);
-    tcsetattr(&terminal, SetArg::TCSAFLUSH, &before)?;
-    writeln!(terminal)?;
-    read?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }

@@ -1,7 +1,6 @@
 //! Merging of settings into [`NodeSpec`]s. In decreasing precedence, they come from flags, a node's
 //! table, the top of `cluster.toml` and the OpenSSH configuration.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::path::Path;
 
@@ -42,8 +41,8 @@ pub(super) fn resolve(
     path: &Path,
     env: &ControllerEnv,
 ) -> Result<Inventory, InventoryError> {
-    let (errors, notes, secrets) = Default::default();
-    let mut resolver = Resolver { env, at: String::new(), errors, notes, secrets };
+    let (errors, notes) = Default::default();
+    let mut resolver = Resolver { env, at: String::new(), errors, notes };
     let mut nodes: Vec<NodeSpec> = Vec::new();
     for (index, own) in file.nodes.iter().enumerate() {
         resolver.at = format!("{} nodes[{index}]", path.display());
@@ -78,8 +77,6 @@ struct Resolver<'a> {
     at: String,
     errors: Vec<String>,
     notes: Vec<String>,
-    /// Secrets by source and label, so that each is prompted for only once.
-    secrets: BTreeMap<(SecretSource, String), Result<Secret, String>>,
 }
 
 impl Resolver<'_> {
@@ -236,12 +233,7 @@ impl Resolver<'_> {
     }
 
     fn secret(&mut self, label: String, source: SecretSource) -> Option<Secret> {
-        // Do not prompt if the inventory is going to be rejected anyway.
-        if source == SecretSource::Prompt && !self.errors.is_empty() {
-            return None;
-        }
-        let cached = self.secrets.entry((source.clone(), label.clone()));
-        let secret = cached.or_insert_with(|| source.find(&label, self.env)).clone();
+        let secret = source.find(self.env);
         secret.map_err(|reason| self.report(format!("{label}: {reason}"))).ok()
     }
 }

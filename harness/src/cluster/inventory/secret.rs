@@ -35,13 +35,11 @@ pub enum SecretSource {
     Env(String),
     /// `file:PATH`: the first line of a file that only its owner can read.
     File(PathBuf),
-    /// `prompt`: asked for at the terminal, once.
-    Prompt,
 }
 
 /// An invalid [`SecretSource`]. The message omits the value, which may be the secret.
 #[derive(Debug, thiserror::Error)]
-#[error("secrets cannot be given literally: use env:NAME, file:PATH or prompt")]
+#[error("secrets cannot be given literally: use env:NAME or file:PATH")]
 pub struct LiteralSecretError;
 
 impl TryFrom<String> for SecretSource {
@@ -57,7 +55,6 @@ impl std::str::FromStr for SecretSource {
 
     fn from_str(text: &str) -> Result<Self, LiteralSecretError> {
         match text.split_once(':') {
-            None if text == "prompt" => Ok(Self::Prompt),
             Some(("env", name)) if !name.is_empty() => Ok(Self::Env(name.to_owned())),
             Some(("file", path)) if !path.is_empty() => Ok(Self::File(path.into())),
             _ => Err(LiteralSecretError),
@@ -66,16 +63,13 @@ impl std::str::FromStr for SecretSource {
 }
 
 impl SecretSource {
-    /// Reads the secret, using `what` as the prompt.
-    pub(super) fn find(&self, what: &str, env: &ControllerEnv) -> Result<Secret, String> {
+    /// Reads the secret.
+    pub(super) fn find(&self, env: &ControllerEnv) -> Result<Secret, String> {
         match self {
             Self::Env(name) => (env.env)(name)
                 .map(Secret)
                 .ok_or_else(|| format!("the environment variable {name} is not set")),
             Self::File(path) => read(path),
-            Self::Prompt => (env.ask)(what)
-                .map(Secret)
-                .map_err(|error| format!("cannot ask at the terminal: {error}; use env:NAME")),
         }
     }
 }

@@ -49,7 +49,6 @@ impl Home {
             ssh_config: Some(self.path(".ssh/config")),
             agent: Some(self.path("agent")),
             env: Box::new(|name| (name == "SECRET").then(|| "hunter2".to_owned())),
-            ask: Box::new(|what| Ok(format!("asked for {what}"))),
         }
     }
 }
@@ -156,27 +155,6 @@ fn all_errors_are_reported_together() {
     }
     let error = home.resolve("--cluster %/none").unwrap_err().to_string();
     assert!(error.contains("cannot be read"), "{error}");
-}
-
-#[test]
-fn shared_secret_is_prompted_once_and_only_without_errors() {
-    let home = Home::new(&[]);
-    let env = ControllerEnv { ask: Box::new(|_| panic!("asked")), ..home.environment() };
-    let addresses = ["127.0.0.1", "127.0.0.2"];
-    assert!(home.cluster("password = 'prompt'\nport = 0", &addresses).inventory(&env).is_err());
-    let asked = std::rc::Rc::new(std::cell::Cell::new(0));
-    let counter = asked.clone();
-    let ask = Box::new(move |what: &str| {
-        counter.set(counter.get() + 1);
-        Ok(what.to_owned())
-    });
-    let nodes = home
-        .cluster("password = 'prompt'", &addresses)
-        .inventory(&ControllerEnv { ask, ..home.environment() })
-        .unwrap()
-        .nodes;
-    assert_eq!(asked.get(), 1);
-    assert_eq!(nodes[1].ssh.password, Some(Secret::new("password for all nodes")));
 }
 
 #[test]
