@@ -132,7 +132,7 @@ fn memory(runtime: &Runtime, time: Duration) {
     };
     let spec = RunSpec { rate: Some(20_000.0), ..spec(register().boxed(), time) };
     let outcome = perform(runtime, spec, sink);
-    eprintln!("{:?} {:?}", outcome.totals.counts, outcome.totals.latency);
+    eprintln!("{:?}", outcome.totals);
 }
 
 fn resident_kib() -> u64 {

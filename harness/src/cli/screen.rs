@@ -176,27 +176,19 @@ impl State {
             }
             RunEvent::LaneEnded(_) => {}
             RunEvent::Ended(outcome) => {
-                let (counts, latency) = (outcome.totals.counts, outcome.totals.latency);
-                let (p50, p99) = (latency.p50_us as f64 / 1e3, latency.p99_us as f64 / 1e3);
-                let (total, seconds) = (counts.total(), outcome.time as f64 / 1e9);
-                self.print("run", &format!("{total} operations in {seconds:.1} s\n{}  p50 {p50:.1} ms  p99 {p99:.0} ms", shares(counts)), None);
+                let (total, seconds) = (outcome.totals.total(), outcome.time as f64 / 1e9);
+                let text =
+                    format!("{total} operations in {seconds:.1} s\n{}", shares(outcome.totals));
+                self.print("run", &text, None);
             }
         }
     }
 
-    fn show_progress(&mut self, Progress { time, rate, total, latency }: &Progress) {
-        let latency = match latency.p99_us {
-            0 => "no successes".to_owned(),
-            micros => format!("p99 {:.0} ms", micros as f64 / 1e3),
-        };
+    fn show_progress(&mut self, Progress { time, rate, total }: &Progress) {
         // The run goes on beyond its planned time while a fault still has to have its turn.
         let (time, limit) = (self.load_end_ns.min(*time), self.time_limit_ns);
-        let mut text = format!(
-            "{}/{}  {rate:.0} op/s  {}  {latency}",
-            clock(time),
-            clock(limit),
-            shares(*total)
-        );
+        let mut text =
+            format!("{}/{}  {rate:.0} op/s  {}", clock(time), clock(limit), shares(*total));
         if let Some(bar) = &self.bar {
             text.extend(self.faults.values().map(|fault| format!("  [{fault}]")));
             bar.set_position(time);

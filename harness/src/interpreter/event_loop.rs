@@ -687,7 +687,7 @@ impl Interpreter {
             self.threads.end(thread, kind);
         }
         self.recorder.append(&mut op);
-        self.stats.completed(op.kind, op.time.saturating_sub(flight.invoked_at));
+        self.stats.completed(op.kind);
         self.update_generator(thread, &op);
     }
 

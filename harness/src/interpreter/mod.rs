@@ -57,7 +57,7 @@ pub use clock::{Clock, Stamp};
 pub use event::{EventSink, Phase, RunEvent};
 pub use lanes::{LaneEnd, LaneOutcome};
 pub use recorder::{RecordError, Recorder};
-pub use stats::{Latency, LiveCounts, Progress, Totals};
+pub use stats::{LiveCounts, Progress};
 
 /// A future that waits until the system is ready again, and returns the names of the nodes that are
 /// not. The final operations do not wait for those once more.
@@ -187,8 +187,8 @@ pub struct WorkloadSummary {
     pub interrupts: u8,
     /// Events recorded.
     pub events: u64,
-    /// Counts and latencies.
-    pub totals: Totals,
+    /// The operations that completed, by outcome.
+    pub totals: LiveCounts,
     /// Nanoseconds from the start of the run to its end.
     pub time: u64,
 }
