@@ -42,8 +42,7 @@ pub struct Analyzed {
     subject: Option<String>,
 }
 
-/// Checks a run against `plan`, normally [`RunDir::plan`]. Writes nothing. If `only` is not empty,
-/// just the checkers with those names run.
+/// Checks a run against `plan`, normally [`RunDir::plan`]. Writes nothing.
 ///
 /// # Errors
 /// If the history cannot be read. Any other missing input makes the verdict `unknown`.
@@ -66,7 +65,7 @@ pub struct Analyzed {
 /// let invocation = r#"{"process":0,"type":"invoke","f":"read","value":["k0",null]}"#;
 /// std::fs::write(dir.file(HISTORY), format!("{invocation}\n"))?;
 ///
-/// let analyzed = analyze(&dir, plan, &registry, &[], &Events::new(drop))?;
+/// let analyzed = analyze(&dir, plan, &registry, &Events::new(drop))?;
 /// analyzed.write()?;
 /// assert_eq!(dir.results()?.verdict, Verdict::Unknown);
 /// assert!(dir.file("report.html").is_file());
@@ -76,7 +75,6 @@ pub fn analyze(
     dir: &RunDir,
     plan: Plan,
     registry: &Registry,
-    only: &[String],
     events: &Events,
 ) -> Result<Analyzed, Failure> {
     if !dir.history().exists() {
@@ -116,7 +114,6 @@ pub fn analyze(
         selected.clear();
     }
     let checks: Vec<Check> = (checkers(&plan, &record, &history, &crashes).iter().chain(&selected))
-        .filter(|checker| only.is_empty() || only.iter().any(|name| name == checker.name()))
         .map(|checker| run_checker(&history, &**checker, &plan.limits, events))
         .collect();
     let (dir, logs, shrink) = (dir.clone(), Vec::new(), read_shrink(dir, events));

@@ -31,7 +31,7 @@ const SHOWN_MAX: usize = 3;
 ///   deposed check history.edn --model cas-register
 ///   deposed check history.edn --model list-append --consistency snapshot-isolation
 ///
-/// Checking a run rewrites its reports, unless --model, --only or other guarantees are given.
+/// Checking a run rewrites its reports, unless --model or other guarantees are given.
 ///
 /// Exit codes: 0 valid, 1 invalid, 2 unknown, 64 unreadable input.
 #[derive(Debug, clap::Args)]
@@ -52,9 +52,6 @@ pub(super) struct Args {
     /// Values are key-value pairs, with an independent object per key
     #[arg(long)]
     keyed: bool,
-    /// Run only these of the workload's checkers
-    #[arg(long, value_name = "CHECKER", value_delimiter = ',', conflicts_with = "model")]
-    only: Vec<String>,
     /// Time budget of each checker [default: the run's, or 60s]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     time: Option<Duration>,
@@ -132,10 +129,7 @@ impl Args {
         {
             return Err(Failure::usage(anyhow!(refusal)));
         }
-        let analyzed = analyze(dir, plan, registry, &self.only, &stderr_events())?;
-        if !self.only.is_empty() {
-            return self.print(&analyzed.checks, None);
-        }
+        let analyzed = analyze(dir, plan, registry, &stderr_events())?;
         let report = analyzed.report();
         let was_invalid = dir.results().is_ok_and(|results| results.verdict == Verdict::Invalid);
         let written = if !self.guarantees.assignments().is_empty() {
@@ -175,9 +169,6 @@ impl Args {
                 let subject = format!("the {} workload", workload.name());
                 self.refuse_unchecked(&workload.guarantees(guarantees), &subject)?;
                 checkers.extend(workload.checkers(guarantees));
-                checkers.retain(|checker| {
-                    self.only.is_empty() || self.only.iter().any(|name| name == checker.name())
-                });
             }
             (None, None) => {
                 return Err(Failure::usage(anyhow!(
@@ -235,13 +226,6 @@ impl Args {
     /// Prints JSON, `text`, or by default each check with its evidence. Returns the exit code.
     fn print(&self, checks: &[Check], assessed: Option<(Verdict, String)>) -> Result<u8, Failure> {
         let analyses: Vec<&Analysis> = checks.iter().map(|check| &check.analysis).collect();
-        if let Some(name) =
-            self.only.iter().find(|name| analyses.iter().all(|analysis| analysis.checker != **name))
-        {
-            return Err(Failure::nothing_selected(anyhow!(
-                "--only: this history has no checker `{name}`"
-            )));
-        }
         let (verdict, text) = assessed.unzip();
         let worst = || analyses.iter().map(|analysis| analysis.verdict).max();
         let verdict = verdict.or_else(worst).unwrap_or(Verdict::Unknown);

@@ -30,7 +30,7 @@ impl CheckedRun {
     pub(super) fn check(&self, ending: Ending, events: &Events) -> Result<RunResult, Failure> {
         let Self { test, dir } = self;
         dir.set_status(RunStatus::Recorded)?;
-        let analyzed = analyze(dir, dir.plan()?, &test.registry, &[], events)?;
+        let analyzed = analyze(dir, dir.plan()?, &test.registry, events)?;
         let verdict = analyzed.report().verdict();
         let summary = match test.reports {
             Reports::UnlessValid if verdict == Verdict::Valid => {

@@ -34,14 +34,6 @@ fn a_foreign_history_is_checked_whether_or_not_it_is_compressed() {
     }
 }
 
-#[test]
-fn flags_that_do_not_suit_a_file_are_refused() {
-    let sandbox = Sandbox::new();
-    let original = sandbox.write("foreign.edn", FOREIGN).display().to_string();
-    let only = format!("check {original} --model register --only staleness");
-    sandbox.run(&only).exits(64).prints(&["--only"]);
-}
-
 /// The header names the workload, so no `--model` is needed.
 #[test]
 fn a_history_comes_through_a_pipe() {
