@@ -312,3 +312,23 @@ fn explain(check: &Check) -> Vec<String> {
     }
     lines
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_history_looks_keyed_only_if_all_its_replies_are_pairs() {
+        let read = "{:process 0 :type :invoke :f :read :value [1 nil]}
+                    {:process 0 :type :ok :f :read :value [1 2]}";
+        for (written, is_keyed) in [("[1 2]", true), ("2", false)] {
+            let text = format!(
+                "{{:process 0 :type :invoke :f :write :value {written}}}
+                 {{:process 0 :type :ok :f :write :value {written}}}
+                 {read}"
+            );
+            let loaded = deposed_history::read(text.as_bytes(), &ReadOptions::default()).unwrap();
+            assert_eq!(looks_keyed(&loaded.history), is_keyed, "{text}");
+        }
+    }
+}
