@@ -1,7 +1,7 @@
 //! The flags of `deposed run` that set fields of the plan.
 
 use std::num::NonZeroUsize;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use deposed_core::FaultPlan;
@@ -9,7 +9,7 @@ use deposed_core::plan::{Plan, WorkloadPlan};
 
 use super::values::{GuaranteeArgs, duration, pair, upgrade_to};
 use crate::Failure;
-use crate::run_dir::{RunDir, read_scenario, read_schedule};
+use crate::run_dir::read_scenario;
 
 /// Overrides of a plan. An absent flag leaves its field unchanged. `-h` must fit on a screen, so
 /// flags that few runs need appear only under `--help`.
@@ -77,11 +77,8 @@ pub(super) struct PlanArgs {
     /// Duration of each injection [default: enough for a failover]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Faults")]
     fault_duration: Option<Duration>,
-    /// Replay the faults of an earlier run: its directory, id, `latest`, or a schedule.jsonl
-    #[arg(long, value_name = "RUN|FILE", conflicts_with_all = ["faults", "fault_interval", "fault_duration"], help_heading = "Faults", hide_short_help = true)]
-    schedule: Option<String>,
     /// Take the steps of a scenario instead; the run ends with the last
-    #[arg(long, value_name = "FILE|JSON", conflicts_with_all = ["faults", "fault_interval", "fault_duration", "schedule"], help_heading = "Faults")]
+    #[arg(long, value_name = "FILE|JSON", conflicts_with_all = ["faults", "fault_interval", "fault_duration"], help_heading = "Faults")]
     scenario: Option<String>,
 
     #[command(flatten, next_help_heading = "Checking")]
@@ -107,8 +104,8 @@ pub(super) struct PlanArgs {
 const OVERTIME: Duration = Duration::from_secs(300);
 
 impl PlanArgs {
-    /// Applies the flags. `results` is searched for the run that `--schedule` names.
-    pub(super) fn apply(self, plan: &mut Plan, results: &Path) -> Result<(), Failure> {
+    /// Applies the flags.
+    pub(super) fn apply(self, plan: &mut Plan) -> Result<(), Failure> {
         // A stored plan keeps its own duration.
         let is_default = plan.id.is_empty() && plan.limits.time == Plan::default().limits.time;
         let overtime = if is_default { Some(OVERTIME) } else { plan.faults.overtime };
@@ -149,14 +146,6 @@ impl PlanArgs {
         }
         faults.interval = self.fault_interval.or(faults.interval);
         faults.duration = self.fault_duration.or(faults.duration);
-        if let Some(name) = &self.schedule {
-            let file = Path::new(name);
-            *faults = if file.is_file() {
-                FaultPlan { schedule: Some(read_schedule(file)?), ..FaultPlan::default() }
-            } else {
-                RunDir::find(results, name)?.faults_for_replay()?
-            };
-        }
         if let Some(source) = &self.scenario {
             *faults = FaultPlan { scenario: Some(read_scenario(source)?), ..FaultPlan::default() };
             required.faults.clear();

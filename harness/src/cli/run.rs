@@ -131,7 +131,7 @@ impl Args {
         if let Some(locator) = self.system.clone() {
             plan.system = SystemPlan { locator, source: None, ..plan.system };
         }
-        self.overrides.clone().apply(&mut plan, &self.results.results)?;
+        self.overrides.clone().apply(&mut plan)?;
         if let Some(stored) = stored.filter(|_| !self.trust_plan && !self.dry_run) {
             plan::ensure_trusted(stored, &plan, registry)?;
         }

@@ -36,20 +36,12 @@ pub fn read_plan(path: &Path) -> Result<Plan, Failure> {
     plan.with_context(|| format!("read {}", path.display())).map_err(Failure::usage)
 }
 
-/// Reads a fault schedule.
-///
-/// # Errors
-/// If the file cannot be read or has malformed lines. The message shows the first three.
-pub fn read_schedule(path: &Path) -> Result<Vec<ScheduledInjection>, Failure> {
+/// Reads a fault schedule. The error shows the first malformed line.
+pub(super) fn read_schedule(path: &Path) -> Result<Vec<ScheduledInjection>, Failure> {
     let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()));
     ScheduledInjection::parse_lines(&text.map_err(Failure::usage)?).map_err(|error| {
-        let mut errors = error.messages().to_vec();
-        // A file of another kind has an error on every line.
-        if errors.len() > 3 {
-            let more = errors.split_off(3).len();
-            errors.push(format!("and {more} more"));
-        }
-        Failure::usage(anyhow!("{} is not a schedule:\n  {}", path.display(), errors.join("\n  ")))
+        let first = error.messages().first().cloned().unwrap_or_default();
+        Failure::usage(anyhow!("{} is not a schedule: {first}", path.display()))
     })
 }
 

@@ -268,7 +268,7 @@ impl SuiteFile {
                     let image = ImageReference::parse(image, self.base.as_ref());
                     vec![image.map_err(|error| error.to_string())?.to_string()]
                 }
-                ("store-path" | "schedule" | "scenario", _) => vec![path(&text(value))],
+                ("store-path" | "scenario", _) => vec![path(&text(value))],
                 (_, Value::Boolean(enabled)) => {
                     args.extend(enabled.then(|| format!("--{flag}")));
                     continue;

@@ -34,11 +34,6 @@ fn bad_input_is_reported_with_advice() {
     sandbox.run("run etcd --workload nosuch").exits(4).prints(&["nosuch", "register"]);
     sandbox.run("run etcd --time soon").exits(64).prints(&["--time"]);
     sandbox.run("check /nonexistent").exits(4).prints(&["/nonexistent"]);
-    // A file of another kind has an error on every line, but only the first are shown.
-    let file = sandbox.write("notes.txt", &"no schedule\n".repeat(1000));
-    let finished = sandbox.run(&format!("run etcd --schedule {}", file.display()));
-    let finished = finished.exits(64).prints(&["is not a schedule", "line 1", "and 997 more"]);
-    assert!(finished.text.lines().count() < 10, "{}", finished.text);
     // A failure to print the error does not change the exit code.
     let mut no_stderr = sandbox.deposed("check /nonexistent");
     no_stderr.stderr(std::fs::File::options().write(true).open("/dev/full").unwrap());

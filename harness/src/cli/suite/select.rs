@@ -12,7 +12,6 @@ use crate::cli::hosts::Hosts;
 use crate::cli::out;
 use crate::cli::plan_args::PlanArgs;
 use crate::plan::{self, Consent, Plan};
-use crate::run_dir::RESULTS;
 use crate::suite::file::SuiteFile;
 use crate::suite::manifest::{Cell, Manifest, Task};
 use crate::{Failure, Registry, exit};
@@ -104,7 +103,7 @@ impl SelectArgs {
             Failure::usage(anyhow!(lines.join("; ")))
         })?;
         let mut plan = Plan::new(args.system, 0);
-        args.overrides.apply(&mut plan, RESULTS.as_ref())?;
+        args.overrides.apply(&mut plan)?;
         let consent = Consent { install: true, data_loss: self.allow_data_loss };
         let on = |cluster: &ClusterPlan| {
             plan::validate(Plan { cluster: cluster.clone(), ..plan.clone() }, registry, consent)
