@@ -31,7 +31,7 @@
 //! use deposed::interrupt::Interrupt;
 //! use deposed::plan::{self, Consent};
 //! use deposed::run_dir::RunDir;
-//! use deposed::runner::{self, Keep};
+//! use deposed::runner;
 //! use deposed::{Plan, Registry};
 //!
 //! fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -47,7 +47,7 @@
 //!     // Only threads that start after the lab can reach its nodes.
 //!     let (nodes, _lab) = runner::start_lab(test.plan.cluster.nodes.len(), test.system.info())?;
 //!     let (events, interrupt) = (Events::new(drop), Interrupt::new());
-//!     let run = runner::run(&test, &nodes, &dir, Keep::Never, &events, &interrupt);
+//!     let run = runner::run(&test, &nodes, &dir, &events, &interrupt);
 //!     let result = tokio::runtime::Runtime::new()?.block_on(run);
 //!     println!("{:?}: see {}", result.verdict, dir.file("report.html").display());
 //!     Ok(())

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::anyhow;
 use deposed_lab::MAX_NODES;
 
 use super::hosts::Hosts;
@@ -13,8 +12,7 @@ use crate::cluster::inventory::{ClusterArgs, NodeSpec};
 use crate::interrupt::Interrupt;
 use crate::plan::{self, Consent, Plan, SystemPlan, Test};
 use crate::run_dir::{RunDir, read_plan};
-use crate::runner::{self, Keep};
-use crate::{Failure, Registry, exit};
+use crate::{Failure, Registry, exit, runner};
 
 /// Run a workload against a store while injecting faults, then check the history.
 ///
@@ -64,9 +62,6 @@ pub(super) struct Args {
     /// Allow deleting or corrupting data directories that deposed did not create
     #[arg(long, help_heading = "Cluster", hide_short_help = true)]
     allow_data_loss: bool,
-    /// Whether to leave the store running on your cluster afterwards
-    #[arg(long, value_enum, default_value_t = Keep::Never, help_heading = "Cluster", hide_short_help = true)]
-    keep: Keep,
 }
 
 pub(super) fn main(args: &Args, registry: &Registry) -> Result<u8, Failure> {
@@ -112,11 +107,6 @@ impl Args {
     ) -> Result<(Plan, Option<Hosts>), Failure> {
         let earlier = stored.map(|plan| &*plan.cluster.origin);
         let hosts = Hosts::choose(&self.cluster, self.lab_nodes, earlier)?;
-        if hosts.is_none() && self.keep != Keep::Never {
-            return Err(Failure::usage(anyhow!(
-                "--keep needs a cluster that outlives the run: use `deposed lab up`, then `deposed lab exec -- deposed run …`"
-            )));
-        }
         if hosts.is_none() && !self.dry_run {
             sudo::ensure_root()?;
         }
@@ -157,7 +147,7 @@ impl Args {
         let result = runtime.block_on(async {
             signals::listen(&interrupt, runner::heal_advice(&test.plan))
                 .map_err(Failure::infrastructure)?;
-            Ok(runner::run(test, nodes, &dir, self.keep, &screen.events(), &interrupt).await)
+            Ok(runner::run(test, nodes, &dir, &screen.events(), &interrupt).await)
         })?;
         // Do not wait for operations that were abandoned after their timeout.
         runtime.shutdown_background();

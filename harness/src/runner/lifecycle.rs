@@ -40,23 +40,11 @@ use crate::panic::catch_async_panic;
 use crate::plan::Test;
 use crate::run_dir::{RunDir, RunRecord, RunStatus, SystemFiles};
 
-/// The condition under which the system is left running after a run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Keep {
-    /// Always remove it
-    Never,
-    /// Keep it for inspection if a violation was found
-    OnViolation,
-    /// Always keep it
-    Always,
-}
-
 /// Runs a test on `nodes`, records it in `dir`, checks it and cleans up.
 pub async fn run(
     test: &Test,
     nodes: &[NodeSpec],
     dir: &RunDir,
-    keep: Keep,
     events: &Events,
     interrupt: &Interrupt,
 ) -> RunResult {
@@ -84,7 +72,6 @@ pub async fn run(
             dir,
             events,
             interrupt,
-            keep,
             follower: Follower::new(&deployment, dir, &test.redactor),
             machines: Machines::watch(nodes),
             deployment,
@@ -152,7 +139,6 @@ struct Runner<'a> {
     dir: &'a RunDir,
     events: &'a Events,
     interrupt: &'a Interrupt,
-    keep: Keep,
     deployment: Deployment,
     follower: Follower,
     machines: Machines,
@@ -217,12 +203,6 @@ impl Runner<'_> {
         }
         if result.verdict == Some(Verdict::Invalid) {
             self.keep_evidence().await;
-        }
-        if self.keep == Keep::Always
-            || self.keep == Keep::OnViolation && result.verdict == Some(Verdict::Invalid)
-        {
-            let name = self.deployment.system.name();
-            return self.events.warn(format!("{name} was left running because of --keep"));
         }
         if result.verdict != Some(Verdict::Valid) {
             self.keep_stacks(result).await;

@@ -23,6 +23,6 @@ pub use conformance::{Conformance, ConformanceCheck, check_conformance};
 pub use deployment::connect;
 pub use heal::heal;
 pub use lab::start_lab;
-pub use lifecycle::{Keep, heal_advice, run};
+pub use lifecycle::{heal_advice, run};
 pub(crate) use result::FAIL_FAST;
 pub use result::RunResult;

@@ -15,7 +15,7 @@ use crate::event::Events;
 use crate::interrupt::{Interrupt, InterruptLevel};
 use crate::plan::{self, Consent, Reports, Test};
 use crate::run_dir::RunDir;
-use crate::runner::{Keep, run};
+use crate::runner::run;
 use crate::{Failure, Registry};
 
 /// After this many failed trials in a row, the nodes themselves are taken to be broken.
@@ -103,7 +103,7 @@ impl Worker<'_> {
         };
         let run_dir = RunDir::create_at(&dir.run_path(*number))?;
         (self.on_start)(&run_dir);
-        let result = run(&test, nodes, &run_dir, Keep::Never, self.events, self.interrupt).await;
+        let result = run(&test, nodes, &run_dir, self.events, self.interrupt).await;
         let is_own_size = trial.recipe.nodes == self.store.layouts[0].nodes;
         Ok(match result.ending {
             // The signal that ends a worker may reach its lab first.
