@@ -32,32 +32,6 @@ pub(crate) struct Expectation {
     window_min: Option<Duration>,
     #[serde(with = "humantime_serde")]
     window_max: Option<Duration>,
-    /// The least fraction of the run in which the store must serve writes.
-    availability_min: Option<Percentage>,
-    /// The longest that a failover may take.
-    #[serde(with = "humantime_serde")]
-    failover_max: Option<Duration>,
-}
-
-/// A fraction that is written as in `99.5%`, so that 1 cannot be mistaken for 100.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-#[serde(try_from = "toml::Value", into = "String")]
-struct Percentage(f64);
-
-impl TryFrom<toml::Value> for Percentage {
-    type Error = String;
-
-    fn try_from(value: toml::Value) -> Result<Self, String> {
-        let number = value.as_str().and_then(|text| text.strip_suffix('%')?.trim().parse().ok());
-        (number.filter(|number| (0.0..=100.0).contains(number)).map(Self))
-            .ok_or_else(|| format!("expected a percentage such as \"95%\", but found {value}"))
-    }
-}
-
-impl From<Percentage> for String {
-    fn from(Percentage(percent): Percentage) -> Self {
-        format!("{percent}%")
-    }
 }
 
 /// The state of a cell after some attempts.
@@ -186,31 +160,10 @@ impl Expectation {
         run.findings.iter().filter(is_unexpected).cloned().collect()
     }
 
-    /// Evaluates the bounds on availability and failover time. Returns `None` if they are met.
-    fn check_bounds(&self, run: &RunSummary) -> Option<(CellStatus, String)> {
-        let unchecked = |what| (CellStatus::Unknown, format!("{what}, so its bound is unchecked"));
-        let availability = self.availability_min.and_then(|Percentage(min)| {
-            let Some(percent) = run.availability.map(|fraction| fraction * 100.0) else {
-                return Some(unchecked("availability was not measured"));
-            };
-            let shown = (percent * 10.0).floor() / 10.0;
-            (percent < min)
-                .then(|| (CellStatus::Failed, format!("availability was {shown}%, below {min}%")))
-        });
-        let failover = self.failover_max.and_then(|max| match run.failover_seconds {
-            None => Some(unchecked("no failover was measured")),
-            Some(seconds) => (seconds > max.as_secs_f64()).then(|| {
-                (CellStatus::Failed, format!("a failover took {seconds:.2} s, over {max:?}"))
-            }),
-        });
-        availability.into_iter().chain(failover).max_by_key(|(status, _)| *status)
-    }
-
     /// Evaluates a complete run whose unexpected anomalies are `known`, or at least no failure.
     fn compare(&self, run: &RunSummary, known: &[FindingRecord]) -> (CellStatus, String) {
         let found =
             counts(run.findings.iter().filter(|one| self.finds.contains(&one.signature.anomaly)));
-        let bounds = self.check_bounds(run);
         let longest = self.window.as_ref().and_then(|name| Some((name, *run.longest.get(name)?)));
         let window = longest
             .map(|(name, seconds)| format!("; {name} up to {seconds:.2} s"))
@@ -218,14 +171,10 @@ impl Expectation {
         let seconds = longest.map_or(0.0, |(_, seconds)| seconds);
         if let Some(max) = self.window_max.filter(|max| seconds > max.as_secs_f64()) {
             (CellStatus::Failed, format!("the window exceeds {max:?}{window}"))
-        } else if let Some(exceeded @ (CellStatus::Failed, _)) = bounds {
-            exceeded
         } else if let Some(gap) = run.gap.as_ref().filter(|_| found.is_empty()) {
             (CellStatus::Unknown, gap.clone())
         } else if found.is_empty() && !self.finds.is_empty() {
             (CellStatus::Missed, format!("did not find {}", self.describe()))
-        } else if let Some(unchecked) = bounds {
-            unchecked
         } else if longest.is_none() && self.window_max.is_some() {
             (
                 CellStatus::Unknown,
@@ -264,7 +213,6 @@ mod tests {
         let mut run = RunSummary {
             complete: true,
             longest: [("w".into(), 2.0)].into(),
-            availability: Some(0.17),
             ..RunSummary::default()
         };
         let found = |name, severity| FindingRecord::new(Signature::new("", name), severity);
@@ -277,7 +225,6 @@ mod tests {
                 "hung" => (run.complete, exit) = (false, Some(ChildExit::TimedOut)),
                 "infra" => exit = Some(ChildExit::Code(exit::INFRASTRUCTURE)),
                 "bug" => exit = Some(ChildExit::Code(exit::BUG)),
-                "failover" => run.failover_seconds = Some(4.0),
                 "waived" => run.findings.push(found(word, Severity::Permitted)),
                 _ => run.findings.push(found(word, Severity::Violation)),
             }
@@ -315,12 +262,6 @@ mod tests {
             (canary, "b", CellStatus::Failed, true),
             (canary, "a+cut", CellStatus::NotRun, false),
             ("finds = ['a']\nallow = ['b']", "a+b", CellStatus::Passed, true),
-            ("availability-min = '17%'", "valid", CellStatus::Passed, true),
-            ("availability-min = '90%'", "valid", CellStatus::Failed, true),
-            ("availability-min = '90%'\nfailover-max = '5s'", "gap", CellStatus::Failed, true),
-            ("failover-max = '5s'", "failover", CellStatus::Passed, true),
-            ("failover-max = '3s'", "failover+known", CellStatus::Failed, true),
-            ("failover-max = '3s'", "valid", CellStatus::Unknown, true),
             ("finds = ['a']\nwindow = 'w'\nwindow-min = '3s'", "a", CellStatus::Missed, true),
             ("window = 'w'\nwindow-max = '1s'", "valid", CellStatus::Failed, true),
             ("window = 'w'\nwindow-max = '3s'", "valid", CellStatus::Passed, true),
@@ -345,16 +286,5 @@ mod tests {
             .evaluate(&["hung", "cut", "valid", "a"].map(attempt), 1, |_, _| CellStatus::Failed);
         assert_eq!(state.status, CellStatus::Passed);
         assert_eq!(state.retries, ["exceeded its timeout", "cut off before its end"]);
-    }
-
-    #[test]
-    fn a_percentage_needs_its_sign_and_survives_the_manifest() {
-        let parse = |value| toml::from_str::<Expectation>(&format!("availability-min = {value}"));
-        for wrong in ["0.9", "90", "'101%'"] {
-            assert!(parse(wrong).unwrap_err().to_string().contains("expected a percentage"));
-        }
-        let expectation = parse("'99.5%'").unwrap();
-        let stored = serde_json::to_string(&expectation).unwrap();
-        assert_eq!(serde_json::from_str::<Expectation>(&stored).unwrap(), expectation);
     }
 }
