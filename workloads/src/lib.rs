@@ -1,6 +1,6 @@
 //! The bundled workloads, store clients and system descriptions.
 //!
-//! A store is described by a `system.toml` ([`load_system`]) and accessed through a [`client`],
+//! A store is described by a `system.toml` ([`load_source`]) and accessed through a [`client`],
 //! which performs the operations of one of the [`workloads`]. No other crate knows about particular
 //! stores.
 

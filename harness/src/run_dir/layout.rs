@@ -284,13 +284,6 @@ impl RunDir {
     pub(crate) fn set_status(&self, status: RunStatus) -> Result<(), Failure> {
         self.write("status", format!("{}\n", status.as_str()).as_bytes())
     }
-
-    /// Reads the `status` file. A missing file means [`RunStatus::Running`].
-    pub fn status(&self) -> RunStatus {
-        let word = self.resolve("status").and_then(fs::read_to_string).unwrap_or_default();
-        let mut later = [RunStatus::Recorded, RunStatus::Analysed, RunStatus::Crashed].into_iter();
-        later.find(|status| status.as_str() == word.trim()).unwrap_or(RunStatus::Running)
-    }
 }
 
 /// Atomically points the link `latest` in `dir` at `target`.

@@ -16,8 +16,7 @@ mod upgrade;
 
 pub use described::{DescribedSystem, SystemSummary};
 pub use load::{
-    DeclaredImages, SystemOptions, check_takes_image, declared_images, describe_source,
-    describe_system, load_source, load_system,
+    DeclaredImages, SystemOptions, check_takes_image, declared_images, describe_source, load_source,
 };
 pub use schema::{SystemOption, system_schema};
 pub use source::{LoadError, bundled_systems, find_system};

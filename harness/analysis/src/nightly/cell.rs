@@ -145,12 +145,6 @@ pub struct RunSummary {
 }
 
 impl RunSummary {
-    /// Counts the occurrences of an anomaly, whether or not it is permitted.
-    pub fn count(&self, anomaly: &str) -> u64 {
-        let same = self.findings.iter().filter(|found| found.signature.anomaly == anomaly);
-        same.map(|found| found.count).sum()
-    }
-
     /// Names the version and the build: `3.4.23 (build 5d41402a)`, or `3.4.23 to 3.5.16 (build …)`.
     pub fn tested(&self) -> Option<String> {
         let versions = self.versions().collect::<Vec<_>>().join(" to ");

@@ -16,7 +16,7 @@ use super::host_pattern;
 use crate::cluster::inventory::{HostKeyPolicy, SshHost};
 
 /// A host key fingerprint, displayed as `ssh-ed25519 SHA256:…`.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fingerprint {
     /// The kind of key.
     pub algorithm: String,

@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use deposed_core::{Node, System};
+use deposed_core::{Node, System, SystemSource};
 
-use crate::{SystemOptions, describe_system, load_system};
+use crate::{SystemOptions, describe_source, find_system, load_source};
+
+fn standby() -> SystemSource {
+    find_system("standby").unwrap()
+}
 
 fn nodes(count: usize) -> Vec<Node> {
     let node = |i| Node::new(format!("n{i}"), [10, 0, 0, i as u8].into());
@@ -18,19 +22,19 @@ fn options(set: &[(&str, &str)]) -> SystemOptions {
 
 /// Renders the start command of a node.
 fn start(nodes: &[Node], index: usize, set: &[(&str, &str)]) -> String {
-    let system = load_system("standby", nodes, &options(set)).unwrap();
+    let system = load_source(&standby(), nodes, &options(set)).unwrap();
     system.services(&nodes[index]).iter().map(|service| service.start.clone()).collect()
 }
 
 #[test]
 fn every_option_renders() {
-    let summary = describe_system("standby").unwrap();
+    let summary = describe_source(&standby()).unwrap();
     for count in [1, 2, 3, 4, 5, 7] {
         let nodes = nodes(count);
-        load_system("standby", &nodes, &options(&[])).unwrap();
+        load_source(&standby(), &nodes, &options(&[])).unwrap();
         for (name, option) in &summary.options {
             for value in &option.values {
-                load_system("standby", &nodes, &options(&[(name, value)])).unwrap();
+                load_source(&standby(), &nodes, &options(&[(name, value)])).unwrap();
             }
         }
     }
@@ -58,7 +62,7 @@ fn roles_are_spread() {
 #[test]
 fn guarantees_follow_the_options() {
     let claims = |set: &[(&str, &str)]| {
-        load_system("standby", &nodes(5), &options(set)).unwrap().guarantees().clone()
+        load_source(&standby(), &nodes(5), &options(set)).unwrap().guarantees().clone()
     };
     let quorum = claims(&[]);
     assert!(quorum.mutex && quorum.fencing && quorum.durability && quorum.linearizable_reads);
@@ -70,7 +74,7 @@ fn guarantees_follow_the_options() {
     assert!(!timeout.fencing && !timeout.durability && !timeout.linearizable_reads);
     let set: BTreeMap<_, _> = [("external".to_owned(), "plain".to_owned())].into();
     let plain = SystemOptions { set, ..SystemOptions::default() };
-    let plain = load_system("standby", &nodes(5), &plain).unwrap();
+    let plain = load_source(&standby(), &nodes(5), &plain).unwrap();
     assert_eq!(plain.guarantees().writes_once, Some(false));
     assert!(plain.records().is_some());
 }

@@ -17,18 +17,10 @@ use deposed_core::{Node, NodeState, SystemInfo, SystemSource};
 use super::described::{DescribedSystem, SystemSummary};
 use super::node_config::{Contents, HostNames, NodeConfig, NodeFile, PrimaryQuery, StateCommands};
 use super::schema::{IDENTIFIER_RULE, SystemFile, is_identifier, locate};
-use super::source::{LoadError, find_system};
+use super::source::LoadError;
 pub use image::{DeclaredImages, check_takes_image, declared_images};
 pub use options::SystemOptions;
 use template::Renderer;
-
-/// Combines [`find_system`] and [`describe_source`].
-///
-/// # Errors
-/// If the description cannot be found or read, or does not parse.
-pub fn describe_system(name_or_path: &str) -> Result<SystemSummary, LoadError> {
-    describe_source(&find_system(name_or_path)?)
-}
 
 /// Parses the part of a description that depends on neither nodes nor options.
 ///
@@ -36,18 +28,6 @@ pub fn describe_system(name_or_path: &str) -> Result<SystemSummary, LoadError> {
 /// [`LoadError::Invalid`] with the position of the first error in its syntax or structure.
 pub fn describe_source(source: &SystemSource) -> Result<SystemSummary, LoadError> {
     Ok(summarize(&SystemFile::parse(source)?, &SystemOptions::default()))
-}
-
-/// Combines [`find_system`] and [`load_source`].
-///
-/// # Errors
-/// If the description cannot be found or read, or has errors.
-pub fn load_system(
-    name_or_path: &str,
-    nodes: &[Node],
-    options: &SystemOptions,
-) -> Result<DescribedSystem, LoadError> {
-    load_source(&find_system(name_or_path)?, nodes, options)
 }
 
 /// Renders a description for `nodes`. Needs neither the nodes nor the files to upload, so a system
