@@ -1,5 +1,5 @@
-//! How bad a finding is. As in Jepsen's analyses, safety is told apart from unavailability and from
-//! crashes, since a reader who sees the same red for all three stops reading.
+//! The impact of a finding. As in Jepsen's analyses, safety is told apart from unavailability and
+//! from crashes, since a reader who sees the same red for all three stops reading.
 
 use std::collections::BTreeSet;
 use std::fmt;

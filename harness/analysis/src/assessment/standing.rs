@@ -1,4 +1,4 @@
-//! What a run shows about one guarantee.
+//! The standing of one guarantee after a run.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Gap;
 
-/// What a fault is missing if it excuses the store itself, so that no other of its kind would do.
+/// The condition that a fault misses if it excuses the store itself, so that no other of its kind would do.
 pub(crate) const NOT_PROMISED: &str = "the store does not promise it under this fault";
 
 /// One row of a run's table of guarantees. A guarantee that the run does not concern has no row.
@@ -29,7 +29,7 @@ pub enum Standing {
     Held {
         /// The ids of the injections that challenged it, by fault. Empty in a run without faults.
         challenges: BTreeMap<String, Vec<u64>>,
-        /// What was missing, for each fault that could have challenged it and never did.
+        /// The missing condition, for each fault that could have challenged it and never did.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         missed: BTreeMap<String, String>,
     },
@@ -38,7 +38,7 @@ pub enum Standing {
     NotChallenged {
         /// The most telling thing that was missing.
         reason: String,
-        /// What was missing, for each fault that could have challenged it.
+        /// The missing condition, for each fault that could have challenged it.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         missed: BTreeMap<String, String>,
     },

@@ -1,4 +1,4 @@
-//! What the injected faults explain: the source of every excuse, and of every waiver with a cause.
+//! The symptoms that injected faults explain: the source of every excuse and waiver with a cause.
 //!
 //! A fault that merely overlaps an observation excuses nothing. [`rules`] states for each kind of
 //! fault which [`Symptom`]s it can cause, on which nodes, and from when until when. The judges of

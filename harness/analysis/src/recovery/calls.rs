@@ -9,7 +9,7 @@ use deposed_history::{Call, Effect, History, Injection, injections, leadership, 
 
 use crate::{Crashes, Excuses, Interval, RunRecord, is_progress, is_served, is_write};
 
-/// How often a node must take its turn with others to be no standby. A failover gives it one turn.
+/// The turns that a node must take with others to be no standby. A failover gives it one.
 const TURNS_MIN: usize = 5;
 
 /// A run that reached its final phase.

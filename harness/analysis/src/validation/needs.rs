@@ -1,4 +1,4 @@
-//! What it takes to bring a finding about.
+//! The conditions that bring a finding about.
 
 use deposed_core::FaultFamily;
 use serde::{Deserialize, Serialize};

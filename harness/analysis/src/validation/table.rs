@@ -53,7 +53,7 @@ pub enum Cell {
     },
     /// A store without the guarantee would not have been caught. This prevents `valid`.
     NotChallenged {
-        /// What was missing, if a trial had the faults and a workload for the guarantee.
+        /// The missing condition, if a trial had the faults and a workload for the guarantee.
         why: Option<String>,
     },
     /// No trial could challenge the guarantee.

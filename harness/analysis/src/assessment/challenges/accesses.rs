@@ -8,7 +8,7 @@ use deposed_history::{Call, History, Outcome, Position, Server, ValueRef};
 use super::situation::{Situation, State};
 use crate::{Interval, split};
 
-/// What an operation does to a key.
+/// The effect of an operation on a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Reads,

@@ -16,7 +16,7 @@ const RIGHT_AFTER: u64 = 3 * SECOND;
 /// "it" is the fault.
 pub(super) type Challenged = Result<(), &'static str>;
 
-/// What most faults of a run are missing, and so the least telling thing to report.
+/// The condition that most faults of a run miss, and so the least telling thing to report.
 pub(super) const SPARED_LEADER: &str = "it hit neither the leader nor a majority";
 
 /// States one condition of a challenge, and what is missing unless it holds.
@@ -24,7 +24,7 @@ pub(super) const fn require(holds: bool, missing: &'static str) -> Challenged {
     if holds { Ok(()) } else { Err(missing) }
 }
 
-/// What a fault does to the nodes that it hits.
+/// The effect of a fault on the nodes that it hits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     /// They stay in the cluster, with a wrong clock or a failing disk, for example.
