@@ -166,8 +166,6 @@ impl WorkloadPlan {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Required {
-    /// Proven injections by fault name. Every planned fault needs at least one.
-    pub faults: BTreeMap<String, u64>,
     /// Failovers. The default is one for a failover workload under faults, otherwise zero.
     pub failovers: Option<u64>,
     /// Derived: whether every fault is a single action, such as a switchover. No fault then holds

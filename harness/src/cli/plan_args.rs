@@ -83,9 +83,6 @@ pub(super) struct PlanArgs {
 
     #[command(flatten, next_help_heading = "Checking")]
     guarantees: GuaranteeArgs,
-    /// Proven injections of a fault that `valid` requires [default: one of each]
-    #[arg(long, value_name = "FAULT:N", value_delimiter = ',', value_parser = pair::<':', u64>, hide_short_help = true)]
-    require: Vec<(String, u64)>,
     /// Failovers that `valid` requires [default: 1 for a failover workload under faults, else 0]
     #[arg(long, value_name = "N", hide_short_help = true)]
     min_failovers: Option<u64>,
@@ -136,7 +133,6 @@ impl PlanArgs {
 
         if !self.faults.is_empty() {
             (faults.faults, faults.schedule, faults.scenario) = (self.faults, None, None);
-            required.faults.clear();
         }
         let is_fixed = faults.schedule.is_some() || faults.scenario.is_some();
         if is_fixed && self.fault_interval.or(self.fault_duration).is_some() {
@@ -148,11 +144,9 @@ impl PlanArgs {
         faults.duration = self.fault_duration.or(faults.duration);
         if let Some(source) = &self.scenario {
             *faults = FaultPlan { scenario: Some(read_scenario(source)?), ..FaultPlan::default() };
-            required.faults.clear();
         }
         faults.overtime = overtime.filter(|_| self.time.is_none() && faults.scenario.is_none());
 
-        required.faults.extend(self.require);
         required.failovers = self.min_failovers.or(required.failovers);
         plan.extra_checkers.extend(self.checker);
         plan.fail_fast |= self.fail_fast;

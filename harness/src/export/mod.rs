@@ -239,8 +239,7 @@ fn add_system(archive: &mut Archive, analyzed: &Analyzed, dir: &str, events: &Ev
 fn add_replay(archive: &mut Archive, plan: &Plan, run: &RunDir) -> Result<(), Failure> {
     // A run that ended during setup has no schedule.
     let faults = run.faults_for_replay().unwrap_or_else(|_| plan.faults.clone());
-    let mut plan = Plan { faults, ..plan.clone() };
-    plan.required.faults.clear();
+    let plan = Plan { faults, ..plan.clone() };
     archive.add_text("plan.json", format!("{:#}\n", serde_json::json!(plan)));
     if let Some(scenario) = &plan.faults.scenario {
         archive.add_text("scenario.toml", toml::to_string(scenario).map_err(Failure::bug)?);

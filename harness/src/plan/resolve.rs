@@ -443,20 +443,9 @@ fn only_handovers(plan: &Plan, system: &dyn System, registry: &Registry) -> bool
 }
 
 fn fault_errors(plan: &Plan, system: &dyn System, registry: &Registry) -> Vec<String> {
-    match registry.nemeses.validate(&plan.faults, &plan.cluster.nodes, system, plan.limits.time) {
-        Err(error) => error.messages().to_vec(),
-        Ok(planned) => {
-            let unplanned = plan.required.faults.keys().filter(|fault| !planned.contains(fault));
-            unplanned
-                .map(|fault| {
-                    format!(
-                        "--require: `{fault}` is not among the planned faults ({})",
-                        planned.join(", ")
-                    )
-                })
-                .collect()
-        }
-    }
+    let planned =
+        registry.nemeses.validate(&plan.faults, &plan.cluster.nodes, system, plan.limits.time);
+    planned.err().map_or_else(Vec::new, |error| error.messages().to_vec())
 }
 
 #[cfg(test)]

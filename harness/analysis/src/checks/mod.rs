@@ -31,9 +31,9 @@ pub fn checkers<'a>(
     let (limit, guarantees) = (plan.limits.convergence_time(), &plan.system.guarantees);
     let mut checkers: Vec<Box<dyn Checker>> = vec![
         Box::new(Stats {
-            required: plan.required.faults.clone(),
             excused: refused_actions(plan, history),
             faults_are_optional: plan.faults.is_walk(),
+            ..Stats::default()
         }),
         Box::new(crashes),
         Box::new(convergence::Convergence { limit, guarantees, nodes: plan.cluster.nodes.len() }),
